@@ -45,6 +45,7 @@ mod readme;
 mod recovery;
 mod repairs;
 mod s3;
+mod s3_client;
 mod scrubs;
 mod start_stop;
 mod strangers;
