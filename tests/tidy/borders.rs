@@ -1,4 +1,4 @@
-//! Which part may know which: `shared ← master, volume, client ← dulse`, and the names that stay
+//! Which part may know which: `shared ← catalog ← master, volume, client, s3 ← dulse`, and the names that stay
 //! behind one door.
 
 use std::collections::BTreeSet;
@@ -13,14 +13,24 @@ use syn::{
 use crate::source::RustFile;
 
 /// Each crate's directory and the crates of ours that it may name.
-const LAYERS: [(&str, &[&str]); 4] = [
+const LAYERS: [(&str, &[&str]); 6] = [
     ("shared", &[]),
-    ("master", &["dulse_shared"]),
+    ("catalog", &["dulse_shared"]),
+    ("s3", &["dulse_shared", "dulse_catalog"]),
+    ("master", &["dulse_shared", "dulse_catalog"]),
     ("volume", &["dulse_shared"]),
-    ("client", &["dulse_shared"]),
+    ("client", &["dulse_shared", "dulse_catalog"]),
 ];
 /// All crates of ours.
-const OURS: [&str; 5] = ["dulse", "dulse_shared", "dulse_master", "dulse_volume", "dulse_client"];
+const OURS: [&str; 7] = [
+    "dulse",
+    "dulse_catalog",
+    "dulse_s3",
+    "dulse_shared",
+    "dulse_master",
+    "dulse_volume",
+    "dulse_client",
+];
 
 /// Paths that only some directory may name: where the rule holds, the forbidden prefixes, the
 /// directory that may, and why.

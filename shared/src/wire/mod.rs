@@ -5,6 +5,7 @@ mod catalog;
 mod cluster;
 mod condition;
 mod event;
+mod feature_level;
 mod heartbeat;
 mod job;
 mod lookup;
@@ -12,6 +13,7 @@ mod masters;
 mod problem;
 mod recovery;
 mod replica;
+mod s3_status;
 mod scrub;
 mod upload;
 mod vacuum;
@@ -25,6 +27,7 @@ pub use cluster::{
 };
 pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};
+pub use feature_level::FeatureLevel;
 pub use heartbeat::{
     DirReport, ForeignVolume, Heartbeat, HeartbeatAnswer, LEASE, MAX_UNSERVED, RefusedVolume,
     UnservedVolume, VolumeReport, Warning, bounded_sentence,
@@ -40,6 +43,7 @@ pub use replica::{
     ChangeCopies, Configure, CopiesChanged, CopyNeedles, CopyReport, DescribedNeedles, Discard,
     LogReport, LogTip, Neighbour,
 };
+pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
 pub use upload::{Chunk, ChunkList, DeleteResponse, FILE_STORE, SubmitResponse, UploadResponse};
 pub use vacuum::{StartVacuum, VacuumOutcome, VacuumReport, VolumeVacuum};

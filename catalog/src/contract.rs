@@ -1,0 +1,48 @@
+//! What S3 may assume of a catalog, whichever back end stores it.
+
+use std::sync::Arc;
+
+use dulse_shared::wire::{Commit, FeatureLevel, Page, Problem, Row, Scan};
+use futures_util::{future::BoxFuture, stream::BoxStream};
+
+/// An ordered key-value store with conditional commits.
+///
+/// 1. Reads and commits are linearizable. No reader sees part of a commit.
+/// 2. A commit is applied at most once. No layer resends one that may have arrived.
+/// 3. A key never shows the same revision for two different writes, even after a delete.
+/// 4. Corruption is an error. It is never a wrong row, an absent row or a conflict.
+pub trait Catalog: Send + Sync {
+    /// The rows with these keys, in the same order, all from one state.
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>>;
+
+    /// One page of a key range, in key order. A page may be short although more rows follow.
+    ///
+    /// A scan is no snapshot: it returns every row that exists throughout the call, and may or may not
+    /// return one that is written or deleted meanwhile.
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>>;
+
+    /// Applies all writes, in order and durably, if every condition holds. A commit without writes only
+    /// checks its conditions. An error means that the commit was not applied and never will be.
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>>;
+
+    /// Every row of one state that existed during the call.
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>>;
+
+    /// The cluster's feature level, which decides the formats that may be written. It may lag.
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>>;
+}
+
+/// Rows in key order. The stream ends without an error only if it is complete.
+pub type Export = BoxStream<'static, Result<(Arc<str>, Row), Problem>>;
+
+/// The result of a commit that was sent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[must_use]
+pub enum CommitOutcome {
+    /// It is applied and durable.
+    Committed,
+    /// A condition did not hold, and nothing changed.
+    Conflict,
+    /// It may have been applied, or may still be at any later time. It must not be sent again.
+    Unknown(Problem),
+}

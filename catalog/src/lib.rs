@@ -1,0 +1,12 @@
+//! The catalog: ordered, revisioned rows in which S3 keeps its metadata.
+//!
+//! [`Catalog`] is the contract that every back end meets. [`MemoryCatalog`] is the reference back end.
+
+#![deny(missing_docs)]
+
+mod contract;
+mod memory;
+
+pub use contract::{Catalog, CommitOutcome, Export};
+pub use dulse_shared::wire::{Commit, FeatureLevel, Fold, Item, Page, Problem, Row, Scan};
+pub use memory::MemoryCatalog;
