@@ -23,11 +23,16 @@ const READY_LIMIT: Duration = Duration::from_secs(30);
 /// Draining takes at most 10 s; the rest is for a busy machine.
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(2);
-const PROGRAM: &str = env!("CARGO_BIN_EXE_dulse");
 
-/// The built program.
+/// The binary under test: the one that cargo built, unless `DULSE_TEST_BINARY` names another.
+pub fn program() -> PathBuf {
+    std::env::var_os("DULSE_TEST_BINARY")
+        .map_or_else(|| env!("CARGO_BIN_EXE_dulse").into(), PathBuf::from)
+}
+
+/// A command that runs the binary under test.
 pub fn dulse() -> Command {
-    without_settings(Command::new(PROGRAM))
+    without_settings(Command::new(program()))
 }
 
 /// What the developer has set must not reach the tests.
@@ -191,7 +196,7 @@ impl Process {
             return before.map_or_else(dulse, |before| without_settings(Command::new(before)));
         };
         let mut command = without_settings(Command::new(runner));
-        command.args(words).arg(PROGRAM);
+        command.args(words).arg(program());
         command
     }
 
