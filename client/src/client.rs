@@ -18,8 +18,8 @@ use dulse_shared::{
         token::bearer,
     },
     wire::{
-        AssignResponse, Code, DeleteResponse, EventList, Location, LookupResponse, StartScrub,
-        StartVacuum, VolumeScrub, VolumeVacuum,
+        AssignResponse, Code, DeleteResponse, EventList, FinalizedUpgrade, Location,
+        LookupResponse, StartScrub, StartVacuum, VolumeScrub, VolumeVacuum,
     },
 };
 use parking_lot::Mutex;
@@ -42,6 +42,8 @@ const ASSIGN_LIMIT: Duration = Duration::from_secs(15);
 const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
 /// A volume server may have to wait for its disk before it answers.
 const NEEDLE_LIMIT: Duration = Duration::from_secs(30);
+/// The leader asks every server before and after it raises the level.
+const FINALIZE_LIMIT: Duration = Duration::from_secs(60);
 /// The answer to a delete is a number.
 const MAX_ANSWER_BYTES: usize = 4 << 10;
 
@@ -266,6 +268,23 @@ impl Client {
     /// How the cluster is as its leader sees it, or another master if none leads.
     pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
         cluster_health::fetch(self).await
+    }
+
+    /// Raises the cluster to the highest feature level that its leader supports. This cannot be undone.
+    ///
+    /// It is refused while a master or volume server is older or unreachable, and is safe to repeat.
+    pub async fn finalize_upgrade(&self) -> Result<FinalizedUpgrade, ClientError> {
+        let mut result =
+            self.post_to_the_leader(FinalizedUpgrade::ROUTE, &(), FINALIZE_LIMIT).await;
+        if let Err(ClientError::Peer(PeerError::Refused {
+            code: Some(Code::NoRoute),
+            message,
+            ..
+        })) = &mut result
+        {
+            *message = "the leader runs an older dulse: upgrade all masters first".to_owned();
+        }
+        result
     }
 
     /// What a master saw happen after `since_ms`, the time of an event; after 0 all that it remembers.

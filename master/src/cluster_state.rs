@@ -18,8 +18,8 @@ use std::{
 use dulse_shared::{
     id::{ClusterId, Collection, ReplicaPlacement, ServerId, Ttl, VolumeId},
     wire::{
-        Commit, DiskType, Epoch, Incarnation, LastWritable, Member, ReadOnlyReason, VolumeConfig,
-        VolumeState,
+        Commit, DiskType, Epoch, FeatureLevel, Incarnation, LastWritable, Member, ReadOnlyReason,
+        VolumeConfig, VolumeState,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -65,6 +65,9 @@ pub struct ClusterState {
     /// The last entry of the log that changed the catalog.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub catalog: u64,
+    /// The formats and rules that are in force. It never decreases.
+    #[serde(default, skip_serializing_if = "FeatureLevel::is_initial")]
+    pub feature_level: FeatureLevel,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -155,6 +158,8 @@ pub enum Command {
     ForgetServer { server: ServerId, run: Incarnation },
     /// Changes rows of the catalog, which is no part of this state.
     ChangeCatalog { commits: Vec<Commit> },
+    /// Raises the feature level, if it is lower. Propose it only when every master supports `level`.
+    RaiseFeatureLevel { level: FeatureLevel },
 }
 
 /// One volume that is deleted.
@@ -231,6 +236,7 @@ impl Default for ClusterState {
             moves: BTreeMap::new(),
             forgotten: BTreeMap::new(),
             catalog: 0,
+            feature_level: FeatureLevel::INITIAL,
         }
     }
 }
@@ -325,6 +331,10 @@ impl ClusterState {
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
             Command::ChangeCatalog { .. } => Ok(Outcome::Committed { made: Vec::new() }),
+            Command::RaiseFeatureLevel { level } => {
+                self.feature_level = self.feature_level.max(*level);
+                Ok(Outcome::Changed { ids: Vec::new() })
+            }
         };
         applied.unwrap_or_else(|refusal| Outcome::Refused { refusal })
     }

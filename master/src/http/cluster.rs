@@ -9,8 +9,8 @@ use axum::{
     routing::{get, post},
 };
 use dulse_shared::wire::{
-    ChangeCopies, ChangeMasters, Code, CopiesChanged, Heartbeat, HeartbeatAnswer, Masters, Problem,
-    RecoveryReport, StartRecovery, Warning, Watch, WatchAnswer,
+    ChangeCopies, ChangeMasters, Code, CopiesChanged, FeatureLevel, Heartbeat, HeartbeatAnswer,
+    Masters, Problem, RecoveryReport, ServerLevels, StartRecovery, Warning, Watch, WatchAnswer,
 };
 
 use super::{
@@ -37,6 +37,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route("/admin/recover", post(recover))
         .route("/admin/masters", get(masters).post(change_masters))
         .route("/admin/copies", post(change_copies))
+        .route(ServerLevels::ROUTE, get(levels))
         .route("/watch", get(watch))
         .route("/lookup", get(lookup::lookup))
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
@@ -62,6 +63,11 @@ async fn grow(
     let call = parsed(body, "growth")?;
     state.cluster.log.require_leadership()?;
     leader::grow(&state.assigner, &call).await.map(Json)
+}
+
+async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
+    let active = state.cluster.log.read(|state| state.feature_level);
+    Json(ServerLevels { active, supported: FeatureLevel::HIGHEST })
 }
 
 async fn masters(State(state): State<HttpState>) -> Json<Masters> {

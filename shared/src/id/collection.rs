@@ -21,6 +21,11 @@ impl Collection {
     pub fn is_default(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// Whether this is the collection in which S3 stores its objects.
+    pub fn is_s3(&self) -> bool {
+        self.as_str() == "s3"
+    }
 }
 
 impl Default for Collection {

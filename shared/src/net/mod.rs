@@ -5,6 +5,8 @@ pub mod cluster_identity;
 pub mod cluster_secret;
 mod cluster_trust;
 pub mod connection_threads;
+pub mod feature_level;
+pub mod gateway;
 pub mod incoming;
 pub mod listening;
 pub mod metrics;

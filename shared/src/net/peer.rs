@@ -25,7 +25,10 @@ use tokio::time::timeout;
 use self::connector::Connector;
 pub use super::cluster_trust::Distrust;
 use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
-use crate::wire::{Code, ProblemBody, bounded_sentence};
+use crate::wire::{Code, FeatureLevel, ProblemBody, bounded_sentence};
+
+/// The request header with the highest feature level that the caller supports.
+pub(super) const LEVEL_HEADER: &str = "dulse-feature-level";
 
 /// An unused connection is closed by then, before the other side does it.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
@@ -243,6 +246,7 @@ impl PeerClient {
         let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
         let uri = Uri::try_from(self.url(address, path));
         *request.uri_mut() = uri.map_err(|error| no_request(address, &error))?;
+        request.headers_mut().insert(LEVEL_HEADER, FeatureLevel::HIGHEST.0.into());
         self.http.request(request).await.map_err(|error| self.no_response(address, &error))
     }
 

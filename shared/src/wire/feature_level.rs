@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::{Code, Problem};
+
 /// New formats and rules start at a level, so that mixed versions cannot diverge. It never decreases.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -16,6 +18,23 @@ impl FeatureLevel {
     pub const PROTECTED_S3: Self = Self(2);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::PROTECTED_S3;
+
+    /// Whether this is the level that stored formats omit.
+    pub fn is_initial(&self) -> bool {
+        *self == Self::INITIAL
+    }
+
+    /// Refuses `who`, which supports levels up to `supported`, if it is too old for a cluster at this level.
+    pub fn admit(self, who: impl fmt::Display, supported: Self) -> Result<(), Problem> {
+        if supported >= self {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster is at feature level {self}, but {who} supports only level {supported}: \
+             upgrade it to a newer dulse"
+        );
+        Err(Problem::new(Code::Forbidden, message))
+    }
 }
 
 impl Default for FeatureLevel {
@@ -28,4 +47,43 @@ impl fmt::Display for FeatureLevel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
+}
+
+/// A message with the sender's active feature level beside its fields. Older builds ignore the level.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct WithLevel<T> {
+    /// The message.
+    #[serde(flatten)]
+    pub message: T,
+    /// The level in force at the sender.
+    #[serde(default)]
+    pub feature_level: FeatureLevel,
+}
+
+/// The feature levels of one master or volume server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ServerLevels {
+    /// The level that it enforces.
+    pub active: FeatureLevel,
+    /// The highest level that its build supports.
+    pub supported: FeatureLevel,
+}
+
+impl ServerLevels {
+    /// `GET` on any cluster port.
+    pub const ROUTE: &str = "/feature-level";
+}
+
+/// The result of finalizing an upgrade.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FinalizedUpgrade {
+    /// The cluster's level before.
+    pub previous_level: FeatureLevel,
+    /// Its level now.
+    pub feature_level: FeatureLevel,
+}
+
+impl FinalizedUpgrade {
+    /// `POST` on the leader's cluster port.
+    pub const ROUTE: &str = "/admin/finalize-upgrade";
 }

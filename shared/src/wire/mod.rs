@@ -27,7 +27,7 @@ pub use cluster::{
 };
 pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};
-pub use feature_level::FeatureLevel;
+pub use feature_level::{FeatureLevel, FinalizedUpgrade, ServerLevels, WithLevel};
 pub use heartbeat::{
     DirReport, ForeignVolume, Heartbeat, HeartbeatAnswer, LEASE, MAX_UNSERVED, RefusedVolume,
     UnservedVolume, VolumeReport, Warning, bounded_sentence,

@@ -1,0 +1,20 @@
+//! `dulse cluster finalize-upgrade`: raises the cluster's feature level.
+
+use dulse_shared::wire::FinalizedUpgrade;
+
+use super::{Outcome, say};
+use crate::{client::Client, error::ClientError};
+
+/// Finalizes the upgrade and prints the resulting level.
+pub async fn finalize_upgrade(client: &Client, json: bool) -> Result<Outcome, ClientError> {
+    let finalized = client.finalize_upgrade().await?;
+    let FinalizedUpgrade { previous_level, feature_level } = finalized;
+    if json {
+        say::json(&finalized)?;
+    } else if previous_level == feature_level {
+        say::data(&format!("the cluster is already at feature level {feature_level}"))?;
+    } else {
+        say::data(&format!("raised the feature level from {previous_level} to {feature_level}"))?;
+    }
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,25 @@
+//! How servers learn which feature levels their peers support.
+
+use std::time::Duration;
+
+use http::HeaderMap;
+
+use super::peer::{LEVEL_HEADER, PeerClient, PeerError};
+use crate::wire::{Code, FeatureLevel, ServerLevels};
+
+/// A server answers from memory.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The highest level that the sender of a request supports. [`PeerClient`] states it in every request.
+pub fn caller_level(headers: &HeaderMap) -> FeatureLevel {
+    let stated = headers.get(LEVEL_HEADER).and_then(|value| value.to_str().ok()?.parse().ok());
+    stated.map_or(FeatureLevel::INITIAL, FeatureLevel)
+}
+
+/// Asks the server with this cluster port for its levels. A build without the route is at the first.
+pub async fn fetch_levels(peers: &PeerClient, address: &str) -> Result<ServerLevels, PeerError> {
+    match peers.fetch(address, ServerLevels::ROUTE, TIMEOUT).await {
+        Err(PeerError::Refused { code: Some(Code::NoRoute), .. }) => Ok(ServerLevels::default()),
+        answer => answer,
+    }
+}
