@@ -225,6 +225,8 @@ pub(crate) struct ClusterArgs {
     /// [default: this one alone].
     #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
     pub(crate) peers: Vec<ServerAddress>,
+    #[command(flatten)]
+    pub(crate) raft: crate::role::RaftArgs,
 }
 
 /// How a volume server keeps volumes.

@@ -4,8 +4,11 @@
 
 #![deny(missing_docs)]
 
+pub mod checksum;
 mod contract;
 mod memory;
+pub mod protocol;
+pub mod row_stream;
 
 pub use contract::{Catalog, CommitOutcome, Export};
 pub use dulse_shared::wire::{Commit, FeatureLevel, Fold, Item, Page, Problem, Row, Scan};

@@ -2,17 +2,26 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use dulse_catalog::{
+    Catalog, CommitOutcome, Export,
+    protocol::{self, Salvage, may_be_applied},
+    row_stream::read_export,
+};
 use dulse_shared::{
     id::{Collection, NeedleKey, VolumeId},
-    wire::{Commit, DescribedNeedles, HeldVolumes, Page, Row, Scan},
+    net::peer::PeerError,
+    wire::{Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan},
 };
+use futures_util::future::BoxFuture;
 
-use crate::{client::Client, error::ClientError};
+use crate::{client::Client, error::ClientError, masters_work::is_for_another};
 
 /// A page of rows comes from a file.
 const READ_LIMIT: Duration = Duration::from_secs(5);
 /// A commit waits for others, and for disks.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
+/// A salvage rewrites the whole catalog.
+const SALVAGE_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// A volume server reads a file for each volume, or a record for each needle.
 const LIST_LIMIT: Duration = Duration::from_secs(60);
@@ -31,19 +40,29 @@ impl From<Client> for S3Catalog {
 }
 
 impl S3Catalog {
-    /// The rows that have these keys, in their order.
+    /// The rows that have these keys, in their order, all from one state.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, ClientError> {
-        self.0.post_to_the_leader("/leader/catalog/rows", &keys, READ_LIMIT).await
+        self.0.post_to_the_leader(protocol::ROWS, &keys, READ_LIMIT).await
     }
 
     /// Rows in the order of their keys.
     pub async fn scan(&self, scan: &Scan) -> Result<Page, ClientError> {
-        self.0.post_to_the_leader("/leader/catalog/scan", scan, READ_LIMIT).await
+        self.0.post_to_the_leader(protocol::SCAN, scan, READ_LIMIT).await
     }
 
-    /// Makes a commit, if all that it rests on is so; whether it did. After an error nobody knows.
+    /// Applies a commit if its conditions hold, and returns whether they did. It is never resent once it
+    /// may have arrived. [`Catalog::commit`] also tells whether it may be applied despite an error.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, ClientError> {
-        self.0.post_to_the_leader("/leader/catalog/commit", commit, COMMIT_LIMIT).await
+        let (peers, path) = (self.0.peers(), protocol::COMMIT);
+        let post =
+            |address: String| async move { peers.post(&address, path, commit, COMMIT_LIMIT).await };
+        self.0.call_leader(post, |error| is_for_another(error) && !may_be_applied(error)).await
+    }
+
+    /// Puts a damaged catalog back into service with the rows that verify, if no master has a healthy
+    /// one. Returns `None` if the catalog is healthy, or the leader is too old to detect damage.
+    pub async fn salvage(&self) -> Result<Option<Salvage>, ClientError> {
+        default_if_no_route(self.0.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await)
     }
 
     /// The volumes of a collection on the servers that are there.
@@ -79,4 +98,63 @@ impl S3Catalog {
         }
         Err(last)
     }
+}
+
+impl Catalog for S3Catalog {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(async { self.rows(keys).await.map_err(problem) })
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(async { Self::scan(self, scan).await.map_err(problem) })
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async {
+            protocol::commit_outcome(Self::commit(self, commit).await.map_err(
+                |error| match error {
+                    ClientError::Peer(error) if may_be_applied(&error) => {
+                        protocol::unknown_outcome(error)
+                    }
+                    error => problem(error),
+                },
+            ))
+        })
+    }
+
+    /// Fails with [`Code::NoRoute`] if the leader is too old to export.
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async {
+            let (peers, path) = (self.0.peers(), protocol::EXPORT);
+            let download = |address: String| async move { peers.download(&address, path).await };
+            let body = self.0.call_leader(download, is_for_another).await.map_err(|error| {
+                let outdated = "the leader is too old to export the catalog: upgrade the masters";
+                if is_no_route(&error) {
+                    Problem::new(Code::NoRoute, outdated)
+                } else {
+                    problem(error)
+                }
+            })?;
+            read_export(body.into_data_stream()).await
+        })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async {
+            let level = self.0.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
+            default_if_no_route(level).map_err(problem)
+        })
+    }
+}
+
+fn problem(error: ClientError) -> Problem {
+    Problem::new(error.code().unwrap_or(Code::NoLeader), error.to_string())
+}
+
+fn is_no_route(error: &ClientError) -> bool {
+    matches!(error, ClientError::Peer(PeerError::Refused { status: 404, .. }))
+}
+
+fn default_if_no_route<T: Default>(result: Result<T, ClientError>) -> Result<T, ClientError> {
+    result.or_else(|error| if is_no_route(&error) { Ok(T::default()) } else { Err(error) })
 }

@@ -63,15 +63,22 @@ impl Client {
         body: &Q,
         limit: Duration,
     ) -> Result<A, ClientError> {
-        let known = self.leader().lock().take();
+        let post =
+            |address: String| async move { self.peers().post(&address, route, body, limit).await };
+        self.call_leader(post, is_for_another).await
+    }
+
+    /// Calls the leader's cluster address, and looks for another leader after a retryable error.
+    pub(crate) async fn call_leader<A, F: Future<Output = Result<A, PeerError>>>(
+        &self,
+        call: impl Fn(String) -> F,
+        is_retryable: impl Fn(&PeerError) -> bool,
+    ) -> Result<A, ClientError> {
+        let known = self.leader().lock().clone();
         if let Some(address) = known {
-            match self.peers().post(&address, route, body, limit).await {
-                Ok(answer) => {
-                    *self.leader().lock() = Some(address);
-                    return Ok(answer);
-                }
-                Err(error) if is_for_another(&error) => {}
-                Err(error) => return Err(error.into()),
+            match call(address).await.inspect_err(|_| *self.leader().lock() = None) {
+                Err(error) if is_retryable(&error) => {}
+                done => return Ok(done?),
             }
         }
         let mut backoff = Backoff::default();
@@ -82,12 +89,12 @@ impl Client {
             let named = self.masters().cluster_addresses();
             let mut last = ClientError::NoMasters;
             for address in leader.map(|leader| leader.cluster()).into_iter().chain(named) {
-                match self.peers().post(&address, route, body, limit).await {
+                match call(address.clone()).await {
                     Ok(answer) => {
                         *self.leader().lock() = Some(address);
                         return Ok(answer);
                     }
-                    Err(error) if is_for_another(&error) => last = error.into(),
+                    Err(error) if is_retryable(&error) => last = error.into(),
                     Err(error) => return Err(error.into()),
                 }
             }
@@ -97,7 +104,8 @@ impl Client {
     }
 }
 
-fn is_for_another(error: &PeerError) -> bool {
+/// Whether the call did not reach a leader.
+pub(crate) fn is_for_another(error: &PeerError) -> bool {
     match error {
         PeerError::Unreachable { source, .. } => source.is_connect(),
         PeerError::Distrust { .. } => true,

@@ -6,12 +6,13 @@
 use dulse_shared::{
     id::ClusterId,
     net::address::ServerAddress,
-    wire::{ChangeMasters, Code, MasterReport, Problem},
+    wire::{ChangeMasters, Code, MasterReport, Problem, Row},
 };
 use futures_util::{FutureExt, future::BoxFuture};
 
 use crate::{
     cluster_state::{ClusterState, Command, Outcome},
+    health::Finding,
     raft::{Leadership, ProposeError, Raft},
 };
 
@@ -50,6 +51,16 @@ pub(crate) trait ClusterLog: Send + Sync {
     /// What keeps the masters from coming together, as far as this one knows.
     fn obstacle(&self) -> Option<String> {
         None
+    }
+
+    /// A row of this master's own catalog, which may lag. `None` if it is absent or unreadable.
+    fn catalog_row(&self, _key: &str) -> Option<Row> {
+        None
+    }
+
+    /// What is wrong with the masters' replication or catalogs.
+    fn findings(&self) -> Vec<Finding> {
+        Vec::new()
     }
 
     /// A volume server of `cluster` reported while this master is in no cluster.
@@ -100,6 +111,10 @@ impl ClusterLog for Raft {
 
     fn obstacle(&self) -> Option<String> {
         Self::obstacle(self)
+    }
+
+    fn catalog_row(&self, key: &str) -> Option<Row> {
+        self.catalog.rows(&[key.to_owned()]).ok()?.pop()?
     }
 
     fn hear_cluster(&self, server: &str, cluster: ClusterId) {
@@ -153,6 +168,7 @@ impl dyn ClusterLog {
     }
 }
 
+/// For commands that are safe to repeat. Catalog commits are not, and have their own mapping.
 impl From<ProposeError> for Problem {
     fn from(error: ProposeError) -> Self {
         let code = match error {

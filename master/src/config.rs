@@ -1,11 +1,14 @@
 //! What a master is told when it starts.
 
-use std::{path::PathBuf, time::Duration};
+use std::{num::NonZeroU32, path::PathBuf, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, ReplicaPlacement},
     net::{address::ServerAddress, listening::Listening},
 };
+
+/// Keeps the log in memory, and its replay at start, small.
+const SNAPSHOT_ENTRIES: NonZeroU32 = NonZeroU32::new(5_000).unwrap();
 
 /// Settings of a master; the command line fills them in.
 #[derive(Clone, Debug)]
@@ -32,6 +35,34 @@ pub struct MasterConfig {
     pub repair_delay: Duration,
     /// The largest needle, in bytes.
     pub max_needle_bytes: u64,
+}
+
+/// Optional settings of a master. Start from the default and set fields.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct MasterOptions {
+    /// Log entries between two snapshots. A fifth as many are kept before the latest snapshot.
+    pub snapshot_entries: NonZeroU32,
+    /// The longest wait before a follower calls an election. `None` derives it from measured latency.
+    pub election_timeout: Option<Duration>,
+    /// Time between the leader's heartbeats. `None` is a sixth of the election timeout.
+    pub heartbeat_interval: Option<Duration>,
+    /// Time between two scrubs of the catalog file. Zero scrubs only at start.
+    pub scrub_interval: Duration,
+    /// Closes the unauthenticated fid API.
+    pub s3_only: bool,
+}
+
+impl Default for MasterOptions {
+    fn default() -> Self {
+        Self {
+            snapshot_entries: SNAPSHOT_ENTRIES,
+            election_timeout: None,
+            heartbeat_interval: None,
+            scrub_interval: Duration::from_secs(3_600),
+            s3_only: false,
+        }
+    }
 }
 
 /// Volumes beside a master, of a cluster that it may have forgotten.

@@ -122,9 +122,17 @@ pub(crate) fn judge(
         );
         findings.push(Finding::new(Verdict::AtRisk, "CONTRADICTION", sentence));
     }
-    findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
-    let verdict = findings.iter().map(|finding| finding.verdict).max();
-    Health { verdict: verdict.unwrap_or(Verdict::Healthy), findings }
+    Health { verdict: Verdict::Healthy, findings: Vec::new() }.with(findings)
+}
+
+impl Health {
+    /// Adds findings, and updates the order and the verdict.
+    pub(crate) fn with(mut self, findings: impl IntoIterator<Item = Finding>) -> Self {
+        self.findings.extend(findings);
+        self.findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
+        self.verdict = self.findings.first().map_or(Verdict::Healthy, |finding| finding.verdict);
+        self
+    }
 }
 
 impl Finding {

@@ -2,7 +2,7 @@
 //!
 //! While no master leads, a request waits for the next leader, which comes within a second unless
 //! too few masters are left. A leader that does not answer is given up as soon as another one is
-//! known. Asking twice is harmless: keys that nobody hears of are never handed out again.
+//! known. Assigning twice is harmless: keys that nobody hears of are never handed out again.
 
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub(crate) const GROW: &str = "/leader/grow";
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 /// Between two looks at who leads.
 const LOOK_PAUSE: Duration = Duration::from_millis(10);
+/// A leader that handed over still responds to the requests that it took before.
+const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
 /// An assign that makes a layout grow takes up to ten seconds.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(12);
 /// A thousand volumes are made, a few at a time.
@@ -95,6 +97,7 @@ pub(crate) async fn assign_anywhere(
 }
 
 /// Does `here` what is asked if this master leads; else asks the leader, at `path`, with `body`.
+/// Only for requests that are safe to repeat.
 pub(crate) async fn at_leader<Q, A, F>(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -108,15 +111,40 @@ where
     A: DeserializeOwned,
     F: Future<Output = Result<A, Problem>>,
 {
+    let body = &body;
+    let there = |leader: ServerAddress| async move {
+        let (address, body) = (leader.cluster(), body());
+        tokio::select! {
+            answer = peers.post(&address, path, &body, limit) => {
+                answer.map_err(|error| not_answered(&leader, error))
+            }
+            () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
+        }
+    };
+    route_to_leader(cluster, here, there).await
+}
+
+/// Calls `here` if this master leads, else `there` with the leader. Retries across an election for as
+/// long as they fail with [`Code::NoLeader`].
+pub(crate) async fn route_to_leader<A, H, T>(
+    cluster: &Cluster,
+    here: impl Fn() -> H,
+    there: impl Fn(ServerAddress) -> T,
+) -> Result<A, Problem>
+where
+    H: Future<Output = Result<A, Problem>>,
+    T: Future<Output = Result<A, Problem>>,
+{
     let mut deadline = None;
     loop {
         let done = if cluster.log.is_elected() {
             here().await
+        } else if let Leadership { leader: Some(leader), is_leader: false, .. } =
+            cluster.log.leadership()
+        {
+            there(leader).await
         } else {
-            tokio::select! {
-                answer = ask_leader(cluster, peers, path, &body, limit) => answer,
-                () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
-            }
+            Err(cluster.log.not_leading(None))
         };
         if !matches!(&done, Err(problem) if problem.code == Code::NoLeader) {
             return done;
@@ -129,18 +157,12 @@ where
     }
 }
 
-/// The leader's answer; [`Code::NoLeader`] if there is none, or it is gone.
-async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
-    cluster: &Cluster,
-    peers: &PeerClient,
-    path: &str,
-    body: impl FnOnce() -> Q,
-    limit: Duration,
-) -> Result<A, Problem> {
-    let Leadership { leader, is_leader, .. } = cluster.log.leadership();
-    let leader = leader.filter(|_| !is_leader).ok_or_else(|| cluster.log.not_leading(None))?;
-    let answer = peers.post(&leader.cluster(), path, &body(), limit).await;
-    answer.map_err(|error| not_answered(&leader, error))
+/// Resolves a little after a master other than `leader` is known to lead.
+pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
+    while cluster.log.leadership().leader.is_none_or(|known| known == *leader) {
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+    tokio::time::sleep(LAST_RESPONSE_WAIT).await;
 }
 
 /// Resolves when the present leader is not known to lead any more.
@@ -151,7 +173,7 @@ async fn another_leads(cluster: &Cluster) {
     }
 }
 
-fn not_answered(leader: &ServerAddress, error: PeerError) -> Problem {
+pub(crate) fn not_answered(leader: &ServerAddress, error: PeerError) -> Problem {
     match error {
         // It stops, or found out that it leads no more.
         PeerError::Refused { code: Some(Code::NotReady), message, .. } => {

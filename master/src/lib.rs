@@ -43,7 +43,7 @@ mod volume_layout;
 mod watch;
 
 pub use catalog::CatalogService;
-pub use config::{MasterConfig, VolumesBeside};
+pub use config::{MasterConfig, MasterOptions, VolumesBeside};
 pub use error::MasterStartError;
 pub use placement::check_copies;
 pub use server::Master;

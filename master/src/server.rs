@@ -28,7 +28,7 @@ use crate::{
     assign::Assigner,
     catalog::CatalogService,
     cluster::Cluster,
-    config::MasterConfig,
+    config::{MasterConfig, MasterOptions},
     error::MasterStartError,
     executor::Executor,
     gauges::Gauges,
@@ -56,13 +56,24 @@ pub struct Master {
     raft: Raft,
     catalog: CatalogService,
     door: Router,
-    http: HttpState,
+    pub(crate) http: HttpState,
 }
 
 impl Master {
     /// Takes the ports and the data directory, opens the agreed state and serves.
     pub async fn start(
         config: MasterConfig,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, MasterStartError> {
+        Self::start_with(config, MasterOptions::default(), clock, metrics, tasks).await
+    }
+
+    /// Like [`Master::start`], with options.
+    pub async fn start_with(
+        config: MasterConfig,
+        options: MasterOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
@@ -81,6 +92,7 @@ impl Master {
             // Of its own: connections belong to the threads that opened them.
             client: PeerClient::new(identity),
             beside: config.beside.clone(),
+            options,
         };
         let client = PeerClient::new(identity);
         let raft = Raft::start(raft_config, tasks).await?;

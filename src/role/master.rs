@@ -2,7 +2,7 @@
 
 use std::{num::NonZeroU64, path::PathBuf};
 
-use dulse_master::{Master, MasterConfig, MasterStartError};
+use dulse_master::{Master, MasterConfig, MasterOptions, MasterStartError};
 use dulse_shared::{
     clock::Clock,
     id::ReplicaPlacement,
@@ -32,16 +32,20 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
     };
     let listening = listening::among(&args.cluster.peers, args.port, &args.listen)?;
     let config = master_config(dir, ports, &listening, &args.cluster);
-    lifetime::run(listening.tls.clone(), async |tasks| start(config, &listening, tasks).await)
+    let options = args.cluster.raft.options();
+    lifetime::run(listening.tls.clone(), async |tasks| {
+        start(config, options, &listening, tasks).await
+    })
 }
 
 async fn start(
     config: MasterConfig,
+    options: MasterOptions,
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<Running, Exit> {
     let (dir, replication) = (config.dir.clone(), config.default_replication);
-    let master = start_master(config, &Metrics::default(), tasks).await?;
+    let master = start_master(config, options, &Metrics::default(), tasks).await?;
     master.ready().await;
     let url = listening::url(listening, master.public_address());
     let mut ready = ReadyText::default();
@@ -87,10 +91,11 @@ fn replication(args: &ClusterArgs) -> ReplicaPlacement {
 
 pub(super) async fn start_master(
     config: MasterConfig,
+    options: MasterOptions,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<Master, Exit> {
-    Master::start(config, Clock::System, metrics.clone(), tasks).await.map_err(
+    Master::start_with(config, options, Clock::System, metrics.clone(), tasks).await.map_err(
         |error| match error {
             MasterStartError::NotAmongPeers { .. } => Exit::Usage(one_line(&error)),
             _ => Exit::Failed(one_line(&error)),

@@ -3,6 +3,7 @@
 mod lifetime;
 mod listening;
 mod master;
+mod raft_args;
 mod ready;
 mod server;
 mod volume;
@@ -10,6 +11,7 @@ mod volume;
 pub(crate) use lifetime::{Running, Signals, run};
 pub(crate) use listening::{from_args, url};
 pub(crate) use master::run_master;
+pub(crate) use raft_args::RaftArgs;
 pub(crate) use ready::ReadyText;
 pub(crate) use server::run_server;
 pub(crate) use volume::run_volume;

@@ -72,7 +72,7 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let master =
         master_config(plan.dir.join("master"), plan.master, &plan.listening, &plan.args.cluster);
     let master = MasterConfig { beside, ..master };
-    let master = start_master(master, &metrics, tasks).await?;
+    let master = start_master(master, plan.args.cluster.raft.options(), &metrics, tasks).await?;
     let place = VolumePlace {
         dirs: plan.volume_dirs,
         port: plan.args.volume_port,

@@ -4,8 +4,10 @@
 //! `catalog.redb` ([`file`]) some time later, always up to one position in the log: a start goes on
 //! from there with the log, and the log is kept until then.
 
+mod commit_queue;
 mod file;
 mod merge;
+mod routes;
 mod rows;
 mod service;
 #[cfg(test)]

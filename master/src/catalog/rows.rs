@@ -42,7 +42,7 @@ struct Inner {
     file: OnceLock<CatalogFile>,
     changed: RwLock<Changed>,
     /// Held while an entry of the log is applied: the file gets all of it or nothing.
-    applying: Mutex<()>,
+    applying: RwLock<()>,
     /// Held while the file is written; whether that failed once.
     writing: Mutex<bool>,
 }
@@ -76,13 +76,25 @@ impl Catalog {
         let applied = file.as_ref().map_or(Ok(0), CatalogFile::applied)?;
         let changed = RwLock::new(Changed { applied, ..Changed::default() });
         let file = file.map_or_else(OnceLock::new, OnceLock::from);
-        let (applying, writing) = (Mutex::default(), Mutex::default());
+        let (applying, writing) = (RwLock::default(), Mutex::default());
         Ok(Self(Arc::new(Inner { path, file, changed, applying, writing })))
     }
 
     /// The last entry of the log that changed rows here.
     pub(crate) fn applied(&self) -> u64 {
         self.0.changed.read().applied
+    }
+
+    /// Rows of one state.
+    pub(crate) fn rows(&self, keys: &[String]) -> io::Result<Vec<Option<Row>>> {
+        let _whole = self.0.applying.read();
+        keys.iter().map(|key| self.row(key)).collect()
+    }
+
+    /// A scan between two log entries.
+    pub(crate) fn scan_applied(&self, scan: &Scan) -> io::Result<Page> {
+        let _whole = self.0.applying.read();
+        self.scan(scan)
     }
 
     /// One row.
@@ -142,7 +154,7 @@ impl Catalog {
 
     /// Applies an entry of the log; for each commit whether it was made.
     pub(crate) fn apply(&self, entry: u64, commits: &[Commit]) -> io::Result<Vec<bool>> {
-        let _whole = self.0.applying.lock();
+        let _whole = self.0.applying.write();
         if entry <= self.applied() {
             // The file had it when it was opened, and nobody waits for an answer any more.
             return Ok(vec![false; commits.len()]);
@@ -200,7 +212,7 @@ impl Catalog {
             return Err(io::Error::other("an earlier write failed"));
         }
         let (rows, applied) = {
-            let _whole = applying.lock();
+            let _whole = applying.write();
             let changed = changed.read();
             let rows = changed.rows.iter().map(|(key, change)| Ok((key.clone(), change.clone())));
             (rows.collect::<Vec<_>>(), changed.applied)
@@ -230,7 +242,7 @@ impl Catalog {
         let _writing = writing.lock();
         if applied > self.applied() {
             self.file()?.write(rows, applied, true)?;
-            let _whole = applying.lock();
+            let _whole = applying.write();
             let mut changed = changed.write();
             changed.forget(applied);
             changed.applied = changed.applied.max(applied);

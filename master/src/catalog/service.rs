@@ -1,58 +1,34 @@
-//! The catalog, asked of any master: what the leader knows, and what it has the masters agree on.
+//! The embedded catalog back end. Any master takes a call, and the leader serves it.
 //!
-//! A read is as new as the last commit that anybody was told of, whoever led then: the leader makes sure
-//! that it leads still. Commits that wait while one is agreed on are agreed on together.
+//! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
+//! only while it has certainly reached no log.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
-use axum::{
-    Json, Router,
-    body::Bytes,
-    extract::{DefaultBodyLimit, State},
-    routing::post,
+use axum::body::Body;
+use dulse_catalog::{
+    CommitOutcome, Export,
+    protocol::{self, COMMIT, EXPORT, ROWS, SCAN, unknown_outcome},
+    row_stream::read_export,
 };
 use dulse_shared::{
-    net::{peer::PeerClient, tasks::Tasks},
-    wire::{Code, Commit, Page, Problem, Row, Scan},
+    net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
+    wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
-use serde::de::DeserializeOwned;
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::spawn_blocking,
-};
+use futures_util::future::BoxFuture;
+use tokio::task::spawn_blocking;
 
+use super::commit_queue::CommitQueue;
 use crate::{
     cluster::Cluster,
-    cluster_state::{Command, Outcome},
-    leader::at_leader,
+    leader::{at_leader, not_answered, route_to_leader, successor_leads},
     raft::Raft,
 };
 
-/// `POST` keys, answered by the row of each.
-const ROWS: &str = "/leader/catalog/rows";
-/// `POST` a [`Scan`], answered by a [`Page`].
-const SCAN: &str = "/leader/catalog/scan";
-/// `POST` a [`Commit`], answered by whether it was made.
-const COMMIT: &str = "/leader/catalog/commit";
-
-/// Another master answers a read within this time.
+/// The leader returns a read within this time.
 const READ_LIMIT: Duration = Duration::from_secs(5);
 /// And a commit, which may wait for others.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
-/// Commits that wait; one more is refused.
-const MAX_WAITING: usize = 4_096;
-/// Bytes of text that are agreed on together, in JSON less than an entry of the log may have.
-const BATCH_BYTES: usize = 128 << 10;
-/// Between two looks whether the catalog's file has caught up.
-const CROWDED_PAUSE: Duration = Duration::from_millis(20);
-/// The longest commit.
-const MAX_COMMIT_BYTES: usize = 128 << 10;
 
 /// The catalog as any master has it. Cheap to clone.
 #[derive(Clone)]
@@ -62,10 +38,8 @@ struct Parts {
     raft: Raft,
     cluster: Arc<Cluster>,
     peers: PeerClient,
-    queue: mpsc::Sender<Waiting>,
+    queue: CommitQueue,
 }
-
-type Waiting = (Commit, oneshot::Sender<Result<bool, Problem>>);
 
 impl CatalogService {
     pub(crate) fn start(
@@ -74,18 +48,11 @@ impl CatalogService {
         peers: PeerClient,
         tasks: &Tasks,
     ) -> Self {
-        let (queue, waiting) = mpsc::channel(MAX_WAITING);
-        let (agreeing, inner) = (agree(raft.clone(), waiting), tasks.clone());
-        tasks.spawn("catalog", async move {
-            tokio::select! {
-                () = agreeing => {}
-                () = inner.stopped() => {}
-            }
-        });
+        let queue = CommitQueue::start(raft.clone(), tasks);
         Self(Arc::new(Parts { raft, cluster, peers, queue }))
     }
 
-    /// The rows that have these keys, in their order.
+    /// The rows that have these keys, in their order, all from one state.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         let here = || self.rows_here(keys);
         at_leader(&self.0.cluster, &self.0.peers, ROWS, || keys, READ_LIMIT, here).await
@@ -97,131 +64,103 @@ impl CatalogService {
         at_leader(&self.0.cluster, &self.0.peers, SCAN, || scan, READ_LIMIT, here).await
     }
 
-    /// Makes a commit, if all that it rests on is so; whether it did. After an error nobody knows: see whether
-    /// the rows say what they should.
+    /// Applies a commit if its conditions hold, and returns whether they did. After
+    /// [`Code::WriteUnknown`] it may still be applied; after any other error it never is.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, Problem> {
-        let attempts = AtomicUsize::new(0);
-        let begin = || attempts.fetch_add(1, Ordering::Relaxed);
-        let here = || {
-            begin();
-            self.commit_here(commit.clone())
+        let here = || self.commit_here(commit.clone());
+        route_to_leader(&self.0.cluster, here, |leader| self.commit_at(leader, commit)).await
+    }
+
+    async fn commit_at(&self, leader: ServerAddress, commit: &Commit) -> Result<bool, Problem> {
+        let address = leader.cluster();
+        let response = tokio::select! {
+            response = self.0.peers.post(&address, COMMIT, commit, COMMIT_LIMIT) => response,
+            () = successor_leads(&self.0.cluster, &leader) => {
+                return Err(unknown_outcome("the leader changed"));
+            }
         };
-        let there = || {
-            begin();
-            commit
-        };
-        let Parts { cluster, peers, .. } = &*self.0;
-        let made = at_leader(cluster, peers, COMMIT, there, COMMIT_LIMIT, here).await?;
-        if !made && attempts.into_inner() > 1 {
-            // An attempt before may have changed the very rows that this one rests on.
-            let text = "a master died meanwhile: the change may have been made";
-            return Err(Problem::new(Code::WriteUnknown, text));
+        response.map_err(|error| match protocol::may_be_applied(&error) {
+            true => unknown_outcome(error),
+            false => not_answered(&leader, error),
+        })
+    }
+
+    async fn export_at(&self, leader: ServerAddress) -> Result<Body, Problem> {
+        let body = self.0.peers.download(&leader.cluster(), EXPORT).await;
+        body.map_err(|error| not_answered(&leader, error))
+    }
+
+    pub(super) fn raft(&self) -> &Raft {
+        &self.0.raft
+    }
+
+    /// Refuses unless this master is the elected leader of a founded cluster.
+    pub(super) fn require_election(&self) -> Result<(), Problem> {
+        let log = &self.0.cluster.log;
+        if !log.is_elected() {
+            return Err(log.not_leading(log.leadership().leader));
         }
-        Ok(made)
+        self.0.cluster.cluster_id().map(drop)
     }
 
-    /// Refuses what masters are asked that have no cluster yet, or none any more.
     async fn confirm(&self) -> Result<(), Problem> {
-        self.0.cluster.cluster_id()?;
-        self.0.raft.confirm_leadership().await?;
-        Ok(())
+        self.require_election()?;
+        Ok(self.0.raft.confirm_leadership().await?)
     }
 
-    async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
+    pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         self.confirm().await?;
-        keys.iter()
-            .map(|key| self.0.raft.catalog.row(key))
-            .collect::<Result<_, _>>()
-            .map_err(unreadable)
+        self.0.raft.catalog.rows(keys).map_err(unreadable)
     }
 
-    async fn scan_here(&self, scan: Scan) -> Result<Page, Problem> {
+    pub(super) async fn scan_here(&self, scan: Scan) -> Result<Page, Problem> {
         self.confirm().await?;
         let catalog = self.0.raft.catalog.clone();
-        let scanned = spawn_blocking(move || catalog.scan(&scan)).await;
+        let scanned = spawn_blocking(move || catalog.scan_applied(&scan)).await;
         let page = scanned.map_err(std::io::Error::from).flatten().map_err(unreadable)?;
         Ok(Page { now_ms: self.0.cluster.wall_ms(), ..page })
     }
 
-    async fn commit_here(&self, commit: Commit) -> Result<bool, Problem> {
-        self.0.cluster.cluster_id()?;
-        if text_bytes(&commit) > MAX_COMMIT_BYTES {
-            return Err(Problem::new(Code::TooLarge, "too many rows are changed at once"));
-        }
-        let (answer, answered) = oneshot::channel();
-        self.0.queue.try_send((commit, answer)).map_err(|_| {
-            Problem::new(Code::Overloaded, "too many objects are being changed at once: try again")
-        })?;
-        let stopped = |_| Problem::new(Code::NotReady, "this master is stopping");
-        answered.await.map_err(stopped)?
+    pub(super) async fn commit_here(&self, commit: Commit) -> Result<bool, Problem> {
+        self.require_election()?;
+        self.0.queue.submit(commit).await
     }
 
-    /// The routes for masters that do not lead, and for gateways.
-    pub(crate) fn routes(&self) -> Router {
-        Router::new()
-            .route(ROWS, post(rows))
-            .route(SCAN, post(scan))
-            .route(COMMIT, post(commit))
-            .layer(DefaultBodyLimit::max(4 * MAX_COMMIT_BYTES))
-            .with_state(self.clone())
+    pub(super) async fn export_here(&self) -> Result<Body, Problem> {
+        self.confirm().await?;
+        Ok(self.0.raft.catalog.send(FeatureLevel::HIGHEST))
     }
 }
 
-async fn rows(
-    State(service): State<CatalogService>,
-    body: Bytes,
-) -> Result<Json<Vec<Option<Row>>>, Problem> {
-    service.rows_here(&parsed::<Vec<String>>(&body)?).await.map(Json)
-}
+impl dulse_catalog::Catalog for CatalogService {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(self.rows(keys))
+    }
 
-async fn scan(State(service): State<CatalogService>, body: Bytes) -> Result<Json<Page>, Problem> {
-    service.scan_here(parsed(&body)?).await.map(Json)
-}
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(Self::scan(self, scan))
+    }
 
-async fn commit(State(service): State<CatalogService>, body: Bytes) -> Result<Json<bool>, Problem> {
-    service.commit_here(parsed(&body)?).await.map(Json)
-}
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async { protocol::commit_outcome(Self::commit(self, commit).await) })
+    }
 
-fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    serde_json::from_slice(body).map_err(|error| Problem::new(Code::BadRequest, error.to_string()))
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async {
+            let (here, there) = (|| self.export_here(), |leader| self.export_at(leader));
+            let body = route_to_leader(&self.0.cluster, here, there).await?;
+            read_export(body.into_data_stream()).await
+        })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async {
+            self.0.cluster.cluster_id()?;
+            Ok(self.0.raft.applied.feature_level())
+        })
+    }
 }
 
 fn unreadable(error: std::io::Error) -> Problem {
     Problem::new(Code::Internal, format!("the catalog cannot be read: {error}"))
-}
-
-fn text_bytes(commit: &Commit) -> usize {
-    let Commit { expect, expect_none, rows } = commit;
-    let value = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
-    expect.iter().map(|(key, _)| key.len()).sum::<usize>()
-        + expect_none.iter().map(|(from, to)| from.len() + to.len()).sum::<usize>()
-        + rows.iter().map(|(key, says)| key.len() + value(says)).sum::<usize>()
-}
-
-/// Has the masters agree on what waits, one entry of the log after the other.
-async fn agree(raft: Raft, mut waiting: mpsc::Receiver<Waiting>) {
-    while let Some((commit, answer)) = waiting.recv().await {
-        let mut bytes = text_bytes(&commit);
-        let (mut commits, mut answers) = (vec![commit], vec![answer]);
-        while bytes < BATCH_BYTES
-            && let Ok((commit, answer)) = waiting.try_recv()
-        {
-            bytes += text_bytes(&commit);
-            commits.push(commit);
-            answers.push(answer);
-        }
-        while raft.catalog.is_crowded() {
-            tokio::time::sleep(CROWDED_PAUSE).await;
-        }
-        let agreed = raft.proposals.propose(Command::ChangeCatalog { commits }).await;
-        for (at, answer) in answers.into_iter().enumerate() {
-            let made = match &agreed {
-                Ok(Outcome::Committed { made }) => Ok(made.get(at) == Some(&true)),
-                Ok(_) => Err(Problem::new(Code::Internal, "the catalog was not changed")),
-                Err(error) => Err(error.clone().into()),
-            };
-            // Who does not wait any more finds out by looking.
-            let _ = answer.send(made);
-        }
-    }
 }

@@ -212,12 +212,12 @@ async fn another_master_takes_all_rows_and_goes_on_from_there() {
     from.apply(7, &rows).unwrap();
     to.apply(3, &[put("of old".to_owned(), "gone")]).unwrap();
     from.write().unwrap();
-    to.receive(from.send()).await.unwrap();
+    to.receive(from.send(Default::default())).await.unwrap();
     assert_eq!(to.applied(), 7);
     let all = Scan { from: String::new(), to: "z".to_owned(), limit: 30_000, ..Scan::default() };
     assert!(to.scan(&all).unwrap() == from.scan(&all).unwrap());
     to.apply(8, &[put("later".to_owned(), "x")]).unwrap();
     // One that is behind changes nothing.
-    to.receive(from.send()).await.unwrap();
+    to.receive(from.send(Default::default())).await.unwrap();
     assert!(to.row("later").unwrap().is_some());
 }

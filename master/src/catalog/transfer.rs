@@ -5,6 +5,7 @@ use std::{io, sync::Arc};
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use dulse_catalog::{FeatureLevel, row_stream::RowWriter};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::{sync::mpsc, task::spawn_blocking};
 
@@ -22,12 +23,12 @@ type Line = (Arc<str>, u64, Arc<str>);
 
 impl Catalog {
     /// All rows, as they are sent.
-    pub(crate) fn send(&self) -> Body {
+    pub(crate) fn send(&self, level: FeatureLevel) -> Body {
         let (pieces, taken) = mpsc::channel(PIECES);
         let catalog = self.clone();
         // It ends when nobody takes any more.
         drop(spawn_blocking(move || {
-            if let Err(error) = catalog.send_to(&pieces) {
+            if let Err(error) = catalog.send_to(&pieces, level) {
                 // Whoever is gone needs no reason.
                 let _ = pieces.blocking_send(Err(error));
             }
@@ -36,21 +37,26 @@ impl Catalog {
         Body::from_stream(pieces)
     }
 
-    fn send_to(&self, pieces: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
+    fn send_to(
+        &self,
+        pieces: &mpsc::Sender<io::Result<Bytes>>,
+        level: FeatureLevel,
+    ) -> io::Result<()> {
+        self.write()?;
         let (applied, rows) = self.whole()?;
-        let mut piece = format!("{applied}\n").into_bytes();
+        let mut writer = match level {
+            FeatureLevel::INITIAL => RowWriter::without_end_marker(applied)?,
+            _ => RowWriter::new(applied)?,
+        };
         let rows = rows.map(|rows| rows.range::<&str>(..)).transpose();
         for row in rows.map_err(failed)?.into_iter().flatten() {
             let (key, value) = row.map_err(failed)?;
-            let (revision, value) = value.value();
-            serde_json::to_writer(&mut piece, &(key.value(), revision, value))?;
-            piece.push(b'\n');
-            if piece.len() >= PIECE_BYTES {
-                let piece = std::mem::take(&mut piece).into();
+            writer.push(key.value(), &super::file::row(value.value()))?;
+            if let Some(piece) = writer.take(PIECE_BYTES) {
                 pieces.blocking_send(Ok(piece)).map_err(io::Error::other)?;
             }
         }
-        pieces.blocking_send(Ok(piece.into())).map_err(io::Error::other)
+        pieces.blocking_send(writer.finish()).map_err(io::Error::other)
     }
 
     /// Takes the rows that another master sends, unless there are later ones here.

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::{id::ClusterId, net::address::ServerAddress};
+use dulse_shared::{id::ClusterId, net::address::ServerAddress, wire::FeatureLevel};
 use openraft::{Config, ConfigError, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;
 use tokio::task::JoinError;
@@ -38,16 +38,12 @@ use super::{
 use crate::{
     catalog::{CATALOG_FILE, Catalog},
     cluster_state::Command,
+    config::MasterOptions,
 };
 
 /// A leader without a quorum falls silent and shows itself in turns of this length, so that its
 /// heartbeats cannot keep followers from electing another for ever.
 const QUORUM_LOSS_PROBE: Duration = Duration::from_secs(1);
-/// A snapshot is taken after this many entries: it costs one write of the whole state, the log
-/// in memory and the replay at start stay small.
-const ENTRIES_PER_SNAPSHOT: u64 = 5_000;
-/// Entries kept behind a snapshot, for followers that are only a little late.
-const ENTRIES_KEPT: u64 = 1_000;
 /// Entries in one request: with the size of a command they bound its body.
 const ENTRIES_PER_REQUEST: u64 = 64;
 /// Sending and installing a snapshot: a large one takes seconds.
@@ -61,7 +57,7 @@ const LEAD_LIMIT: Duration = Duration::from_secs(30);
 
 /// Opens the node of `config`; it takes part, but nobody has elected it yet.
 pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
-    let RaftConfig { dir, address, peers: given, client, beside } = config;
+    let RaftConfig { dir, address, peers: given, client, beside, options } = config;
     let naming = Naming::new(dir.clone(), beside, !given.is_empty());
     let (database, contents, catalog, timing) = open_database(dir, !given.is_empty()).await?;
     let path = database.path().to_owned();
@@ -69,8 +65,9 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let runtime = RaftRuntime::start().map_err(|error| failed(error.to_string()))?;
     let address_book = AddressBook::default();
     let network = Network::new(database.node(), client.clone(), address_book.clone());
+    let config = core_config(timing, options).map_err(|error| failed(error.to_string()))?;
     let started =
-        runtime.handle().spawn(start_core(database, contents, catalog.clone(), network, timing));
+        runtime.handle().spawn(start_core(database, contents, catalog.clone(), network, config));
     let started = started.await.map_err(|error| failed(error.to_string()))?;
     let Started { id, core, applied, storage } = started.map_err(failed)?;
     let status = Arc::new(Status {
@@ -115,10 +112,9 @@ async fn start_core(
     mut contents: Contents,
     catalog: Catalog,
     network: Network,
-    timing: Timing,
+    config: Config,
 ) -> Result<Started, String> {
     let id = database.node();
-    let config = core_config(timing).map_err(|error| error.to_string())?;
     let storage = Storage::spawn(database).map_err(|error| error.to_string())?;
     let applied = Applied::new(contents.snapshot.take());
     let state_machine = StateMachine::new(applied.clone(), catalog, storage.clone());
@@ -218,15 +214,23 @@ async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
     is_alone.await
 }
 
-/// Gives the cluster a name, if it has none and may have one.
+/// Gives the cluster a name and its first feature level, if it has no name and may have one.
 pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
     if !raft.applied.is_named() && raft.naming.is_due() {
+        // A member that supports only the initial level could not decode the command.
+        let level = raft.peers.common_level().await;
+        if level > FeatureLevel::INITIAL {
+            raft.proposals.propose(Command::RaiseFeatureLevel { level }).await?;
+        }
         raft.proposals.propose(Command::FoundCluster { cluster: ClusterId::random() }).await?;
     }
     Ok(())
 }
 
-fn core_config(timing: Timing) -> Result<Config, ConfigError> {
+fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, ConfigError> {
+    let snapshot_entries = u64::from(options.snapshot_entries.get());
+    // For followers that are only a little late.
+    let entries_kept = snapshot_entries / 5;
     let config = Config {
         cluster_name: "dulse".to_owned(),
         heartbeat_interval: milliseconds(timing.heartbeat),
@@ -237,9 +241,9 @@ fn core_config(timing: Timing) -> Result<Config, ConfigError> {
         )),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES_PER_SNAPSHOT),
-        max_in_snapshot_log_to_keep: ENTRIES_KEPT,
-        replication_lag_threshold: ENTRIES_PER_SNAPSHOT + ENTRIES_KEPT,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
+        max_in_snapshot_log_to_keep: entries_kept,
+        replication_lag_threshold: snapshot_entries + entries_kept,
         max_payload_entries: ENTRIES_PER_REQUEST,
         install_snapshot_timeout: milliseconds(SNAPSHOT_LIMIT),
         api_channel_size: Some(CORE_QUEUE),
@@ -262,7 +266,7 @@ mod tests {
     fn the_timers_of_any_disk_make_a_configuration() {
         for ms in [0, 30, 31, 100, 250, 10_000] {
             let timing = Timing::of(Duration::from_millis(ms));
-            core_config(timing).unwrap();
+            core_config(timing, MasterOptions::default()).unwrap();
         }
     }
 }

@@ -25,7 +25,10 @@ use super::{
     timing::LEASE,
     type_config::Core,
 };
-use crate::{catalog::Catalog, config::VolumesBeside};
+use crate::{
+    catalog::Catalog,
+    config::{MasterOptions, VolumesBeside},
+};
 
 /// How often somebody looks whether the catalog has much to write.
 const CATALOG_PAUSE: Duration = Duration::from_secs(1);
@@ -45,6 +48,7 @@ pub(crate) struct RaftConfig {
     pub(crate) client: PeerClient,
     /// What lies beside it already.
     pub(crate) beside: Option<VolumesBeside>,
+    pub(crate) options: MasterOptions,
 }
 
 /// This master's part in Raft. Cheap to clone; all clones are the same node.

@@ -2,9 +2,13 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use dulse_shared::net::{
-    address::ServerAddress,
-    peer::{PeerClient, PeerError},
+use dulse_shared::{
+    net::{
+        address::ServerAddress,
+        feature_level::fetch_levels,
+        peer::{PeerClient, PeerError},
+    },
+    wire::FeatureLevel,
 };
 use futures_util::future::join_all;
 
@@ -76,6 +80,20 @@ impl Peers {
             self.learn(said);
         }
         answers
+    }
+
+    /// The highest feature level that all members support. An unreachable one counts as the oldest.
+    pub(super) async fn common_level(&self) -> FeatureLevel {
+        let membership = self.status.membership();
+        let mut common = FeatureLevel::HIGHEST;
+        for (node, peer) in membership.nodes() {
+            if *node != self.status.id {
+                let levels = fetch_levels(&self.client, &peer.address.cluster()).await;
+                common =
+                    common.min(levels.map_or(FeatureLevel::INITIAL, |levels| levels.supported));
+            }
+        }
+        common
     }
 
     /// Remembers where a master says it is, if it is one of this cluster.

@@ -117,7 +117,7 @@ async fn snapshot(State(raft): State<Raft>, body: Bytes) -> Answer<SnapshotRespo
 }
 
 async fn catalog(State(raft): State<Raft>) -> Body {
-    raft.catalog.send()
+    raft.catalog.send(dulse_shared::wire::FeatureLevel::INITIAL)
 }
 
 /// Takes the rows that the leader has. That may take longer than it waits for an answer: then it sends its

@@ -13,6 +13,7 @@ use std::{
     },
 };
 
+use dulse_shared::wire::FeatureLevel;
 use futures_util::{Stream, StreamExt};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder, alias,
@@ -63,6 +64,10 @@ impl Applied {
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         let inner = self.inner.read();
         read(&inner.state)
+    }
+
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        self.read(|state| state.feature_level)
     }
 
     /// Whether the cluster has a name.

@@ -56,7 +56,14 @@ impl Member {
         here.cluster_port = port;
         let client = PeerClient::new(None);
         let (peers, beside) = (Vec::new(), None);
-        let config = RaftConfig { dir: dir.clone(), address: here, peers, client, beside };
+        let config = RaftConfig {
+            dir: dir.clone(),
+            address: here,
+            peers,
+            client,
+            beside,
+            options: Default::default(),
+        };
         let raft = bootstrap::open(config).await.unwrap();
         raft.spawn_watch(&tasks);
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();

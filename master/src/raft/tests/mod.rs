@@ -69,6 +69,7 @@ fn config(dir: &Path) -> RaftConfig {
         peers: Vec::new(),
         client: PeerClient::new(None),
         beside: None,
+        options: Default::default(),
     }
 }
 

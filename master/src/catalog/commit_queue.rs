@@ -1,0 +1,101 @@
+//! Commits on their way into the Raft log. Those that wait while one entry is replicated share the next.
+//!
+//! Each is proposed once. Any failure after which it may still be applied is `WriteUnknown`.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_catalog::protocol::unknown_outcome;
+use dulse_shared::{
+    net::tasks::Tasks,
+    wire::{Code, Commit, Problem},
+};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::{
+    cluster_state::{Command, Outcome},
+    raft::{ProposeError, Raft},
+};
+
+/// Keys and values of the largest commit.
+pub(super) const MAX_COMMIT_BYTES: usize = 128 << 10;
+/// Commits that wait; one more is refused.
+const MAX_WAITING: usize = 4_096;
+/// Keys and values at which a batch is closed. As JSON it has to fit a log entry.
+const BATCH_BYTES: usize = 128 << 10;
+/// Between two checks of whether the catalog file has caught up.
+const CROWDED_PAUSE: Duration = Duration::from_millis(20);
+
+type Waiting = (Commit, oneshot::Sender<Result<bool, Problem>>);
+
+pub(super) struct CommitQueue(mpsc::Sender<Waiting>);
+
+impl CommitQueue {
+    pub(super) fn start(raft: Raft, tasks: &Tasks) -> Self {
+        let (queue, waiting) = mpsc::channel(MAX_WAITING);
+        let inner = tasks.clone();
+        tasks.spawn("catalog", async move {
+            tokio::select! {
+                () = propose_batches(raft, waiting) => {}
+                () = inner.stopped() => {}
+            }
+        });
+        Self(queue)
+    }
+
+    /// Returns whether the commit's conditions held.
+    pub(super) async fn submit(&self, commit: Commit) -> Result<bool, Problem> {
+        if text_bytes(&commit) > MAX_COMMIT_BYTES {
+            return Err(Problem::new(Code::TooLarge, "too many rows are changed at once"));
+        }
+        let (reply, replied) = oneshot::channel();
+        self.0.try_send((commit, reply)).map_err(|_| {
+            Problem::new(Code::Overloaded, "too many objects are being changed at once: try again")
+        })?;
+        replied.await.map_err(|_| unknown_outcome(ProposeError::Stopped))?
+    }
+}
+
+fn text_bytes(commit: &Commit) -> usize {
+    let Commit { expect, expect_none, rows } = commit;
+    let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
+    expect.iter().map(|(key, _)| key.len()).sum::<usize>()
+        + expect_none.iter().map(|(from, to)| from.len() + to.len()).sum::<usize>()
+        + rows.iter().map(|(key, value)| key.len() + length(value)).sum::<usize>()
+}
+
+async fn propose_batches(raft: Raft, mut waiting: mpsc::Receiver<Waiting>) {
+    while let Some((commit, reply)) = waiting.recv().await {
+        let mut bytes = text_bytes(&commit);
+        let (mut commits, mut replies) = (vec![commit], vec![reply]);
+        while bytes < BATCH_BYTES
+            && let Ok((commit, reply)) = waiting.try_recv()
+        {
+            bytes += text_bytes(&commit);
+            commits.push(commit);
+            replies.push(reply);
+        }
+        while raft.catalog.is_crowded() {
+            tokio::time::sleep(CROWDED_PAUSE).await;
+        }
+        let proposed = raft.proposals.propose(Command::ChangeCatalog { commits }).await;
+        for (position, reply) in replies.into_iter().enumerate() {
+            // A caller that left has reported an unknown outcome.
+            let _ = reply.send(outcome_at(&proposed, position));
+        }
+    }
+}
+
+fn outcome_at(proposed: &Result<Outcome, ProposeError>, position: usize) -> Result<bool, Problem> {
+    match proposed {
+        Ok(Outcome::Committed { made }) if position < made.len() => Ok(made[position]),
+        Ok(_) => Err(unknown_outcome("the leader could not evaluate its conditions")),
+        Err(ProposeError::Unknown { reason }) => Err(unknown_outcome(reason)),
+        Err(error @ ProposeError::Stopped) => Err(unknown_outcome(error)),
+        Err(error @ ProposeError::TooLarge { .. }) => {
+            Err(Problem::new(Code::TooLarge, error.to_string()))
+        }
+        Err(error @ (ProposeError::NotLeader { .. } | ProposeError::Overloaded)) => {
+            Err(error.clone().into())
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! The catalog's routes on the cluster port. Only the leader serves them; nothing is forwarded.
+
+use axum::{
+    Json, Router,
+    body::{Body, Bytes},
+    extract::{DefaultBodyLimit, Request, State},
+    middleware::{self, Next},
+    response::Response,
+    routing::{get, post},
+};
+use dulse_catalog::protocol::{COMMIT, EXPORT, LEVEL, ROWS, SCAN};
+use dulse_shared::{
+    net::feature_level::caller_level,
+    wire::{Code, FeatureLevel, Page, Problem, Row},
+};
+use serde::de::DeserializeOwned;
+
+use super::{commit_queue::MAX_COMMIT_BYTES, service::CatalogService};
+
+type Answer<T> = Result<Json<T>, Problem>;
+
+impl CatalogService {
+    /// The routes for followers and gateways.
+    pub(crate) fn routes(&self) -> Router {
+        Router::new()
+            .route(ROWS, post(rows))
+            .route(SCAN, post(scan))
+            .route(COMMIT, post(commit))
+            .route(EXPORT, get(export))
+            .route(LEVEL, post(level))
+            .route_layer(middleware::from_fn_with_state(self.clone(), refuse_outdated))
+            .layer(DefaultBodyLimit::max(4 * MAX_COMMIT_BYTES))
+            .with_state(self.clone())
+    }
+}
+
+async fn refuse_outdated(
+    State(service): State<CatalogService>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    service
+        .raft()
+        .applied
+        .feature_level()
+        .admit("this S3 gateway", caller_level(request.headers()))?;
+    Ok(next.run(request).await)
+}
+
+async fn rows(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<Option<Row>>> {
+    service.rows_here(&parsed::<Vec<String>>(&body)?).await.map(Json)
+}
+
+async fn scan(State(service): State<CatalogService>, body: Bytes) -> Answer<Page> {
+    service.scan_here(parsed(&body)?).await.map(Json)
+}
+
+async fn commit(State(service): State<CatalogService>, body: Bytes) -> Answer<bool> {
+    service.commit_here(parsed(&body)?).await.map(Json)
+}
+
+async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> {
+    service.export_here().await
+}
+
+async fn level(State(service): State<CatalogService>, _: Bytes) -> Answer<FeatureLevel> {
+    service.require_election()?;
+    Ok(Json(service.raft().applied.feature_level()))
+}
+
+fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| Problem::new(Code::BadRequest, error.to_string()))
+}
