@@ -218,6 +218,9 @@ async fn administer_cluster(command: ClusterCommand) -> Done {
             resources::keep_files_private();
             Ok(command::backup(&admin.connect()?, &dir, offline::verify).await)
         }
+        ClusterCommand::FinalizeUpgrade(reach) => {
+            Ok(command::finalize_upgrade(&reach.admin.connect()?, reach.output.json).await)
+        }
         ClusterCommand::Maintenance { server, time, admin } => {
             change_copies(&admin, ChangeCopies::WaitFor { server, secs: time.as_secs() }).await
         }

@@ -142,6 +142,12 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    /// Turn on the formats and rules of this version, once every server and gateway runs it.
+    ///
+    /// It raises the cluster's feature level, and is refused while a master or volume server is older or
+    /// unreachable. It cannot be undone: older versions are refused afterwards.
+    #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
+    FinalizeUpgrade(ReachArgs),
     NewSecret(NewSecretArgs),
 }
 
