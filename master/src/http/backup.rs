@@ -1,0 +1,100 @@
+//! The leader's routes for backup and restore, on the cluster port.
+//!
+//! A restored volume is assigned to its server before the files are sent, and admitted by that server's
+//! next heartbeat. In between it is a lost volume like any other, so an interrupted restore is repeated.
+
+use axum::{
+    Json, Router,
+    extract::{State, rejection::JsonRejection},
+    routing::post,
+};
+use dulse_shared::wire::{
+    ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget, RestoreVolume,
+};
+
+use super::{cluster::parsed, state::HttpState};
+use crate::{
+    cluster::Cluster,
+    cluster_state::{Command, Outcome, Recovery, RestoredVolume},
+    plan::restore::{RestorePlan, plan_restore},
+};
+
+pub(super) fn routes() -> Router<HttpState> {
+    Router::new()
+        .route("/admin/inventory", post(inventory))
+        .route("/admin/reserve-ids", post(reserve_ids))
+        .route("/admin/restore-volume", post(restore_volume))
+}
+
+async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Problem> {
+    http.cluster.log.require_leadership()?;
+    let cluster = http.cluster.cluster_id()?;
+    Ok(Json(http.cluster.look(|state, topology| {
+        let settings = ClusterSettings {
+            feature_level: state.feature_level,
+            next_ids: NextIds { needle_key: state.next_key, volume_id: state.next_volume_id },
+            replication: state.placements.clone(),
+        };
+        let created = state
+            .configs()
+            .filter(|config| !state.unmade.contains(&config.id) || topology.has_copy(config));
+        Inventory { cluster, settings, volumes: created.map(Into::into).collect() }
+    })))
+}
+
+async fn reserve_ids(
+    State(http): State<HttpState>,
+    body: Result<Json<NextIds>, JsonRejection>,
+) -> Result<Json<()>, Problem> {
+    let NextIds { needle_key, volume_id } = parsed(body, "reservation of ids")?;
+    http.cluster.log.require_leadership()?;
+    let cluster = http.cluster.cluster_id()?;
+    let recovery = Recovery { cluster, next_key: needle_key, next_volume_id: volume_id };
+    http.cluster.log.propose(Command::RecoverCluster(recovery)).await?;
+    http.assigner.keys.keep_above(needle_key.saturating_sub(1));
+    Ok(Json(()))
+}
+
+async fn restore_volume(
+    State(http): State<HttpState>,
+    body: Result<Json<RestoreVolume>, JsonRejection>,
+) -> Result<Json<RestoreTarget>, Problem> {
+    let (request, cluster) = (parsed(body, "volume restore")?, &*http.cluster);
+    cluster.log.require_leadership()?;
+    let _alone = cluster.decisions.lock().await;
+    let wall_ms = cluster.clock.wall_ns() / 1_000_000;
+    let plan = cluster.look(|state, topology| {
+        // An older master could not apply the command.
+        if state.feature_level < FeatureLevel::PROTECTED_S3 {
+            let message = "the cluster's feature level is too low to restore a volume: run `dulse \
+                           cluster finalize-upgrade` first";
+            return Err(Problem::new(Code::Conflict, message));
+        }
+        if cluster.awaits_members(state, topology) {
+            let message =
+                "the leader has just started and is waiting for volume servers: try again";
+            return Err(Problem::new(Code::NoLeader, message));
+        }
+        plan_restore(state, topology, &request, wall_ms, &mut rand::rng())
+    })?;
+    match plan {
+        RestorePlan::Present(url) => Ok(Json(RestoreTarget::Present { url })),
+        RestorePlan::Assign(restored) => assign(cluster, restored).await.map(Json),
+    }
+}
+
+async fn assign(cluster: &Cluster, restored: RestoredVolume) -> Result<RestoreTarget, Problem> {
+    let (id, server) = (restored.volume.id, restored.member.server);
+    let changed =
+        || Problem::new(Code::Conflict, format!("volume {id} changed meanwhile: try again"));
+    let addresses = cluster.look(|_, topology| {
+        topology.server(server).map(|server| (server.url.clone(), server.cluster_url.clone()))
+    });
+    let (url, cluster_url) = addresses.ok_or_else(changed)?;
+    let outcome = cluster.log.propose(Command::RestoreVolume(restored)).await?;
+    let Outcome::Volumes { mut configs } = outcome else { return Err(changed()) };
+    let config = configs.pop().ok_or_else(changed)?;
+    cluster.refresh();
+    tracing::info!("volume {id} is being restored from a backup on {url}");
+    Ok(RestoreTarget::Assigned { url, cluster_url, cluster: cluster.cluster_id()?, config })
+}

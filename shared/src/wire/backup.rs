@@ -1,0 +1,88 @@
+//! What backup and restore ask of masters and volume servers, on their cluster ports.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{DiskType, FeatureLevel, VolumeConfig};
+use crate::id::{ClusterId, Collection, ReplicaPlacement, Ttl, VolumeId};
+
+/// The response to `POST /admin/inventory` on the leader: what a backup needs of the cluster state.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Inventory {
+    pub cluster: ClusterId,
+    pub settings: ClusterSettings,
+    /// Every volume that may hold needles.
+    pub volumes: Vec<VolumeSpec>,
+}
+
+/// Cluster state that volume files do not record.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ClusterSettings {
+    pub feature_level: FeatureLevel,
+    pub next_ids: NextIds,
+    /// The replication of the collections that have their own.
+    pub replication: BTreeMap<Collection, ReplicaPlacement>,
+}
+
+/// The lowest unused ids. After `POST /admin/reserve-ids` on the leader, no lower one is handed out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NextIds {
+    pub needle_key: u64,
+    /// 0 if none is left.
+    pub volume_id: u32,
+}
+
+/// A volume's configuration without its servers.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VolumeSpec {
+    pub id: VolumeId,
+    pub collection: Collection,
+    pub placement: ReplicaPlacement,
+    pub ttl: Ttl,
+    pub disk: DiskType,
+}
+
+impl From<&VolumeConfig> for VolumeSpec {
+    fn from(config: &VolumeConfig) -> Self {
+        let VolumeConfig { id, collection, placement, ttl, disk, .. } = config.clone();
+        Self { id, collection, placement, ttl, disk }
+    }
+}
+
+/// `POST /admin/restore-volume` on the leader: assigns a volume that has no replica to a server.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RestoreVolume {
+    pub volume: VolumeSpec,
+    /// The size of its files.
+    pub bytes: u64,
+    /// Whether to give up replicas on unreachable servers.
+    pub may_lose: bool,
+}
+
+/// The response to a [`RestoreVolume`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "is", rename_all = "snake_case")]
+pub enum RestoreTarget {
+    /// This server has a replica, and nothing changed.
+    Present { url: String },
+    /// The volume belongs to this server now, which expects a [`VolumeUpload`].
+    Assigned { url: String, cluster_url: String, cluster: ClusterId, config: VolumeConfig },
+}
+
+/// The header of `POST /replica/restore` on a volume server. The body is the header's length as four
+/// big-endian bytes, the header as JSON, and the files.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VolumeUpload {
+    pub cluster: ClusterId,
+    pub config: VolumeConfig,
+    /// `.dat`, `.idx` and `.vif`, in this order.
+    pub files: [FileDigest; 3],
+}
+
+/// The length and checksum of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct FileDigest {
+    pub bytes: u64,
+    pub crc32c: u32,
+}
