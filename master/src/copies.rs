@@ -62,6 +62,7 @@ pub(crate) async fn change(
             return removal::delete(cluster, &what, |config| config.id == *volume, *is_sure).await;
         }
         ChangeCopies::DeleteCollection { collection, is_sure } => {
+            removal::check_deletable(collection)?;
             let what = format!("collection {collection:?}");
             let is_meant = |config: &VolumeConfig| config.collection == *collection;
             return removal::delete(cluster, &what, is_meant, *is_sure).await;

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use dulse_shared::{
-    id::ServerId,
+    id::{Collection, ServerId},
     wire::{Code, CopiesChanged, Incarnation, Member, Problem, VolumeConfig, VolumeState},
 };
 
@@ -162,6 +162,16 @@ pub(crate) async fn forget(
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
     Ok(said(format!("{address} is forgotten; {given_up}")))
+}
+
+/// Refuses to delete S3's collection, which would bypass its permissions and object locks.
+pub(crate) fn check_deletable(collection: &Collection) -> Result<(), Problem> {
+    if !collection.is_s3() {
+        return Ok(());
+    }
+    let message = "the collection s3 holds all S3 objects and cannot be deleted: delete objects \
+                   through S3, and plain files by their fids";
+    Err(Problem::new(Code::Forbidden, message))
 }
 
 /// Deletes the volumes that are meant, if that is sure; `what` names them all.

@@ -19,7 +19,7 @@ use super::{
     state::HttpState,
     status::VERSION,
 };
-use crate::{copies, leader::at_leader};
+use crate::{copies, leader::at_leader, removal::check_deletable};
 
 /// A command of the masters for each few thousand volumes.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -37,7 +37,10 @@ pub(super) async fn delete(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
-    let asked = ChangeCopies::DeleteCollection { collection: named(&params)?, is_sure: true };
+    let collection = named(&params)?;
+    // Here too, because the leader may run an older version.
+    check_deletable(&collection)?;
+    let asked = ChangeCopies::DeleteCollection { collection, is_sure: true };
     let (cluster, peers) = (&state.cluster, &state.peers);
     let here = || copies::change(cluster, peers, &asked);
     let call = || asked.clone();
