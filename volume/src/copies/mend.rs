@@ -55,6 +55,9 @@ pub(super) async fn mend(links: Links, id: VolumeId, suspect: Option<NeedleKey>)
         // Whoever is at it already finds it among the others.
         drop(on_blocking_pool(move || Ok(bad_record(&volume, key))).await);
     }
+    if suspect.is_some() {
+        links.store.shared().outbox.release_suspect();
+    }
     if !links.mending.begin(id) {
         return;
     }

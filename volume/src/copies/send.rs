@@ -5,7 +5,7 @@ use std::{io, num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
 use axum::body::Body;
 use bytes::Bytes;
 use dulse_shared::{
-    id::{LogIndex, VolumeId},
+    id::LogIndex,
     net::{peer::PeerClient, tasks::Tasks},
     wire::{Epoch, Neighbour},
 };
@@ -110,17 +110,20 @@ impl Links {
     }
 
     async fn carry(self, line: Line) {
-        let Line { volume, to, parcels } = line;
+        let Line { volume, to, .. } = line;
+        let overflow = line.backlog.overflow.clone();
         let Some(Neighbour { cluster_url: address, .. }) = self.store.neighbours().find(to) else {
             tracing::warn!("volume {volume}: nobody said where server {to} is reached");
             return self.store.note_stuck(volume, to);
         };
         let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
         let links = self.clone();
-        let sending = Sending { links, volume, parcels, records: None, left: None };
+        let sending = Sending { links, line, records: None, left: None };
         let body = Body::from_stream(stream::try_unfold(sending, Sending::next));
         let sent = tokio::select! {
-            sent = self.peers.stream(&address, &path, body) => sent,
+            biased;
+            () = overflow.cancelled() => Err("its send queue is full".to_owned()),
+            sent = self.peers.stream(&address, &path, body) => sent.map_err(|e| e.to_string()),
             () = self.stopped() => return,
         };
         if let Err(error) = sent {
@@ -136,8 +139,7 @@ type Part = (Message, Records);
 /// What is on its way over one connection.
 struct Sending {
     links: Links,
-    volume: VolumeId,
-    parcels: UnboundedReceiver<Parcel>,
+    line: Line,
     /// Records of the parcel that is being sent.
     records: Option<Records>,
     /// Records that make messages of their own.
@@ -180,18 +182,18 @@ impl Sending {
 
     /// Whether it repairs a copy in an epoch that is over.
     fn is_in_vain(&self, message: &Message) -> bool {
-        let now = self.links.store.volume(self.volume).map(|volume| volume.config().epoch);
+        let now = self.links.store.volume(self.line.volume).map(|volume| volume.config().epoch);
         is_repair(message) && now.is_none_or(|now| now > message.epoch)
     }
 
     /// The next parcel; none when there was none for long. What comes in that very moment is lost, and
     /// said to be.
     async fn receive(&mut self) -> io::Result<Option<Parcel>> {
-        if let Ok(parcel) = timeout(IDLE, self.parcels.recv()).await {
-            return Ok(parcel);
+        if let Ok(parcel) = timeout(IDLE, self.line.parcels.recv()).await {
+            return Ok(parcel.inspect(|_| self.line.backlog.release()));
         }
-        self.parcels.close();
-        match self.parcels.try_recv() {
+        self.line.parcels.close();
+        match self.line.parcels.try_recv() {
             Ok(_) => Err(io::Error::other("it was closed when it was needed again")),
             Err(_) => Ok(None),
         }
