@@ -32,6 +32,7 @@ use crate::{
     config_file,
     exit::{Exit, one_line},
     offline::{CheckArgs, ExportArgs},
+    role::{FidApiArgs, RaftArgs},
     s3::{S3Args, S3GatewayArgs},
     seaweedfs_flags,
 };
@@ -113,6 +114,8 @@ pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
     #[command(flatten)]
+    pub(crate) fid_api: FidApiArgs,
+    #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
     #[command(flatten)]
     pub(crate) store: StoreArgs,
@@ -140,6 +143,8 @@ pub(crate) struct MasterArgs {
     pub(crate) cluster_port: Option<u16>,
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
+    #[command(flatten)]
+    pub(crate) fid_api: FidApiArgs,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
 }
@@ -184,6 +189,8 @@ pub(crate) struct VolumeArgs {
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
     #[command(flatten)]
+    pub(crate) fid_api: FidApiArgs,
+    #[command(flatten)]
     pub(crate) store: StoreArgs,
 }
 
@@ -226,7 +233,7 @@ pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
     pub(crate) peers: Vec<ServerAddress>,
     #[command(flatten)]
-    pub(crate) raft: crate::role::RaftArgs,
+    pub(crate) raft: RaftArgs,
 }
 
 /// How a volume server keeps volumes.

@@ -128,7 +128,8 @@ impl Client {
         self.http().url(server, format_args!("/{fid}"))
     }
 
-    pub(crate) fn peers(&self) -> &PeerClient {
+    /// Its connections to cluster ports.
+    pub fn peers(&self) -> &PeerClient {
         &self.inner.peers
     }
 
@@ -267,7 +268,7 @@ impl Client {
 
     /// How the cluster is as its leader sees it, or another master if none leads.
     pub async fn health(&self) -> Result<ClusterHealth, ClientError> {
-        cluster_health::fetch(self).await
+        Ok(cluster_health::fetch(self).await?.health)
     }
 
     /// Raises the cluster to the highest feature level that its leader supports. This cannot be undone.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_shared::wire::MasterReport;
+use dulse_shared::wire::{FeatureLevel, MasterReport, S3Status, Warning};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 
@@ -33,6 +33,20 @@ pub struct ClusterHealth {
     pub servers: Vec<HealthyServer>,
     /// How many volumes are in which state.
     pub volumes: BTreeMap<String, usize>,
+}
+
+/// All that `/cluster/health` returns.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ClusterStatus {
+    #[serde(flatten)]
+    pub(crate) health: ClusterHealth,
+    #[serde(default)]
+    pub(crate) feature_level: FeatureLevel,
+    /// Requests to the operator that do not affect the verdict.
+    #[serde(default)]
+    pub(crate) notices: Vec<Warning>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) s3: Option<S3Status>,
 }
 
 /// One thing that is not as it should be.
@@ -86,7 +100,7 @@ impl ClusterHealth {
 
 /// The cluster as the leader sees it if one of the masters knows who leads, else as the last one sees
 /// it that answers.
-pub(crate) async fn fetch(client: &Client) -> Result<ClusterHealth, ClientError> {
+pub(crate) async fn fetch(client: &Client) -> Result<ClusterStatus, ClientError> {
     let places = client.masters().places();
     let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
     let mut seen = Err(ClientError::NoMasters);
@@ -94,17 +108,18 @@ pub(crate) async fn fetch(client: &Client) -> Result<ClusterHealth, ClientError>
         if said.is_ok() || seen.is_err() {
             seen = said;
         }
-        if seen.as_ref().is_ok_and(|health| !health.leader.is_empty()) {
+        if seen.as_ref().is_ok_and(|status| !status.health.leader.is_empty()) {
             break;
         }
     }
-    let health = seen.map_err(|error| client.masters().describe(error))?;
+    let status = seen.map_err(|error| client.masters().describe(error))?;
+    let health = &status.health;
     if health.is_leader || health.leader.is_empty() {
-        return Ok(health);
+        return Ok(status);
     }
-    Ok(ask(client, &health.leader).await.unwrap_or(health))
+    Ok(ask(client, &health.leader).await.unwrap_or(status))
 }
 
-async fn ask(client: &Client, place: &str) -> Result<ClusterHealth, ClientError> {
+async fn ask(client: &Client, place: &str) -> Result<ClusterStatus, ClientError> {
     Ok(client.http().fetch(place, "/cluster/health", LIMIT).await?)
 }

@@ -7,6 +7,9 @@
 //! topology's comes first. In a large cluster, where making them takes long, they are replaced on a
 //! tick instead, and not on each.
 
+pub(crate) mod s3_status;
+pub(crate) mod upgrade;
+
 use std::{
     sync::{
         Arc,
@@ -18,7 +21,7 @@ use std::{
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ClusterId, VolumeId},
-    wire::{Code, Member, Problem, VolumeReport},
+    wire::{Code, FeatureLevel, Member, Problem, VolumeReport},
 };
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
@@ -110,6 +113,10 @@ impl Cluster {
             });
             Problem::new(Code::NotReady, message)
         })
+    }
+
+    pub(crate) fn feature_level(&self) -> FeatureLevel {
+        self.log.read(|state| state.feature_level)
     }
 
     /// Computes something from state and topology as of the same moment.

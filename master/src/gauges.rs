@@ -19,7 +19,7 @@ use prometheus_client::{
 };
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, s3_status},
     health::judge,
     topology::Topology,
     volume_layout::{Layouts, Standing},
@@ -117,7 +117,9 @@ impl Collector for Findings {
         let (why_leaderless, masters) = (cluster.log.why_leaderless(), cluster.log.masters());
         let layouts = cluster.layouts();
         let health = cluster
-            .look(|agreed, topology| judge(why_leaderless, &masters, agreed, topology, &layouts));
+            .look(|agreed, topology| judge(why_leaderless, &masters, agreed, topology, &layouts))
+            .with(cluster.log.findings())
+            .with(s3_status::findings(s3_status::read(cluster).as_ref()));
         let mut found = found.lock();
         found.values_mut().for_each(|count| *count = 0);
         for finding in health.findings {

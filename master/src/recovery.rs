@@ -10,15 +10,19 @@ use dulse_shared::{
     id::ServerId,
     net::{
         address::ServerAddress,
+        feature_level::fetch_levels,
         peer::{PeerClient, PeerError},
     },
-    wire::{AbsentServer, Code, HeldVolumes, Problem, RecoveryReport, StartRecovery, VolumeConfig},
+    wire::{
+        AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveryReport, ServerLevels,
+        StartRecovery, VolumeConfig,
+    },
 };
-use futures_util::future::try_join_all;
+use futures_util::future::{try_join, try_join_all};
 
 use crate::{
     assign::Assigner,
-    cluster::Cluster,
+    cluster::{Cluster, upgrade::restore_level},
     cluster_state::{Command, Outcome},
     plan::recovery::{RecoveryPlan, plan_recovery},
 };
@@ -40,10 +44,12 @@ pub(crate) async fn recover(
     if !asked.dry_run && !cluster.log.is_elected() {
         return Err(cluster.log.not_leading(cluster.log.leadership().leader));
     }
-    let plan = plan(cluster, peers, &asked.from).await?;
+    let (plan, level) = plan(cluster, peers, &asked.from).await?;
     if asked.dry_run {
         return Ok(plan.report);
     }
+    // First, so that the recovered cluster is never at a lower level.
+    restore_level(cluster, peers, level).await?;
     // Foreign volumes could take the numbers of those that are recovered.
     let _admissions = cluster.admissions.write().await;
     propose(cluster, Command::RecoverCluster(plan.recovery)).await?;
@@ -88,28 +94,36 @@ fn tell(report: &RecoveryReport) {
     }
 }
 
+/// What to take over, and the feature level to go on with.
 async fn plan(
     cluster: &Cluster,
     peers: &PeerClient,
     from: &[String],
-) -> Result<RecoveryPlan, Problem> {
+) -> Result<(RecoveryPlan, FeatureLevel), Problem> {
     let held = try_join_all(from.iter().map(|address| held_by(peers, address))).await?;
-    cluster.log.read(|state| plan_recovery(state, &held))
+    let (held, levels): (Vec<HeldVolumes>, Vec<ServerLevels>) = held.into_iter().unzip();
+    let level = levels.iter().map(|levels| levels.active).fold(cluster.feature_level(), Ord::max);
+    level.admit("this master", FeatureLevel::HIGHEST)?;
+    for (address, levels) in from.iter().zip(levels) {
+        level.admit(format_args!("volume server {address}"), levels.supported)?;
+    }
+    let held: Vec<_> = from.iter().cloned().zip(held).collect();
+    Ok((cluster.log.read(|state| plan_recovery(state, &held))?, level))
 }
 
-async fn held_by(peers: &PeerClient, given: &str) -> Result<(String, HeldVolumes), Problem> {
+async fn held_by(peers: &PeerClient, given: &str) -> Result<(HeldVolumes, ServerLevels), Problem> {
     let parsed = given.parse::<ServerAddress>();
     let address =
         parsed.map_err(|error| Problem::new(Code::BadRequest, format!("--from: {error}")))?;
-    let held = peers.fetch(&address.cluster(), "/admin/volumes", HELD_LIMIT).await;
-    let held = held.map_err(|error: PeerError| {
+    let address = address.cluster();
+    let held = peers.fetch(&address, "/admin/volumes", HELD_LIMIT);
+    try_join(held, fetch_levels(peers, &address)).await.map_err(|error: PeerError| {
         let message = format!(
             "nothing was recovered, because volume server {given} did not say what it holds: {error}. \
              Start it, or leave it out and repeat the recovery once it is back"
         );
         Problem::new(Code::NotReady, message)
-    })?;
-    Ok((given.to_owned(), held))
+    })
 }
 
 /// Commits a command; how many volumes it made known.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use axum::{
-    Router,
+    Extension, Router,
     extract::{Request, State},
     middleware::{self, Next},
     response::Response,
@@ -17,6 +17,7 @@ use dulse_shared::{
     history::History,
     net::{
         address::ServerAddress,
+        gateway::Caller,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
         port::Port,
@@ -27,7 +28,7 @@ use dulse_shared::{
 use crate::{
     assign::Assigner,
     catalog::CatalogService,
-    cluster::Cluster,
+    cluster::{Cluster, upgrade},
     config::{MasterConfig, MasterOptions},
     error::MasterStartError,
     executor::Executor,
@@ -56,7 +57,7 @@ pub struct Master {
     raft: Raft,
     catalog: CatalogService,
     door: Router,
-    pub(crate) http: HttpState,
+    http: HttpState,
 }
 
 impl Master {
@@ -96,7 +97,7 @@ impl Master {
         };
         let client = PeerClient::new(identity);
         let raft = Raft::start(raft_config, tasks).await?;
-        let http = serving(config, &raft, client, clock, metrics, tasks);
+        let http = serving(config, options, &raft, client, clock, metrics, tasks);
         let (agreed, peers) = (http.cluster.clone(), http.peers.clone());
         let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
         spawn_loops(&http, tasks);
@@ -116,9 +117,18 @@ impl Master {
         self.cluster_address
     }
 
-    /// What answers on the public port, for others in this process.
+    /// The public port's routes for an S3 gateway in this process. Never serve it on a port.
     pub fn door(&self) -> Router {
-        self.door.clone()
+        self.door.clone().layer(Extension(Caller::Gateway))
+    }
+
+    /// Raises the feature level if this master and the volume server in its process are the whole cluster.
+    /// Call it once that server is ready.
+    pub async fn finalize_upgrade_if_alone(&self) {
+        if let Err(problem) = upgrade::finalize_if_alone(&self.http.cluster, &self.http.peers).await
+        {
+            tracing::warn!("cannot finalize the upgrade: {problem}");
+        }
     }
 
     /// Tells the page for files where this process answers S3.
@@ -168,6 +178,7 @@ fn advertised(
 /// What answers requests, once Raft runs; the loop that keeps copies whole begins.
 fn serving(
     config: MasterConfig,
+    options: MasterOptions,
     raft: &Raft,
     peers: PeerClient,
     clock: Clock,
@@ -187,7 +198,8 @@ fn serving(
         peers,
         default_replication: config.default_replication,
         max_needle_bytes: config.max_needle_bytes,
-        access: config.listening.access(),
+        access: config.listening.access_with(options.s3_only),
+        s3_only: options.s3_only,
         tokens: config.listening.tokens,
         dir: config.dir,
         metrics,

@@ -1,5 +1,6 @@
 //! The roles a process can have, each from its flags to its ready line.
 
+mod fid_api;
 mod lifetime;
 mod listening;
 mod master;
@@ -8,6 +9,7 @@ mod ready;
 mod server;
 mod volume;
 
+pub(crate) use fid_api::FidApiArgs;
 pub(crate) use lifetime::{Running, Signals, run};
 pub(crate) use listening::{from_args, url};
 pub(crate) use master::run_master;

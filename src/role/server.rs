@@ -72,7 +72,9 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let master =
         master_config(plan.dir.join("master"), plan.master, &plan.listening, &plan.args.cluster);
     let master = MasterConfig { beside, ..master };
-    let master = start_master(master, plan.args.cluster.raft.options(), &metrics, tasks).await?;
+    let mut options = plan.args.cluster.raft.options();
+    options.s3_only = plan.args.fid_api.s3_only;
+    let master = start_master(master, options, &metrics, tasks).await?;
     let place = VolumePlace {
         dirs: plan.volume_dirs,
         port: plan.args.volume_port,
@@ -80,10 +82,12 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
         masters: masters(&master, &plan.listening, peers),
     };
     let volume = volume_config(place, &plan.listening, plan.args.store);
-    let volume = start_volume(volume, &metrics, tasks).await?;
+    let volume = start_volume(volume, plan.args.fid_api, &metrics, tasks).await?;
     volume.ready().await;
+    master.finalize_upgrade_if_alone().await;
     let s3 = start_s3(&plan.args.s3, (&master, &volume), &plan.listening, &metrics, tasks).await?;
-    announce(&master, &volume, &plan.listening, &plan.args.listen.tls.authority.curl(), s3);
+    let curl = plan.args.listen.tls.authority.curl();
+    announce(&master, &volume, &plan.listening, &curl, s3, options.s3_only);
     Ok(Running { master: Some(master), volume: Some(volume) })
 }
 
@@ -102,6 +106,7 @@ fn announce(
     listening: &Listening,
     curl: &str,
     s3: SocketAddr,
+    s3_only: bool,
 ) {
     let url = listening::url(listening, master.public_address());
     let mut ready = ReadyText::default();
@@ -110,6 +115,9 @@ fn announce(
     ready.listener("volume server", &volume_url, volume.cluster_address());
     ready.s3(&listening::url(listening, s3));
     ready.room(&volume.room());
-    ready.attempt(&format!("{curl} -F file=@README.md {url}/submit"));
+    ready.attempt(&match s3_only {
+        true => format!("{curl} {url}/cluster/health"),
+        false => format!("{curl} -F file=@README.md {url}/submit"),
+    });
     ready.print();
 }

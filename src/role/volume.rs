@@ -10,10 +10,11 @@ use dulse_shared::{
 use dulse_volume::{
     config::{DirConfig, DirLimits, VolumeServerConfig},
     maintenance::Routine,
-    server::VolumeServer,
+    server::{VolumeOptions, VolumeServer},
 };
 
 use super::{
+    fid_api::FidApiArgs,
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
     ready::ReadyText,
@@ -36,7 +37,9 @@ pub(crate) fn run_volume(args: VolumeArgs) -> Result<(), Exit> {
     let place = VolumePlace { dirs, port: args.port, cluster_port, masters: args.master };
     let listening = listening::from_args(&args.listen)?;
     let config = volume_config(place, &listening, args.store);
-    lifetime::run(listening.tls.clone(), async |tasks| start(config, &listening, tasks).await)
+    lifetime::run(listening.tls.clone(), async |tasks| {
+        start(config, args.fid_api, &listening, tasks).await
+    })
 }
 
 fn dirs(asked_for: Vec<VolumeDir>) -> Result<Vec<VolumeDir>, Exit> {
@@ -56,10 +59,11 @@ pub(super) fn with_limits(dirs: Vec<VolumeDir>, args: &StoreArgs) -> Result<Vec<
 
 async fn start(
     config: VolumeServerConfig,
+    fid_api: FidApiArgs,
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<Running, Exit> {
-    let volume = start_volume(config, &Metrics::default(), tasks).await?;
+    let volume = start_volume(config, fid_api, &Metrics::default(), tasks).await?;
     volume.ready().await;
     let url = listening::url(listening, volume.public_address());
     let mut ready = ReadyText::default();
@@ -107,10 +111,13 @@ pub(super) fn volume_config(
 
 pub(super) async fn start_volume(
     config: VolumeServerConfig,
+    fid_api: FidApiArgs,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<VolumeServer, Exit> {
-    VolumeServer::start(config, Clock::System, metrics.clone(), tasks)
+    let mut options = VolumeOptions::default();
+    options.s3_only = fid_api.s3_only;
+    VolumeServer::start_with(config, options, Clock::System, metrics.clone(), tasks)
         .await
         .map_err(|error| Exit::Failed(one_line(&error)))
 }

@@ -6,10 +6,15 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
-use dulse_client::{Client, ClientError, S3Catalog};
+use dulse_client::{Client, ClientError, ClusterHealth, S3Catalog};
 use dulse_s3::{Catalog, Cluster, Door};
 use dulse_shared::{
-    net::{peer::PeerClient, tasks::Tasks},
+    net::{
+        address::master_address,
+        gateway::{GatewayClient, ServerPorts},
+        peer::PeerClient,
+        tasks::Tasks,
+    },
     wire::{Code, Commit, Page, Problem, Row, Scan},
 };
 use futures_util::future::BoxFuture;
@@ -18,7 +23,7 @@ use parking_lot::Mutex;
 
 use crate::exit::{Exit, one_line};
 
-/// How often volume servers are looked for.
+/// How often servers are looked for.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
 
 /// The masters' rows, read and changed on their cluster ports.
@@ -48,10 +53,10 @@ fn problem(error: ClientError) -> Problem {
     Problem::new(error.code().unwrap_or(Code::NoLeader), one_line(&error))
 }
 
-/// Public ports that answer the same; the one that answered last is asked.
+/// Servers that answer the same; the one that answered last is asked.
 struct Ports {
-    http: PeerClient,
-    addresses: Mutex<Vec<String>>,
+    http: GatewayClient,
+    addresses: Mutex<Vec<ServerPorts>>,
 }
 
 impl Door for Ports {
@@ -65,8 +70,8 @@ impl Door for Ports {
             for address in addresses.into_iter().take(attempts) {
                 let body = body.take().unwrap_or_default();
                 let request = Request::from_parts(parts.clone(), body);
-                match self.http.forward(&address, request).await {
-                    Ok(answer) => return answer.map(Body::new),
+                match self.http.send(&address, request).await {
+                    Ok(answer) => return answer,
                     Err(error) => last = Some(error),
                 }
                 let mut addresses = self.addresses.lock();
@@ -80,48 +85,77 @@ impl Door for Ports {
     }
 }
 
-/// The cluster that a client knows; `masters` are the public ports of masters. With `tasks` volume servers that
-/// come later are found too.
+/// The cluster that a client knows; `masters` are as `--master` names them, and `http` is for public ports.
+/// With `tasks`, servers that come later are found too.
 pub(super) async fn cluster(
     client: Client,
     http: PeerClient,
     masters: Vec<String>,
     tasks: Option<&Tasks>,
 ) -> Result<Cluster, Exit> {
-    let found = volume_servers(&client).await.map_err(|error| Exit::Failed(one_line(&error)))?;
+    let health = client.health().await.map_err(|error| Exit::Failed(one_line(&error)))?;
+    let http = GatewayClient::new(http, client.peers().clone());
     let ports =
         |addresses| Arc::new(Ports { http: http.clone(), addresses: Mutex::new(addresses) });
-    let (masters, volumes) = (ports(masters), ports(found));
+    let master = ports(master_ports(&masters, &health));
+    let volumes = ports(volume_ports(&health));
     let catalog = Arc::new(Rows::from(client.clone()));
     if let Some(tasks) = tasks {
-        tasks.spawn("volume servers", follow(client, volumes.clone(), tasks.clone()));
+        let follow = follow(client, masters, master.clone(), volumes.clone(), tasks.clone());
+        tasks.spawn("server discovery", follow);
     }
-    Ok(Cluster { catalog, master: masters, volumes })
+    Ok(Cluster { catalog, master, volumes })
 }
 
-/// Keeps up with which volume servers there are.
-async fn follow(client: Client, ports: Arc<Ports>, tasks: Tasks) {
+/// Keeps up with which servers there are.
+async fn follow(
+    client: Client,
+    named: Vec<String>,
+    masters: Arc<Ports>,
+    volumes: Arc<Ports>,
+    tasks: Tasks,
+) {
     loop {
         tokio::select! {
             () = tasks.stopped() => return,
             () = tokio::time::sleep(LOOK_PAUSE) => {}
         }
-        if let Ok(found) = volume_servers(&client).await
-            && !found.is_empty()
-        {
-            *ports.addresses.lock() = found;
+        match client.health().await {
+            Ok(health) if health.alive() == 0 => {}
+            Ok(health) => {
+                *masters.addresses.lock() = master_ports(&named, &health);
+                *volumes.addresses.lock() = volume_ports(&health);
+            }
+            Err(error) => tracing::warn!("cannot refresh the list of servers: {error}"),
         }
     }
 }
 
-async fn volume_servers(client: &Client) -> Result<Vec<String>, ClientError> {
-    let servers = client.health().await?.servers.into_iter();
-    let mut alive: Vec<String> =
-        servers.filter(|server| server.state == "alive").map(|server| server.public_url).collect();
-    // Gateways shall not all ask the same one.
-    if !alive.is_empty() {
-        let first = rand::random_range(0..alive.len());
-        alive.rotate_left(first);
+/// The leader first, then the other members, then any that were named differently.
+fn master_ports(named: &[String], health: &ClusterHealth) -> Vec<ServerPorts> {
+    let texts = health.masters.iter().map(|master| &master.address).chain(named);
+    let mut all = Vec::new();
+    for address in texts.filter_map(|text| master_address(text.trim()).ok()) {
+        let ports = ServerPorts { public: address.public(), cluster: Some(address.cluster()) };
+        if !all.contains(&ports) {
+            all.push(ports);
+        }
     }
-    Ok(alive)
+    all.sort_by_key(|ports| ports.public != health.leader);
+    all
+}
+
+fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
+    let alive = health.servers.iter().filter(|server| server.state == "alive");
+    let ports = alive.map(|server| ServerPorts {
+        public: server.public_url.clone(),
+        cluster: Some(server.cluster_url.clone()),
+    });
+    let mut ports: Vec<ServerPorts> = ports.collect();
+    // Gateways shall not all ask the same one.
+    if !ports.is_empty() {
+        let first = rand::random_range(0..ports.len());
+        ports.rotate_left(first);
+    }
+    ports
 }

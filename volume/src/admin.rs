@@ -5,13 +5,15 @@ use std::sync::Arc;
 use axum::{
     Json, Router,
     extract::{Query, State},
+    http::HeaderMap,
     routing::{get, post},
 };
 use dulse_shared::{
     id::VolumeId,
+    net::feature_level::caller_level,
     wire::{
-        Code, CreateVolume, HeldVolumes, Incarnation, Problem, ScrubReport, ServerIdentity,
-        StartScrub, StartVacuum, VacuumReport, VolumeReport,
+        Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, Problem, ScrubReport,
+        ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport, VolumeReport,
     },
 };
 use serde::Deserialize;
@@ -43,11 +45,16 @@ pub(crate) fn cluster_routes(
         .with_state((store.clone(), masters));
     Router::new()
         .route("/admin/identity", get(async move || Json(identity)))
+        .route(ServerLevels::ROUTE, get(levels))
         .route("/admin/volume/create", post(create_volume))
         .with_state(store)
         .merge(jobs)
         .merge(held)
         .merge(copies)
+}
+
+async fn levels(State(store): State<Store>) -> Json<ServerLevels> {
+    Json(ServerLevels { active: store.level().active(), supported: FeatureLevel::HIGHEST })
 }
 
 async fn start_scrub(
@@ -87,7 +94,10 @@ async fn vacuum_report(
 /// Reads a file for each volume.
 async fn held_volumes(
     State((store, masters)): State<(Store, Arc<Masters>)>,
+    headers: HeaderMap,
 ) -> Result<Json<HeldVolumes>, Problem> {
+    // Older masters would recover the cluster at their own level.
+    store.level().active().admit("the caller", caller_level(&headers))?;
     let masters = masters.answering().iter().map(ToString::to_string).collect();
     let held = on_blocking_pool(move || Ok(store.held_volumes(masters)));
     held.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))

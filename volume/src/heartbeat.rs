@@ -25,7 +25,9 @@ use dulse_shared::{
         tasks::Tasks,
     },
     traffic::TrafficCounter,
-    wire::{Code, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport, Watch},
+    wire::{
+        Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport, Watch, WithLevel,
+    },
 };
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -191,7 +193,8 @@ impl Reporter {
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) = (self.master.cluster(), self.of.store.shared().clock.boot());
         let answer = self.of.peers.post(&cluster_port, "/heartbeat", &heartbeat, LIMIT).await;
-        let answer: HeartbeatAnswer = answer.map_err(|error| self.failure(error))?;
+        let WithLevel::<HeartbeatAnswer> { message: answer, feature_level } =
+            answer.map_err(|error| self.failure(error))?;
         self.of.store.shared().clock_trust.heard(&self.master.to_string(), answer.wall_ns);
         if answer.has_lease {
             self.of.store.shared().lease.extend(sent);
@@ -206,6 +209,8 @@ impl Reporter {
         };
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&answer)?;
+        // Before volumes are admitted: they may hold S3's needles.
+        self.adopt_level(feature_level, answer.is_leader).await?;
         self.of.masters.taken(&self.master, &answer);
         self.apply(answer).await;
         Ok(pause)
@@ -307,6 +312,22 @@ impl Reporter {
         Ok(())
     }
 
+    async fn adopt_level(&self, level: FeatureLevel, is_leader: bool) -> Result<(), BeatError> {
+        let supported = level.admit("this volume server", FeatureLevel::HIGHEST);
+        supported.map_err(|problem| self.fail(problem.message))?;
+        if level > self.of.store.level().active() {
+            let store = self.of.store.clone();
+            let raised = on_blocking_pool(move || Ok(store.level().raise(level))).await;
+            for error in raised.map_err(BeatError::Unmeasured)? {
+                tracing::error!("feature level {level} is enforced but not stored: {error}");
+            }
+        }
+        if is_leader {
+            self.of.store.level().confirm();
+        }
+        Ok(())
+    }
+
     fn fail(&self, reason: String) -> BeatError {
         self.of.tasks.fail(reason);
         BeatError::Stopping
@@ -325,7 +346,7 @@ fn tell_of_silence(master: &ServerAddress, error: &PeerError) {
              a --cluster-secret-file that port is on loopback only"
         }
         // It says by itself what to do.
-        PeerError::Distrust { .. } => "",
+        PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. } => "",
         _ => ": its log may say why",
     };
     tracing::warn!("no heartbeat reaches the master {master}: {error}{advice}");

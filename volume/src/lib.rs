@@ -36,4 +36,4 @@ mod watch;
 pub mod writer;
 
 pub use config::{DirConfig, DirLimits, VolumeServerConfig, check_volume_size_limit};
-pub use server::{VolumeServer, VolumeStartError};
+pub use server::{VolumeOptions, VolumeServer, VolumeStartError};

@@ -13,6 +13,7 @@ use dulse_shared::{
     clock::Clock,
     history::{History, Look},
     net::{
+        gateway::gateway_routes,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
         port::{BindError, Port},
@@ -60,6 +61,14 @@ pub enum VolumeStartError {
     Io(#[from] io::Error),
 }
 
+/// Settings beyond [`VolumeServerConfig`].
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct VolumeOptions {
+    /// Refuses all requests for needles on the public port.
+    pub s3_only: bool,
+}
+
 /// A running volume server.
 #[derive(Debug)]
 pub struct VolumeServer {
@@ -81,6 +90,17 @@ impl VolumeServer {
     /// ([`VolumeServer::ready`]) it takes writes.
     pub async fn start(
         config: VolumeServerConfig,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, VolumeStartError> {
+        Self::start_with(config, VolumeOptions::default(), clock, metrics, tasks).await
+    }
+
+    /// The same with options.
+    pub async fn start_with(
+        config: VolumeServerConfig,
+        options: VolumeOptions,
         clock: Clock,
         metrics: Metrics,
         tasks: &Tasks,
@@ -108,7 +128,7 @@ impl VolumeServer {
             traffic: Arc::default(),
         };
         let history = server.keep_history(&clock, tasks);
-        server.report(&config, tasks, acknowledge);
+        server.report(&config, options, tasks, acknowledge);
         let maintenance = Maintenance::new(server.store.clone(), config.routine, &clock, &metrics);
         maintenance.spawn(tasks);
         tasks.spawn("trash", purge::run(server.store.clone(), tasks.clone()));
@@ -130,22 +150,29 @@ impl VolumeServer {
             max_needle_bytes: config.max_needle_bytes,
         });
         let requests = RequestMetrics::register(&metrics, "volume");
-        server.door = Some(port.clone());
-        public.serve(port, requests, clock.clone(), tasks);
+        let door = port.for_gateways();
+        server.door = Some(door.clone());
+        public.serve(port.with_s3_only(options.s3_only), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(links, maintenance, server.masters.clone(), run);
-        cluster.serve_cluster(routes, requests, clock, tasks);
+        cluster.serve_cluster(routes.merge(gateway_routes(door)), requests, clock, tasks);
         Ok(server)
     }
 
     /// Starts reporting to every master.
-    fn report(&self, config: &VolumeServerConfig, tasks: &Tasks, acknowledge: watch::Sender<bool>) {
+    fn report(
+        &self,
+        config: &VolumeServerConfig,
+        options: VolumeOptions,
+        tasks: &Tasks,
+        acknowledge: watch::Sender<bool>,
+    ) {
         let introduction = Introduction {
             incarnation: self.incarnation,
             public_url: self.public_url(config),
             url: self.url(config),
             cluster_url: self.cluster_url.clone(),
-            access: config.listening.access(),
+            access: config.listening.access_with(options.s3_only),
             data_center: config.data_center.clone(),
             rack: config.rack.clone(),
             large_volumes: config.large_volumes,
@@ -188,7 +215,8 @@ impl VolumeServer {
         config.public_url.clone().unwrap_or_else(|| self.url(config))
     }
 
-    /// What answers on the public port, for others in this process.
+    /// The public port's routes for an S3 gateway in this process. It reaches S3's needles and checks no
+    /// tokens, so never serve it on a port.
     pub fn door(&self) -> Option<PublicPort> {
         self.door.clone()
     }

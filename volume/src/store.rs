@@ -6,6 +6,7 @@ mod copies;
 mod deletion;
 mod foreign;
 mod holdings;
+mod level;
 mod side_by_side;
 
 use std::{
@@ -16,16 +17,17 @@ use std::{
 
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
+    net::gateway::PLAIN_KEY_BIT,
     wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport},
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use self::side_by_side::side_by_side;
 pub use self::{
     copies::Neighbours,
     foreign::{Foreign, ForeignVolumes},
 };
+use self::{level::StoredLevel, side_by_side::side_by_side};
 use crate::{
     disk::{DataDir, DataDirError, VolumeName},
     engine::{
@@ -49,6 +51,7 @@ pub struct Store(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     dirs: Vec<Arc<DataDir>>,
+    level: StoredLevel,
     opener: Opener,
     /// Those that the masters have not agreed on included.
     volumes: RwLock<BTreeMap<VolumeId, Arc<Volume>>>,
@@ -103,6 +106,7 @@ impl Store {
         let dirs: Vec<Arc<DataDir>> = dirs.into_iter().map(Arc::new).collect();
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
         let store = Self(Arc::new(Inner {
+            level: StoredLevel::of(&dirs),
             dirs,
             opener,
             volumes: RwLock::default(),
@@ -199,6 +203,10 @@ impl Store {
         Ok(())
     }
 
+    pub(crate) fn level(&self) -> &StoredLevel {
+        &self.0.level
+    }
+
     /// What all volumes share: time, limits, the lease.
     pub fn shared(&self) -> &Shared {
         &self.0.opener.shared
@@ -263,9 +271,17 @@ impl Store {
         self.volumes().iter().map(|volume| volume.report()).collect()
     }
 
-    /// The highest needle key below `bound` on the disks.
+    /// The highest needle key below `bound` on the disks, as the masters granted it.
     pub fn max_key_below(&self, bound: u64) -> u64 {
-        let highest = |volume: &Arc<Volume>| volume.published().max_key_below(bound);
+        let highest = |volume: &Arc<Volume>| {
+            let published = volume.published();
+            let highest = published.max_key_below(bound);
+            if !volume.collection().is_s3() {
+                return highest;
+            }
+            let plain = published.max_key_below(bound.saturating_add(PLAIN_KEY_BIT));
+            highest.max(plain.saturating_sub(PLAIN_KEY_BIT))
+        };
         self.volumes().iter().map(highest).max().unwrap_or(0)
     }
 

@@ -2,16 +2,18 @@
 
 use std::fmt::Write;
 
+use dulse_shared::{size::ByteSize, wire::S3Status};
+
 use super::{Outcome, masters::add_masters, say, table::add_table};
 use crate::{
     client::Client,
-    cluster_health::{ClusterHealth, HealthyServer},
+    cluster_health::{self, ClusterStatus, HealthyServer},
     error::ClientError,
 };
 
 /// Prints who leads, who is there, and how the cluster is.
 pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
-    let cluster = client.health().await?;
+    let cluster = cluster_health::fetch(client).await?;
     if json {
         say::json(&cluster)?;
     } else {
@@ -20,7 +22,8 @@ pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError>
     Ok(Outcome::Done)
 }
 
-fn render(health: &ClusterHealth) -> String {
+fn render(status: &ClusterStatus) -> String {
+    let ClusterStatus { health, feature_level, notices, s3 } = status;
     let leader = match health.leader.as_str() {
         "" => "none: nothing can be assigned until a master leads".to_owned(),
         leader => format!("{leader}, in term {}", health.term),
@@ -31,18 +34,34 @@ fn render(health: &ClusterHealth) -> String {
         counts => counts,
     };
     let mut text = format!(
-        "health    {}\nleader    {leader}\nvolumes   {volumes}\n",
+        "health    {}\nleader    {leader}\nvolumes   {volumes}\nfeatures  level {feature_level}\n",
         health.verdict.replace('_', " ")
     );
+    text.extend(s3.as_ref().map(s3_line));
     for finding in &health.findings {
         // Writing into a String cannot fail.
         let _ = writeln!(text, "{}: {}", finding.code, finding.sentence);
+    }
+    for notice in notices {
+        let _ = writeln!(text, "{}: {}", notice.code, notice.sentence);
     }
     add_masters(&mut text, &health.masters);
     let servers = health.servers.iter().map(server_row).collect();
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
     add_table(&mut text, head, servers);
     text
+}
+
+fn s3_line(status: &S3Status) -> String {
+    let S3Status { gc_backlog, gc_backlog_age_secs, quarantined_needles, .. } = status;
+    let size = ByteSize(status.quarantined_bytes);
+    let age = match gc_backlog {
+        0 => String::new(),
+        _ => format!(" (oldest {gc_backlog_age_secs} s)"),
+    };
+    format!(
+        "S3        {quarantined_needles} needles in quarantine ({size}), GC backlog {gc_backlog}{age}\n"
+    )
 }
 
 fn server_row(server: &HealthyServer) -> [String; 5] {
@@ -64,10 +83,10 @@ fn server_row(server: &HealthyServer) -> [String; 5] {
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::wire::{MasterReport, MasterRole};
+    use dulse_shared::wire::{FeatureLevel, MasterReport, MasterRole};
 
     use super::*;
-    use crate::cluster_health::Finding;
+    use crate::cluster_health::{ClusterHealth, Finding};
 
     #[test]
     fn what_is_wrong_comes_before_the_tables() {
@@ -98,7 +117,12 @@ mod tests {
             servers: Vec::new(),
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
-        let text = render(&health);
+        let text = render(&ClusterStatus {
+            health,
+            feature_level: FeatureLevel(2),
+            notices: Vec::new(),
+            s3: None,
+        });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
             lines,
@@ -106,6 +130,7 @@ mod tests {
                 "health    at risk",
                 "leader    a:9333, in term 3",
                 "volumes   2 server gone, 5 writable",
+                "features  level 2",
                 "SERVER_GONE: volume server b:8080 is not heard: start it again",
                 "",
                 "MASTER  ROLE      ENTRIES BEHIND  LAST HEARD    NODE",

@@ -6,7 +6,10 @@ use axum::{
     response::Response,
 };
 use dulse_shared::{
-    net::token::{Claim, bearer},
+    net::{
+        gateway::Caller,
+        token::{Claim, bearer},
+    },
     wire::{AssignResponse, Problem},
 };
 
@@ -25,11 +28,13 @@ pub(super) async fn assign(
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
+    let caller = Caller::of(&head);
+    state.check_fid_api(caller)?;
     refuse_multipart(&head.headers)?;
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let wanted = params.assign_request(&state)?;
     require_known_place(&state, &wanted.wish)?;
-    let assignment = state.assign(&wanted, &[]).await?;
+    let assignment = state.assign(caller, &wanted, &[]).await?;
     let now_secs = state.cluster.clock.wall_secs();
     let claim = Claim {
         fid: assignment.fid,

@@ -6,11 +6,16 @@ use axum::{
         DefaultBodyLimit, Query, State,
         rejection::{JsonRejection, QueryRejection},
     },
-    routing::{get, post},
+    http::HeaderMap,
+    routing::{any, get, post},
 };
-use dulse_shared::wire::{
-    ChangeCopies, ChangeMasters, Code, CopiesChanged, FeatureLevel, Heartbeat, HeartbeatAnswer,
-    Masters, Problem, RecoveryReport, ServerLevels, StartRecovery, Warning, Watch, WatchAnswer,
+use dulse_shared::{
+    net::{feature_level::caller_level, gateway::gateway_routes},
+    wire::{
+        ChangeCopies, ChangeMasters, Code, CopiesChanged, FeatureLevel, FinalizedUpgrade,
+        Heartbeat, HeartbeatAnswer, Masters, Problem, RecoveryReport, ServerLevels, StartRecovery,
+        Warning, Watch, WatchAnswer, WithLevel,
+    },
 };
 
 use super::{
@@ -19,6 +24,7 @@ use super::{
 };
 use crate::{
     assign::Assignment,
+    cluster::upgrade,
     copies,
     leader::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     recovery,
@@ -31,6 +37,7 @@ const MAX_SMALL_BYTES: usize = 64 << 10;
 
 /// The routes of the cluster port that are not Raft's.
 pub(crate) fn cluster_routes(state: HttpState) -> Router {
+    let for_gateways = Router::new().route("/dir/assign", any(super::assign::assign));
     Router::new()
         .route(ASSIGN, post(assign))
         .route(GROW, post(grow))
@@ -38,11 +45,13 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route("/admin/masters", get(masters).post(change_masters))
         .route("/admin/copies", post(change_copies))
         .route(ServerLevels::ROUTE, get(levels))
+        .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
         .route("/watch", get(watch))
-        .route("/lookup", get(lookup::lookup))
+        .route("/lookup", get(lookup::lookup_for_peer))
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
         .route("/heartbeat", post(heartbeat).layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES)))
-        .with_state(state)
+        .with_state(state.clone())
+        .merge(gateway_routes(for_gateways.with_state::<()>(state)))
 }
 
 /// For a master that does not lead.
@@ -66,8 +75,16 @@ async fn grow(
 }
 
 async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
-    let active = state.cluster.log.read(|state| state.feature_level);
+    let active = state.cluster.feature_level();
     Json(ServerLevels { active, supported: FeatureLevel::HIGHEST })
+}
+
+async fn finalize_upgrade(
+    State(state): State<HttpState>,
+    body: Result<Json<()>, JsonRejection>,
+) -> Result<Json<FinalizedUpgrade>, Problem> {
+    parsed(body, "request to finalize an upgrade")?;
+    upgrade::finalize(&state.cluster, &state.peers).await.map(Json)
 }
 
 async fn masters(State(state): State<HttpState>) -> Json<Masters> {
@@ -104,19 +121,23 @@ async fn recover(
 
 async fn heartbeat(
     State(state): State<HttpState>,
+    headers: HeaderMap,
     body: Result<Json<Heartbeat>, JsonRejection>,
-) -> Result<Json<HeartbeatAnswer>, Problem> {
+) -> Result<Json<WithLevel<HeartbeatAnswer>>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
-        let sentence = "its --jwt-… or --tls-… files are others than this master's: clients are refused \
-                        there, or let in without a token; start all servers with the same";
+        let sentence = "its --jwt-… or --tls-… files, or --s3-only, differ from this master's: clients are \
+                        refused there, or let in without a token; start all servers with the same";
         let (code, sentence) = ("OTHER_ACCESS".to_owned(), sentence.to_owned());
         heartbeat.warnings.push(Warning { code, sentence });
     }
     state.cluster.check_cluster(&heartbeat)?;
+    let level = state.cluster.feature_level();
+    level.admit(format_args!("volume server {}", heartbeat.url), caller_level(&headers))?;
     // Before its volumes are picked: assign must not hand out a key that one of them has.
     state.assigner.keys.keep_above(heartbeat.max_key);
-    state.cluster.heartbeat(heartbeat).await.map(Json)
+    let message = state.cluster.heartbeat(heartbeat).await?;
+    Ok(Json(WithLevel { message, feature_level: state.cluster.feature_level() }))
 }
 
 async fn watch(

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{
+    Json,
     body::Body,
     extract::{Request, State},
     http::{HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
@@ -10,8 +11,11 @@ use axum::{
 };
 use dulse_shared::{
     id::{Fid, VolumeId},
-    net::token::{TokenKeys, bearer},
-    wire::{Code, Epoch, Location, LookupResponse, Problem},
+    net::{
+        gateway::Caller,
+        token::{TokenKeys, bearer},
+    },
+    wire::{Code, Epoch, Location, LookupResponse, PeerLocation, PeerLookup, Problem},
 };
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::Serialize;
@@ -82,6 +86,25 @@ pub(super) async fn lookup(
     Ok(response)
 }
 
+/// Answers `volumeId` for a volume server that forwards a request.
+pub(super) async fn lookup_for_peer(
+    State(state): State<HttpState>,
+    uri: Uri,
+) -> Result<Json<PeerLookup>, Problem> {
+    let id = volume_of(Params::from_query(uri.query()).value("volumeId").unwrap_or_default())?;
+    let layouts = layouts_with(&state.cluster, id).await;
+    let holders = &available(&state.cluster, &layouts, id)?.holders;
+    let mut locations: Vec<PeerLocation> = state.cluster.look(|_, topology| {
+        let peer = |place: &Arc<Place>| PeerLocation {
+            public: location(place),
+            cluster_url: topology.server(place.server).map(|server| server.cluster_url.clone()),
+        };
+        holders.iter().map(peer).collect()
+    });
+    locations.shuffle(&mut rand::rng());
+    Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
+}
+
 /// Redirects any method to a live member's address for clients, path and query kept.
 pub(super) async fn redirect(
     State(state): State<HttpState>,
@@ -89,6 +112,7 @@ pub(super) async fn redirect(
 ) -> Result<Response, Problem> {
     let path = uri.path();
     let fid = fid_in(path)?;
+    state.check_fid_api(Caller::Public)?;
     let layouts = layouts_with(&state.cluster, fid.volume).await;
     let volume = available(&state.cluster, &layouts, fid.volume)?;
     let place = volume.holders.choose(&mut rand::rng());

@@ -64,17 +64,19 @@ fn for_friends(state: &HttpState) -> Router<HttpState> {
     if state.needs_tokens() { routes.route_layer(from_fn(refuse_pages)) } else { routes }
 }
 
-/// Where clients need tokens, whoever asks without one does not administer.
+/// Where clients need tokens or S3 keys, whoever asks without one does not administer.
 async fn refuse_administration(
     State(state): State<HttpState>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    if state.tokens.write.is_none() {
-        return Ok(next.run(request).await);
-    }
+    let why = match state.tokens.write {
+        _ if state.s3_only => "by --s3-only",
+        Some(_) => "where uploads need tokens",
+        None => return Ok(next.run(request).await),
+    };
     let message = format!(
-        "{} is closed where uploads need tokens: use `dulse volume` and `dulse collection`",
+        "{} is closed {why}: use `dulse volume` and `dulse collection`",
         request.uri().path()
     );
     Err(Problem::new(Code::Forbidden, message))

@@ -8,9 +8,15 @@ use std::{
 
 use dulse_shared::{
     history::History,
-    id::{Collection, ReplicaPlacement, VolumeId},
-    net::{metrics::Metrics, peer::PeerClient, tasks::Tasks, token::TokenKeys},
-    wire::Problem,
+    id::{Collection, NeedleKey, ReplicaPlacement, VolumeId},
+    net::{
+        gateway::{Caller, PLAIN_KEY_BIT, fid_api_closed},
+        metrics::Metrics,
+        peer::PeerClient,
+        tasks::Tasks,
+        token::TokenKeys,
+    },
+    wire::{FeatureLevel, Problem},
 };
 
 use super::relay::Relay;
@@ -36,7 +42,9 @@ pub(crate) struct Serving {
     pub(crate) max_needle_bytes: u64,
     /// What clients have to show volume servers for a needle.
     pub(crate) tokens: TokenKeys,
-    /// The same in a word, as volume servers report it.
+    /// Whether the public fid API is closed.
+    pub(crate) s3_only: bool,
+    /// Both in a word, as volume servers report it.
     pub(crate) access: String,
     /// Where the master keeps its data, for the page.
     pub(crate) dir: PathBuf,
@@ -56,6 +64,16 @@ impl Serving {
         self.tokens.write.is_some() || self.tokens.read.is_some()
     }
 
+    /// Whether anybody can store a file without a token or a key.
+    pub(super) fn is_open(&self) -> bool {
+        !self.needs_tokens() && !self.s3_only
+    }
+
+    /// Refuses public callers of the fid API under `--s3-only`.
+    pub(super) fn check_fid_api(&self, caller: Caller) -> Result<(), Problem> {
+        if self.s3_only && caller == Caller::Public { Err(fid_api_closed()) } else { Ok(()) }
+    }
+
     /// How many copies new volumes of a collection have unless a request says so.
     pub(super) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
         let placement = self.cluster.layouts().placements.get(collection).copied();
@@ -65,9 +83,20 @@ impl Serving {
     /// Hands out fids in a volume that is not one of `avoid`, whichever master leads.
     pub(super) async fn assign(
         &self,
+        caller: Caller,
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Result<Assignment, Problem> {
-        assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await
+        let mut assignment =
+            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await?;
+        // Below that level a public caller may be an older gateway.
+        if caller == Caller::Public
+            && request.key.collection.is_s3()
+            && self.cluster.feature_level() >= FeatureLevel::PROTECTED_S3
+            && let Some(key) = NeedleKey::new(assignment.fid.key.as_u64() | PLAIN_KEY_BIT)
+        {
+            assignment.fid.key = key;
+        }
+        Ok(assignment)
     }
 }

@@ -10,7 +10,7 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
-    net::incoming::Incoming,
+    net::{gateway::Caller, incoming::Incoming},
     wire::{Code, Problem, SubmitResponse, UploadResponse},
 };
 
@@ -49,6 +49,8 @@ async fn assign_and_send(
     head: &Parts,
     body: &ClientBody,
 ) -> Result<Response, Problem> {
+    // The upload goes to a public port, whoever submitted it.
+    state.check_fid_api(Caller::Public)?;
     let params = Params::from_query(head.uri.query());
     let wanted = params.assign_request(state)?;
     require_known_place(state, &wanted.wish)?;
@@ -63,7 +65,7 @@ async fn assign_and_send(
         Upload::Streamed { length } => {
             let data_bytes = length.unwrap_or(wanted.data_bytes);
             let wanted = AssignRequest { data_bytes, ..wanted };
-            let assignment = state.assign(&wanted, &[]).await?;
+            let assignment = state.assign(Caller::Public, &wanted, &[]).await?;
             let target = target(state, &assignment, &head.headers, stamp);
             let passage = Passage::begin();
             let body = Body::from_stream(body.chunks(max_needle_bytes, passage.clone()));
@@ -84,7 +86,7 @@ async fn send_to_any(
 ) -> Result<(Assignment, UploadResponse), Problem> {
     let mut refused = Vec::new();
     loop {
-        let assignment = state.assign(wanted, &refused).await?;
+        let assignment = state.assign(Caller::Public, wanted, &refused).await?;
         let target = target(state, &assignment, headers, stamp);
         let passage = Passage::begin();
         match state.relay.send(&target, bytes.clone().into(), None, &passage).await {

@@ -180,6 +180,7 @@ impl Rig {
         let executor = Arc::new(executor);
         let assigner = Arc::new(Assigner::new(cluster.clone(), executor.clone()));
         let state = Arc::new(Serving {
+            s3_only: false,
             cluster: cluster.clone(),
             assigner,
             relay: Relay::new(None),

@@ -112,7 +112,7 @@ fn frame(tab: &'static str) -> Frame {
 
 pub(super) async fn cluster(State(state): State<HttpState>) -> Result<Response, Problem> {
     let (view, now) = (status_view(&state), state.history.now());
-    let (http, is_open) = (&state.relay.http, !state.needs_tokens());
+    let (http, is_open) = (&state.relay.http, state.is_open());
     page(ClusterPage { frame: frame("Cluster"), view, now, http, is_open }.render())
 }
 
@@ -141,7 +141,7 @@ pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Result<R
 /// The page for files: a client of S3. Its script signs what it asks for, and sends it to the S3 port.
 pub(super) async fn files(State(state): State<HttpState>) -> Result<Response, Problem> {
     let s3_port = state.s3_port.get().copied().unwrap_or(DEFAULT_S3_PORT);
-    let is_open = !state.needs_tokens();
+    let is_open = state.is_open();
     let mut response = page(FilesPage { frame: frame("Files"), s3_port, is_open }.render())?;
     response.headers_mut().insert(header::CONTENT_SECURITY_POLICY, FILES_POLICY);
     Ok(response)

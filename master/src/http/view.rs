@@ -6,12 +6,16 @@ use dulse_shared::{
     clock::Clock,
     id::{ClusterId, ServerId},
     net::pages::in_words,
-    wire::{ClusterEvent, DirReport, MasterReport, VolumeConfig, VolumeReport},
+    wire::{
+        ClusterEvent, DirReport, FeatureLevel, MasterReport, S3Status, VolumeConfig, VolumeReport,
+        Warning,
+    },
 };
 use serde::Serialize;
 
 use super::{state::HttpState, status};
 use crate::{
+    cluster::{s3_status, upgrade},
     cluster_state::ClusterState,
     health::{Health, gravity, judge},
     plan::admission::{Admission, plan_admission},
@@ -30,6 +34,8 @@ pub(super) struct StatusView {
     pub(super) version: &'static str,
     pub(super) cluster: Option<String>,
     pub(super) health: Health,
+    #[serde(flatten)]
+    pub(super) information: Information,
     pub(super) leader: String,
     pub(super) is_leader: bool,
     pub(super) term: u64,
@@ -53,6 +59,8 @@ pub(super) struct StatusView {
 pub(super) struct HealthView {
     #[serde(flatten)]
     health: Health,
+    #[serde(flatten)]
+    information: Information,
     /// None before it is founded.
     cluster: Option<ClusterId>,
     leader: String,
@@ -62,6 +70,15 @@ pub(super) struct HealthView {
     servers: Vec<ServerView>,
     /// How many volumes stand how.
     volumes: BTreeMap<&'static str, usize>,
+}
+
+/// What operators should know that does not affect the verdict.
+#[derive(Serialize)]
+pub(super) struct Information {
+    pub(super) feature_level: FeatureLevel,
+    pub(super) notices: Vec<Warning>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) s3: Option<S3Status>,
 }
 
 /// The sums over everything that is connected.
@@ -142,10 +159,13 @@ pub(super) fn status_view(state: &HttpState) -> StatusView {
     let masters = state.cluster.log.masters();
     let layouts = state.cluster.layouts();
     let why_leaderless = state.cluster.log.why_leaderless();
+    let s3 = s3_status::read(&state.cluster);
+    let findings = [state.cluster.log.findings(), s3_status::findings(s3.as_ref())].concat();
     state.cluster.look(|agreed, topology| StatusView {
         version: status::VERSION,
         cluster: agreed.cluster.map(|id| id.to_string()),
-        health: judge(why_leaderless, &masters, agreed, topology, &layouts),
+        health: judge(why_leaderless, &masters, agreed, topology, &layouts).with(findings),
+        information: information(agreed, s3),
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
@@ -179,13 +199,16 @@ pub(super) fn health_view(state: &HttpState) -> HealthView {
     let leadership = state.cluster.log.leadership();
     let layouts = state.cluster.layouts();
     let why_leaderless = state.cluster.log.why_leaderless();
+    let s3 = s3_status::read(&state.cluster);
+    let findings = [state.cluster.log.findings(), s3_status::findings(s3.as_ref())].concat();
     let masters = state.cluster.log.masters();
     let mut volumes = BTreeMap::new();
     for volume in layouts.volumes.values() {
         *volumes.entry(volume.standing.word()).or_default() += 1;
     }
     state.cluster.look(|agreed, topology| HealthView {
-        health: judge(why_leaderless, &masters, agreed, topology, &layouts),
+        health: judge(why_leaderless, &masters, agreed, topology, &layouts).with(findings),
+        information: information(agreed, s3),
         cluster: agreed.cluster,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
@@ -194,6 +217,14 @@ pub(super) fn health_view(state: &HttpState) -> HealthView {
         servers: server_views(agreed, topology, &state.cluster.clock),
         volumes,
     })
+}
+
+fn information(agreed: &ClusterState, s3: Option<S3Status>) -> Information {
+    Information {
+        feature_level: agreed.feature_level,
+        notices: upgrade::notice(agreed).into_iter().collect(),
+        s3,
+    }
 }
 
 /// Empty if nobody leads.

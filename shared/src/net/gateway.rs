@@ -1,9 +1,29 @@
 //! The line between S3 gateways, which may touch S3's needles, and clients of the public fid API.
+//!
+//! Gateways send the fid API's requests to cluster ports. A server of feature level 1 has no such route and
+//! no protection either, so it is called on its public port.
 
-use crate::wire::{Code, Problem};
+use std::{collections::HashSet, sync::Arc};
+
+use axum::{Router, body::Body, extract::Request, response::Response, routing::any};
+use http::{Uri, header, request::Parts, uri::PathAndQuery};
+use parking_lot::Mutex;
+
+use super::{
+    feature_level::fetch_levels,
+    peer::{CallError, LEVEL_HEADER, PeerClient, PeerError},
+    server::Answer,
+};
+use crate::wire::{Code, FeatureLevel, Problem};
 
 /// Cluster ports serve the fid API to gateways under this path.
-pub const GATEWAY_PREFIX: &str = "/gateway";
+const GATEWAY_PREFIX: &str = "/gateway";
+/// Addresses that a [`GatewayClient`] remembers. Beyond this it starts over.
+const MAX_REMEMBERED: usize = 16 << 10;
+
+/// Set in the needle keys of plain files in the collection `s3`, and never in those of a gateway. A volume
+/// server can therefore refuse the fids of a gateway's batch before they are written.
+pub const PLAIN_KEY_BIT: u64 = 1 << 62;
 
 /// Who sent a request. The port that received it decides this, never its content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,7 +34,115 @@ pub enum Caller {
     Gateway,
 }
 
+impl Caller {
+    /// The caller recorded in a request's extensions.
+    pub fn of(request: &Parts) -> Self {
+        request.extensions.get().copied().unwrap_or(Self::Public)
+    }
+}
+
 /// The response of a public fid route under `--s3-only`.
 pub fn fid_api_closed() -> Problem {
     Problem::new(Code::Forbidden, "the fid API is closed by --s3-only: use the S3 endpoint")
+}
+
+/// Cluster port routes that hand the requests of a [`GatewayClient`] to `service`.
+pub fn gateway_routes(service: impl Answer) -> Router {
+    let service = Arc::new(service);
+    let handler = async move |mut request: Request| {
+        request.extensions_mut().insert(Caller::Gateway);
+        let mut response = service.answer(request).await;
+        response.headers_mut().insert(LEVEL_HEADER, FeatureLevel::HIGHEST.0.into());
+        response
+    };
+    Router::new().nest_service(GATEWAY_PREFIX, any(handler))
+}
+
+/// The two ports of a master or volume server, each as `host:port`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ServerPorts {
+    /// The public port.
+    pub public: String,
+    /// The cluster port. Lookups at masters of feature level 1 do not return it.
+    pub cluster: Option<String>,
+}
+
+/// Sends fid API requests on behalf of an S3 gateway. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct GatewayClient {
+    public: PeerClient,
+    cluster: PeerClient,
+    /// Cluster ports that have the gateway routes. Others are asked before every request: they may have been
+    /// upgraded, and the upgrade finalized, since the last one.
+    upgraded: Arc<Mutex<HashSet<String>>>,
+}
+
+impl GatewayClient {
+    /// From the clients for public ports and for cluster ports.
+    pub fn new(public: PeerClient, cluster: PeerClient) -> Self {
+        Self { public, cluster, upgraded: Arc::default() }
+    }
+
+    /// The server's response, whatever its status. The request is sent at most once.
+    pub async fn send(
+        &self,
+        server: &ServerPorts,
+        request: Request,
+    ) -> Result<Response, PeerError> {
+        if let Some(address) = &server.cluster
+            && self.is_upgraded(address).await?
+        {
+            let response = self.send_to_cluster_port(address, request).await;
+            if response.is_err() {
+                self.upgraded.lock().remove(address);
+            }
+            return response;
+        }
+        Ok(self.public.forward(&server.public, request).await?.map(Body::new))
+    }
+
+    async fn is_upgraded(&self, address: &str) -> Result<bool, PeerError> {
+        if self.upgraded.lock().contains(address) {
+            return Ok(true);
+        }
+        let levels = fetch_levels(&self.cluster, address).await.map_err(|error| match error {
+            PeerError::Unreachable { source, .. } => not_delivered(address, source),
+            error => not_delivered(address, error),
+        })?;
+        if levels.supported < FeatureLevel::PROTECTED_S3 {
+            return Ok(false);
+        }
+        let mut upgraded = self.upgraded.lock();
+        if upgraded.len() >= MAX_REMEMBERED {
+            upgraded.clear();
+        }
+        upgraded.insert(address.to_owned());
+        Ok(true)
+    }
+
+    async fn send_to_cluster_port(
+        &self,
+        address: &str,
+        mut request: Request,
+    ) -> Result<Response, PeerError> {
+        let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
+        let uri = Uri::try_from(format!("{GATEWAY_PREFIX}{path}"));
+        *request.uri_mut() = uri.map_err(|error| not_delivered(address, error))?;
+        request.headers_mut().remove(header::HOST);
+        let response = self.cluster.forward(address, request).await?;
+        let status = response.status();
+        // A server that was rolled back answers 404 for the route, which must not pass for a missing needle.
+        if status.is_client_error() && !response.headers().contains_key(LEVEL_HEADER) {
+            return Err(not_delivered(address, format!("its gateway route returned {status}")));
+        }
+        Ok(response.map(Body::new))
+    }
+}
+
+/// An error for a request that certainly had no effect.
+fn not_delivered(address: &str, cause: impl ToString) -> PeerError {
+    PeerError::Unreachable {
+        url: address.to_owned(),
+        source: CallError::Connect(cause.to_string()),
+    }
 }

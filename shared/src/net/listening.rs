@@ -32,6 +32,11 @@ impl Listening {
             self.tls.is_some()
         )
     }
+
+    /// The same for a server that may run with `--s3-only`.
+    pub fn access_with(&self, s3_only: bool) -> String {
+        self.access() + if s3_only { " s3-only" } else { "" }
+    }
 }
 
 impl Default for Listening {

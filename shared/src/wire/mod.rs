@@ -33,7 +33,7 @@ pub use heartbeat::{
     UnservedVolume, VolumeReport, Warning, bounded_sentence,
 };
 pub use job::{JobKind, JobPhase, JobProgress, JobReport, VolumeJob};
-pub use lookup::{Location, LookupResponse};
+pub use lookup::{Location, LookupResponse, PeerLocation, PeerLookup};
 pub use masters::{ChangeMasters, MasterReport, MasterRole, Masters};
 pub use problem::{Code, Problem, ProblemBody};
 pub use recovery::{

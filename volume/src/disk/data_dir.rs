@@ -16,7 +16,7 @@ use std::{
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ClusterId, ServerId},
-    wire::{DiskType, bounded_sentence},
+    wire::{DiskType, FeatureLevel, bounded_sentence},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -30,8 +30,9 @@ use super::{
 use crate::config::{DirConfig, DirLimits};
 
 pub const IDENTITY_FILE: &str = "dulse.json";
-/// The format of the directory; a program that knows only older ones must not touch it.
-const FORMAT_VERSION: u32 = 1;
+/// The newest format of a directory. The format is the cluster's feature level, so that a program too old to
+/// enforce that level's rules refuses the directory.
+const FORMAT_VERSION: u32 = FeatureLevel::HIGHEST.0;
 /// A directory has failed once its disk has returned errors for this long.
 const PATIENCE: Duration = Duration::from_millis(1500);
 
@@ -69,7 +70,9 @@ pub enum DataDirError {
     )]
     Identity(PathBuf, String),
     /// It was written by a newer program.
-    #[error("the data directory {dir} has format {found}; this program knows {FORMAT_VERSION}")]
+    #[error(
+        "the data directory {dir} has format {found}; this program knows {FORMAT_VERSION}: install a newer dulse"
+    )]
     Newer { dir: PathBuf, found: u32 },
     /// Directories that belong to different servers or clusters.
     #[error(
@@ -125,7 +128,7 @@ pub(super) struct IdentityFile {
 impl Identity {
     /// That of a server which starts for the first time.
     pub(super) fn fresh() -> Self {
-        Self { version: FORMAT_VERSION, server: ServerId::random(), cluster: None }
+        Self { version: FeatureLevel::INITIAL.0, server: ServerId::random(), cluster: None }
     }
 }
 
@@ -197,14 +200,23 @@ impl DataDir {
     /// Records the cluster that the server has joined, durably. One that cannot be used is passed
     /// over: it takes over what the others say when it is there again.
     pub fn join(&self, cluster: ClusterId) -> Result<(), DataDirError> {
+        self.update_identity(|identity| identity.cluster = Some(cluster))
+    }
+
+    /// Records the cluster's feature level in the same way, unless a higher one is recorded.
+    pub(crate) fn raise_level(&self, level: FeatureLevel) -> Result<(), DataDirError> {
+        self.update_identity(|identity| identity.version = identity.version.max(level.0))
+    }
+
+    fn update_identity(&self, update: impl FnOnce(&mut Identity)) -> Result<(), DataDirError> {
         if self.failure().is_some() {
             return Ok(());
         }
         let mut identity = self.identity.lock();
-        let joined = Identity { cluster: Some(cluster), ..*identity };
-        let file = IdentityFile { identity: joined, dirs: self.known_dirs.clone() };
+        let mut file = IdentityFile { identity: *identity, dirs: self.known_dirs.clone() };
+        update(&mut file.identity);
         write_identity(&*self.files, &self.path, &file)?;
-        *identity = joined;
+        *identity = file.identity;
         Ok(())
     }
 
@@ -429,9 +441,25 @@ mod tests {
         let error = open(&[temp.path()]).unwrap_err().to_string();
         assert!(error.contains("dulse.json"), "{error}");
         assert_eq!(fs::read(temp.path().join(IDENTITY_FILE)).unwrap(), b"{");
-        let newer = r#"{"version":2,"server":"00000000000000000000000000000007","cluster":null}"#;
+        let newer = r#"{"version":3,"server":"00000000000000000000000000000007","cluster":null}"#;
         fs::write(temp.path().join(IDENTITY_FILE), newer).unwrap();
-        assert!(matches!(open(&[temp.path()]), Err(DataDirError::Newer { found: 2, .. })));
+        assert!(matches!(open(&[temp.path()]), Err(DataDirError::Newer { found: 3, .. })));
+    }
+
+    #[test]
+    fn directories_take_the_highest_feature_level_among_them() {
+        let temp = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let stored = [
+            r#"{"version":1,"server":"00000000000000000000000000000007","cluster":null}"#,
+            r#"{"version":2,"server":"00000000000000000000000000000007","cluster":null,"dirs":[]}"#,
+        ];
+        for (dir, identity) in temp.iter().zip(stored) {
+            fs::write(dir.path().join(IDENTITY_FILE), identity).unwrap();
+        }
+        let dirs = open(&[temp[0].path(), temp[1].path()]).unwrap();
+        dirs[0].raise_level(FeatureLevel::INITIAL).unwrap();
+        drop(dirs);
+        assert_eq!(open(&[temp[0].path()]).unwrap()[0].identity().version, 2);
     }
 
     #[test]

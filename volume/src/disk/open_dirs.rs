@@ -124,7 +124,8 @@ fn spellings(found: &[FoundDir<'_>]) -> Vec<String> {
 }
 
 /// The identity that they share; none if none has one. A directory that was away while the server
-/// joined its cluster, or that a crash kept from being told, takes over the cluster of the others.
+/// joined its cluster, or that a crash kept from being told, takes over the cluster of the others,
+/// and likewise their feature level.
 fn common_identity(found: &[FoundDir<'_>]) -> Result<Option<Identity>, DataDirError> {
     let mut common: Option<(&PathBuf, Identity)> = None;
     for dir in found {
@@ -139,7 +140,9 @@ fn common_identity(found: &[FoundDir<'_>]) -> Result<Option<Identity>, DataDirEr
         if ours.server != identity.server || is_other_cluster {
             return Err(DataDirError::Mixed { first: first.clone(), second: path.clone() });
         }
-        common = Some((first, Identity { cluster: ours.cluster.or(identity.cluster), ..ours }));
+        let cluster = ours.cluster.or(identity.cluster);
+        let version = ours.version.max(identity.version);
+        common = Some((first, Identity { cluster, version, ..ours }));
     }
     Ok(common.map(|(_, identity)| identity))
 }

@@ -20,6 +20,7 @@ use super::{
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
+    s3_guard::S3Guard,
     state::PublicPort,
     write::refuse_replica_traffic,
 };
@@ -38,6 +39,11 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
+    if let Some(guard) = S3Guard::of(state, &volume, path.fid)
+        && let Err(problem) = guard.check_change().await
+    {
+        return refused(problem);
+    }
     if !query.means_list()
         && let Some(manifest) = list(&volume, path.fid).await?
     {

@@ -1,7 +1,8 @@
 //! Passing a request on to another server of the volume: a write to the one that orders them, a read to
 //! one whose copy is sound, and both to one that has the volume where this one has not.
 //!
-//! Who receives such a request does not search any more, so that none goes in circles.
+//! Who receives such a request does not search any more, so that none goes in circles. A request keeps its
+//! caller's permissions: a public one goes to public ports only.
 
 use std::{fmt::Display, time::Duration};
 
@@ -14,8 +15,11 @@ use axum::{
 };
 use dulse_shared::{
     id::Fid,
-    net::peer::PeerError,
-    wire::{Code, Location, LookupResponse, Problem},
+    net::{
+        gateway::{Caller, ServerPorts},
+        peer::PeerError,
+    },
+    wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
 };
 use http_body_util::BodyExt;
 use tokio::{
@@ -46,39 +50,38 @@ const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 pub(super) async fn place_of_write(
     state: &PublicPort,
     request: &Parts,
-) -> Result<Option<String>, Problem> {
+) -> Result<Option<ServerPorts>, Problem> {
     let Some(Fid { volume: id, .. }) = fid_of(request) else {
         return Ok(None);
     };
     let store = &state.settings.store;
     match store.volume(id) {
         Some(_) if times_passed_on(request) >= MOST_TIMES => Ok(None),
-        Some(volume) => Ok(store.neighbours().sequencer(&volume).map(|other| other.url)),
-        None => Ok(find(state, request).await?.into_iter().next().map(|other| other.url)),
+        Some(volume) => Ok(store.neighbours().sequencer(&volume).map(neighbour_ports)),
+        None => Ok(find(state, request).await?.into_iter().next().map(holder_ports)),
     }
 }
 
-/// What the server at `url` answers to a write.
+/// What another server answers to a write.
 pub(super) async fn pass_on(
     state: &PublicPort,
     request: &Parts,
     body: Body,
-    url: &str,
+    server: &ServerPorts,
 ) -> Result<Response, Problem> {
+    let url = &server.public;
     let len = body.size_hint().exact().unwrap_or(state.settings.max_needle_bytes);
     let limit = WRITE_LIMIT + Duration::from_secs(len / SLOWEST_BYTES_A_SECOND);
     // The body is dropped when all of it is sent.
     let (sent, is_sent) = oneshot::channel::<()>();
     let body = Body::new(body.map_frame(move |frame| (frame, &sent).0));
-    let answer = state.http.forward(url, passed(request, body));
+    let answer = send(state, server, passed(request, body));
     let silence = async {
         drop(is_sent.await);
         sleep(limit).await;
     };
     tokio::select! {
-        answer = answer => {
-            answer.map(IntoResponse::into_response).map_err(|error| problem(url, &error))
-        }
+        answer = answer => answer.map_err(|error| problem(url, &error)),
         () = silence => Err(unknown(&format!("{url} does not answer"))),
     }
 }
@@ -95,11 +98,11 @@ pub(super) async fn read_from_holder(
     };
     if mode == ReadMode::Redirect {
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let target = HeaderValue::try_from(state.http.url(&first.public_url, path));
+        let target = HeaderValue::try_from(state.http.url(&first.public.public_url, path));
         let target = target.map(|target| [(header::LOCATION, target)]);
         return Ok(target.ok().map(|to| (StatusCode::TEMPORARY_REDIRECT, to).into_response()));
     }
-    let answer = ask_others(state, request, holders.iter().map(|holder| &*holder.url)).await;
+    let answer = ask_others(state, request, holders.into_iter().map(holder_ports)).await;
     answer.map(Some).ok_or_else(|| {
         let text = "no server that has this volume can be read from: try again".to_owned();
         Problem::new(Code::VolumeUnavailable, text)
@@ -107,7 +110,7 @@ pub(super) async fn read_from_holder(
 }
 
 /// Other servers that have the volume, by the word of a master.
-async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<Location>, Problem> {
+async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, Problem> {
     let settings = &state.settings;
     let id = fid_of(request).map(|fid| fid.volume);
     let id = id.filter(|id| settings.store.unserved_reason(*id).is_none());
@@ -116,11 +119,11 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<Location>, Prob
     };
     let path = format!("/lookup?volumeId={id}");
     for master in settings.masters.answering() {
-        let answer: Result<LookupResponse, PeerError> =
+        let answer: Result<PeerLookup, PeerError> =
             settings.links.peers.fetch(&master.cluster(), &path, LOOKUP_LIMIT).await;
         match answer {
             Ok(mut found) => {
-                found.locations.retain(|at| at.url != settings.url);
+                found.locations.retain(|at| at.public.url != settings.url);
                 if found.locations.is_empty() {
                     let text = format!(
                         "volume {id} is missing here, and no other has it: see `dulse status`"
@@ -151,26 +154,44 @@ pub(super) async fn read_elsewhere(state: &PublicPort, request: &Parts) -> Optio
         return None;
     }
     let others = store.neighbours().others(&volume).0;
-    ask_others(state, request, others.iter().map(|other| &*other.url)).await
+    ask_others(state, request, others.into_iter().map(neighbour_ports)).await
 }
 
 /// The first answer that is no failure of its server.
 async fn ask_others(
     state: &PublicPort,
     request: &Parts,
-    urls: impl Iterator<Item = &str>,
+    servers: impl Iterator<Item = ServerPorts>,
 ) -> Option<Response> {
-    for url in urls {
-        let answer = state.http.forward(url, passed(request, Body::empty()));
+    for server in servers {
+        let answer = send(state, &server, passed(request, Body::empty()));
         match timeout(READ_LIMIT, answer).await {
-            Ok(Ok(answer)) if !answer.status().is_server_error() => {
-                return Some(answer.into_response());
-            }
+            Ok(Ok(answer)) if !answer.status().is_server_error() => return Some(answer),
             Ok(Err(error)) => tracing::warn!("a read was not passed on: {error}"),
             _ => {}
         }
     }
     None
+}
+
+async fn send(
+    state: &PublicPort,
+    server: &ServerPorts,
+    request: Request<Body>,
+) -> Result<Response, PeerError> {
+    match state.caller {
+        // Boxed, or the future of every request would be as large.
+        Caller::Gateway => Box::pin(state.gateway.send(server, request)).await,
+        Caller::Public => Ok(state.http.forward(&server.public, request).await?.into_response()),
+    }
+}
+
+fn neighbour_ports(server: Neighbour) -> ServerPorts {
+    ServerPorts { public: server.url, cluster: Some(server.cluster_url) }
+}
+
+fn holder_ports(server: PeerLocation) -> ServerPorts {
+    ServerPorts { public: server.public.url, cluster: server.cluster_url }
 }
 
 fn fid_of(request: &Parts) -> Option<Fid> {

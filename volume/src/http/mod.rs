@@ -17,6 +17,7 @@ mod query;
 mod range;
 mod read;
 mod router;
+mod s3_guard;
 mod state;
 mod status;
 #[cfg(test)]

@@ -23,6 +23,7 @@ use super::{
     needle_path::{self, NeedlePath},
     query::Query,
     range::{Selection, select},
+    s3_guard::S3Guard,
     state::PublicPort,
 };
 use crate::{
@@ -51,6 +52,9 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         found = read_as_counting(&volume, key, cookie, true).await;
     }
     let found = found.map_err(|error| read_problem(path.fid, &error))?;
+    if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
+        guard.check_stored(found.meta())?;
+    }
     let etag = match &found {
         Found::Whole(needle) => etag(needle.checksum),
         Found::Large(needle) => etag(needle.checksum()),

@@ -12,7 +12,12 @@ use axum::{
 };
 use dulse_shared::{
     clock::BootTime,
-    net::{incoming::Incoming, server::Answer, token::Claim},
+    net::{
+        gateway::{Caller, fid_api_closed},
+        incoming::Incoming,
+        server::Answer,
+        token::Claim,
+    },
     wire::{Code, Problem},
 };
 
@@ -53,13 +58,23 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
         return answer;
     }
     let begun = state.settings.clock.boot();
-    let answer = match check_token(state, request) {
+    let permitted = match state.caller {
+        Caller::Gateway => Ok(()),
+        Caller::Public if state.s3_only => Err(fid_api_closed()),
+        Caller::Public => check_token(state, request),
+    };
+    let mut answer = match permitted {
         Ok(()) => serve(state, request, body).await,
         Err(problem) => refuse(request, body, problem).await,
     };
     // Who passed a request on counts it.
     if forward::times_passed_on(request) == 0 {
         count(state, request, begun, &answer);
+    } else if let Err(problem) = &mut answer
+        && (state.caller, problem.code) == (Caller::Gateway, Code::VolumeNotFound)
+    {
+        // The volume has just moved. A gateway would take 404 to mean that the needle is gone.
+        problem.code = Code::VolumeUnavailable;
     }
     answer
 }
@@ -98,7 +113,7 @@ pub(super) async fn serve(
     if matches!(request.method, Method::PUT | Method::POST | Method::DELETE) {
         match forward::place_of_write(state, request).await {
             Ok(None) => {}
-            Ok(Some(url)) => return forward::pass_on(state, request, body, &url).await,
+            Ok(Some(server)) => return forward::pass_on(state, request, body, &server).await,
             Err(problem) => return refuse(request, body, problem).await,
         }
     }

@@ -9,7 +9,12 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     history::History,
     net::{
-        metrics::Metrics, peer::PeerClient, public_tls::Authorities, tasks::Tasks, token::TokenKeys,
+        gateway::{Caller, GatewayClient},
+        metrics::Metrics,
+        peer::PeerClient,
+        public_tls::Authorities,
+        tasks::Tasks,
+        token::TokenKeys,
     },
     traffic::TrafficCounter,
 };
@@ -61,6 +66,12 @@ pub struct PublicPort {
     pub(super) started: BootTime,
     /// Calls other public ports.
     pub(super) http: PeerClient,
+    /// Calls other servers for a gateway.
+    pub(super) gateway: Arc<GatewayClient>,
+    /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
+    pub(super) caller: Caller,
+    /// Whether public callers are refused all needles.
+    pub(super) s3_only: bool,
 }
 
 impl PublicPort {
@@ -69,6 +80,18 @@ impl PublicPort {
         let uploads = Arc::new(UploadBudget::new(settings.max_needle_bytes));
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
-        Self { settings, uploads, started, http }
+        let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
+        Self { settings, uploads, started, http, gateway, caller: Caller::Public, s3_only: false }
+    }
+
+    pub(crate) fn with_s3_only(self, s3_only: bool) -> Self {
+        Self { s3_only, ..self }
+    }
+
+    /// The same routes for S3 gateways, which need no tokens and follow no redirects.
+    pub(crate) fn for_gateways(&self) -> Self {
+        let mut port = Self { caller: Caller::Gateway, ..self.clone() };
+        port.settings.read_mode = ReadMode::Proxy;
+        port
     }
 }

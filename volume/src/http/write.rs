@@ -12,7 +12,7 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
-    id::Ttl,
+    id::{Fid, Ttl},
     net::incoming::Incoming,
     wire::{Code, Problem, UploadResponse},
 };
@@ -23,6 +23,7 @@ use super::{
     error::{volume_not_here, write_problem},
     needle_path::{self, NeedlePath},
     query::Query,
+    s3_guard::S3Guard,
     state::PublicPort,
     upload::{self, Room, Upload},
 };
@@ -57,9 +58,12 @@ async fn store(
 ) -> Result<Response, Problem> {
     let path = needle_path::decode(request.uri.path())?;
     let (path, volume, options) = target(state, request, &path)?;
+    guard_s3(state, &volume, path.fid, request).await?;
     let (mut upload, room) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir()).await?;
     let file_len = upload.inspect().await?;
+    // The feature level may have been raised while the body arrived.
+    guard_s3(state, &volume, path.fid, request).await?;
     let needle = NewNeedle {
         key: path.fid.key,
         cookie: path.fid.cookie,
@@ -76,6 +80,18 @@ async fn store(
     match outcome.map_err(|error| write_problem(path.fid, &error))? {
         PutOutcome::Stored => stored(upload, file_len),
         PutOutcome::Unchanged => Ok(unchanged(&upload)),
+    }
+}
+
+async fn guard_s3(
+    state: &PublicPort,
+    volume: &Arc<Volume>,
+    fid: Fid,
+    request: &Parts,
+) -> Result<(), Problem> {
+    match S3Guard::of(state, volume, fid) {
+        Some(guard) => guard.check_write(&request.headers).await,
+        None => Ok(()),
     }
 }
 
