@@ -7,6 +7,7 @@
 
 mod deleted_ids;
 mod recovery;
+mod restore;
 mod volume_change;
 
 use std::{
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     deleted_ids::DeletedIds,
     recovery::Recovery,
+    restore::RestoredVolume,
     volume_change::{NextEpoch, VolumeChange},
 };
 
@@ -130,6 +132,8 @@ pub enum Command {
         /// This run of that server.
         incarnation: Incarnation,
     },
+    /// Assigns a lost volume to the server that receives it from a backup.
+    RestoreVolume(RestoredVolume),
     /// Every member of these volumes has made its files.
     NoteMade { volumes: Vec<VolumeId> },
     /// A server was started again: it goes on alone with volumes of which it is the only member, each in
@@ -290,6 +294,7 @@ impl ClusterState {
                 let config = writable_config(*id, collection, *placement, *ttl, disk, &members);
                 self.admit_volume(config)
             }
+            Command::RestoreVolume(restored) => self.restore_volume(restored),
             Command::NoteMade { volumes } => {
                 for id in volumes {
                     self.unmade.remove(id);

@@ -80,9 +80,9 @@ impl Cluster {
         self.look(|state, topology| {
             if let Some(server) = topology.server(server) {
                 configs.extend(newer_configs(state, server));
-                deleted.extend(deleted_volumes(state, server));
                 // A follower may only not have heard yet of what was agreed on.
                 if is_leader {
+                    deleted.extend(deleted_volumes(state, server));
                     surplus = surplus_copies(state, topology, server);
                 }
             }
@@ -229,8 +229,8 @@ pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<
     newer.collect()
 }
 
-/// Those of a server's volumes that were deleted, perhaps while it was away. What was deleted once
-/// stays so: a master that is behind only names fewer.
+/// Those of a server's volumes that were deleted, perhaps while it was away. Only the leader names
+/// them: a master that is behind may not know that one was restored.
 pub(crate) fn deleted_volumes(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeId> {
     let ids = server.volumes.keys().filter(|id| state.deleted.contains(**id));
     ids.take(MAX_DELETED).copied().collect()

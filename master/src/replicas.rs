@@ -281,8 +281,9 @@ impl Replicas {
                 let moved = state.moves.get(&config.id);
                 let is_whole =
                     layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_whole);
-                // Nothing can come back of a volume that was never made.
+                // Nothing can come back of a volume that was never made, or was admitted with one replica.
                 let is_early = !is_whole
+                    && config.last_writable.is_some()
                     && now.since(broken.since) < self.repair_delay
                     && !state.unmade.contains(&config.id);
                 let is_there = state.unmade.contains(&config.id) || topology.has_copy(config);

@@ -7,6 +7,7 @@ mod deletion;
 mod foreign;
 mod holdings;
 mod level;
+mod restore;
 mod side_by_side;
 
 use std::{
@@ -23,6 +24,7 @@ use dulse_shared::{
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+pub(crate) use self::restore::IncomingVolume;
 pub use self::{
     copies::Neighbours,
     foreign::{Foreign, ForeignVolumes},

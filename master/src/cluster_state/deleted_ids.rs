@@ -1,4 +1,4 @@
-//! The ids of volumes that were deleted: never used again, so the set only grows.
+//! The ids of volumes that were deleted: never given to another volume. Only a restore removes one.
 //!
 //! Kept as ranges that neither overlap nor touch, written as `[[first, last], …]`: between two
 //! deleted volumes with an id in between lies one that exists or never did, so there are about as
@@ -30,6 +30,20 @@ impl DeletedIds {
 
     pub(super) fn insert(&mut self, id: VolumeId) {
         self.insert_range(id.as_u32(), id.as_u32());
+    }
+
+    pub(super) fn remove(&mut self, id: VolumeId) {
+        let id = id.as_u32();
+        let Some((first, last)) = self.last_range_from(id).filter(|(_, last)| *last >= id) else {
+            return;
+        };
+        self.ranges.remove(&first);
+        if first < id {
+            self.ranges.insert(first, id - 1);
+        }
+        if id < last {
+            self.ranges.insert(id + 1, last);
+        }
     }
 
     /// Adds a range, joined with those that it overlaps or touches.

@@ -48,6 +48,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
         .route("/watch", get(watch))
         .route("/lookup", get(lookup::lookup_for_peer))
+        .merge(super::backup::routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
         .route("/heartbeat", post(heartbeat).layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES)))
         .with_state(state.clone())
@@ -149,7 +150,7 @@ async fn watch(
 }
 
 /// What a body says, if it is a `what`.
-fn parsed<T>(body: Result<Json<T>, JsonRejection>, what: &str) -> Result<T, Problem> {
+pub(super) fn parsed<T>(body: Result<Json<T>, JsonRejection>, what: &str) -> Result<T, Problem> {
     body.map(|Json(said)| said).map_err(|error| {
         let message = format!("this is no {what} that this master understands: {error}");
         Problem::new(Code::BadRequest, message)

@@ -9,3 +9,4 @@ pub(crate) mod expiry;
 pub(crate) mod growth;
 pub(crate) mod recovery;
 pub mod replication;
+pub(crate) mod restore;

@@ -1,6 +1,7 @@
 //! What goes over HTTP as JSON: types without logic.
 
 mod assign;
+mod backup;
 mod catalog;
 mod cluster;
 mod condition;
@@ -21,6 +22,10 @@ mod volume;
 mod watch;
 
 pub use assign::AssignResponse;
+pub use backup::{
+    ClusterSettings, FileDigest, Inventory, NextIds, RestoreTarget, RestoreVolume, VolumeSpec,
+    VolumeUpload,
+};
 pub use catalog::{Commit, Fold, Item, Page, Row, Scan, behind_all};
 pub use cluster::{
     DiskType, Epoch, Incarnation, LastWritable, Member, ReadOnlyReason, VolumeConfig, VolumeState,

@@ -8,6 +8,7 @@ mod copy;
 mod frame;
 mod mend;
 mod receive;
+mod restore;
 mod send;
 
 pub(crate) use self::receive::routes;

@@ -42,6 +42,7 @@ pub(crate) fn routes(links: Links) -> Router {
         .route("/replica/needles", get(needles))
         .route("/replica/described", get(described))
         .route("/replica/discard", post(discard))
+        .route("/replica/restore", post(super::restore::restore))
         .with_state(links)
 }
 
