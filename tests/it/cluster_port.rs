@@ -51,6 +51,8 @@ const MASTER_ROUTES: &[Route] = &[
     (Method::POST, "/leader/assign"),
     (Method::POST, "/leader/grow"),
     (Method::POST, "/raft/hello"),
+    (Method::POST, "/admin/finalize-upgrade"),
+    (Method::GET, "/gateway/dir/assign"),
 ];
 /// And the volume server's.
 const VOLUME_ROUTES: &[Route] = &[
@@ -64,6 +66,7 @@ const VOLUME_ROUTES: &[Route] = &[
     (Method::GET, "/replica/file"),
     (Method::GET, "/replica/needle"),
     (Method::POST, "/replica/discard"),
+    (Method::GET, "/gateway/status"),
 ];
 
 type Route = (Method, &'static str);

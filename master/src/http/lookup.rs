@@ -58,11 +58,7 @@ pub(super) async fn lookup(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
-    let asked = params.value("fileId").or_else(|| params.value("volumeId"));
-    let asked = asked.ok_or_else(|| {
-        let message = "which volume? pass volumeId, as in /dir/lookup?volumeId=3";
-        Problem::new(Code::BadRequest, message)
-    })?;
+    let asked = subject(&params)?;
     let id = volume_of(asked)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let volume = available(&state.cluster, &layouts, id)?;
@@ -91,7 +87,7 @@ pub(super) async fn lookup_for_peer(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> Result<Json<PeerLookup>, Problem> {
-    let id = volume_of(Params::from_query(uri.query()).value("volumeId").unwrap_or_default())?;
+    let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let holders = &available(&state.cluster, &layouts, id)?.holders;
     let mut locations: Vec<PeerLocation> = state.cluster.look(|_, topology| {
@@ -142,6 +138,14 @@ fn fid_in(path: &str) -> Result<Fid, Problem> {
     let text = name.rsplit_once('.').map_or(name, |(fid, _extension)| fid);
     text.parse()
         .map_err(|error| Problem::new(Code::BadFid, format!("{name:?} is not a fid: {error}")))
+}
+
+fn subject(params: &Params) -> Result<&str, Problem> {
+    let asked = params.value("fileId").or_else(|| params.value("volumeId"));
+    asked.ok_or_else(|| {
+        let message = "which volume? pass volumeId, as in /dir/lookup?volumeId=3";
+        Problem::new(Code::BadRequest, message)
+    })
 }
 
 fn volume_of(text: &str) -> Result<VolumeId, Problem> {

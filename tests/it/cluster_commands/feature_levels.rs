@@ -1,0 +1,233 @@
+//! How a cluster reaches a feature level, keeps it, and refuses servers that do not support it.
+
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use axum::{Json, Router, body::Body, http::Request, routing};
+use dulse_shared::{
+    clock::Clock,
+    net::{
+        gateway::{GatewayClient, ServerPorts},
+        metrics::{Metrics, RequestMetrics},
+        peer::PeerClient,
+        port::Port,
+        tasks::Tasks,
+    },
+    wire::{Code, Problem, ServerLevels},
+};
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use crate::{
+    harness::{Role, Server, dulse, eventually, run},
+    http::{Answer, attempt, get, runtime, send},
+    masters::{Addresses, ready},
+    needles::{grow, try_assign},
+};
+
+const LIMIT: Duration = Duration::from_secs(30);
+const SOME_ID: &str = "00000000000000000000000000000007";
+
+/// A cluster port on loopback that stands for a server of another version.
+struct MockServer {
+    address: String,
+    tasks: Tasks,
+}
+
+impl MockServer {
+    fn start(routes: Router) -> Self {
+        runtime().block_on(async {
+            let (port, tasks) = (Port::open("127.0.0.1", 0, "mock").await.unwrap(), Tasks::new());
+            let address = port.address.to_string();
+            let metrics = RequestMetrics::register(&Metrics::default(), "mock");
+            port.serve_cluster(routes, metrics, Clock::System, &tasks);
+            Self { address, tasks }
+        })
+    }
+
+    /// Reports to `master` as a volume server that states no level.
+    fn heartbeat(&self, master: &Server) -> Answer {
+        let heartbeat = json!({
+            "server": SOME_ID, "incarnation": 1, "cluster": null, "version": "0.1.0",
+            "url": self.address, "public_url": self.address, "cluster_url": self.address,
+            "data_center": "", "rack": "", "seq": Clock::System.wall_ns(), "since": 0, "dirs": [],
+            "volumes": [], "gone": [], "foreign": [], "max_key": 0, "stopping": false,
+        });
+        let url = format!("http://{}/heartbeat", master.master_cluster_address());
+        send(
+            Method::POST,
+            &url,
+            &[("content-type", "application/json")],
+            heartbeat.to_string().into(),
+        )
+    }
+}
+
+impl Drop for MockServer {
+    fn drop(&mut self) {
+        self.tasks.stop();
+    }
+}
+
+/// What a command printed: stdout if it succeeded, else stderr.
+fn command(master: &str, args: &[&str]) -> Result<String, String> {
+    let output = run(dulse().args(args).env("DULSE_MASTER", master));
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+fn finalize(master: &Server) -> Result<String, String> {
+    command(&master.master_address(), &["cluster", "finalize-upgrade"])
+}
+
+fn level(master: &Server) -> Value {
+    get(&format!("{}/cluster/health", master.master_url())).json()["feature_level"].clone()
+}
+
+/// Wipes the masters and recovers them from volume servers whose directories are at `levels`.
+fn recover_from(servers: &mut [Server], levels: &[u32]) {
+    grow(&servers[0], 1);
+    let master = servers[0].master_address();
+    let from: Vec<String> = servers.iter().map(Server::volume_address).collect();
+    let urls: Vec<String> = servers.iter().map(Server::volume_url).collect();
+    servers.iter_mut().for_each(|server| server.kill9());
+    for (server, level) in servers.iter_mut().zip(levels) {
+        let path = server.dir().join("dulse.json");
+        let mut identity: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        identity["version"] = json!(level);
+        fs::write(path, identity.to_string()).unwrap();
+        if server.dir().join("master").exists() {
+            fs::remove_dir_all(server.dir().join("master")).unwrap();
+        }
+        server.spawn();
+    }
+    for url in urls {
+        eventually("a volume server", LIMIT, || attempt(Method::GET, &url, &[], vec![]).ok());
+    }
+    let recover = || command(&master, &["cluster", "recover", "--from", &from.join(",")]).ok();
+    eventually("the recovery", LIMIT, recover);
+    servers.iter_mut().for_each(|server| server.await_ready());
+}
+
+/// `dulse server` and `dulse volume`, which share a volume.
+fn pair_at(levels: [u32; 2]) -> [Server; 2] {
+    let server = Server::builder().flag("--default-replication=001").start();
+    let volume = server.volume_server().start();
+    let mut pair = [server, volume];
+    recover_from(&mut pair, &levels);
+    pair
+}
+
+#[test]
+fn a_new_cluster_starts_at_the_highest_level_and_refuses_older_servers() {
+    let server = Server::builder().role(Role::Master).start();
+    assert!(finalize(&server).unwrap().contains("already at feature level 2"));
+    let refusal = MockServer::start(Router::new()).heartbeat(&server).error(403, "forbidden");
+    assert!(refusal.contains("supports only level 1"), "{refusal}");
+    // What an older master asks first in a recovery.
+    let volume = server.volume_server().start();
+    get(&format!("http://{}/admin/volumes", volume.volume_cluster_address()))
+        .error(403, "forbidden");
+}
+
+#[test]
+fn a_lone_server_raises_the_level_by_itself() {
+    let mut alone = [Server::builder().start()];
+    recover_from(&mut alone, &[1]);
+    assert_eq!(level(&alone[0]), 2);
+}
+
+#[test]
+fn recovery_keeps_the_highest_level_of_the_volume_servers() {
+    assert_eq!(level(&pair_at([1, 2])[0]), 2);
+}
+
+#[test]
+fn finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
+    let [server, _volume] = pair_at([1, 1]);
+    let master = server.master_address();
+    command(&master, &["cluster", "wait", "--healthy"]).unwrap();
+    assert!(command(&master, &["status"]).unwrap().contains("dulse cluster finalize-upgrade"));
+    let [object, plain, unwritten] =
+        [(); 3].map(|()| try_assign(&server, "collection=s3").unwrap().url);
+    assert_eq!(send(Method::PUT, &object, &[("seaweed-s3", "{}")], b"object".to_vec()).status, 201);
+    assert_eq!(send(Method::PUT, &plain, &[], b"plain".to_vec()).status, 201);
+    assert_eq!(get(&object).text(), "object");
+    get(&format!("{}/col/delete?collection=s3", server.master_url())).error(403, "forbidden");
+
+    assert!(finalize(&server).unwrap().contains("from 1 to 2"));
+    get(&object).error(403, "forbidden");
+    send(Method::PUT, &unwritten, &[], b"squatter".to_vec()).error(403, "forbidden");
+    assert_eq!(get(&plain).text(), "plain");
+    assert_eq!(send(Method::PUT, &plain, &[], b"changed".to_vec()).status, 201);
+    assert_eq!(send(Method::DELETE, &plain, &[], Vec::new()).status, 202);
+    assert!(!command(&master, &["status"]).unwrap().contains("finalize-upgrade"));
+}
+
+#[test]
+fn finalizing_is_refused_while_a_server_is_unreachable_or_old() {
+    let addresses = Addresses::choose();
+    let mut servers = ready((0..3).map(|n| addresses.both(n, &[])).collect());
+    assert_eq!(level(&servers[0]), 2);
+    recover_from(&mut servers, &[1, 1, 1]);
+    let refused_for = |server: &Server, reason: &str| {
+        finalize(server).unwrap_err().contains(reason).then_some(())
+    };
+    servers[2].terminate();
+    let volume = servers[2].volume_url().replace("http://", "volume server ");
+    for name in [format!("master {}", servers[2].master_address()), volume] {
+        let reason = format!("{name} is unreachable");
+        eventually(&reason, LIMIT, || refused_for(&servers[0], &reason));
+    }
+    servers[2].restart();
+    let old = MockServer::start(Router::new());
+    eventually("the old server is named", LIMIT, || {
+        servers.iter().for_each(|master| assert_eq!(old.heartbeat(master).status, 200));
+        refused_for(&servers[0], &format!("volume server {} is still at level 1", old.address))
+    });
+    assert_eq!(level(&servers[0]), 1);
+    let forget = || command(&addresses.peers, &["cluster", "forget", &old.address]).ok();
+    eventually("the old server is forgotten", LIMIT, forget);
+    finalize(&servers[0]).unwrap();
+    servers.iter().for_each(|server| assert_eq!(level(server), 2));
+}
+
+#[test]
+fn a_volume_server_refuses_a_level_above_its_own() {
+    let answer = Json(json!({
+        "cluster": SOME_ID, "is_leader": true, "acknowledged": 0, "configs": [], "refused": [],
+        "volume_size_limit_bytes": 1 << 30, "feature_level": 3,
+    }));
+    let master = MockServer::start(Router::new().route("/heartbeat", routing::post(answer)));
+    let port = master.address.rsplit(':').next().unwrap();
+    let flag = format!("--master={}.{port}", master.address);
+    let output = Server::builder().role(Role::Volume).flag(flag).run_to_exit();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains("at feature level 3"), "{stderr}");
+}
+
+#[test]
+fn a_gateway_follows_a_rollback_and_never_takes_it_for_a_missing_needle() {
+    let is_new = Arc::new(AtomicBool::new(true));
+    let levels = async move || match is_new.swap(false, Ordering::Relaxed) {
+        true => Ok(Json(json!({"active": 1, "supported": 2}))),
+        false => Err(Problem::new(Code::NoRoute, "no such route")),
+    };
+    let cluster = MockServer::start(Router::new().route(ServerLevels::ROUTE, routing::get(levels)));
+    let public = MockServer::start(Router::new().route("/{fid}", routing::get("data")));
+    let ports =
+        ServerPorts { public: public.address.clone(), cluster: Some(cluster.address.clone()) };
+    let client = GatewayClient::new(PeerClient::new(None), PeerClient::new(None));
+    let read = || {
+        let request = Request::get("/3,01637037d6").body(Body::empty()).unwrap();
+        runtime().block_on(client.send(&ports, request))
+    };
+    assert!(read().unwrap_err().to_string().contains("gateway route returned 404"));
+    assert_eq!(read().unwrap().status(), 200);
+}

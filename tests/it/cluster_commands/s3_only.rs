@@ -1,0 +1,58 @@
+//! `--s3-only` closes the fid API and nothing else.
+
+use reqwest::Method;
+
+use crate::{
+    harness::{Role, Server, dulse, run},
+    http::{get, send},
+    needles::{Needles, body},
+    s3_client::Caller,
+};
+
+#[test]
+fn the_fid_api_is_closed_while_s3_and_administration_work() {
+    let mut open = Server::builder().start();
+    let fid = Needles::default().put(&open, b"plain").fid;
+    assert!(open.terminate().success());
+    let server = Server::builder().dir(open.dir()).flag("--s3-only").start();
+    let (master, volume) = (server.master_url(), server.volume_url());
+    for path in
+        ["dir/assign", "submit", "vol/grow?count=1", "vol/vacuum", "col/delete?collection=a", &fid]
+    {
+        let refused = send(Method::POST, &format!("{master}/{path}"), &[], Vec::new());
+        assert!(refused.error(403, "forbidden").contains("--s3-only"), "{path}");
+    }
+    for method in [Method::GET, Method::PUT, Method::POST, Method::DELETE] {
+        let refused = send(method, &format!("{volume}/{fid}"), &[], Vec::new());
+        assert!(refused.error(403, "forbidden").contains("--s3-only"));
+    }
+    assert!(!get(&format!("{master}/ui")).text().contains("/submit"));
+    assert_eq!(get(&format!("{volume}/readyz")).status, 200);
+
+    let caller = Caller::of(&server);
+    caller.put("/bucket", Vec::new());
+    caller.put("/bucket/key", body(1, 10_000));
+    assert_eq!(caller.get("/bucket/key").body, body(1, 10_000));
+    let dir = tempfile::tempdir().unwrap();
+    let commands: [&[&str]; 6] = [
+        &["status"],
+        &["cluster", "wait", "--healthy"],
+        &["volume", "scrub"],
+        &["volume", "vacuum"],
+        &["s3", "check"],
+        &["cluster", "backup", dir.path().to_str().unwrap()],
+    ];
+    for args in commands {
+        let output = run(dulse().args(args).env("DULSE_MASTER", server.master_address()));
+        assert!(output.status.success(), "{args:?}: {output:?}");
+    }
+}
+
+#[test]
+fn a_volume_server_that_lacks_the_flag_is_a_finding() {
+    let master = Server::builder().role(Role::Master).flag("--s3-only").start();
+    let _volume = master.volume_server().start();
+    let findings =
+        get(&format!("{}/cluster/health", master.master_url())).json()["findings"].to_string();
+    assert!(findings.contains("OTHER_ACCESS") && findings.contains("--s3-only"), "{findings}");
+}
