@@ -70,6 +70,7 @@ impl Versions<'_> {
             ],
             ..Commit::default()
         };
+        commit.expect.extend(self.earlier.iter().map(|read| (read.row.clone(), read.revision)));
         if self.bucket.versioning.is_some() && self.current.is_none() {
             // A marker that came meanwhile changed nothing of the above.
             let from = rows::versions_key(self.place);

@@ -299,3 +299,26 @@ fn what_was_answered_before_kill_9_is_there_and_whole() {
         });
     }
 }
+
+#[test]
+fn removing_two_delete_markers_at_once_makes_the_object_current() {
+    let server = Server::builder().start();
+    let caller = Caller::of(&server);
+    caller.put("/bucket", Vec::new());
+    let enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    caller.put("/bucket?versioning", enabled.to_vec());
+    for key in 0..20 {
+        let target = format!("/bucket/{key}");
+        caller.put(&target, b"a".to_vec());
+        let marker = || {
+            let deleted = caller.send(Method::DELETE, &target, &[], Vec::new());
+            let id = deleted.header("x-amz-version-id").unwrap();
+            format!("<Object><Key>{key}</Key><VersionId>{id}</VersionId></Object>")
+        };
+        let mut markers = [marker(), marker()];
+        markers.rotate_left(key % 2);
+        let delete = format!("<Delete>{}</Delete>", markers.concat());
+        assert_eq!(caller.send(Method::POST, "/bucket?delete", &[], delete.into()).status, 200);
+        assert_eq!(caller.get(&target).status, 200, "{target}");
+    }
+}
