@@ -159,6 +159,13 @@ impl S3Args {
         let secret_key = fs::read_to_string(file)
             .map_err(|error| Exit::Usage(format!("cannot read {}: {error}", file.display())))?;
         let (access_key, secret_key) = (access_key.clone(), secret_key.trim().to_owned());
+        if secret_key.trim_start_matches('\u{feff}').is_empty() {
+            let text = format!("{} is empty: write the S3 secret key into it", file.display());
+            return Err(Exit::Usage(text));
+        }
+        if access_key.trim().is_empty() {
+            return Err(Exit::Usage("--s3-access-key is empty".to_owned()));
+        }
         Ok(Some(Keys { access_key, secret_key }))
     }
 }
