@@ -10,7 +10,6 @@ use async_trait::async_trait;
 use dulse_shared::clock::{BootTime, Clock};
 use http::{HeaderMap, Method};
 use parking_lot::Mutex;
-use percent_encoding::percent_decode_str;
 use s3s::{
     S3Request, S3Result,
     access::{S3Access, S3AccessContext},
@@ -25,6 +24,7 @@ use crate::{
     errors::of_problem,
     gateway::Gateway,
     identities::{Identity, Keys, Right},
+    query::{check_subresources, parameter},
     rows::{self, Acl, Bucket, Place},
 };
 
@@ -87,6 +87,7 @@ impl S3Access for Gateway {
     async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
         let access_key = cx.credentials().map(|credentials| credentials.access_key.clone());
         let query = cx.uri().query().unwrap_or_default();
+        check_subresources(cx.s3_op().name(), cx.method(), query)?;
         if access_key.is_some() && cx.s3_op().name() != "PostObject" {
             let now_secs = self.0.clock.wall_secs();
             check_signature(cx.s3_op().name(), cx.headers(), query, now_secs)?;
@@ -281,12 +282,6 @@ fn check_validity(until: Option<String>, since_secs: u64) -> S3Result<()> {
         true => Err(s3_error!(AccessDenied, "a link is good for a week at most")),
         false => Ok(()),
     }
-}
-
-pub(crate) fn parameter(query: &str, name: &str) -> Option<String> {
-    let decoded = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
-    pairs.find(|(key, _)| decoded(key) == name).map(|(_, value)| decoded(value))
 }
 
 #[cfg(test)]

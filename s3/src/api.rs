@@ -15,6 +15,7 @@ use crate::{
     put::{self, source},
     read,
     rows::{Acl, Object, Place},
+    xml_body::document,
 };
 
 /// Objects that one request deletes.
@@ -87,6 +88,8 @@ operations! { gateway, request:
     }
     delete_object(DeleteObjectInput) -> DeleteObjectOutput { change::delete(gateway, &request.input).await? }
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput {
+        let mut request = request;
+        request.input.delete = document(&request)?;
         delete_all(gateway, request.input).await?
     }
 
@@ -100,6 +103,8 @@ operations! { gateway, request:
         parts::copy_part(gateway, request.input).await?
     }
     complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput {
+        let mut request = request;
+        request.input.multipart_upload = Some(document(&request)?);
         completion::complete(gateway, request.input).await?
     }
     abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput {
@@ -118,6 +123,8 @@ operations! { gateway, request:
         GetObjectTaggingOutput { tag_set: tag_set(&object.about.tags), version_id }
     }
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput {
+        let mut request = request;
+        request.input.tagging = document(&request)?;
         let PutObjectTaggingInput { bucket, key, version_id, tagging, .. } = request.input;
         let (place, tags) = (Place { bucket: &bucket, key: &key }, tags_of(tagging.tag_set)?);
         let version_id = set_tags(gateway, place, version_id.as_deref(), &tags).await?;
@@ -131,6 +138,8 @@ operations! { gateway, request:
     }
 
     put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput {
+        let mut request = request;
+        request.input.versioning_configuration = document(&request)?;
         done(gateway.set_versioning(&request.input).await?)
     }
     get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput {
@@ -138,6 +147,8 @@ operations! { gateway, request:
     }
 
     put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput {
+        let mut request = request;
+        request.input.cors_configuration = document(&request)?;
         done(gateway.set(&request.input.bucket, &request.input.cors_configuration).await?)
     }
     get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput {
@@ -150,7 +161,9 @@ operations! { gateway, request:
     }
 
     put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput)
-        -> PutBucketLifecycleConfigurationOutput { done(expiry::set_expiry(gateway, request.input).await?) }
+        -> PutBucketLifecycleConfigurationOutput {
+        let mut request = request;
+        request.input.lifecycle_configuration = Some(document(&request)?); done(expiry::set_expiry(gateway, request.input).await?) }
     get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput)
         -> GetBucketLifecycleConfigurationOutput {
         let none = || s3_error!(NoSuchLifecycleConfiguration);
@@ -164,6 +177,8 @@ operations! { gateway, request:
     }
 
     put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput {
+        let mut request = request;
+        request.input.tagging = document(&request)?;
         done(gateway.set(&request.input.bucket, &request.input.tagging).await?)
     }
     get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput {
@@ -176,7 +191,9 @@ operations! { gateway, request:
     }
 
     put_object_lock_configuration(PutObjectLockConfigurationInput)
-        -> PutObjectLockConfigurationOutput { done(lock::set_lock(gateway, request.input).await?) }
+        -> PutObjectLockConfigurationOutput {
+        let mut request = request;
+        request.input.object_lock_configuration = Some(document(&request)?); done(lock::set_lock(gateway, request.input).await?) }
     get_object_lock_configuration(GetObjectLockConfigurationInput)
         -> GetObjectLockConfigurationOutput {
         let none = || s3_error!(ObjectLockConfigurationNotFoundError);
@@ -184,6 +201,8 @@ operations! { gateway, request:
         GetObjectLockConfigurationOutput { object_lock_configuration }
     }
     put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput {
+        let mut request = request;
+        request.input.retention = Some(document(&request)?);
         done(lock::set_retention(gateway, request.input).await?)
     }
     get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput {
@@ -191,6 +210,8 @@ operations! { gateway, request:
         lock::retention(gateway, Place { bucket, key }, version_id.as_deref()).await?
     }
     put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput {
+        let mut request = request;
+        request.input.legal_hold = Some(document(&request)?);
         done(lock::set_hold(gateway, request.input).await?)
     }
     get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput {

@@ -19,10 +19,29 @@ const MAX_CHUNK_BYTES: u64 = 16 << 20;
 
 /// Limits the chunks of a body, if it has any.
 pub(crate) fn limit_chunks(request: Request) -> Request {
-    let kind = request.headers().get("x-amz-content-sha256");
-    match kind.is_some_and(|kind| kind.as_bytes().starts_with(b"STREAMING-")) {
+    match is_chunked(request.headers()) {
         true => request.map(|body| Body::new(Limited { body, at: At::Head(0) })),
         false => request,
+    }
+}
+
+pub(crate) fn is_chunked(headers: &http::HeaderMap) -> bool {
+    let kind = headers.get("x-amz-content-sha256");
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"STREAMING-"))
+}
+
+/// A complete body without its framing.
+pub(crate) fn payload(mut body: &[u8]) -> Option<Vec<u8>> {
+    let mut payload = Vec::new();
+    loop {
+        let (head, rest) = body.split_at(body.iter().position(|byte| *byte == b'\n')? + 1);
+        let digits = std::str::from_utf8(head).ok()?.split([';', '\r']).next()?;
+        let (data, rest) = rest.split_at_checked(usize::from_str_radix(digits, 16).ok()?)?;
+        if data.is_empty() {
+            return Some(payload);
+        }
+        payload.extend_from_slice(data);
+        body = rest.strip_prefix(b"\r\n")?;
     }
 }
 
@@ -97,6 +116,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn the_payload_is_the_chunks_without_framing() {
+        let body = b"2;chunk-signature=0f\r\n<\n\r\n1\r\n>\r\n0\r\n\r\n";
+        assert_eq!(payload(body).unwrap(), b"<\n>");
+        assert_eq!(payload(&body[..30]), None);
+    }
 
     proptest! {
         #[test]

@@ -9,7 +9,7 @@ use axum::{
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use s3s::dto::{CORSConfiguration, CORSRule};
 
-use crate::{access::parameter, gateway::Gateway};
+use crate::{gateway::Gateway, query::parameter};
 
 /// What a link has that is signed, with version 4 or 2. What has one is never taken for a request without a key.
 const SIGNATURES: [&str; 2] = ["X-Amz-Signature", "Signature"];

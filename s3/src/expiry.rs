@@ -48,7 +48,8 @@ impl<'a> Rule<'a> {
         let Some(filter) = &self.rule.filter else { return true };
         let has_tag = |tag: &dto::Tag| {
             let key = tag.key.as_deref().unwrap_or_default();
-            object.about.tags.get(key).map(String::as_str) == tag.value.as_deref()
+            object.about.tags.get(key).map(String::as_str)
+                == Some(tag.value.as_deref().unwrap_or_default())
         };
         let LifecycleRuleFilter {
             and, object_size_greater_than, object_size_less_than, tag, ..
@@ -256,6 +257,9 @@ fn check_rule(rule: &LifecycleRule) -> S3Result<()> {
     }
     let expiration = rule.expiration.as_ref();
     let earlier = rule.noncurrent_version_expiration.as_ref().and_then(|e| e.noncurrent_days);
+    if rule.noncurrent_version_expiration.is_some() && earlier.is_none() {
+        return Err(s3_error!(MalformedXML, "NoncurrentVersionExpiration requires NoncurrentDays"));
+    }
     let days = expiration.and_then(|expiration| expiration.days);
     if days.into_iter().chain(earlier).any(|days| days <= 0) {
         return Err(s3_error!(InvalidArgument, "objects are kept for a day at least"));

@@ -28,6 +28,7 @@ mod needles;
 mod parts;
 mod port;
 mod put;
+mod query;
 mod read;
 mod rebuild;
 mod record;
@@ -37,6 +38,8 @@ mod sums;
 mod upload;
 mod versions;
 mod walk;
+mod xml;
+mod xml_body;
 
 pub use check::{Orphans, check_rows};
 pub use cluster::{Catalog, Cluster, Door};

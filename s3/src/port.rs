@@ -15,10 +15,13 @@ use s3s::{
 };
 use tokio::sync::Semaphore;
 
-use crate::{chunked::limit_chunks, cors, gateway::Gateway};
+use crate::{
+    chunked::limit_chunks,
+    cors,
+    gateway::Gateway,
+    xml_body::{self, MAX_XML_BYTES},
+};
 
-/// The longest body that is taken into memory: a thousand keys to delete, or ten thousand parts.
-const MAX_XML_BYTES: usize = 8 << 20;
 /// A form's file is taken into memory as well,
 const MAX_FORM_BYTES: u64 = 64 << 20;
 /// before anybody knows who sends it: so many at a time,
@@ -119,7 +122,7 @@ impl Answer for S3Port {
             _ => {}
         }
         let is_misread = is_empty_but_asks(&request);
-        let request = limit_chunks(request);
+        let request = xml_body::record(limit_chunks(request));
         let mut answer = match is_form(&request) {
             true => self.serve_form(request).await,
             false => self.serve(request).await,

@@ -46,6 +46,8 @@ mod recovery;
 mod repairs;
 mod s3;
 mod s3_client;
+mod s3_lifecycle;
+mod s3_validation;
 mod scrubs;
 mod start_stop;
 mod strangers;
