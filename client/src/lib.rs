@@ -18,6 +18,7 @@
 
 #![deny(missing_docs)]
 
+pub mod backup;
 mod catalog;
 mod chunks;
 mod client;

@@ -93,7 +93,7 @@ async fn fetch_to_file(client: &Client, fid: Fid, path: &Path) -> Result<(), Cli
 }
 
 /// A file beside `path` that is to take its name once it is whole.
-pub(super) fn stage(path: &Path) -> io::Result<NamedTempFile> {
+fn stage(path: &Path) -> io::Result<NamedTempFile> {
     tempfile::Builder::new()
         .prefix(".dulse-part-")
         .permissions(Permissions::from_mode(FILE_MODE))

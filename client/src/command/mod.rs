@@ -23,7 +23,7 @@ mod table;
 mod vacuum;
 mod work;
 
-pub use backup::{Verify, backup};
+pub use backup::{backup, report_backup};
 pub use cluster_events::cluster_events;
 pub use cluster_wait::{Wanted, cluster_wait};
 pub use copies::{change_copies, repair};
@@ -39,3 +39,5 @@ pub use recover::recover;
 pub use scrub::scrub;
 pub use status::status;
 pub use vacuum::vacuum;
+
+pub use crate::backup::Verify;

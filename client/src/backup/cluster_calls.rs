@@ -1,0 +1,100 @@
+//! The calls that backup and restore make to the leader and to volume servers.
+
+use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
+
+use axum::body::Body;
+use dulse_shared::{
+    net::peer::PeerError,
+    wire::{
+        HeldVolumes, Inventory, NextIds, RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload,
+    },
+};
+use futures_util::TryStreamExt;
+use tokio::{fs::File, io::AsyncReadExt, sync::watch, time::timeout};
+use tokio_util::io::ReaderStream;
+
+use super::digest::BUFFER_BYTES;
+use crate::{client::Client, cluster_health::ClusterHealth, command::Bar, error::ClientError};
+
+/// The leader commits one command; a volume server reads a file for each volume.
+const CALL_LIMIT: Duration = Duration::from_secs(60);
+/// After the last byte a server syncs the volume, and may have to read all of it.
+const UPLOAD_IDLE_LIMIT: Duration = Duration::from_secs(30 * 60);
+
+/// The cluster's settings and volumes; none if the leader's version cannot report them.
+pub async fn inventory(client: &Client) -> Result<Option<Inventory>, ClientError> {
+    match client.post_to_the_leader("/admin/inventory", &(), CALL_LIMIT).await {
+        Err(ClientError::Peer(PeerError::Refused { status: 404, .. })) => Ok(None),
+        response => response.map(Some),
+    }
+}
+
+/// Without an inventory: the volumes on reachable servers, and how many more the cluster has.
+pub(super) async fn volumes_of_servers(
+    client: &Client,
+    health: &ClusterHealth,
+) -> (Vec<VolumeSpec>, usize) {
+    let mut volumes = BTreeMap::new();
+    for server in health.servers.iter().filter(|server| server.state == "alive") {
+        match client
+            .peers()
+            .fetch::<HeldVolumes>(&server.cluster_url, "/admin/volumes", CALL_LIMIT)
+            .await
+        {
+            Ok(held) => {
+                volumes.extend(held.volumes.iter().map(|config| (config.id, config.into())))
+            }
+            Err(error) => eprintln!("{error}"),
+        }
+    }
+    let created = health.volumes.iter().filter(|(state, _)| *state != "creating");
+    let unlisted = created.map(|(_, count)| count).sum::<usize>().saturating_sub(volumes.len());
+    (volumes.into_values().collect(), unlisted)
+}
+
+/// Keeps the cluster from handing out lower ids.
+pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientError> {
+    client.post_to_the_leader("/admin/reserve-ids", &ids, CALL_LIMIT).await
+}
+
+/// Has the leader choose a server for a volume, unless one has a replica.
+pub async fn assign_volume(
+    client: &Client,
+    request: &RestoreVolume,
+) -> Result<RestoreTarget, ClientError> {
+    client.post_to_the_leader("/admin/restore-volume", request, CALL_LIMIT).await
+}
+
+/// Sends a volume's files to the server that it was assigned to.
+pub async fn upload_volume(
+    client: &Client,
+    cluster_url: &str,
+    upload: &VolumeUpload,
+    [dat, idx, vif]: [PathBuf; 3],
+) -> io::Result<()> {
+    let header = serde_json::to_vec(upload)?;
+    let len = u32::try_from(header.len()).map_err(io::Error::other)?;
+    let bytes = io::Cursor::new([&len.to_be_bytes()[..], &header].concat())
+        .chain(File::open(dat).await?)
+        .chain(File::open(idx).await?)
+        .chain(File::open(vif).await?);
+    let (counter, mut sent) = watch::channel(0);
+    let _open_after_last_chunk = counter.clone();
+    let chunks = ReaderStream::with_capacity(bytes, BUFFER_BYTES)
+        .inspect_ok(move |chunk| counter.send_modify(|sent| *sent += chunk.len() as u64));
+    let total = upload.files.iter().map(|file| file.bytes).sum();
+    let bar = Bar::new(&format!("volume {}", upload.config.id), Some(total));
+    let stalled = async {
+        while let Ok(Ok(())) = timeout(UPLOAD_IDLE_LIMIT, sent.changed()).await {
+            bar.advance(*sent.borrow());
+        }
+    };
+    let response =
+        client.peers().stream(cluster_url, "/replica/restore", Body::from_stream(chunks));
+    let uploaded = tokio::select! {
+        response = response => response.map_err(io::Error::other),
+        () = stalled => Err(io::ErrorKind::TimedOut.into()),
+    };
+    bar.clear();
+    uploaded
+}

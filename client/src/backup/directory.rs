@@ -1,0 +1,142 @@
+//! A backup directory, and how one backup in it succeeds another.
+//!
+//! A run writes only below `backup.next/`. A crash leaves one of two states:
+//!
+//! 1. There is no `backup.next/backup.json`. The previous backup is untouched.
+//! 2. There is one: its rename published the new backup, whose files are all synced. Whoever opens the
+//!    directory moves the remaining ones up, the manifest last.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::disk;
+
+use super::{Manifest, catalog_file::CATALOG, manifest::at};
+
+pub(super) const MANIFEST: &str = "backup.json";
+pub(super) const STAGING: &str = "backup.next";
+/// A file in the place of `dulse server`'s master directory. It stops versions that would serve the volumes
+/// and ignore the catalog.
+pub(super) const VERSION_GUARD: &str = "master";
+/// The manifest's name in a directory that has become a server's.
+const RESTORED_MANIFEST: &str = "backup.restored.json";
+/// Only a server's directory has this file.
+const SERVER_IDENTITY: &str = "dulse.json";
+/// A volume takes about a kilobyte.
+const MAX_MANIFEST_BYTES: u64 = 1 << 30;
+
+/// A backup directory, locked against servers and other commands until it is dropped.
+#[derive(Debug)]
+pub struct BackupDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl BackupDir {
+    /// Whether a directory holds a backup, finished or not, that no server has finished restoring.
+    pub fn is_at(path: &Path) -> bool {
+        let has = |name| path.join(name).exists();
+        if has(SERVER_IDENTITY) {
+            has(MANIFEST) && has(CATALOG)
+        } else {
+            has(MANIFEST) || has(STAGING)
+        }
+    }
+
+    /// Locks a directory, and puts the files of its last published backup in place.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let lock = disk::lock_dir(path).map_err(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => {
+                io::Error::other("a server or another backup command uses it")
+            }
+            _ => error,
+        });
+        let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };
+        dir.promote().map_err(at(&dir.staging()))?;
+        Ok(dir)
+    }
+
+    /// Where it is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    pub(super) fn staging(&self) -> PathBuf {
+        self.path.join(STAGING)
+    }
+
+    /// Whether a server was ever started on it, and so may have changed its volumes.
+    pub fn is_served(&self) -> bool {
+        self.path.join(SERVER_IDENTITY).exists()
+    }
+
+    /// The published manifest; `NotFound` if no run has finished.
+    pub fn manifest(&self) -> io::Result<Manifest> {
+        let (path, mut text) = (self.path.join(MANIFEST), Vec::new());
+        if !path.try_exists()? {
+            let message = format!("{} holds no finished backup", self.path.display());
+            return Err(io::Error::new(io::ErrorKind::NotFound, message));
+        }
+        let read =
+            File::open(&path).and_then(|file| file.take(MAX_MANIFEST_BYTES).read_to_end(&mut text));
+        read.and_then(|_| Manifest::decode(&text, &self.path)).map_err(at(&path))
+    }
+
+    /// Makes the staged files the backup. Nothing else may be staged.
+    pub(super) fn publish(&self, manifest: &Manifest) -> io::Result<()> {
+        disk::fsync_dir(&self.staging())?;
+        write_atomically(&self.staging().join(MANIFEST), manifest.encode()?.as_bytes())?;
+        self.promote()
+    }
+
+    fn promote(&self) -> io::Result<()> {
+        let staging = self.staging();
+        if !staging.join(MANIFEST).try_exists()? {
+            return Ok(());
+        }
+        for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
+            if file.file_name() != MANIFEST {
+                fs::rename(file.path(), self.path.join(file.file_name()))?;
+            }
+        }
+        disk::fsync_dir(&self.path)?;
+        fs::rename(staging.join(MANIFEST), self.path.join(MANIFEST))?;
+        fs::remove_dir(&staging)?;
+        disk::fsync_dir(&self.path)
+    }
+
+    /// Unlocks the directory for a server that restores from it, and removes what is in its way.
+    pub fn hand_over(self) -> io::Result<()> {
+        let guard = self.path.join(VERSION_GUARD);
+        if guard.is_file() {
+            remove(&guard)?;
+        }
+        remove(&self.staging())
+    }
+
+    /// Records that the server has finished restoring: the directory is no longer a backup.
+    pub fn mark_restored(path: &Path) -> io::Result<()> {
+        fs::rename(path.join(MANIFEST), path.join(RESTORED_MANIFEST)).map_err(at(path))?;
+        disk::fsync_dir(path)
+    }
+}
+
+pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = path.with_added_extension("tmp");
+    let mut file = File::create(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(temporary, path)?;
+    disk::fsync_dir(disk::parent(path))
+}
+
+/// Removes a file or a directory, if it exists.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(at(path)(error)),
+        _ => Ok(()),
+    }
+}
