@@ -322,7 +322,7 @@ impl Client {
     ) -> Result<T, ClientError> {
         let remembered = self.recall(volume);
         if let Some(known) = &remembered {
-            match self.try_each(volume, known, &attempt).await {
+            match try_each(self, volume, known, &attempt).await {
                 Err(error) if error.is_passing() => {}
                 outcome => return outcome,
             }
@@ -333,7 +333,7 @@ impl Client {
                 (Err(ClientError::NoMasterAnswers { .. }), Some(known)) => known.clone(),
                 (asked, _) => asked?,
             };
-            let error = match self.try_each(volume, &known, &attempt).await {
+            let error = match try_each(self, volume, &known, &attempt).await {
                 Err(error) if error.is_passing() => error,
                 outcome => return outcome,
             };
@@ -345,25 +345,25 @@ impl Client {
             }
         }
     }
+}
 
-    /// Tries one server after the other. Where one fails the volume may have moved, so the next call asks
-    /// a master.
-    async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
-        &self,
-        volume: VolumeId,
-        known: &Locations,
-        attempt: &impl Fn(String) -> F,
-    ) -> Result<T, ClientError> {
-        let mut last_error = no_location(volume);
-        for location in known.iter() {
-            match attempt(location.public_url.clone()).await {
-                Err(error) if error.is_passing() => last_error = error,
-                outcome => return outcome,
-            }
-            self.inner.locations.lock().forget(volume);
+/// Tries one server after the other. Where one fails the volume may have moved, so the next call asks
+/// a master.
+async fn try_each<T, F: Future<Output = Result<T, ClientError>>>(
+    client: &Client,
+    volume: VolumeId,
+    known: &Locations,
+    attempt: &impl Fn(String) -> F,
+) -> Result<T, ClientError> {
+    let mut last_error = no_location(volume);
+    for location in known.iter() {
+        match attempt(location.public_url.clone()).await {
+            Err(error) if error.is_passing() => last_error = error,
+            outcome => return outcome,
         }
-        Err(last_error)
+        client.inner.locations.lock().forget(volume);
     }
+    Err(last_error)
 }
 
 /// A server that holds the volume says 404 of the needle only.
