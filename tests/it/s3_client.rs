@@ -1,10 +1,12 @@
 //! An S3 client for tests, which signs its own requests with SigV4.
 
-use std::{collections::BTreeMap, time::Duration};
+mod sigv4;
+
+use std::time::Duration;
 
 use reqwest::Method;
-use ring::{digest, hmac};
 
+pub use self::sigv4::{Caller, hex};
 use crate::{
     harness::{Server, dulse, eventually, run},
     http::{Answer, send},
@@ -13,15 +15,6 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(30);
 /// The shortest part that is not the last one.
 pub const PART_BYTES: usize = 5 << 20;
-
-/// A caller of one gateway.
-#[derive(Clone)]
-pub struct Caller {
-    /// `host:port`.
-    pub host: String,
-    pub access_key: String,
-    pub secret_key: String,
-}
 
 impl Caller {
     /// The one that may do everything.
@@ -41,59 +34,6 @@ impl Caller {
         let text = |name: &str| key[name].as_str().unwrap().to_owned();
         let host = server.s3_url().trim_start_matches("http://").to_owned();
         Self { host, access_key: text("access_key"), secret_key: text("secret_key") }
-    }
-
-    /// The headers that sign a request; `headers` are signed with it.
-    pub fn sign(
-        &self,
-        method: &Method,
-        target: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Vec<(String, String)> {
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let now = time::OffsetDateTime::now_utc();
-        let (year, month, day) = now.to_calendar_date();
-        let (hour, minute, second) = now.to_hms();
-        let date = format!("{year:04}{:02}{day:02}", u8::from(month));
-        let stamp = format!("{date}T{hour:02}{minute:02}{second:02}Z");
-        let sum = hex(digest::digest(&digest::SHA256, body).as_ref());
-        let mut signed: BTreeMap<&str, &str> = BTreeMap::from([
-            ("host", &*self.host),
-            ("x-amz-content-sha256", &sum),
-            ("x-amz-date", &stamp),
-        ]);
-        signed.extend(headers.iter().copied());
-        let sum = signed["x-amz-content-sha256"];
-        let lines: String =
-            signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        let names = signed.keys().copied().collect::<Vec<_>>().join(";");
-        let mut pairs: Vec<String> = query
-            .split('&')
-            .filter(|pair| !pair.is_empty())
-            .map(|pair| if pair.contains('=') { pair.to_owned() } else { format!("{pair}=") })
-            .collect();
-        pairs.sort();
-        let request = format!("{method}\n{path}\n{}\n{lines}\n{names}\n{sum}", pairs.join("&"));
-        let scope = format!("{date}/us-east-1/s3/aws4_request");
-        let request = hex(digest::digest(&digest::SHA256, request.as_bytes()).as_ref());
-        let text = format!("AWS4-HMAC-SHA256\n{stamp}\n{scope}\n{request}");
-        let first = format!("AWS4{}", self.secret_key).into_bytes();
-        let key =
-            [&*date, "us-east-1", "s3", "aws4_request", &text].iter().fold(first, |key, text| {
-                hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), text.as_bytes())
-                    .as_ref()
-                    .to_vec()
-            });
-        let credential = format!("{}/{scope}", self.access_key);
-        let authorization = format!(
-            "AWS4-HMAC-SHA256 Credential={credential}, SignedHeaders={names}, Signature={}",
-            hex(&key)
-        );
-        let mut all: Vec<(String, String)> =
-            signed.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-        all.push(("authorization".to_owned(), authorization));
-        all
     }
 
     pub fn send(
@@ -136,10 +76,6 @@ impl Caller {
         let done = self.send(Method::POST, &format!("{target}?uploadId={id}"), &[], list);
         assert_eq!(done.status, 200, "{}", done.text());
     }
-}
-
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// What is between the first tags of this name.
