@@ -1,0 +1,50 @@
+"""Wipes each of three masters in turn under S3 load, and compares the listing that its new catalog gives."""
+
+import argparse
+import os
+import shutil
+import sys
+import time
+
+import s3_bulk
+from process import ScriptError
+from s3_deployment import Deployment
+from s3_load import Load
+from servers import say
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--objects", type=int, default=1_000_000)
+    parser.add_argument("--join-seconds", type=int, default=180, help="how long a master may take to join")
+    options = parser.parse_args()
+    with Deployment(os.environ["DULSE"]) as cluster:
+        cluster.start()
+        s3 = cluster.s3(cluster.leader())
+        s3_bulk.store(s3, "bulk", options.objects)
+        before = s3_bulk.verify(s3, "bulk", options.objects)
+        say(str(before))
+        with Load([cluster.s3(server) for server in cluster.servers], "load") as load:
+            # The first is wiped while it leads. Each later one gets its catalog from the previous replacement.
+            cluster.make_leader(cluster.servers[0])
+            for server in cluster.servers:
+                load.wait_for_writes(50)
+                server.kill9()
+                shutil.rmtree(os.path.join(server.directory, "master"))
+                began = time.monotonic()
+                server.run(cluster.binary)
+                cluster.wait_until_whole(options.join_seconds)
+                cluster.make_leader(server)
+                seconds = time.monotonic() - began
+                s3_bulk.verify(cluster.s3(server), "bulk", options.objects, before)
+                megabytes = server.resident_bytes() >> 20
+                say(f"{server.label} wiped: leads after {seconds:.1f} s, uses {megabytes} MiB, listing unchanged")
+            load.wait_for_writes(50)
+        load.verify()
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except ScriptError as error:
+        sys.exit(f"error: {error}")

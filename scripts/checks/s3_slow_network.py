@@ -1,0 +1,105 @@
+"""S3 with default flags over a long round trip, and a follower that catches up over a slow link."""
+
+import argparse
+import contextlib
+import os
+import shutil
+import sys
+import time
+
+import s3_bulk
+import slow_links
+from namespaces import Network
+from process import ScriptError
+from s3_deployment import MASTER_PORT, Deployment
+from s3_load import Load
+from servers import say
+
+
+def steady_load(cluster: Deployment, bucket: str, seconds: int) -> None:
+    """Once the cluster has adapted to its network, no request may fail."""
+    with Load([cluster.s3(server) for server in cluster.servers], bucket) as load:
+        load.wait_for_writes(20)
+        early = len(load.failures)
+        time.sleep(seconds)
+        load.wait_for_writes(5)
+    load.verify()
+    if late := load.failures[early:]:
+        raise ScriptError(f"{len(late)} requests failed without a fault: {late[:3]}")
+
+
+def long_round_trip(cluster: Deployment, network: Network, round_trip_ms: int, seconds: int) -> None:
+    names = [server.label for server in cluster.servers]
+    with slow_links.latency(network, names, round_trip_ms):
+        cluster.start()
+        measured = slow_links.measure_round_trip_ms(network, names[0], (cluster.servers[1].ip, MASTER_PORT))
+        if measured < round_trip_ms:
+            raise ScriptError(f"the relay has no effect: the round trip takes {measured:.0f} ms")
+        say(f"cluster founded at a measured round trip of {measured:.0f} ms")
+        steady_load(cluster, "founded", seconds)
+        leader = cluster.leader()
+        with Load([cluster.s3(server) for server in cluster.servers], "failover") as load:
+            load.wait_for_writes(10)
+            leader.kill9()
+            load.wait_for_writes(20)
+            leader.run(cluster.binary)
+            cluster.wait_until_whole()
+        load.verify()
+    for server in cluster.servers:
+        server.stop()
+    cluster.start()
+    with slow_links.latency(network, names, round_trip_ms):
+        say("restarted on a fast network, which now slows down")
+        steady_load(cluster, "slowed", seconds)
+
+
+def catch_up(cluster: Deployment, network: Network, mbit_per_s: int, objects: int, limit_s: int) -> None:
+    leader = cluster.leader()
+    follower = next(server for server in cluster.servers if server is not leader)
+    slow_links.limit_rate(network, follower.label, mbit_per_s)
+    # A short absence is made up from the log, a long one and an empty directory from a snapshot.
+    for bucket, missed in (("short-absence", min(objects, 6_000)), ("long-absence", objects), ("wiped", 100)):
+        cluster.make_leader(leader)
+        follower.kill9()
+        if bucket == "wiped":
+            shutil.rmtree(os.path.join(follower.directory, "master"))
+        s3_bulk.store(cluster.s3(leader), bucket, missed)
+        expected = s3_bulk.listing(cluster.s3(leader), bucket)
+        with Load([cluster.s3(leader)], f"load-{bucket}") as load:
+            load.wait_for_writes(20)
+            began, before = time.monotonic(), slow_links.received_bytes(network, follower.label)
+            follower.run(cluster.binary)
+            cluster.wait_until_whole(limit_s)
+            seconds = time.monotonic() - began
+            megabytes = (slow_links.received_bytes(network, follower.label) - before) / 1e6
+        cluster.make_leader(follower)
+        s3_bulk.verify(cluster.s3(follower), bucket, missed, expected)
+        say(f"{bucket}: caught up in {seconds:.1f} s, receiving {megabytes:.1f} MB over {mbit_per_s} Mbit/s")
+        load.verify()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--only", choices=("latency", "catch-up"))
+    parser.add_argument("--rtt-ms", type=int, default=100)
+    parser.add_argument("--seconds", type=int, default=20, help="length of each steady load")
+    parser.add_argument("--mbit", type=int, default=100)
+    parser.add_argument("--objects", type=int, default=100_000, help="writes that the follower misses")
+    parser.add_argument("--join-seconds", type=int, default=120, help="how long it may take to catch up")
+    options = parser.parse_args()
+    with contextlib.closing(Network()) as network, Deployment(os.environ["DULSE"], network) as cluster:
+        network.add("client")
+        network.enter("client")
+        if options.only == "catch-up":
+            cluster.start()
+        else:
+            long_round_trip(cluster, network, options.rtt_ms, options.seconds)
+        if options.only != "latency":
+            catch_up(cluster, network, options.mbit, options.objects, options.join_seconds)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except ScriptError as error:
+        sys.exit(f"error: {error}")

@@ -1,0 +1,125 @@
+"""Background S3 clients that write, overwrite, delete and read their own keys, and check every read."""
+
+import itertools
+import random
+import statistics
+import threading
+import time
+from collections import defaultdict
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Self
+
+from process import ScriptError
+from s3_client import S3
+from s3_deployment import wait_until
+from s3_sample import call, upload_parts
+from servers import say
+
+WRITERS = 4
+PAUSE_S = 0.03
+# A writer moves on to new keys, so that later writes do not cover up a loss.
+REQUESTS_PER_KEY = 6
+
+
+class Load:
+    """Runs while the context is open, each request through a random gateway. None stands for no object."""
+
+    def __init__(self, gateways: list[S3], bucket: str) -> None:
+        self.gateways, self.bucket = gateways, bucket
+        self.current: dict[str, bytes | None] = {}
+        # Writes without a definite response. Each may take effect once, at any later time.
+        self.unknown: dict[str, list[bytes | None]] = defaultdict(list)
+        self.writes: list[tuple[float, float]] = []
+        self.failures: list[str] = []
+        self.violations: list[str] = []
+        self.stopping = threading.Event()
+        self.pool = ThreadPoolExecutor(WRITERS)
+        self.writers: list[Future[None]] = []
+        self.began = self.ended = 0.0
+
+    def __enter__(self) -> Self:
+        wait_until(f"bucket {self.bucket} exists", lambda: self.gateways[0].call("PUT", self.bucket)[0] in (200, 409))
+        self.began = time.monotonic()
+        self.writers = [self.pool.submit(self._run, number) for number in range(WRITERS)]
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stopping.set()
+        self.pool.shutdown()
+        self.ended = time.monotonic()
+        for writer in self.writers:
+            writer.result()
+
+    def wait_for_writes(self, count: int) -> None:
+        goal = len(self.writes) + count
+        try:
+            wait_until(f"{count} more writes are acknowledged", lambda: len(self.writes) >= goal)
+        except ScriptError as error:
+            raise ScriptError(f"{error}; last failures: {self.failures[-3:]}") from None
+
+    def verify(self) -> None:
+        """After the load: reads every key, compares the listing, and prints the counts."""
+
+        def read_back(path: str) -> None:
+            wait_until(f"{path} is readable", lambda: self._read(random.choice(self.gateways), path), 30)
+
+        with ThreadPoolExecutor(WRITERS) as pool:
+            list(pool.map(read_back, {*self.current, *self.unknown}))
+        listed = {f"{self.bucket}/{key}" for key in wait_until("a listing", lambda: self.gateways[0].keys(self.bucket))}
+        if different := listed ^ {path for path, body in self.current.items() if body is not None}:
+            self.violations.append(f"the listing and GET disagree on {sorted(different)[:10]}")
+        if self.violations:
+            raise ScriptError(f"{len(self.violations)} violations: {self.violations[:10]}")
+        times = sorted([self.began, self.ended, *(end for _, end in self.writes)])
+        pause = max(later - earlier for earlier, later in itertools.pairwise(times))
+        latency = statistics.median(end - start for start, end in self.writes)
+        say(
+            f"{self.bucket}: {len(self.writes)} writes acknowledged, none lost; {len(self.failures)} requests failed; "
+            f"median write latency {latency * 1000:.0f} ms; longest time without a write {pause:.1f} s"
+        )
+
+    def _run(self, writer: int) -> None:
+        for number in itertools.count():
+            if self.stopping.wait(PAUSE_S):
+                return
+            path = f"{self.bucket}/{writer}-{number // REQUESTS_PER_KEY + random.randrange(3)}"
+            s3, choice = random.choice(self.gateways), random.random()
+            try:
+                if choice < 0.3:
+                    self._read(s3, path)
+                else:
+                    self._write(s3, path, None if choice < 0.45 else f"{path} {number}\n".encode() * 20)
+            except ConnectionRefusedError:
+                pass  # A gateway that the script has stopped.
+            except (OSError, ScriptError) as error:
+                self.failures.append(str(error))
+
+    def _write(self, s3: S3, path: str, body: bytes | None) -> None:
+        start = time.monotonic()
+        try:
+            if body is None:
+                call(s3, "DELETE", path)
+            elif random.random() < 0.1:
+                upload = upload_parts(s3, path, [body])
+                if "<Error" in (text := call(s3, "POST", upload.target, upload.completion)[1]):
+                    raise ScriptError(text)
+            else:
+                call(s3, "PUT", path, body)
+        except (OSError, ScriptError) as error:
+            if not isinstance(error, ConnectionRefusedError):
+                self.unknown[path].append(body)
+            raise
+        self.current[path] = body
+        self.writes.append((start, time.monotonic()))
+
+    def _read(self, s3: S3, path: str) -> bool:
+        status, _, body = s3.call("GET", path)
+        if status not in (200, 404):
+            raise ScriptError(f"GET {path} at {s3.address}: {status} {body[:300]!r}")
+        found, expected = body if status == 200 else None, self.current.get(path)
+        if found != expected and found in self.unknown[path]:
+            self.unknown[path].remove(found)
+        elif found != expected:
+            self.violations.append(f"{path} at {s3.address}: expected {expected!r:.40}, found {found!r:.40}")
+        self.current[path] = found
+        return True
