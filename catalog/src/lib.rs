@@ -5,6 +5,7 @@
 #![deny(missing_docs)]
 
 pub mod checksum;
+pub mod conformance;
 mod contract;
 mod memory;
 pub mod protocol;

@@ -40,6 +40,12 @@ pub(crate) trait ClusterLog: Send + Sync {
         self.confirmed_term().is_some()
     }
 
+    /// Whether this master leads, and was confirmed so recently that no successor exists yet, whatever
+    /// election timeouts the others have.
+    fn may_grant_leases(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
     /// All masters; none where there is but this one.
     fn masters(&self) -> Vec<MasterReport> {
         Vec::new()
@@ -111,6 +117,14 @@ impl ClusterLog for Raft {
 
     fn obstacle(&self) -> Option<String> {
         Self::obstacle(self)
+    }
+
+    fn may_grant_leases(&self) -> bool {
+        self.status.may_grant_leases()
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        Self::findings(self)
     }
 
     fn catalog_row(&self, key: &str) -> Option<Row> {

@@ -164,6 +164,8 @@ pub enum Command {
     ChangeCatalog { commits: Vec<Commit> },
     /// Raises the feature level, if it is lower. Propose it only when every master supports `level`.
     RaiseFeatureLevel { level: FeatureLevel },
+    /// Invalidates every master's catalog in favour of the one that the proposer salvages.
+    SalvageCatalog,
 }
 
 /// One volume that is deleted.
@@ -335,7 +337,9 @@ impl ClusterState {
                 self.forgotten.insert(*server, *run);
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
-            Command::ChangeCatalog { .. } => Ok(Outcome::Committed { made: Vec::new() }),
+            Command::ChangeCatalog { .. } | Command::SalvageCatalog => {
+                Ok(Outcome::Committed { made: Vec::new() })
+            }
             Command::RaiseFeatureLevel { level } => {
                 self.feature_level = self.feature_level.max(*level);
                 Ok(Outcome::Changed { ids: Vec::new() })

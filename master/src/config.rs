@@ -1,6 +1,6 @@
 //! What a master is told when it starts.
 
-use std::{num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, ReplicaPlacement},
@@ -43,14 +43,23 @@ pub struct MasterConfig {
 pub struct MasterOptions {
     /// Log entries between two snapshots. A fifth as many are kept before the latest snapshot.
     pub snapshot_entries: NonZeroU32,
-    /// The longest wait before a follower calls an election. `None` derives it from measured latency.
+    /// The silence after which a follower calls an election. `None` derives it from measured latency.
     pub election_timeout: Option<Duration>,
-    /// Time between the leader's heartbeats. `None` is a sixth of the election timeout.
-    pub heartbeat_interval: Option<Duration>,
+    /// Time between the leader's heartbeats.
+    pub heartbeat_interval: Duration,
     /// Time between two scrubs of the catalog file. Zero scrubs only at start.
     pub scrub_interval: Duration,
     /// Closes the unauthenticated fid API.
     pub s3_only: bool,
+}
+
+impl MasterOptions {
+    /// Valid election timeouts. Leases rely on no master having a shorter one.
+    pub const ELECTION_TIMEOUTS: RangeInclusive<Duration> =
+        Duration::from_millis(500)..=Duration::from_secs(30);
+    /// Valid heartbeat intervals. Three fit into any other master's election timeout.
+    pub const HEARTBEAT_INTERVALS: RangeInclusive<Duration> =
+        Duration::from_millis(10)..=Duration::from_millis(150);
 }
 
 impl Default for MasterOptions {
@@ -58,7 +67,7 @@ impl Default for MasterOptions {
         Self {
             snapshot_entries: SNAPSHOT_ENTRIES,
             election_timeout: None,
-            heartbeat_interval: None,
+            heartbeat_interval: Duration::from_millis(50),
             scrub_interval: Duration::from_secs(3_600),
             s3_only: false,
         }

@@ -218,6 +218,11 @@ fn troubled_masters(masters: &[MasterReport]) -> Vec<Finding> {
             );
             return Some(Finding::new(Verdict::AtRisk, "MASTER_GONE", sentence));
         }
+        if master.role == MasterRole::Learner {
+            let message =
+                format!("master {address} is joining and has no vote yet: stop no other master");
+            return Some(Finding::new(Verdict::AtRisk, "MASTER_JOINING", message));
+        }
         let behind = entries_behind.filter(|behind| *behind > MAX_BEHIND)?;
         let sentence = format!(
             "master {address} has not got {behind} of the last changes yet: stop no other one before"

@@ -97,6 +97,7 @@ impl Master {
         };
         let client = PeerClient::new(identity);
         let raft = Raft::start(raft_config, tasks).await?;
+        raft.register_metrics(&metrics);
         let http = serving(config, options, &raft, client, clock, metrics, tasks);
         let (agreed, peers) = (http.cluster.clone(), http.peers.clone());
         let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);

@@ -1,5 +1,11 @@
 //! Three masters as processes: founding, losing the leader, losing a directory, stopping in turn.
 
+mod catch_up;
+mod contract;
+mod damage;
+mod link;
+mod quorum;
+
 use std::{collections::HashSet, time::Duration};
 
 use dulse_shared::clock::Clock;

@@ -55,7 +55,8 @@ impl CommitQueue {
     }
 }
 
-fn text_bytes(commit: &Commit) -> usize {
+/// The size of its keys and values.
+pub(crate) fn text_bytes(commit: &Commit) -> usize {
     let Commit { expect, expect_none, rows } = commit;
     let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
     expect.iter().map(|(key, _)| key.len()).sum::<usize>()

@@ -1,126 +1,297 @@
-//! `catalog.redb`: the rows as of one position in Raft's log.
+//! The formats of `catalog.redb`, which holds the rows as of one position in the Raft log.
+//!
+//! | Table | Version 1 | Version 2 |
+//! |---|---|---|
+//! | `rows` | key → revision, value | key → revision (8 bytes), checksum (4), value |
+//! | `meta` | `version`, `applied` | also `rows`, `sum`, and `checksum` of these four |
+//!
+//! Later versions must keep the `meta` checksum: it tells a newer file from a damaged one.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, ops::Bound, path::Path, sync::Arc};
 
-use dulse_shared::wire::Row;
-use redb::{ReadOnlyTable, ReadableDatabase, TableDefinition, TableError};
+use dulse_catalog::checksum::{Digest, row_checksum};
+use dulse_shared::wire::{FeatureLevel, Row};
+use redb::{
+    Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
+    TableDefinition, TableError,
+};
 
-use super::rows::Change;
+use super::{
+    corruption::{corrupt, failed, guarded},
+    shadow::Shadow,
+};
 
 /// Pages that are kept in memory; the kernel keeps more.
 const CACHE_BYTES: usize = 64 << 20;
-const VERSION: u64 = 1;
+/// A shadow reads each page once.
+const SHADOW_CACHE_BYTES: usize = 1 << 20;
 
-/// Key to revision and value.
-const ROWS: TableDefinition<&str, (u64, &str)> = TableDefinition::new("rows");
+type PlainValue = (u64, &'static str);
+type Raw = &'static [u8];
+
+const PLAIN_ROWS: TableDefinition<&str, PlainValue> = TableDefinition::new("rows");
+const CHECKSUMMED_ROWS: TableDefinition<Raw, Raw> = TableDefinition::new("rows");
 const META: TableDefinition<&str, u64> = TableDefinition::new("meta");
-const APPLIED: &str = "applied";
 
-/// The rows of the file as they are at one moment.
-pub(super) type Rows = ReadOnlyTable<&'static str, (u64, &'static str)>;
+pub(super) type KeyedRow = (Arc<str>, Row);
 
-/// An open file.
-#[derive(Debug)]
-pub(super) struct CatalogFile(redb::Database);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) enum Format {
+    #[default]
+    Plain = 1,
+    Checksummed = 2,
+}
+
+impl From<FeatureLevel> for Format {
+    fn from(level: FeatureLevel) -> Self {
+        if level >= FeatureLevel::PROTECTED_S3 { Self::Checksummed } else { Self::Plain }
+    }
+}
+
+/// What a file records about its rows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Header {
+    pub(super) format: Format,
+    /// The last log entry that changed them.
+    pub(super) applied: u64,
+    /// The plain format has only the row count.
+    pub(super) digest: Digest,
+}
+
+impl Header {
+    pub(super) fn read(transaction: &ReadTransaction) -> io::Result<Self> {
+        let meta = transaction.open_table(META).map_err(failed)?;
+        let number = |name| match meta.get(name).map_err(failed)? {
+            Some(number) => Ok(number.value()),
+            None => Err(corrupt(format!("the header lacks `{name}`"))),
+        };
+        let (version, applied) = (number("version")?, number("applied")?);
+        if version == Format::Plain as u64 {
+            let rows = transaction.open_table(PLAIN_ROWS).map_err(failed)?.len().map_err(failed)?;
+            return Ok(Self { format: Format::Plain, applied, digest: Digest { rows, sum: 0 } });
+        }
+        let digest = Digest { rows: number("rows")?, sum: number("sum")? };
+        if number("checksum")? != header_checksum(version, applied, digest) {
+            return Err(corrupt("checksum mismatch in the header"));
+        }
+        if version != Format::Checksummed as u64 {
+            let message = format!("it has the unknown version {version}: install a newer dulse");
+            return Err(io::Error::other(message));
+        }
+        Ok(Self { format: Format::Checksummed, applied, digest })
+    }
+
+    fn fields(self) -> Vec<(&'static str, u64)> {
+        let Self { format, applied, digest } = self;
+        let mut fields = vec![("version", format as u64), ("applied", applied)];
+        if format == Format::Checksummed {
+            let checksum = header_checksum(format as u64, applied, digest);
+            fields.extend([("rows", digest.rows), ("sum", digest.sum), ("checksum", checksum)]);
+        }
+        fields
+    }
+}
+
+fn header_checksum(version: u64, applied: u64, digest: Digest) -> u64 {
+    let numbers = [version, applied, digest.rows, digest.sum].map(u64::to_le_bytes);
+    crc32c::crc32c(numbers.as_flattened()).into()
+}
+
+/// An open database.
+pub(super) struct CatalogFile {
+    /// Taken only on drop.
+    database: Option<Database>,
+    shadow: Option<Shadow>,
+}
 
 impl CatalogFile {
-    /// Opens the file, or makes it.
+    /// Opens or creates the file.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let opened = redb::Builder::new().set_cache_size(CACHE_BYTES).create(path);
-        opened.map(Self).map_err(failed)
+        Self::open_with_cache(path, CACHE_BYTES)
     }
 
-    #[cfg(test)]
-    pub(super) fn open_on(file: impl redb::StorageBackend) -> io::Result<Self> {
-        let opened = redb::Builder::new().create_with_backend(file);
-        opened.map(Self).map_err(failed)
+    pub(super) fn open_with_cache(path: &Path, bytes: usize) -> io::Result<Self> {
+        let open = || redb::Builder::new().set_cache_size(bytes).create(path).map_err(failed);
+        Ok(Self { database: Some(guarded(open)?), shadow: None })
     }
 
-    /// How far it has Raft's log.
-    pub(super) fn applied(&self) -> io::Result<u64> {
-        let read = self.0.begin_read().map_err(failed)?;
-        let meta = match read.open_table(META) {
-            Err(TableError::TableDoesNotExist(_)) => return Ok(0),
-            meta => meta.map_err(failed)?,
-        };
-        let number = |name| {
-            let number = meta.get(name).map_err(failed)?;
-            Ok::<_, io::Error>(number.map_or(0, |number| number.value()))
-        };
-        match number("version")? {
-            VERSION => number(APPLIED),
-            other => Err(io::Error::other(format!(
-                "it has version {other}, this program knows {VERSION}: install the newer program"
-            ))),
+    /// Opens the file without locking or changing it. Nobody may write it during this call.
+    pub(super) fn open_shadow(path: &Path) -> io::Result<Self> {
+        let shadow = Shadow::open(path).map_err(failed)?;
+        let mut file = Self::open_on(shadow.clone())?;
+        file.shadow = Some(shadow);
+        Ok(file)
+    }
+
+    pub(super) fn open_on(backend: impl redb::StorageBackend) -> io::Result<Self> {
+        let mut builder = redb::Builder::new();
+        builder.set_cache_size(SHADOW_CACHE_BYTES);
+        let database = guarded(|| builder.create_with_backend(backend).map_err(failed))?;
+        Ok(Self { database: Some(database), shadow: None })
+    }
+
+    /// Verifies redb's own page checksums, the only ones that the plain format has.
+    pub(super) fn verify_pages(&mut self) -> io::Result<()> {
+        let database = self.database.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        guarded(|| database.check_integrity().map(drop).map_err(failed))
+    }
+
+    pub(super) fn begin_read(&self) -> io::Result<ReadTransaction> {
+        self.database()?.begin_read().map_err(failed)
+    }
+
+    /// Commits what `fill` writes, durably. `header` has the new position and the digest so far.
+    pub(super) fn write(
+        &self,
+        header: Header,
+        fill: impl FnOnce(&mut Writer) -> io::Result<()>,
+    ) -> io::Result<()> {
+        guarded(|| {
+            let mut transaction = self.database()?.begin_write().map_err(failed)?;
+            // Else the next start after a crash reads the whole file.
+            transaction.set_quick_repair(true);
+            {
+                let mut digest = header.digest;
+                let writer = match header.format {
+                    Format::Plain => transaction.open_table(PLAIN_ROWS).map(Writer::Plain),
+                    Format::Checksummed => transaction
+                        .open_table(CHECKSUMMED_ROWS)
+                        .map(|table| Writer::Checksummed(table, &mut digest)),
+                };
+                fill(&mut writer.map_err(failed)?)?;
+                let mut meta = transaction.open_table(META).map_err(failed)?;
+                for (name, number) in (Header { digest, ..header }).fields() {
+                    meta.insert(name, number).map_err(failed)?;
+                }
+            }
+            transaction.commit().map_err(failed)
+        })
+    }
+
+    fn database(&self) -> io::Result<&Database> {
+        Ok(self.database.as_ref().ok_or(io::ErrorKind::NotConnected)?)
+    }
+}
+
+impl Drop for CatalogFile {
+    fn drop(&mut self) {
+        self.shadow.iter().for_each(Shadow::detach);
+        let closed = guarded(|| {
+            drop(self.database.take());
+            Ok(())
+        });
+        if let Err(error) = closed {
+            tracing::warn!("a catalog file was not closed cleanly: {error}");
         }
     }
+}
 
-    /// How far it has Raft's log, and all rows as of then.
-    pub(super) fn whole(&self) -> io::Result<(u64, Option<Rows>)> {
-        loop {
-            let (applied, rows) = (self.applied()?, self.rows()?);
-            if applied == self.applied()? {
-                return Ok((applied, rows));
+/// Changes rows within a transaction.
+pub(super) enum Writer<'a> {
+    Plain(redb::Table<'a, &'static str, PlainValue>),
+    Checksummed(redb::Table<'a, Raw, Raw>, &'a mut Digest),
+}
+
+impl Writer<'_> {
+    /// Writes a row, or deletes it.
+    pub(super) fn set(&mut self, key: &str, row: Option<&Row>) -> io::Result<()> {
+        match (self, row) {
+            (Self::Plain(table), Some(row)) => {
+                table.insert(key, (row.revision, &*row.value)).map(drop).map_err(failed)
+            }
+            (Self::Plain(table), None) => table.remove(key).map(drop).map_err(failed),
+            (Self::Checksummed(table, digest), row) => {
+                let old = match row {
+                    Some(Row { revision, value }) => {
+                        let (key, value) = (key.as_bytes(), value.as_bytes());
+                        let checksum = row_checksum(key, *revision, value);
+                        digest.add(checksum);
+                        let parts = [&revision.to_le_bytes()[..], &checksum.to_le_bytes(), value];
+                        table.insert(key, &*parts.concat())
+                    }
+                    None => table.remove(key.as_bytes()),
+                };
+                if let Some(old) = old.map_err(failed)? {
+                    digest.remove(decode(key.as_bytes(), old.value())?.checksum);
+                }
+                Ok(())
             }
         }
     }
+}
 
-    /// All rows as they are now; none before the first are written.
-    pub(super) fn rows(&self) -> io::Result<Option<Rows>> {
-        let read = self.0.begin_read().map_err(failed)?;
-        match read.open_table(ROWS) {
-            Err(TableError::TableDoesNotExist(_)) => Ok(None),
-            rows => rows.map(Some).map_err(failed),
+/// A row that passed verification.
+pub(super) struct StoredRow {
+    pub(super) key: Arc<str>,
+    pub(super) row: Row,
+    /// 0 in the plain format.
+    pub(super) checksum: u32,
+}
+
+fn decode(key: &[u8], stored: &[u8]) -> io::Result<StoredRow> {
+    let verified = || {
+        let (revision, rest) = stored.split_first_chunk()?;
+        let (checksum, value) = rest.split_first_chunk()?;
+        let (revision, checksum) = (u64::from_le_bytes(*revision), u32::from_le_bytes(*checksum));
+        (row_checksum(key, revision, value) == checksum).then_some(())?;
+        let row = Row { revision, value: str::from_utf8(value).ok()?.into() };
+        Some(StoredRow { key: str::from_utf8(key).ok()?.into(), row, checksum })
+    };
+    // Without the key: the message reaches clients and the public status page.
+    verified().ok_or_else(|| corrupt("checksum mismatch in a row"))
+}
+
+/// The rows of one read transaction. Its file has to stay open.
+pub(super) enum Table {
+    Plain(ReadOnlyTable<&'static str, PlainValue>),
+    Checksummed(ReadOnlyTable<Raw, Raw>),
+}
+
+/// One step of a [`Range`]. The outer error is a page's and ends the range; the inner one is a row's.
+pub(super) type Step = io::Result<Option<io::Result<StoredRow>>>;
+
+/// Rows from either end of a key range.
+pub(super) struct Range(
+    Box<dyn DoubleEndedIterator<Item = io::Result<io::Result<StoredRow>>> + Send>,
+);
+
+impl Table {
+    pub(super) fn open(transaction: &ReadTransaction) -> io::Result<Self> {
+        match transaction.open_table(CHECKSUMMED_ROWS) {
+            Err(TableError::TableTypeMismatch { .. }) => {
+                transaction.open_table(PLAIN_ROWS).map(Self::Plain).map_err(failed)
+            }
+            table => table.map(Self::Checksummed).map_err(failed),
         }
     }
 
-    /// Makes the changes that Raft's log holds up to `applied`, all or none, durably. `is_whole` when
-    /// they are all rows that there are.
-    pub(super) fn write(
-        &self,
-        changes: impl IntoIterator<Item = io::Result<(Arc<str>, Change)>>,
-        applied: u64,
-        is_whole: bool,
-    ) -> io::Result<()> {
-        let mut write = self.0.begin_write().map_err(failed)?;
-        // Else the next start after a crash reads the whole file.
-        write.set_quick_repair(true);
-        if is_whole {
-            write.delete_table(ROWS).map_err(failed)?;
-        }
-        let mut rows = write.open_table(ROWS).map_err(failed)?;
-        for change in changes {
-            let (key, Change { revision, value }) = change?;
-            let written = match &value {
-                Some(value) => rows.insert(&*key, (revision, &**value)).map(drop),
-                None => rows.remove(&*key).map(drop),
-            };
-            written.map_err(failed)?;
-        }
-        drop(rows);
-        let mut meta = write.open_table(META).map_err(failed)?;
-        for (name, number) in [("version", VERSION), (APPLIED, applied)] {
-            meta.insert(name, number).map_err(failed)?;
-        }
-        drop(meta);
-        write.commit().map_err(failed)
+    pub(super) fn range(&self, from: Bound<&str>, to: Bound<&str>) -> io::Result<Range> {
+        Ok(Range(match self {
+            Self::Plain(table) => {
+                Box::new(table.range::<&str>((from, to)).map_err(failed)?.map(|entry| {
+                    let (key, stored) = entry.map_err(failed)?;
+                    let (revision, value) = stored.value();
+                    let row = Row { revision, value: value.into() };
+                    Ok(Ok(StoredRow { key: key.value().into(), row, checksum: 0 }))
+                }))
+            }
+            Self::Checksummed(table) => {
+                let bounds = (from.map(str::as_bytes), to.map(str::as_bytes));
+                Box::new(table.range::<&[u8]>(bounds).map_err(failed)?.map(|entry| {
+                    let (key, stored) = entry.map_err(failed)?;
+                    Ok(decode(key.value(), stored.value()))
+                }))
+            }
+        }))
     }
 }
 
-/// A row of the file.
-pub(super) fn row((revision, value): (u64, &str)) -> Row {
-    Row { revision, value: value.into() }
-}
+impl Range {
+    pub(super) fn forward(&mut self) -> Step {
+        guarded(|| self.0.next().transpose())
+    }
 
-/// The first line of what a row says.
-pub(super) fn head(value: &str) -> &str {
-    value.split_once('\n').map_or(value, |(head, _)| head)
-}
-
-/// An error of the database, or of the disk below it.
-pub(super) fn failed(error: impl Into<redb::Error>) -> io::Error {
-    match error.into() {
-        redb::Error::Io(error) => error,
-        error => io::Error::other(error.to_string()),
+    pub(super) fn backward(&mut self) -> Step {
+        guarded(|| self.0.next_back().transpose())
     }
 }

@@ -1,18 +1,28 @@
-//! Which object is where: rows in the order of their keys, the same on every master.
+//! The embedded catalog: ordered rows, the same on every master.
 //!
-//! Their changes are commits in Raft's log. [`rows`] applies them to memory, and writes them to
-//! `catalog.redb` ([`file`]) some time later, always up to one position in the log: a start goes on
-//! from there with the log, and the log is kept until then.
+//! Commits are entries of the Raft log. [`state`] applies them in memory, and [`persist`] later flushes
+//! them to `catalog.redb` ([`file`]), always up to one log position. A start replays the log from there.
+//!
+//! Every read of the file is verified ([`view`]). A damaged catalog serves and decides nothing until it
+//! is replaced by another master's ([`transfer`]) or, as a last resort, salvaged ([`salvage`]).
 
 mod commit_queue;
+mod corruption;
 mod file;
 mod merge;
+mod persist;
 mod routes;
 mod rows;
+mod salvage;
 mod service;
+mod shadow;
+mod state;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod view;
 
+pub(crate) use commit_queue::text_bytes;
+pub(crate) use corruption::is_corrupt;
 pub(crate) use rows::{CATALOG_FILE, Catalog};
 pub use service::CatalogService;

@@ -8,7 +8,7 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use dulse_catalog::protocol::{COMMIT, EXPORT, LEVEL, ROWS, SCAN};
+use dulse_catalog::protocol::{COMMIT, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage};
 use dulse_shared::{
     net::feature_level::caller_level,
     wire::{Code, FeatureLevel, Page, Problem, Row},
@@ -28,6 +28,7 @@ impl CatalogService {
             .route(COMMIT, post(commit))
             .route(EXPORT, get(export))
             .route(LEVEL, post(level))
+            .route(SALVAGE, post(salvage))
             .route_layer(middleware::from_fn_with_state(self.clone(), refuse_outdated))
             .layer(DefaultBodyLimit::max(4 * MAX_COMMIT_BYTES))
             .with_state(self.clone())
@@ -66,6 +67,11 @@ async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> 
 async fn level(State(service): State<CatalogService>, _: Bytes) -> Answer<FeatureLevel> {
     service.require_election()?;
     Ok(Json(service.raft().applied.feature_level()))
+}
+
+async fn salvage(State(service): State<CatalogService>, _: Bytes) -> Answer<Option<Salvage>> {
+    service.require_election()?;
+    service.raft().salvage_catalog().await.map(Json)
 }
 
 fn parsed<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {

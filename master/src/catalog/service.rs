@@ -3,7 +3,7 @@
 //! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
 //! only while it has certainly reached no log.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use axum::body::Body;
 use dulse_catalog::{
@@ -16,9 +16,8 @@ use dulse_shared::{
     wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
 };
 use futures_util::future::BoxFuture;
-use tokio::task::spawn_blocking;
 
-use super::commit_queue::CommitQueue;
+use super::{commit_queue::CommitQueue, corruption::is_corrupt};
 use crate::{
     cluster::Cluster,
     leader::{at_leader, not_answered, route_to_leader, successor_leads},
@@ -110,25 +109,52 @@ impl CatalogService {
 
     pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         self.confirm().await?;
-        self.0.raft.catalog.rows(keys).map_err(unreadable)
+        self.0.raft.catalog.rows(keys).map_err(|error| self.read_failed(&error))
     }
 
     pub(super) async fn scan_here(&self, scan: Scan) -> Result<Page, Problem> {
         self.confirm().await?;
-        let catalog = self.0.raft.catalog.clone();
-        let scanned = spawn_blocking(move || catalog.scan_applied(&scan)).await;
-        let page = scanned.map_err(std::io::Error::from).flatten().map_err(unreadable)?;
+        let scanned = self.0.raft.catalog.blocking(move |catalog| catalog.scan(&scan)).await;
+        let page = scanned.map_err(|error| self.read_failed(&error))?;
         Ok(Page { now_ms: self.0.cluster.wall_ms(), ..page })
     }
 
     pub(super) async fn commit_here(&self, commit: Commit) -> Result<bool, Problem> {
         self.require_election()?;
+        if let Some(reason) = self.0.raft.catalog.damage() {
+            return Err(self.damaged(&reason));
+        }
         self.0.queue.submit(commit).await
     }
 
     pub(super) async fn export_here(&self) -> Result<Body, Problem> {
         self.confirm().await?;
-        Ok(self.0.raft.catalog.send(FeatureLevel::HIGHEST))
+        self.0
+            .raft
+            .catalog
+            .send(FeatureLevel::HIGHEST)
+            .await
+            .map_err(|error| self.read_failed(&error))
+    }
+
+    fn read_failed(&self, error: &io::Error) -> Problem {
+        match error.kind() {
+            _ if is_corrupt(error) => self.damaged(&error.to_string()),
+            io::ErrorKind::ResourceBusy => Problem::new(Code::Overloaded, error.to_string()),
+            _ => Problem::new(Code::Internal, format!("the catalog cannot be read: {error}")),
+        }
+    }
+
+    fn damaged(&self, reason: &str) -> Problem {
+        let (code, remedy) = match self.0.raft.status.leads_nobody() {
+            true => (Code::Corrupt, "run"),
+            // Callers retry, and find the successor.
+            false => (Code::NoLeader, "unless a healthy master takes over, run"),
+        };
+        Problem::new(
+            code,
+            format!("the S3 catalog is damaged ({reason}): {remedy} `dulse s3 rebuild`"),
+        )
     }
 }
 
@@ -159,8 +185,4 @@ impl dulse_catalog::Catalog for CatalogService {
             Ok(self.0.raft.applied.feature_level())
         })
     }
-}
-
-fn unreadable(error: std::io::Error) -> Problem {
-    Problem::new(Code::Internal, format!("the catalog cannot be read: {error}"))
 }

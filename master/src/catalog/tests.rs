@@ -1,12 +1,14 @@
 //! Random lives of a catalog beside a plain map: entries of the log, reads, writes of the file, and ends
 //! of the process and of power, after which it goes on from where its file is.
 
+mod damage;
+
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-use dulse_shared::wire::{Commit, Fold, Item, Row, Scan};
+use dulse_shared::wire::{Commit, FeatureLevel, Fold, Item, Row, Scan};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{Catalog, file::CatalogFile};
+use super::{Catalog, file::CatalogFile, view::View};
 use crate::simulated_file::{Operation, SimulatedFile};
 
 const SEEDS: u64 = 150;
@@ -30,9 +32,16 @@ struct Life {
     restarts: usize,
 }
 
-fn open(file: &SimulatedFile) -> Catalog {
+fn open(file: &SimulatedFile, seed: u64) -> Catalog {
     file.forget_cached();
-    Catalog::new(PathBuf::new(), Some(CatalogFile::open_on(file.open()).unwrap())).unwrap()
+    let view = View::of(CatalogFile::open_on(file.open()).unwrap()).unwrap();
+    let catalog = Catalog::new(PathBuf::new(), view);
+    catalog.raise_level(if seed.is_multiple_of(3) {
+        FeatureLevel::INITIAL
+    } else {
+        FeatureLevel::HIGHEST
+    });
+    catalog
 }
 
 fn apply(rows: &mut Rows, entry: u64, commit: &Commit) -> bool {
@@ -81,7 +90,7 @@ impl Life {
         Self {
             seed,
             random: SmallRng::seed_from_u64(seed),
-            catalog: open(&file),
+            catalog: open(&file, seed),
             file,
             log: Vec::new(),
             rows: Rows::new(),
@@ -127,7 +136,12 @@ impl Life {
 
     fn read(&mut self) {
         let key = self.key();
-        let row = self.catalog.row(&key).unwrap().map(|row| (row.revision, row.value));
+        let row = self
+            .catalog
+            .rows(std::slice::from_ref(&key))
+            .unwrap()
+            .remove(0)
+            .map(|row| (row.revision, row.value));
         assert_eq!(row.as_ref(), self.rows.get(&key), "seed {}", self.seed);
         let (from, limit) = (self.key(), self.random.random_range(1..6));
         let fold = Fold { behind: self.random.random_range(0..3), delimiter: "/".to_owned() };
@@ -157,8 +171,8 @@ impl Life {
         } else if self.random.random_ratio(1, 3) {
             self.file.cut_after(self.random.random_range(0..12));
         }
-        match self.catalog.write() {
-            Ok(()) => self.written = self.changed,
+        match self.catalog.flush() {
+            Ok(_) => self.written = self.changed,
             Err(_) => self.restart(),
         }
         self.file.disarm();
@@ -170,7 +184,7 @@ impl Life {
             true => self.file.power_cut(),
             false => self.file.kill(),
         }
-        self.catalog = open(&self.file);
+        self.catalog = open(&self.file, self.seed);
         let applied = self.catalog.applied();
         assert!((self.written..=self.changed).contains(&applied), "seed {}: {applied}", self.seed);
         // Raft may begin earlier.
@@ -178,6 +192,7 @@ impl Life {
         for (entry, commits) in (1..).zip(&self.log).skip(first as usize) {
             self.catalog.apply(entry, commits).unwrap();
         }
+        self.catalog.0.state.read().view.for_each(|_, _| Ok(())).unwrap();
         self.restarts += 1;
     }
 }
@@ -203,7 +218,7 @@ fn a_catalog_agrees_with_a_map_whatever_happens_to_its_file() {
 #[tokio::test]
 async fn another_master_takes_all_rows_and_goes_on_from_there() {
     let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let [from, to] = dirs.each_ref().map(|dir| Catalog::open(dir.path()).unwrap());
+    let [from, to] = dirs.each_ref().map(|dir| Catalog::open(dir.path(), 0..=0).unwrap());
     let put = |key: String, value: &str| Commit {
         rows: vec![(key, Some(value.into()))],
         ..Commit::default()
@@ -211,13 +226,13 @@ async fn another_master_takes_all_rows_and_goes_on_from_there() {
     let rows: Vec<Commit> = (0..20_000).map(|n| put(format!("{n:05}"), "a \"value\"\n")).collect();
     from.apply(7, &rows).unwrap();
     to.apply(3, &[put("of old".to_owned(), "gone")]).unwrap();
-    from.write().unwrap();
-    to.receive(from.send(Default::default())).await.unwrap();
+    from.flush().unwrap();
+    to.receive(from.send(FeatureLevel::INITIAL).await.unwrap(), 7).await.unwrap();
     assert_eq!(to.applied(), 7);
     let all = Scan { from: String::new(), to: "z".to_owned(), limit: 30_000, ..Scan::default() };
     assert!(to.scan(&all).unwrap() == from.scan(&all).unwrap());
     to.apply(8, &[put("later".to_owned(), "x")]).unwrap();
     // One that is behind changes nothing.
-    to.receive(from.send(Default::default())).await.unwrap();
-    assert!(to.row("later").unwrap().is_some());
+    to.receive(from.send(FeatureLevel::HIGHEST).await.unwrap(), 7).await.unwrap_err();
+    assert!(to.rows(&["later".to_owned()]).unwrap()[0].is_some());
 }

@@ -1,110 +1,145 @@
-//! All rows on their way to a master that lacks more of the log than there is still: a line of JSON each,
-//! behind one that says how far they have the log.
+//! The whole catalog on its way to a backup or to another master.
+//!
+//! The sender writes the end marker only after its file's digest verified. The receiver replaces its
+//! file only after the end marker verified.
 
-use std::{io, sync::Arc};
+use std::io;
 
 use axum::body::Body;
-use bytes::{Bytes, BytesMut};
-use dulse_catalog::{FeatureLevel, row_stream::RowWriter};
-use futures_util::{StreamExt, TryStreamExt, stream};
-use tokio::{sync::mpsc, task::spawn_blocking};
-
-use super::{
-    file::failed,
-    rows::{Catalog, Change},
+use bytes::Bytes;
+use dulse_catalog::row_stream::{RowReader, RowWriter};
+use dulse_shared::wire::FeatureLevel;
+use futures_util::stream;
+use tokio::{
+    sync::{OwnedSemaphorePermit, mpsc},
+    task::spawn_blocking,
 };
 
-/// Bytes that are sent at a time.
-const PIECE_BYTES: usize = 64 << 10;
-/// Pieces that wait for the other side.
-const PIECES: usize = 16;
+use super::{file::KeyedRow, merge::Merge, rows::Catalog, state::State};
 
-type Line = (Arc<str>, u64, Arc<str>);
+/// Bytes that are sent, or handed to the writing thread, at a time.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Chunks that wait for the writing thread.
+const QUEUED_CHUNKS: usize = 4;
+
+struct Sender {
+    catalog: Catalog,
+    generation: u64,
+    rows: Merge,
+    writer: RowWriter,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Sender {
+    /// The next chunk, and the sender unless that is the last. Blocks.
+    fn next_chunk(mut self) -> io::Result<(Bytes, Option<Self>)> {
+        loop {
+            let next = self.rows.next();
+            match next.inspect_err(|error| self.catalog.report(self.generation, error))? {
+                Some((key, row)) => self.writer.push(&key, &row)?,
+                None => return Ok((self.writer.finish()?, None)),
+            }
+            if let Some(chunk) = self.writer.take(CHUNK_BYTES) {
+                return Ok((chunk, Some(self)));
+            }
+        }
+    }
+}
 
 impl Catalog {
-    /// All rows, as they are sent.
-    pub(crate) fn send(&self, level: FeatureLevel) -> Body {
-        let (pieces, taken) = mpsc::channel(PIECES);
-        let catalog = self.clone();
-        // It ends when nobody takes any more.
-        drop(spawn_blocking(move || {
-            if let Err(error) = catalog.send_to(&pieces, level) {
-                // Whoever is gone needs no reason.
-                let _ = pieces.blocking_send(Err(error));
-            }
-        }));
-        let pieces = stream::unfold(taken, async |mut taken| Some((taken.recv().await?, taken)));
-        Body::from_stream(pieces)
-    }
-
-    fn send_to(
+    /// Runs a blocking call off the runtime's threads.
+    pub(crate) async fn blocking<T: Send + 'static>(
         &self,
-        pieces: &mpsc::Sender<io::Result<Bytes>>,
-        level: FeatureLevel,
-    ) -> io::Result<()> {
-        self.write()?;
-        let (applied, rows) = self.whole()?;
-        let mut writer = match level {
-            FeatureLevel::INITIAL => RowWriter::without_end_marker(applied)?,
-            _ => RowWriter::new(applied)?,
-        };
-        let rows = rows.map(|rows| rows.range::<&str>(..)).transpose();
-        for row in rows.map_err(failed)?.into_iter().flatten() {
-            let (key, value) = row.map_err(failed)?;
-            writer.push(key.value(), &super::file::row(value.value()))?;
-            if let Some(piece) = writer.take(PIECE_BYTES) {
-                pieces.blocking_send(Ok(piece)).map_err(io::Error::other)?;
-            }
-        }
-        pieces.blocking_send(writer.finish()).map_err(io::Error::other)
-    }
-
-    /// Takes the rows that another master sends, unless there are later ones here.
-    pub(crate) async fn receive(&self, sent: Body) -> io::Result<()> {
-        let mut sent = sent.into_data_stream().map_err(io::Error::other);
-        let (lines, taken) = mpsc::channel::<io::Result<Bytes>>(PIECES);
+        call: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
         let catalog = self.clone();
-        let written = spawn_blocking(move || {
-            let mut lines = Lines { pieces: taken, left: BytesMut::new() };
-            let first = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
-            let applied = serde_json::from_slice(&first)?;
-            let rows = lines.map(|line| {
-                let (key, revision, value): Line = serde_json::from_slice(&line?)?;
-                Ok((key, Change { revision, value: Some(value) }))
-            });
-            catalog.replace(applied, rows)
-        });
-        while let Some(piece) = sent.next().await {
-            if lines.send(piece).await.is_err() {
-                break;
+        spawn_blocking(move || call(&catalog)).await?
+    }
+
+    /// Streams the current state to a receiver that supports `level`.
+    pub(crate) async fn send(&self, level: FeatureLevel) -> io::Result<Body> {
+        let sender = self.blocking(move |catalog| catalog.sender(level)).await?;
+        Ok(Body::from_stream(stream::try_unfold(Some(sender), |sender| async move {
+            let Some(sender) = sender else { return Ok(None) };
+            spawn_blocking(move || sender.next_chunk()).await?.map(Some)
+        })))
+    }
+
+    fn sender(&self, level: FeatureLevel) -> io::Result<Sender> {
+        let _permit = self.0.streams.clone().try_acquire_owned().map_err(|_| {
+            io::Error::new(io::ErrorKind::ResourceBusy, "too many exports are running: try again")
+        })?;
+        let copy = |state: &State| (state.all_changed(), state.applied, state.generation);
+        self.read(copy, |(changed, applied, generation), view| {
+            let writer = match level {
+                FeatureLevel::INITIAL => RowWriter::without_end_marker(applied)?,
+                _ => RowWriter::new(applied)?,
+            };
+            let rows = Merge::new(changed, view, "")?;
+            Ok(Sender { catalog: self.clone(), generation, rows, writer, _permit })
+        })
+    }
+
+    /// Replaces this catalog, damaged or not, by a stream that includes at least entry `wanted` and all
+    /// that was applied here. Returns the number of rows.
+    pub(crate) async fn receive(&self, body: Body, wanted: u64) -> io::Result<u64> {
+        let mut reader = RowReader::open(body.into_data_stream()).await?;
+        let applied = reader.applied();
+        let (chunks, queued) = mpsc::channel(QUEUED_CHUNKS);
+        let reading = async move {
+            loop {
+                let chunk = read_chunk(&mut reader).await;
+                let is_last = !matches!(chunk, Ok(Chunk { is_last: false, .. }));
+                if chunks.send(chunk).await.is_err() || is_last {
+                    break;
+                }
             }
+        };
+        let writing = self.blocking(move |catalog| catalog.replace(applied, wanted, queued));
+        tokio::join!(reading, writing).1
+    }
+
+    fn replace(
+        &self,
+        applied: u64,
+        wanted: u64,
+        mut chunks: mpsc::Receiver<io::Result<Chunk>>,
+    ) -> io::Result<u64> {
+        let _writing = self.0.writing.lock();
+        let required = self.0.state.read().required().max(wanted);
+        if applied < required {
+            let message =
+                format!("its catalog is at log entry {applied}, but {required} is needed");
+            return Err(io::Error::other(message));
         }
-        drop(lines);
-        written.await.map_err(io::Error::from).flatten()
+        let staged = self.stage(applied, |writer| {
+            loop {
+                let chunk = chunks.blocking_recv().ok_or(io::ErrorKind::Interrupted)??;
+                chunk.rows.iter().try_for_each(|(key, row)| writer.set(key, Some(row)))?;
+                if chunk.is_last {
+                    return Ok(());
+                }
+            }
+        })?;
+        let rows = staged.header.digest.rows;
+        self.install(staged)?;
+        self.resume().map(|()| rows)
     }
 }
 
-/// Lines of what comes in pieces.
-struct Lines {
-    pieces: mpsc::Receiver<io::Result<Bytes>>,
-    left: BytesMut,
+struct Chunk {
+    rows: Vec<KeyedRow>,
+    is_last: bool,
 }
 
-impl Iterator for Lines {
-    type Item = io::Result<BytesMut>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            if let Some(end) = self.left.iter().position(|byte| *byte == b'\n') {
-                let line = self.left.split_to(end + 1);
-                return Some(Ok(line));
-            }
-            match self.pieces.blocking_recv() {
-                Some(Ok(piece)) => self.left.extend_from_slice(&piece),
-                Some(Err(error)) => return Some(Err(error)),
-                None if self.left.is_empty() => return None,
-                None => return Some(Err(io::ErrorKind::UnexpectedEof.into())),
-            }
-        }
+async fn read_chunk(reader: &mut RowReader) -> io::Result<Chunk> {
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    while bytes < CHUNK_BYTES {
+        let Some((key, row)) = reader.next_row().await? else {
+            return Ok(Chunk { rows, is_last: true });
+        };
+        bytes += size_of::<KeyedRow>() + key.len() + row.value.len();
+        rows.push((key, row));
     }
+    Ok(Chunk { rows, is_last: false })
 }

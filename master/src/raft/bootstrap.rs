@@ -4,15 +4,10 @@
 //! not: it stands for election instead of waiting for a timeout. Whoever leads a cluster without
 //! a name gives it one.
 
-use std::{
-    collections::BTreeMap,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
 use dulse_shared::{id::ClusterId, net::address::ServerAddress, wire::FeatureLevel};
-use openraft::{Config, ConfigError, SnapshotPolicy, errors::Fatal};
+use openraft::{Config, SnapshotPolicy, errors::Fatal};
 use parking_lot::Mutex;
 use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
@@ -28,11 +23,12 @@ use super::{
     node::{Node, Raft, RaftConfig},
     peers::Peers,
     proposals::Proposals,
+    retention::Retention,
     runtime::RaftRuntime,
     state_machine::{Applied, StateMachine},
     status::Status,
     storage_thread::Storage,
-    timing::{ELECTION_MAX, Timing},
+    timing::{Timing, VOTE_DELAY},
     type_config::{Core, NodeId, Peer, TypeConfig},
 };
 use crate::{
@@ -41,11 +37,8 @@ use crate::{
     config::MasterOptions,
 };
 
-/// A leader without a quorum falls silent and shows itself in turns of this length, so that its
-/// heartbeats cannot keep followers from electing another for ever.
-const QUORUM_LOSS_PROBE: Duration = Duration::from_secs(1);
-/// Entries in one request: with the size of a command they bound its body.
-const ENTRIES_PER_REQUEST: u64 = 64;
+/// Entries in one append. The log store also bounds its size.
+const ENTRIES_PER_REQUEST: u64 = 1_024;
 /// Sending and installing a snapshot: a large one takes seconds.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(20);
 /// Messages that may wait for the core.
@@ -57,15 +50,23 @@ const LEAD_LIMIT: Duration = Duration::from_secs(30);
 
 /// Opens the node of `config`; it takes part, but nobody has elected it yet.
 pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
+    let (database, contents, catalog) = open_files(&config.dir).await?;
+    let timing = prepare_timing(&config, contents.voters()).await?;
     let RaftConfig { dir, address, peers: given, client, beside, options } = config;
-    let naming = Naming::new(dir.clone(), beside, !given.is_empty());
-    let (database, contents, catalog, timing) = open_database(dir, !given.is_empty()).await?;
+    let naming = Naming::new(dir, beside, !given.is_empty());
     let path = database.path().to_owned();
     let failed = |reason: String| RaftStartError::Failed { path: path.clone(), reason };
     let runtime = RaftRuntime::start().map_err(|error| failed(error.to_string()))?;
     let address_book = AddressBook::default();
-    let network = Network::new(database.node(), client.clone(), address_book.clone());
-    let config = core_config(timing, options).map_err(|error| failed(error.to_string()))?;
+    let retention = Retention::default();
+    let network = Network {
+        from: database.node(),
+        client: client.clone(),
+        address_book: address_book.clone(),
+        timing,
+        retention: retention.clone(),
+    };
+    let config = core_config(timing, options).map_err(failed)?;
     let started =
         runtime.handle().spawn(start_core(database, contents, catalog.clone(), network, config));
     let started = started.await.map_err(|error| failed(error.to_string()))?;
@@ -75,7 +76,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         address,
         address_book,
         applied: applied.clone(),
-        election_max: timing.election_max,
+        timing,
         metrics: core.metrics(),
         heard_leader: Mutex::default(),
     });
@@ -92,7 +93,10 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         path,
         storage,
         runtime,
-        receiving: Arc::default(),
+        retention,
+        resync: Default::default(),
+        observations: Mutex::default(),
+        counters: Default::default(),
         obstacle: Mutex::default(),
         stopping: CancellationToken::new(),
     };
@@ -117,56 +121,55 @@ async fn start_core(
     let id = database.node();
     let storage = Storage::spawn(database).map_err(|error| error.to_string())?;
     let applied = Applied::new(contents.snapshot.take());
-    let state_machine = StateMachine::new(applied.clone(), catalog, storage.clone());
+    let state_machine =
+        StateMachine::new(applied.clone(), catalog, storage.clone(), network.retention.clone());
     let log_store = LogStore::new(contents, storage.clone());
     let core = Core::new(id, Arc::new(config), network, log_store, state_machine).await;
     let core = core.map_err(|error| error.to_string())?;
     Ok(Started { id, core, applied, storage })
 }
 
-/// The database, the catalog, and the timers for their disk, which matter to a master that has others beside it.
-async fn open_database(
-    dir: PathBuf,
-    has_peers: bool,
-) -> Result<(Database, Contents, Catalog, Timing), RaftStartError> {
-    let failed =
-        |error: JoinError| RaftStartError::Failed { path: dir.clone(), reason: error.to_string() };
-    let path = dir.clone();
+async fn open_files(dir: &Path) -> Result<(Database, Contents, Catalog), RaftStartError> {
+    let failed = |error: JoinError| RaftStartError::Failed {
+        path: dir.to_owned(),
+        reason: error.to_string(),
+    };
+    let dir = dir.to_owned();
     let opening = tokio::task::spawn_blocking(move || {
-        let mut database = Database::open(&path)?;
+        let mut database = Database::open(&dir)?;
         let contents = database.load()?;
-        let catalog = open_catalog(&path, &contents)?;
-        let timing = if has_peers || contents.voters() > 1 {
-            let unwritable = |source| RaftStartError::Unwritable { path: path.clone(), source };
-            Timing::measure(&path).map_err(unwritable)?
-        } else {
-            Timing::default()
-        };
-        Ok((database, contents, catalog, timing))
+        let catalog = open_catalog(&dir, &contents)?;
+        Ok((database, contents, catalog))
     });
-    let opened: Result<_, RaftStartError> = opening.await.map_err(failed)?;
-    if opened.as_ref().is_ok_and(|(_, contents, ..): &(_, Contents, _, _)| contents.voters() > 1) {
-        // Before it ended it may have promised a leader to elect no other for so long.
-        tokio::time::sleep(ELECTION_MAX).await;
-    }
-    opened
+    opening.await.map_err(failed)?
 }
 
-/// Opens the catalog. What it lacks another master has, or nobody.
 fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, RaftStartError> {
-    let refused = |reason| RaftStartError::NotOurs { path: dir.join(CATALOG_FILE), reason };
-    let catalog = Catalog::open(dir).map_err(|error| refused(error.to_string()))?;
-    let wanted = contents.snapshot.as_ref().map_or(0, |(_, state)| state.catalog);
-    if catalog.applied() < wanted {
-        let lost = "it is older than the masters' state, or lost";
-        if contents.voters() > 1 {
-            return Err(refused(format!(
-                "{lost}: move the whole directory away, and the other masters send what they have"
-            )));
-        }
-        tracing::error!("{}: {lost}: run `dulse s3 rebuild`", dir.join(CATALOG_FILE).display());
+    let (oldest, snapshot) = contents
+        .snapshot
+        .as_ref()
+        .map_or((0, None), |(meta, state)| (state.catalog, meta.last_log_id));
+    let log_end = contents.last().max(snapshot).map_or(0, |log_id| log_id.index);
+    // Only a transfer from another master puts the catalog ahead of the log.
+    let newest = if contents.voters() > 1 { u64::MAX } else { log_end.max(oldest) };
+    Catalog::open(dir, oldest..=newest).map_err(|error| RaftStartError::NotOurs {
+        path: dir.join(CATALOG_FILE),
+        reason: error.to_string(),
+    })
+}
+
+/// Chooses the timers, and waits until this master may vote.
+async fn prepare_timing(config: &RaftConfig, voters: usize) -> Result<Timing, RaftStartError> {
+    let RaftConfig { dir, address, peers, options, .. } = config;
+    if peers.is_empty() && voters <= 1 {
+        return Ok(Timing::new(options, Duration::ZERO, Duration::ZERO));
     }
-    Ok(catalog)
+    // Before it ended it may have promised a leader to elect no other for so long.
+    let promise = tokio::time::sleep(if voters > 1 { VOTE_DELAY } else { Duration::ZERO });
+    let others: Vec<_> = peers.iter().filter(|peer| *peer != address).cloned().collect();
+    let timing = Timing::measure(options, dir, &others).await;
+    promise.await;
+    timing.map_err(|source| RaftStartError::Unwritable { path: dir.clone(), source })
 }
 
 /// Founds a cluster of `members`; only on a node that has never been in one.
@@ -227,18 +230,31 @@ pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
     Ok(())
 }
 
-fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, ConfigError> {
+fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String> {
+    let (timeouts, heartbeats) =
+        (MasterOptions::ELECTION_TIMEOUTS, MasterOptions::HEARTBEAT_INTERVALS);
+    if !timeouts.contains(&timing.election_timeout) || !heartbeats.contains(&timing.heartbeat) {
+        return Err(format!(
+            "the election timeout must be in {timeouts:?}, the heartbeat interval in {heartbeats:?}"
+        ));
+    }
+    let timeout_ms = milliseconds(timing.election_timeout);
     let snapshot_entries = u64::from(options.snapshot_entries.get());
     // For followers that are only a little late.
     let entries_kept = snapshot_entries / 5;
     let config = Config {
         cluster_name: "dulse".to_owned(),
-        heartbeat_interval: milliseconds(timing.heartbeat),
-        election_timeout_min: milliseconds(timing.election_min),
-        election_timeout_max: milliseconds(timing.election_max),
-        quorum_loss_probe_interval: Some(milliseconds(
-            QUORUM_LOSS_PROBE.max(timing.election_max * 3),
-        )),
+        // Deadlines and the leader's lease; the ticker sets the pace. They have to ascend strictly.
+        heartbeat_interval: timeout_ms - 2,
+        election_timeout_min: timeout_ms - 1,
+        election_timeout_max: timeout_ms,
+        enable_heartbeat: false,
+        enable_elect: false,
+        // A leader without a quorum falls silent for this long at a time, so that its heartbeats cannot
+        // keep followers from electing another for ever.
+        quorum_loss_probe_interval: Some(timeout_ms * 2),
+        // A follower that starts on an older directory is sent the entries again.
+        allow_log_reversion: Some(true),
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
@@ -251,7 +267,7 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, ConfigE
         backoff: BACKOFF.to_owned(),
         ..Config::default()
     };
-    config.validate()
+    config.validate().map_err(|error| error.to_string())
 }
 
 fn milliseconds(duration: Duration) -> u64 {
@@ -263,10 +279,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_timers_of_any_disk_make_a_configuration() {
-        for ms in [0, 30, 31, 100, 250, 10_000] {
-            let timing = Timing::of(Duration::from_millis(ms));
-            core_config(timing, MasterOptions::default()).unwrap();
+    fn only_timers_within_their_limits_make_a_configuration() {
+        for (ms, is_valid) in [(0, false), (499, false), (500, true), (30_000, true)] {
+            let election_timeout = Some(Duration::from_millis(ms));
+            let options = MasterOptions { election_timeout, ..MasterOptions::default() };
+            let timing = Timing::new(&options, Duration::ZERO, Duration::ZERO);
+            assert_eq!(core_config(timing, options).is_ok(), is_valid, "{ms}");
         }
     }
 }

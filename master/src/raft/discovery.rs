@@ -20,8 +20,8 @@ use super::{
 
 /// Being taken in may need a snapshot.
 const JOIN_LIMIT: Duration = Duration::from_secs(45);
-/// A master that is taken in gets its vote within this time, or has to ask again.
-const LEARNER_LIMIT: Duration = Duration::from_secs(40);
+/// A learner that has the snapshot and still no vote after this long asks for it.
+const LEARNER_LIMIT: Duration = Duration::from_secs(4);
 /// Between two rounds of a new master.
 const NEW_PAUSE: Duration = Duration::from_millis(200);
 /// Between two rounds of a member that knows no leader: one that moved may be what is missing.
@@ -90,7 +90,9 @@ impl Discovery {
         let joined: Result<Joined, PeerError> = joined;
         match joined {
             Ok(_) => tracing::info!("taken in by the masters of the cluster"),
-            Err(error) => tracing::warn!("the leader {leader} did not take it in: {error}"),
+            Err(error) => {
+                tracing::warn!("the leader {leader} has not made it a voter yet: {error}")
+            }
         }
     }
 
@@ -112,8 +114,8 @@ impl Discovery {
         if self.raft.status.leadership().leader.is_some() { PAUSE } else { LOST_PAUSE }
     }
 
-    /// A learner is one for as long as it takes to get the log. If it still is one later, whoever
-    /// led then did not end what it began.
+    /// A learner is one for as long as it takes to get the log. If it still is one later, the
+    /// request that added it timed out, or the leader changed.
     async fn ask_for_vote(&mut self, me: &Introduction) {
         let now = self.clock.boot();
         if self.raft.status.membership().voter_ids().any(|voter| voter == me.node) {

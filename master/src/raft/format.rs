@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dulse_shared::wire::FeatureLevel;
 use openraft::{EntryPayload, entry::RaftEntry};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwned};
 
@@ -14,7 +15,7 @@ use super::type_config::{
 };
 use crate::cluster_state::{ClusterState, Command};
 
-/// The version that every shape here has today.
+/// The version that every shape but the snapshot has today.
 const VERSION: u32 = 1;
 
 /// Bytes that are not what this program writes.
@@ -66,6 +67,12 @@ impl<'de> Deserialize<'de> for Version {
             ))),
         }
     }
+}
+
+fn supported_level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<FeatureLevel, D::Error> {
+    let level = FeatureLevel::deserialize(deserializer)?;
+    level.admit("this master", FeatureLevel::HIGHEST).map_err(serde::de::Error::custom)?;
+    Ok(level)
 }
 
 /// What a database says about itself, written once when it is made.
@@ -132,7 +139,9 @@ pub(super) struct MembershipJson {
 /// The state after all entries up to `last_applied`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct SnapshotJson {
-    pub(super) version: Version,
+    /// The state's feature level, so that a build which does not support it refuses the snapshot.
+    #[serde(deserialize_with = "supported_level")]
+    pub(super) version: FeatureLevel,
     pub(super) last_applied: Option<LogIdJson>,
     /// The entry that set `membership`.
     pub(super) membership_at: Option<LogIdJson>,
@@ -233,7 +242,7 @@ impl SnapshotJson {
     /// A snapshot of `state`.
     pub(super) fn new(meta: &SnapshotMeta, state: ClusterState) -> Self {
         Self {
-            version: Version,
+            version: state.feature_level,
             last_applied: meta.last_log_id.as_ref().map(LogIdJson::from),
             membership_at: meta.last_membership.log_id().as_ref().map(LogIdJson::from),
             membership: meta.last_membership.membership().into(),

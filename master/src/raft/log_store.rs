@@ -14,7 +14,7 @@ use std::{
 };
 
 use openraft::{
-    LogState, OptionalSend, RaftLogReader,
+    EntryPayload, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::RwLock;
@@ -24,6 +24,24 @@ use super::{
     storage_thread::Storage,
     type_config::{Entry, LogId, TypeConfig, Vote},
 };
+use crate::{catalog::text_bytes, cluster_state::Command};
+
+/// An append ends with the entry that reaches this size, so that it delays no heartbeat for long.
+const APPEND_BYTES: usize = 256 << 10;
+/// About what JSON adds to an entry or a commit.
+const FRAMING_BYTES: usize = 100;
+
+/// The approximate size of an entry as JSON.
+pub(super) fn entry_bytes(entry: &Entry) -> usize {
+    let payload = match &entry.payload {
+        EntryPayload::Normal(Command::ChangeCatalog { commits }) => {
+            commits.iter().map(|commit| FRAMING_BYTES + text_bytes(commit)).sum()
+        }
+        EntryPayload::Normal(command) => serde_json::to_vec(command).map_or(0, |json| json.len()),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    };
+    FRAMING_BYTES + payload
+}
 
 /// The log; clones share it.
 #[derive(Clone)]
@@ -40,7 +58,7 @@ impl LogStore {
 }
 
 impl Contents {
-    fn last(&self) -> Option<LogId> {
+    pub(super) fn last(&self) -> Option<LogId> {
         let last = self.log.last_key_value();
         last.map(|(_, entry)| entry.log_id).or(self.purged)
     }
@@ -77,6 +95,16 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         self.mirror.read().entries(range)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let (mirror, mut bytes) = (self.mirror.read(), 0);
+        let mut entries = mirror.log.range(start..end.max(start));
+        let last = entries.find(|(_, entry)| {
+            bytes += entry_bytes(entry);
+            bytes >= APPEND_BYTES
+        });
+        mirror.entries(start..last.map_or(end, |(index, _)| index + 1))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

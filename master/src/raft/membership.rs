@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use dulse_shared::{
-    net::address::ServerAddress,
+    net::{address::ServerAddress, feature_level::fetch_levels},
     wire::{Code, Problem},
 };
 use openraft::{
@@ -23,13 +23,10 @@ use super::{
     type_config::{Core, Membership, NodeId, Peer, TypeConfig},
 };
 
-/// A master that comes in has the log within this time, or it does not come in: a snapshot of a
-/// large cluster takes seconds.
+/// How long a request waits for a learner to catch up. One that needs longer asks for its vote itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);
 /// A change that is not agreed on by then lacks a quorum.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
-/// A planned change of leader takes milliseconds. Past this the others elect one by themselves.
-const HAND_OVER_LIMIT: Duration = Duration::from_millis(300);
 
 /// The masters, as their leader changes them.
 pub(crate) struct Members {
@@ -174,7 +171,7 @@ impl Members {
             return false;
         }
         let leads = |status: &Status| status.last_leader() == Some(successor);
-        let limit = self.status.election_max.max(HAND_OVER_LIMIT);
+        let limit = self.status.timing.election_timeout;
         let taken_over = tokio::time::timeout(limit, self.status.wait_until(leads)).await;
         taken_over.unwrap_or(false)
     }
@@ -212,6 +209,10 @@ impl Members {
             );
             Problem::new(Code::NotReady, message)
         })?;
+        if let Ok(levels) = fetch_levels(&self.peers.client, &address.cluster()).await {
+            let level = self.status.applied.feature_level();
+            level.admit(&format!("the master at {address}"), levels.supported)?;
+        }
         let is_voter = || self.status.membership().voter_ids().any(|voter| voter == there.node);
         match there.state {
             // One that was about to be taken in knows this cluster already.
@@ -253,28 +254,49 @@ impl Members {
         Ok(())
     }
 
-    /// Makes `node` a learner and waits until it has the log; takes it out again if it does not.
+    /// Makes `node` a learner and waits until it has the log; removes it again if it is unreachable.
     async fn teach(&self, node: NodeId, address: &ServerAddress) -> Result<(), Problem> {
         let peer = Peer { address: address.clone() };
+        let membership = self.status.membership();
+        let is_replaced = |id: &NodeId| *id != node && membership.get_node(id) == Some(&peer);
+        let replaced: BTreeSet<NodeId> = membership.learner_ids().filter(is_replaced).collect();
+        if !replaced.is_empty() {
+            self.change(ChangeMembers::RemoveNodes(replaced)).await?;
+        }
         // What the library counts as caught up may be thousands of entries late.
         let taught = async {
             let added = self.core.add_learner(node, peer, false).await?.log_id.index;
-            self.status.wait_until(|status| status.replicated(node) >= Some(added)).await;
-            Ok(())
+            Ok(self.await_position(node, added).await)
         };
         let error = match tokio::time::timeout(CATCH_UP_LIMIT, taught).await {
-            Ok(Ok(())) => return Ok(()),
+            Ok(Ok(true)) => return Ok(()),
+            Ok(Ok(false)) => {
+                let message = format!("the master at {address} stopped responding: see its log");
+                Problem::new(Code::NotReady, message)
+            }
             Ok(Err(error)) => not_changed(error),
             Err(_) => {
                 let message = format!(
-                    "the master at {address} did not take over what was agreed on in time: see its log"
+                    "the master at {address} is still catching up, and becomes a voter by itself \
+                     afterwards: wait with `dulse cluster wait --healthy`"
                 );
-                Problem::new(Code::NotReady, message)
+                return Err(Problem::new(Code::NotReady, message));
             }
         };
         // Left in, it would only be sent a log that nobody needs there.
         let _ = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await;
         Err(error)
+    }
+
+    /// Waits until a learner has the log up to `index`. `false` if it falls silent before.
+    async fn await_position(&self, node: NodeId, index: u64) -> bool {
+        loop {
+            let reached = self.status.wait_until(|status| status.replicated(node) >= Some(index));
+            match tokio::time::timeout(self.status.timing.append_limit(0), reached).await {
+                Err(_) if self.status.was_heard(node) => {}
+                reached => return reached.unwrap_or(false),
+            }
+        }
     }
 
     async fn change(&self, change: ChangeMembers<NodeId, Peer>) -> Result<(), Problem> {

@@ -1,14 +1,16 @@
 //! Calls to the other masters, as Raft asks for them.
 //!
-//! One connection a peer, kept by the shared HTTP client. A call takes at most the time Raft
-//! allows it; what failed is told apart as Raft needs it: nobody there (it then waits before it
-//! tries again), too slow, or broken. Nothing is retried here.
+//! Connections are kept by the shared HTTP client. An append's deadline grows with its size. Failures are
+//! told apart as Raft needs it: unreachable (it then backs off), too slow, or broken.
 
 use std::{future::Future, time::Duration};
 
-use dulse_shared::net::{
-    address::ServerAddress,
-    peer::{PeerClient, PeerError},
+use dulse_shared::{
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
+    wire::Code,
 };
 use openraft::{
     OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2, alias,
@@ -24,7 +26,10 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{
     address_book::AddressBook,
     format::{SnapshotJson, Version},
+    log_store::entry_bytes,
+    retention::Retention,
     rpc::{self, Addressed, SnapshotRequest},
+    timing::Timing,
     type_config::{NodeId, Peer, TypeConfig, Vote},
 };
 use crate::cluster_state::ClusterState;
@@ -32,74 +37,92 @@ use crate::cluster_state::ClusterState;
 type RpcError = RPCError<TypeConfig>;
 type Snapshot = alias::SnapshotOf<TypeConfig, ClusterState>;
 
-/// Makes the connections of one node.
-pub(super) struct Network {
-    from: NodeId,
-    client: PeerClient,
-    address_book: AddressBook,
-}
+/// Between two offers of a snapshot to a follower that is still receiving the catalog.
+const OFFER_PAUSE: Duration = Duration::from_millis(200);
 
-impl Network {
-    /// The network as `from` sees it.
-    pub(super) fn new(from: NodeId, client: PeerClient, address_book: AddressBook) -> Self {
-        Self { from, client, address_book }
-    }
+/// Makes the connections of one node.
+#[derive(Clone)]
+pub(super) struct Network {
+    pub(super) from: NodeId,
+    pub(super) client: PeerClient,
+    pub(super) address_book: AddressBook,
+    pub(super) timing: Timing,
+    pub(super) retention: Retention,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> Self::Network {
-        Connection {
-            from: self.from,
-            to: target,
-            agreed: node.address.clone(),
-            client: self.client.clone(),
-            address_book: self.address_book.clone(),
-        }
+        Connection { network: self.clone(), to: target, agreed: node.address.clone() }
     }
 }
 
 /// From this node to one other.
 pub(super) struct Connection {
-    from: NodeId,
+    network: Network,
     to: NodeId,
     /// Where the membership has it.
     agreed: ServerAddress,
-    client: PeerClient,
-    address_book: AddressBook,
 }
 
 impl Connection {
-    async fn call<Q, A>(
+    async fn call<A: DeserializeOwned>(
         &self,
         path: &str,
         kind: RPCTypes,
-        request: Q,
-        option: &RPCOption,
-    ) -> Result<A, RpcError>
-    where
-        Q: Serialize + Sync,
-        A: DeserializeOwned,
-    {
-        let limit = option.soft_ttl();
-        let body = Addressed { version: Version, from: self.from, to: self.to, request };
-        let address = self.address_book.address(self.to);
-        let address = address.as_ref().unwrap_or(&self.agreed).cluster();
-        self.client
-            .post(&address, path, &body, limit)
-            .await
-            .map_err(|error| self.classify(error, kind, limit))
+        request: impl Serialize + Sync,
+        limit: Duration,
+    ) -> Result<A, RpcError> {
+        self.post(path, request, limit).await.map_err(|error| self.classify(error, kind, limit))
+    }
+
+    async fn post<A: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: impl Serialize + Sync,
+        limit: Duration,
+    ) -> Result<A, PeerError> {
+        let Network { from, client, address_book, .. } = &self.network;
+        let body = Addressed { version: Version, from: *from, to: self.to, request };
+        let address = address_book.address(self.to);
+        client.post(&address.as_ref().unwrap_or(&self.agreed).cluster(), path, &body, limit).await
+    }
+
+    /// Offers one snapshot, and holds the log after it, until the follower has the catalog for it.
+    async fn offer(
+        &self,
+        request: SnapshotRequest,
+        limit: Duration,
+    ) -> Result<SnapshotResponse<TypeConfig>, RpcError> {
+        loop {
+            match self.post(rpc::SNAPSHOT, &request, limit).await {
+                Err(PeerError::Refused { code: Some(Code::NotReady), .. }) => {
+                    self.network.retention.hold()
+                }
+                Err(error) => return Err(self.classify(error, RPCTypes::InstallSnapshot, limit)),
+                Ok(response) => return Ok(response),
+            }
+            tokio::time::sleep(OFFER_PAUSE).await;
+        }
     }
 
     fn classify(&self, error: PeerError, action: RPCTypes, timeout: Duration) -> RpcError {
         // It does not pass by itself.
-        if matches!(error, PeerError::Distrust { .. }) {
+        if matches!(
+            error,
+            PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. }
+        ) {
             tracing::warn!("this master cannot agree with another one: {error}");
         }
         match &error {
             PeerError::Unreachable { source, .. } if source.is_timeout() => {
-                RPCError::Timeout(Timeout { action, id: self.from, target: self.to, timeout })
+                RPCError::Timeout(Timeout {
+                    action,
+                    id: self.network.from,
+                    target: self.to,
+                    timeout,
+                })
             }
             PeerError::Unreachable { source, .. } if !source.is_connect() => {
                 RPCError::Network(NetworkError::new(&error))
@@ -117,9 +140,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        self.call(rpc::APPEND, RPCTypes::AppendEntries, rpc, &option).await
+        let limit = self.network.timing.append_limit(rpc.entries.iter().map(entry_bytes).sum());
+        self.call(rpc::APPEND, RPCTypes::AppendEntries, rpc, limit).await
     }
 
     async fn vote(
@@ -127,7 +151,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.call(rpc::VOTE, RPCTypes::Vote, rpc, &option).await
+        self.call(rpc::VOTE, RPCTypes::Vote, rpc, option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -135,7 +159,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.call(rpc::PRE_VOTE, RPCTypes::Vote, rpc, &option).await
+        self.call(rpc::PRE_VOTE, RPCTypes::Vote, rpc, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -146,9 +170,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let snapshot = SnapshotJson::new(&snapshot.meta, snapshot.snapshot);
-        let (kind, request) = (RPCTypes::InstallSnapshot, SnapshotRequest { vote, snapshot });
+        let request = SnapshotRequest { vote, snapshot };
         tokio::select! {
-            answer = self.call(rpc::SNAPSHOT, kind, request, &option) => Ok(answer?),
+            answer = self.offer(request, option.soft_ttl()) => Ok(answer?),
             closed = cancel => Err(closed.into()),
         }
     }
@@ -158,6 +182,6 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         req: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        self.call(rpc::TRANSFER_LEADER, RPCTypes::TransferLeader, req, &option).await
+        self.call(rpc::TRANSFER_LEADER, RPCTypes::TransferLeader, req, option.soft_ttl()).await
     }
 }

@@ -13,15 +13,21 @@ use super::{
     bootstrap,
     discovery::Discovery,
     error::{ProposeError, RaftStartError},
+    maintenance,
     membership::Members,
+    metrics::Counters,
+    monitor::{self, Observations},
     naming::Naming,
     peers::Peers,
     proposals::Proposals,
+    resync::{self, Resync},
+    retention::Retention,
     routes,
     runtime::RaftRuntime,
     state_machine::Applied,
     status::Status,
     storage_thread::Storage,
+    ticker,
     timing::LEASE,
     type_config::Core,
 };
@@ -30,8 +36,6 @@ use crate::{
     config::{MasterOptions, VolumesBeside},
 };
 
-/// How often somebody looks whether the catalog has much to write.
-const CATALOG_PAUSE: Duration = Duration::from_secs(1);
 /// How often an unnamed cluster is checked for whether it may be named.
 const NAMING_PAUSE: Duration = Duration::from_millis(200);
 
@@ -72,8 +76,10 @@ pub(crate) struct Node {
     pub(super) path: PathBuf,
     pub(super) storage: Storage,
     pub(super) runtime: RaftRuntime,
-    /// Held while the catalog of another master comes.
-    pub(super) receiving: Arc<tokio::sync::Mutex<()>>,
+    pub(super) retention: Retention,
+    pub(super) resync: Resync,
+    pub(super) observations: Mutex<Observations>,
+    pub(super) counters: Counters,
     /// What keeps the masters from founding a cluster, or this one from being taken in.
     pub(super) obstacle: Mutex<Option<String>>,
     /// [`Raft::stop`] was called: that the node ends is no failure.
@@ -93,7 +99,7 @@ impl Raft {
     /// returns, which takes milliseconds; with peers it has to find them first. A failure of the
     /// node later on stops `tasks`, unless its disk is full: what was agreed on can still be read.
     pub(crate) async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
-        let is_lone = config.peers.is_empty();
+        let (is_lone, scrub_interval) = (config.peers.is_empty(), config.options.scrub_interval);
         let raft = bootstrap::open(config).await?;
         if is_lone && let Err(error) = bootstrap::lead_alone(&raft).await {
             raft.stop().await;
@@ -101,7 +107,7 @@ impl Raft {
         }
         raft.spawn_watch(tasks);
         raft.spawn_discovery(tasks);
-        raft.spawn_snapshots(tasks);
+        raft.spawn_maintenance(scrub_interval, tasks);
         Ok(raft)
     }
 
@@ -142,9 +148,12 @@ impl Raft {
         self.storage.close().await;
     }
 
-    /// Ends the process when the node fails, and names the cluster if this node comes to lead one
-    /// that has no name yet.
+    /// Drives the timers, ends the process when the node fails, and names the cluster if this node comes
+    /// to lead one that has no name yet.
     pub(super) fn spawn_watch(&self, tasks: &Tasks) {
+        let raft = self.clone();
+        // It fails only with the node, which the watch reports.
+        self.spawn("raft ticker", tasks, async move { ticker::run(&raft).await });
         let (raft, inner) = (self.clone(), tasks.clone());
         tasks.spawn("raft watch", async move {
             tokio::select! {
@@ -168,21 +177,27 @@ impl Raft {
         });
     }
 
-    /// Takes snapshots when the catalog has much to write: it is written with them, and the log goes that has
-    /// the same.
-    fn spawn_snapshots(&self, tasks: &Tasks) {
-        let (raft, inner) = (self.clone(), tasks.clone());
-        tasks.spawn("snapshots", async move {
-            loop {
-                tokio::select! {
-                    () = inner.stopped() => return,
-                    () = raft.stopping.cancelled() => return,
-                    () = tokio::time::sleep(CATALOG_PAUSE) => {}
-                }
-                // An error is that of a node that ends.
-                if raft.catalog.is_due() && raft.core.trigger().snapshot().await.is_err() {
-                    return;
-                }
+    fn spawn_maintenance(&self, scrub_interval: Duration, tasks: &Tasks) {
+        let raft = self.clone();
+        self.spawn("catalog maintenance", tasks, async move {
+            tokio::join!(
+                maintenance::flush_and_snapshot(&raft),
+                maintenance::scrub_and_migrate(&raft, scrub_interval),
+                monitor::run(&raft),
+            );
+        });
+        let raft = self.clone();
+        self.spawn("catalog resync", tasks, async move { resync::run(&raft).await });
+    }
+
+    /// Runs `work` on Raft's threads until it ends or the node stops.
+    fn spawn(&self, name: &'static str, tasks: &Tasks, work: impl Future + Send + 'static) {
+        let (stopping, inner) = (self.stopping.clone(), tasks.clone());
+        tasks.on(self.runtime().clone()).spawn(name, async move {
+            tokio::select! {
+                () = inner.stopped() => {}
+                () = stopping.cancelled() => {}
+                _ = work => {}
             }
         });
     }
@@ -213,7 +228,7 @@ impl Raft {
             if let Err(fatal) = running {
                 return format!("{path}: the Raft node has failed: {fatal}");
             }
-            // A hundred a second, for elections and heartbeats.
+            // A lone master needs no timer wake-ups.
             self.core.runtime_config().tick(!self.status.leads_nobody());
             if self.status.is_elected()
                 && let Err(error) = bootstrap::name_cluster(self).await

@@ -22,7 +22,7 @@ use super::{
 };
 
 /// An answer that takes longer is none.
-const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
 /// How a node finds the others.
 pub(super) struct Peers {
@@ -36,8 +36,11 @@ pub(super) struct Peers {
 impl Peers {
     /// What this master says of itself.
     pub(super) async fn introduction(&self) -> Result<Introduction, ProposeError> {
-        let is_initialized = self.core.is_initialized().await.map_err(|_| ProposeError::Stopped)?;
-        let state = if is_initialized {
+        // One that has heard a leader but still waits for its first snapshot is new, and may join again.
+        let is_member = self.core.with_raft_state(|state| {
+            state.membership_state.effective().membership().nodes().next().is_some()
+        });
+        let state = if is_member.await.map_err(|_| ProposeError::Stopped)? {
             let membership = self.status.membership();
             MasterState::Member {
                 cluster: self.status.applied.read(|state| state.cluster),
@@ -96,9 +99,11 @@ impl Peers {
         common
     }
 
-    /// Remembers where a master says it is, if it is one of this cluster.
+    /// Remembers where a master says it is, if it is a member or this one's leader.
     pub(super) fn learn(&self, other: &Introduction) {
-        if self.status.membership().get_node(&other.node).is_some() {
+        if self.status.membership().get_node(&other.node).is_some()
+            || self.status.followed() == Some(other.node)
+        {
             self.status.address_book.learn(other.node, other.address.address.clone());
         }
     }

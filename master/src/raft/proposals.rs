@@ -9,7 +9,7 @@ use crate::cluster_state::{Command, Outcome};
 
 /// Commands under way at a time; each holds its place in memory until it is applied.
 const MAX_PROPOSALS: usize = 1_024;
-/// The largest command, as JSON. A request carries 64 of them at most.
+/// The largest command, as JSON.
 const MAX_COMMAND_BYTES: usize = 512 << 10;
 /// A command that is not committed by then lacks a quorum; its caller has better things to do.
 const LIMIT: Duration = Duration::from_secs(5);

@@ -6,10 +6,17 @@
 use axum::{
     Json, Router,
     body::{Body, Bytes},
-    extract::{DefaultBodyLimit, State},
+    extract::{DefaultBodyLimit, Query, Request, State},
+    http::HeaderMap,
+    middleware::{self, Next},
+    response::Response,
     routing::{get, post},
 };
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    net::feature_level::caller_level,
+    wire::{Code, Problem},
+};
+use futures_util::StreamExt;
 use openraft::{
     alias,
     errors::{Fatal, RaftError},
@@ -18,12 +25,14 @@ use openraft::{
         VoteRequest, VoteResponse,
     },
 };
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use super::{
     format::{FormatError, Version, decode},
     hello::{HELLO, Introduction, JOIN, JoinRequest, Joined},
+    monitor::CatalogReport,
     node::Raft,
+    resync,
     rpc::{self, Addressed, SnapshotRequest},
     type_config::{NodeId, TypeConfig, Vote},
 };
@@ -47,13 +56,25 @@ pub(super) fn routes(raft: Raft) -> Router {
         .route(rpc::VOTE, post(vote))
         .route(rpc::PRE_VOTE, post(pre_vote))
         .route(rpc::TRANSFER_LEADER, post(transfer_leader))
-        .route(HELLO, post(hello))
         .route(JOIN, post(join))
         .route(rpc::CATALOG, get(catalog))
+        .route(rpc::CATALOG_REPORT, get(catalog_report))
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
         .route(rpc::APPEND, post(append).layer(DefaultBodyLimit::max(MAX_APPEND_BYTES)))
         .route(rpc::SNAPSHOT, post(snapshot).layer(DefaultBodyLimit::max(MAX_SNAPSHOT_BYTES)))
+        .route_layer(middleware::from_fn_with_state(raft.clone(), refuse_outdated))
+        // Open to an outdated master, so that it goes on to ask for a join and logs the refusal.
+        .route(HELLO, post(hello).layer(DefaultBodyLimit::max(MAX_SMALL_BYTES)))
         .with_state(raft)
+}
+
+async fn refuse_outdated(
+    State(raft): State<Raft>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    raft.applied.feature_level().admit("this master", caller_level(request.headers()))?;
+    Ok(next.run(request).await)
 }
 
 /// The request in `body`, if it is for this node.
@@ -109,34 +130,51 @@ async fn snapshot(State(raft): State<Raft>, body: Bytes) -> Answer<SnapshotRespo
     let SnapshotRequest { vote, snapshot } = request(&raft, &body)?;
     check_term(&raft, &vote)?;
     let (meta, snapshot) = snapshot.into_parts().map_err(unreadable)?;
-    if snapshot.catalog > raft.catalog.applied() {
-        receive_catalog(&raft, vote.leader_id.voted_for).await?;
-    }
+    raft.catalog.raise_level(snapshot.feature_level);
+    resync::require(&raft, snapshot.catalog).await?;
     let snapshot = alias::SnapshotOf::<TypeConfig, ClusterState> { meta, snapshot };
     raft.core.install_full_snapshot(vote, snapshot).await.map(Json).map_err(fatal)
 }
 
-async fn catalog(State(raft): State<Raft>) -> Body {
-    raft.catalog.send(dulse_shared::wire::FeatureLevel::INITIAL)
+/// The query of a `GET`. Masters that support only feature level 1 send none.
+#[derive(Deserialize)]
+struct Target {
+    node: Option<NodeId>,
 }
 
-/// Takes the rows that the leader has. That may take longer than it waits for an answer: then it sends its
-/// snapshot again, and finds them here.
-async fn receive_catalog(raft: &Raft, leader: NodeId) -> Result<(), Problem> {
-    let not_ready = |text: String| Problem::new(Code::NotReady, text);
-    let Ok(receiving) = raft.receiving.clone().try_lock_owned() else {
-        return Err(not_ready("the catalog is on its way here".to_owned()));
-    };
-    let address = raft.status.address_of(leader);
-    let address = address.ok_or_else(|| not_ready(format!("where is {leader}?")))?;
-    let (client, catalog) = (raft.peers.client.clone(), raft.catalog.clone());
-    let received = raft.runtime().spawn(async move {
-        let _receiving = receiving;
-        let sent = client.download(&address.cluster(), rpc::CATALOG).await;
-        catalog.receive(sent.map_err(std::io::Error::other)?).await
-    });
-    let received = received.await.map_err(std::io::Error::from).flatten();
-    received.map_err(|error| not_ready(format!("the catalog did not come whole: {error}")))
+impl Target {
+    fn check(&self, raft: &Raft) -> Result<(), Problem> {
+        let id = raft.status.id;
+        match self.node.filter(|node| *node != id) {
+            Some(node) => Err(Problem::new(
+                Code::OtherCluster,
+                format!("this master is node {id}, not {node}"),
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+async fn catalog(
+    State(raft): State<Raft>,
+    Query(target): Query<Target>,
+    headers: HeaderMap,
+) -> Result<Body, Problem> {
+    target.check(&raft)?;
+    let body = raft.catalog.send(caller_level(&headers)).await.map_err(|error| {
+        Problem::new(Code::NotReady, format!("this master cannot send its catalog: {error}"))
+    })?;
+    let retention = raft.retention.clone();
+    Ok(Body::from_stream(body.into_data_stream().inspect(move |_| retention.hold())))
+}
+
+async fn catalog_report(
+    State(raft): State<Raft>,
+    Query(target): Query<Target>,
+) -> Answer<CatalogReport> {
+    target.check(&raft)?;
+    let transfer_failure = raft.resync.failure.lock().clone();
+    Ok(Json(CatalogReport { damage: raft.catalog.damage(), transfer_failure }))
 }
 
 async fn transfer_leader(

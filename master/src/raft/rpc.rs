@@ -18,8 +18,10 @@ pub(super) const VOTE: &str = "/raft/vote";
 pub(super) const PRE_VOTE: &str = "/raft/pre-vote";
 /// `POST` a [`SnapshotRequest`].
 pub(super) const SNAPSHOT: &str = "/raft/snapshot";
-/// `GET` all rows of the catalog, as far as they are in its file.
+/// `GET` all rows of the catalog. The query may name the `node` that is meant.
 pub(super) const CATALOG: &str = "/raft/catalog";
+/// `GET` whether the catalog is damaged, with the same query.
+pub(super) const CATALOG_REPORT: &str = "/raft/catalog-report";
 /// The leader asks the receiver to lead.
 pub(super) const TRANSFER_LEADER: &str = "/raft/transfer-leader";
 

@@ -20,15 +20,17 @@ use openraft::{
     storage::{EntryResponder, RaftStateMachine},
 };
 use parking_lot::RwLock;
-use tokio::{sync::watch, task::spawn_blocking};
+use tokio::sync::watch;
 
 use super::{
     format::SnapshotJson,
+    log_store::entry_bytes,
+    retention::{MAX_HELD_BYTES, Retention},
     storage_thread::Storage,
     type_config::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
 };
 use crate::{
-    catalog::Catalog,
+    catalog::{Catalog, is_corrupt},
     cluster_state::{ClusterState, Command, Outcome},
 };
 
@@ -136,36 +138,60 @@ impl Inner {
     }
 }
 
-/// What Raft applies entries to.
+/// What Raft applies entries to. A clone builds snapshots beside it.
+#[derive(Clone)]
 pub(super) struct StateMachine {
     applied: Applied,
     catalog: Catalog,
     storage: Storage,
+    retention: Retention,
 }
 
 impl StateMachine {
     /// Applies to `applied` and `catalog`; snapshots go to `storage`.
-    pub(super) fn new(applied: Applied, catalog: Catalog, storage: Storage) -> Self {
-        Self { applied, catalog, storage }
+    pub(super) fn new(
+        applied: Applied,
+        catalog: Catalog,
+        storage: Storage,
+        retention: Retention,
+    ) -> Self {
+        catalog.raise_level(applied.feature_level());
+        Self { applied, catalog, storage, retention }
     }
 
     async fn apply_one(&self, entry: Entry) -> io::Result<Option<Outcome>> {
-        let log_id = entry.log_id;
-        let EntryPayload::Normal(Command::ChangeCatalog { commits }) = entry.payload else {
-            return Ok(self.applied.change(|inner| inner.apply(entry)));
-        };
-        if self.catalog.is_crowded() {
-            write_out(&self.catalog, &self.storage).await?;
+        let log_bytes = self.retention.count(entry_bytes(&entry));
+        match &entry.payload {
+            EntryPayload::Normal(Command::ChangeCatalog { commits }) => {
+                if log_bytes > MAX_HELD_BYTES && self.catalog.damage().is_some() {
+                    return Err(io::Error::other(
+                        "the log outgrew its limit before the damaged catalog was repaired: start this \
+                         master with an empty directory",
+                    ));
+                }
+                if self.catalog.is_crowded() {
+                    flush(&self.catalog, &self.storage).await?;
+                }
+                let made = self.catalog.apply(entry.log_id.index, commits)?;
+                self.applied.note_catalog(entry.log_id, self.catalog.applied());
+                return Ok(Some(Outcome::Committed { made }));
+            }
+            EntryPayload::Normal(Command::SalvageCatalog) => {
+                self.catalog.apply_salvage_entry(entry.log_id.index);
+            }
+            EntryPayload::Normal(Command::RaiseFeatureLevel { level }) => {
+                level.admit("this master", FeatureLevel::HIGHEST).map_err(io::Error::other)?;
+                self.catalog.raise_level(*level);
+            }
+            _ => {}
         }
-        let made = self.catalog.apply(log_id.index, &commits)?;
-        self.applied.note_catalog(log_id, self.catalog.applied());
-        Ok(Some(Outcome::Committed { made }))
+        Ok(self.applied.change(|inner| inner.apply(entry)))
     }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = ClusterState;
-    type SnapshotBuilder = SnapshotBuilder;
+    type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         let inner = self.applied.inner.read();
@@ -186,13 +212,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        let Self { applied, catalog, storage } = self;
-        SnapshotBuilder {
-            applied: applied.clone(),
-            catalog: catalog.clone(),
-            storage: storage.clone(),
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self> {
+        // The log is all that a damaged master has of its backlog after a restart.
+        if !force && (self.retention.is_held() || self.catalog.damage().is_some()) {
+            self.retention.request_snapshot();
+            return None;
         }
+        Some(self.clone())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
     }
 
     async fn install_snapshot(
@@ -212,28 +242,30 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Takes a snapshot of the state as it is when asked.
-pub(super) struct SnapshotBuilder {
-    applied: Applied,
-    catalog: Catalog,
-    storage: Storage,
-}
-
-impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
+impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     type SnapshotData = ClusterState;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let (meta, snapshot) = self.applied.snapshot();
+        let (meta, mut snapshot) = self.applied.snapshot();
         // The log that it was made from may go afterwards.
-        write_out(&self.catalog, &self.storage).await?;
-        let stored = SnapshotJson::new(&meta, snapshot.clone());
-        self.storage.save_snapshot(stored).await?;
+        let Some(flushed) = flush(&self.catalog, &self.storage).await? else {
+            // An error would stop the node. A snapshot that is no newer is ignored, and purges nothing.
+            self.retention.request_snapshot();
+            let (meta, snapshot) = self.storage.snapshot().await?.unwrap_or_default();
+            return Ok(Snapshot { meta, snapshot });
+        };
+        // A repair advances the catalog without passing through the state.
+        snapshot.catalog = flushed.min(meta.last_log_id.map_or(0, |log_id| log_id.index));
+        self.storage.save_snapshot(SnapshotJson::new(&meta, snapshot.clone())).await?;
+        self.retention.note_snapshot();
         Ok(Snapshot { meta, snapshot })
     }
 }
 
-async fn write_out(catalog: &Catalog, storage: &Storage) -> io::Result<()> {
-    let catalog = catalog.clone();
-    let written = spawn_blocking(move || catalog.write()).await.map_err(io::Error::from).flatten();
-    written.inspect_err(|error| storage.note_failure(error))
+/// Flushes the catalog. Returns the last entry in its file, or `None` if it is damaged.
+pub(super) async fn flush(catalog: &Catalog, storage: &Storage) -> io::Result<Option<u64>> {
+    match catalog.blocking(Catalog::flush).await {
+        Err(error) if is_corrupt(&error) => Ok(None),
+        flushed => flushed.map(Some).inspect_err(|error| storage.note_failure(error)),
+    }
 }

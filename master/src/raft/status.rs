@@ -1,7 +1,7 @@
 //! What a node knows of its cluster: who leads, and who the masters are.
 //!
 //! Invariant: [`Leadership::is_leader`] holds only while a quorum has confirmed this leader within
-//! the longest election timeout, everything committed before its term is applied here, and the
+//! its election timeout, everything committed before its term is applied here, and the
 //! cluster has a name: before, it may turn out to be one that goes on far above its first ids. It is
 //! about freshness; that nothing is granted twice rests on committed commands alone.
 
@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use super::{
     address_book::AddressBook,
     state_machine::Applied,
+    timing::{MIN_ELECTION_TIMEOUT, Timing},
     type_config::{Membership, Metrics, NodeId, Peer, TypeConfig},
 };
 
@@ -34,13 +35,20 @@ pub struct Leadership {
     pub leader: Option<ServerAddress>,
 }
 
+/// Indexes in this master's log; 0 where there is none.
+pub(super) struct LogBounds {
+    pub(super) purged: u64,
+    pub(super) snapshot: u64,
+    pub(super) last: u64,
+}
+
 /// One node's view of its cluster.
 pub(crate) struct Status {
     pub(super) id: NodeId,
     pub(super) address: ServerAddress,
     pub(super) address_book: AddressBook,
     pub(super) applied: Applied,
-    pub(super) election_max: Duration,
+    pub(super) timing: Timing,
     pub(super) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     /// When the leader was heard last.
     pub(super) heard_leader: Mutex<Option<BootTime>>,
@@ -76,7 +84,7 @@ impl Status {
     }
 
     /// Whether this node leads a cluster of itself, without even a learner.
-    pub(super) fn leads_nobody(&self) -> bool {
+    pub(crate) fn leads_nobody(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let mut nodes = metrics.membership_config.membership().nodes();
         metrics.state == ServerState::Leader && nodes.nth(1).is_none()
@@ -91,8 +99,40 @@ impl Status {
     /// Whether the last leader that is known can still be one: a master that was restarted, or is
     /// cut off, remembers one for ever.
     fn heard_leader_lately(&self) -> bool {
-        let heard = *self.heard_leader.lock();
-        heard.is_some_and(|heard| Clock::default().since(heard) < self.election_max * 2)
+        self.leader_silence().is_some_and(|silence| silence < self.timing.election_timeout * 2)
+    }
+
+    /// The time since a leader was last heard.
+    pub(super) fn leader_silence(&self) -> Option<Duration> {
+        self.heard_leader.lock().map(|heard| Clock::default().since(heard))
+    }
+
+    /// The other node that this one last accepted as leader, member or not.
+    pub(super) fn followed(&self) -> Option<NodeId> {
+        let vote = self.metrics.borrow_watched().vote;
+        Some(vote.leader_id.voted_for).filter(|node| vote.committed && *node != self.id)
+    }
+
+    /// The other members, learners included, and where they are.
+    pub(super) fn others(&self) -> Vec<(NodeId, ServerAddress)> {
+        let membership = self.membership();
+        let others = membership.nodes().filter(|(node, _)| **node != self.id);
+        others.filter_map(|(node, _)| Some((*node, self.address_of(*node)?))).collect()
+    }
+
+    pub(super) fn log_bounds(&self) -> LogBounds {
+        let metrics = self.metrics.borrow_watched();
+        LogBounds {
+            purged: metrics.purged.map_or(0, |log_id| log_id.index),
+            snapshot: metrics.snapshot.map_or(0, |log_id| log_id.index),
+            last: metrics.last_log_index.unwrap_or(0),
+        }
+    }
+
+    /// Whether a quorum confirmed this leader within the shortest election timeout of any master.
+    pub(crate) fn may_grant_leases(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        self.is_confirmed(&metrics) && has_quorum_within(&metrics, MIN_ELECTION_TIMEOUT)
     }
 
     /// The term in which this master leads, if [`Leadership::is_leader`] holds. Cheaper.
@@ -118,8 +158,7 @@ impl Status {
         if applied_term != Some(metrics.current_term) {
             return false;
         }
-        let acked = metrics.last_quorum_acked;
-        has_one_voter(metrics) || acked.is_some_and(|acked| acked.elapsed() < self.election_max)
+        has_quorum_within(metrics, self.timing.election_timeout)
     }
 
     /// Waits until `is_so`, looking whenever something changed; `false` when the node has ended.
@@ -142,7 +181,7 @@ impl Status {
     pub(super) fn was_heard(&self, node: NodeId) -> bool {
         let metrics = self.metrics.borrow_watched();
         let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(&node)?.as_ref());
-        heard.is_some_and(|heard| heard.elapsed() < self.election_max * 2)
+        heard.is_some_and(|heard| heard.elapsed() < self.timing.election_timeout * 2)
     }
 
     /// The last entry that a follower has, if this node leads.
@@ -177,6 +216,10 @@ impl Status {
 fn replicated(metrics: &Metrics, node: NodeId) -> Option<u64> {
     let replicated = metrics.replication.as_ref()?.get(&node)?;
     Some(replicated.map_or(0, |log_id| log_id.index))
+}
+
+fn has_quorum_within(metrics: &Metrics, limit: Duration) -> bool {
+    has_one_voter(metrics) || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < limit)
 }
 
 fn has_one_voter(metrics: &Metrics) -> bool {

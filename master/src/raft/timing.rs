@@ -1,8 +1,6 @@
-//! How fast this master's Raft is, by how fast its disk syncs.
+//! This master's Raft timers, from its flags or from the latency of its disk and network at start.
 //!
-//! A vote and an entry are durable before they are answered, so an election takes some syncs. With
-//! timers that are short beside a sync masters would stand against each other again and again.
-//! Measured once at start; a lone master elects nobody and measures nothing.
+//! Masters need not agree on them: whatever safety rests on uses only the constants here.
 
 use std::{
     fs::File,
@@ -11,83 +9,101 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::clock::Clock;
+use dulse_shared::{clock::Clock, net::address::ServerAddress};
+use futures_util::future::join_all;
+use tokio::net::{TcpStream, lookup_host};
 
-/// How often a leader shows itself.
-const HEARTBEAT: Duration = Duration::from_millis(50);
-/// The shortest silence after which a follower stands for election.
-const ELECTION_MIN: Duration = Duration::from_millis(150);
-/// The longest.
-pub(super) const ELECTION_MAX: Duration = Duration::from_millis(300);
+use crate::config::MasterOptions;
 
-/// Masters that heard a leader elect no other for as long as [`ELECTION_MAX`], or longer where a disk is slow;
-/// clocks may run a little differently.
+/// No master of any version votes for another within this time of hearing a leader, or of starting.
+pub(super) const VOTE_DELAY: Duration = Duration::from_millis(300);
+/// A leader serves reads for this long after a quorum heard it. Clocks may run at different rates.
 pub(super) const LEASE: Duration = Duration::from_millis(250);
+/// The election timeout on a LAN, and the shortest that can be set.
+pub(super) const MIN_ELECTION_TIMEOUT: Duration = *MasterOptions::ELECTION_TIMEOUTS.start();
 
-/// Syncs that are measured: the slowest but one says what happens now and then.
+/// Measurements raise the election timeout no further.
+const MAX_MEASURED_TIMEOUT: Duration = Duration::from_secs(3);
+/// An election takes several syncs, one after the other.
+const SYNCS_PER_TIMEOUT: u32 = 10;
+/// A request on a new TLS connection takes three round trips; the rest is margin.
+const ROUND_TRIPS_PER_TIMEOUT: u32 = 8;
+/// Syncs that are measured. The second slowest counts.
 const SYNCS: usize = 20;
+/// Connections that are timed per peer. The fastest counts.
+const CONNECTIONS: usize = 3;
+/// An unreachable peer delays the start by this much.
+const PROBE_LIMIT: Duration = Duration::from_secs(1);
 /// What a sync writes: a page, as the database does.
 const PAGE: [u8; 4096] = [0x64; 4096];
-/// A disk whose syncs take no longer than this has the timers above.
-const QUICK_SYNC: Duration = Duration::from_millis(30);
-/// The timers get longer by this factor at most. A disk that is slower yet needs replacing, and a
-/// cluster that elects for ten seconds has no use of it.
-const MAX_FACTOR: u32 = 10;
 /// The file that is written to and removed.
 const PROBE_FILE: &str = "sync-probe";
+/// The slowest link on which an append still meets its deadline: 1 Mbit/s.
+const MIN_BYTES_PER_MS: u64 = 125;
 
 /// The timers of one master.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Timing {
-    /// How often a leader shows itself.
     pub(super) heartbeat: Duration,
-    /// The shortest silence after which a follower stands for election.
-    pub(super) election_min: Duration,
-    /// The longest. A leader that no quorum answered for this long is not believed in.
-    pub(super) election_max: Duration,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Self { heartbeat: HEARTBEAT, election_min: ELECTION_MIN, election_max: ELECTION_MAX }
-    }
+    /// The silence after which a leader is presumed lost.
+    pub(super) election_timeout: Duration,
 }
 
 impl Timing {
-    /// The timers for a disk one of whose syncs takes this long now and then.
-    pub(super) fn of(sync: Duration) -> Self {
-        let factor = sync.as_millis().div_ceil(QUICK_SYNC.as_millis());
-        let factor = u32::try_from(factor).unwrap_or(MAX_FACTOR).clamp(1, MAX_FACTOR);
-        Self {
-            heartbeat: HEARTBEAT * factor,
-            election_min: ELECTION_MIN * factor,
-            election_max: ELECTION_MAX * factor,
-        }
+    pub(super) fn new(options: &MasterOptions, sync: Duration, round_trip: Duration) -> Self {
+        let measured = (sync * SYNCS_PER_TIMEOUT).max(round_trip * ROUND_TRIPS_PER_TIMEOUT);
+        let measured = measured.clamp(MIN_ELECTION_TIMEOUT, MAX_MEASURED_TIMEOUT);
+        let election_timeout = options.election_timeout.unwrap_or(measured);
+        Self { heartbeat: options.heartbeat_interval, election_timeout }
     }
 
-    /// Measures the disk under `dir`, and says so in the log if it is slow. Blocks for 20 syncs.
-    pub(super) fn measure(dir: &Path) -> io::Result<Self> {
-        let sync = slow_sync(dir)?;
-        let timing = Self::of(sync);
-        if timing != Self::default() {
-            tracing::warn!(
-                "a sync in {} takes up to {} ms: elections wait {} to {} ms instead of {} to {} ms, \
-                 so that a new leader takes longer to come; put the master's directory on a \
-                 quicker disk",
-                dir.display(),
-                sync.as_millis(),
-                timing.election_min.as_millis(),
-                timing.election_max.as_millis(),
-                ELECTION_MIN.as_millis(),
-                ELECTION_MAX.as_millis(),
-            );
-        }
+    /// Measures the disk under `dir` and the round trip to the farthest of `peers`.
+    pub(super) async fn measure(
+        options: &MasterOptions,
+        dir: &Path,
+        peers: &[ServerAddress],
+    ) -> io::Result<Self> {
+        let dir = dir.to_owned();
+        let sync = tokio::task::spawn_blocking(move || sync_latency(&dir));
+        let round_trips = join_all(peers.iter().map(round_trip)).await;
+        let round_trip = round_trips.into_iter().flatten().max().unwrap_or_default();
+        let sync = sync.await??;
+        let timing = Self::new(options, sync, round_trip);
+        tracing::info!(
+            "the election timeout is {} ms (disk sync: {} ms, round trip: {} ms)",
+            timing.election_timeout.as_millis(),
+            sync.as_millis(),
+            round_trip.as_millis(),
+        );
         Ok(timing)
+    }
+
+    /// The deadline of an append with this many bytes.
+    pub(super) fn append_limit(&self, bytes: usize) -> Duration {
+        self.election_timeout * 4 + Duration::from_millis(bytes as u64 / MIN_BYTES_PER_MS)
     }
 }
 
-/// The slowest but one of some syncs.
-fn slow_sync(dir: &Path) -> io::Result<Duration> {
+/// Times TCP handshakes. A refusal takes a round trip too, so the peer need not be running.
+async fn round_trip(peer: &ServerAddress) -> Option<Duration> {
+    let (clock, mut times) = (Clock::default(), Vec::new());
+    let probing = async {
+        let address = lookup_host(peer.cluster()).await.ok()?.next()?;
+        for _ in 0..CONNECTIONS {
+            let begin = clock.boot();
+            match TcpStream::connect(address).await {
+                Err(error) if error.kind() != io::ErrorKind::ConnectionRefused => break,
+                _ => times.push(clock.since(begin)),
+            }
+        }
+        Some(())
+    };
+    // The samples taken until then count.
+    let _ = tokio::time::timeout(PROBE_LIMIT, probing).await;
+    times.into_iter().min()
+}
+
+fn sync_latency(dir: &Path) -> io::Result<Duration> {
     let path = dir.join(PROBE_FILE);
     let mut file = File::create(&path)?;
     let clock = Clock::default();
@@ -109,23 +125,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn timers_follow_a_slow_disk_up_to_a_limit() {
-        let election_max = |ms| Timing::of(Duration::from_millis(ms)).election_max.as_millis();
-        assert_eq!((election_max(0), election_max(30)), (300, 300));
-        assert_eq!((election_max(31), election_max(90)), (600, 900));
-        assert_eq!(election_max(60_000), 3_000);
-        for ms in [1, 40, 200, 5_000] {
-            let Timing { heartbeat, election_min, election_max } =
-                Timing::of(Duration::from_millis(ms));
-            assert!(heartbeat * 3 <= election_min && election_min * 2 <= election_max);
-        }
+    fn the_election_timeout_follows_disk_and_network_unless_it_is_set() {
+        let ms = Duration::from_millis;
+        let timeout = |election_timeout, sync, round_trip| {
+            let options = MasterOptions { election_timeout, ..MasterOptions::default() };
+            Timing::new(&options, ms(sync), ms(round_trip)).election_timeout.as_millis()
+        };
+        assert_eq!(timeout(None, 1, 1), 500);
+        assert_eq!(timeout(None, 90, 1), 900);
+        assert_eq!(timeout(None, 1, 100), 800);
+        assert_eq!(timeout(None, 60_000, 1), 3_000);
+        assert_eq!(timeout(Some(ms(600)), 90, 100), 600);
     }
 
     #[test]
     fn a_measurement_leaves_nothing_behind() {
         let dir = tempfile::tempdir().unwrap();
-        Timing::measure(dir.path()).unwrap();
+        sync_latency(dir.path()).unwrap();
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert!(Timing::measure(&dir.path().join("missing")).is_err());
+        assert!(sync_latency(&dir.path().join("missing")).is_err());
     }
 }

@@ -305,6 +305,24 @@ fn a_snapshot_is_written_and_read_as_it_ever_was() {
     assert_eq!(json.into_parts().unwrap(), (meta, state));
 }
 
+#[test]
+fn a_snapshot_has_its_feature_level_as_version() {
+    let (meta, mut state) = snapshot();
+    state.apply(&Command::RaiseFeatureLevel { level: dulse_shared::wire::FeatureLevel(2) });
+    let text = snapshot_text().replacen(r#""version":1"#, r#""version":2"#, 1);
+    let text = text.replace("[13]}}", r#"[13],"feature_level":2}}"#);
+    golden(&SnapshotJson::new(&meta, state), &text);
+    let newer = text.replacen(r#""version":2"#, r#""version":999"#, 1);
+    let error = decode::<SnapshotJson>("a snapshot", newer.as_bytes()).unwrap_err();
+    assert!(error.to_string().contains("level 999"), "{error}");
+}
+
+#[test]
+fn a_salvage_entry_keeps_its_format() {
+    let payload = EntryPayload::Normal(Command::SalvageCatalog);
+    golden_entry(payload, r#"{"command":{"do":"salvage_catalog"}}"#);
+}
+
 /// The one above, from before anything could be deleted, stays readable.
 #[test]
 fn a_snapshot_with_deleted_volumes_is_written_and_read_as_it_ever_was() {

@@ -31,7 +31,7 @@ fn spawn(mut database: Database) -> (LogStore, Storage) {
 }
 
 fn no_catalog() -> Catalog {
-    Catalog::open(Path::new("/nowhere")).unwrap()
+    Catalog::open(Path::new("/nowhere"), 0..=0).unwrap()
 }
 
 struct Real;
@@ -40,7 +40,8 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Real {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let (log_store, storage) = spawn(Database::open(dir.path()).unwrap());
-        let state_machine = StateMachine::new(Applied::new(None), no_catalog(), storage);
+        let state_machine =
+            StateMachine::new(Applied::new(None), no_catalog(), storage, Default::default());
         Ok((dir, log_store, state_machine))
     }
 }
@@ -160,7 +161,8 @@ impl StoreBuilder<TypeConfig, Interrupted, StateMachine> for Simulated {
     /// is one by itself.
     async fn build(&self) -> Result<((), Interrupted, StateMachine), StorageError<TypeConfig>> {
         let (_, snapshots) = spawn(power_cuts::open(&SimulatedFile::new(2)).unwrap());
-        let state_machine = StateMachine::new(Applied::new(None), no_catalog(), snapshots);
+        let state_machine =
+            StateMachine::new(Applied::new(None), no_catalog(), snapshots, Default::default());
         Ok(((), Interrupted::new(), state_machine))
     }
 }

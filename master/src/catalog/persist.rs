@@ -1,0 +1,180 @@
+//! Flushing, scrubbing, migrating and replacing the catalog file. Every call here blocks.
+//!
+//! A new file is built under another name, verified, renamed, and its directory synced. So a crash
+//! leaves the old file or the new one, and the log is never purged for a file that could still vanish.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::disk::{fsync_dir, parent};
+use parking_lot::RwLockUpgradableReadGuard;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    corruption::corrupt,
+    file::{CatalogFile, Format, Header, Writer},
+    merge::Window,
+    rows::Catalog,
+    state::State,
+    view::View,
+};
+
+impl Catalog {
+    /// Writes the unflushed rows durably. Returns the last log entry that the file includes.
+    pub(crate) fn flush(&self) -> io::Result<u64> {
+        let _writing = self.0.writing.lock();
+        let copy = |state: &State| (state.all_changed(), state.applied);
+        self.read(copy, |(changed, applied), view| {
+            if applied == view.header.applied {
+                return Ok(applied);
+            }
+            if view.file.is_none() {
+                self.install(self.stage(applied, |writer| write_all(writer, &changed))?)?;
+            } else {
+                let mut view = view.clone();
+                if view.table.is_none() {
+                    view.header.format = self.0.state.read().format;
+                }
+                let flushed = update(&view, applied, &changed)?;
+                self.0.state.write().advance(flushed);
+            }
+            Ok(applied)
+        })
+    }
+
+    /// Verifies every row, the row count and the digest, as the file system has them.
+    pub(crate) fn scrub(&self, stop: &CancellationToken) -> io::Result<()> {
+        let writing = self.0.writing.lock();
+        // The serving view keeps later flushes from reusing the pages that the shadow reads.
+        self.read(
+            |_| (),
+            |(), view| {
+                let shadow = self.shadow_of(view)?;
+                drop(writing);
+                shadow.for_each(|_, _| unless_stopped(stop))
+            },
+        )
+    }
+
+    pub(crate) fn needs_migration(&self) -> bool {
+        let state = self.0.state.read();
+        state.damage.is_none()
+            && state.view.file.is_some()
+            && state.view.header.format < state.format
+    }
+
+    /// Rewrites the file in the format of the feature level. Reads and commits continue meanwhile.
+    pub(crate) fn migrate(&self, stop: &CancellationToken) -> io::Result<()> {
+        let _writing = self.0.writing.lock();
+        self.read(
+            |_| (),
+            |(), view| {
+                let shadow = self.shadow_of(view)?;
+                self.install(self.stage(view.header.applied, |writer| {
+                    shadow.for_each(|key, row| unless_stopped(stop).and(writer.set(key, Some(row))))
+                })?)
+            },
+        )
+    }
+
+    /// The same state, read past the cache. The caller holds `writing`.
+    fn shadow_of(&self, view: &View) -> io::Result<View> {
+        if view.file.is_none() {
+            return Ok(View::default());
+        }
+        let mut file = CatalogFile::open_shadow(&self.0.path)?;
+        if view.header.format == Format::Plain {
+            file.verify_pages()?;
+        }
+        let shadow = View::of(file)?;
+        if shadow.header != view.header {
+            return Err(corrupt("the file's header is not the one last written"));
+        }
+        Ok(shadow)
+    }
+
+    /// Builds and verifies a new file beside the current one. The caller holds `writing`.
+    pub(super) fn stage(
+        &self,
+        applied: u64,
+        fill: impl FnOnce(&mut Writer) -> io::Result<()>,
+    ) -> io::Result<View> {
+        remove_staged(&self.0.path)?;
+        let header = Header { format: self.0.state.read().format, applied, ..Header::default() };
+        let staged = CatalogFile::open(&staged_path(&self.0.path)).and_then(|file| {
+            file.write(header, fill)?;
+            let view = View::of(file)?;
+            view.for_each(|_, _| Ok(()))?;
+            Ok(view)
+        });
+        staged.or_else(|error| remove_staged(&self.0.path).and(Err(error)))
+    }
+
+    /// Makes the staged file the current one. The caller holds `writing`.
+    pub(super) fn install(&self, staged: View) -> io::Result<()> {
+        let path = &self.0.path;
+        fs::rename(staged_path(path), path)?;
+        let synced = fsync_dir(parent(path));
+        let mut state = self.0.state.write();
+        if let Err(error) = &synced {
+            self.mark_damaged(&mut state, format!("its directory cannot be synced: {error}"));
+        }
+        state.generation += 1;
+        let replaced = state.advance(staged);
+        // Closing a file takes a sync, which readers should not wait for.
+        drop(state);
+        drop(replaced);
+        synced
+    }
+
+    /// Decides the backlog on a replaced file, entry by entry, and returns the catalog to service.
+    pub(super) fn resume(&self) -> io::Result<()> {
+        loop {
+            let state = self.0.state.upgradable_read();
+            if state.applied < state.salvage_entry {
+                return Err(io::Error::other("a later salvage supersedes these rows"));
+            }
+            let next = state.backlog.front().filter(|(entry, _)| *entry > state.applied);
+            let decided = next.map(|(entry, commits)| state.decide(*entry, commits)).transpose()?;
+            let mut state = RwLockUpgradableReadGuard::upgrade(state);
+            let Some((entry, _)) = state.backlog.pop_front() else {
+                state.damage = None;
+                return Ok(());
+            };
+            if let Some((held, changes)) = decided {
+                state.publish(entry, &held, changes);
+            }
+        }
+    }
+}
+
+/// Commits changes to the file whose latest state is `view`.
+pub(super) fn update(view: &View, applied: u64, changed: &Window) -> io::Result<View> {
+    let file = view.file.clone().ok_or(io::ErrorKind::NotFound)?;
+    // A write that a damaged key misleads would leave the old row in place.
+    changed.iter().try_for_each(|(key, _)| view.row(key).map(drop))?;
+    file.write(Header { applied, ..view.header }, |writer| write_all(writer, changed))?;
+    View::of(file)
+}
+
+fn write_all(writer: &mut Writer, changed: &Window) -> io::Result<()> {
+    changed.iter().try_for_each(|(key, row)| writer.set(key, row.as_ref()))
+}
+
+fn unless_stopped(stop: &CancellationToken) -> io::Result<()> {
+    if stop.is_cancelled() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+}
+
+fn staged_path(path: &Path) -> PathBuf {
+    path.with_added_extension("new")
+}
+
+/// Removes what an interrupted replacement of the file at `path` left.
+pub(super) fn remove_staged(path: &Path) -> io::Result<()> {
+    match fs::remove_file(staged_path(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

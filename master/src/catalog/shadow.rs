@@ -1,0 +1,71 @@
+//! A redb back end that reads a file but keeps its writes in memory.
+//!
+//! It lets a scrub read the open catalog past the cache of the serving instance, and a salvage read a
+//! damaged file without changing it.
+
+use std::{fs::File, io, os::unix::fs::FileExt, path::Path, sync::Arc};
+
+use parking_lot::Mutex;
+
+#[derive(Clone, Debug)]
+pub(super) struct Shadow(Arc<Mutex<Option<Attached>>>);
+
+#[derive(Debug)]
+struct Attached {
+    file: File,
+    len: u64,
+    /// Offsets and data, oldest first: the few pages that opening a database writes.
+    writes: Vec<(u64, Vec<u8>)>,
+}
+
+impl Shadow {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let file = File::open(path)?;
+        let attached = Attached { len: file.metadata()?.len(), file, writes: Vec::new() };
+        Ok(Self(Arc::new(Mutex::new(Some(attached)))))
+    }
+
+    /// Fails all later calls. Closing a database reads pages that the serving instance may have reused.
+    pub(super) fn detach(&self) {
+        *self.0.lock() = None;
+    }
+
+    fn with<T>(&self, access: impl FnOnce(&mut Attached) -> T) -> io::Result<T> {
+        self.0.lock().as_mut().map(access).ok_or_else(|| io::Error::other("the file is closed"))
+    }
+}
+
+impl redb::StorageBackend for Shadow {
+    fn len(&self) -> io::Result<u64> {
+        self.with(|attached| attached.len)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.with(|attached| {
+            // After an I/O error redb refuses every read. Zeros make only this page invalid.
+            if attached.file.read_exact_at(out, offset).is_err() {
+                out.fill(0);
+            }
+            for (at, data) in &attached.writes {
+                let start = offset.max(*at);
+                let end = (offset + out.len() as u64).min(at + data.len() as u64);
+                if start < end {
+                    let overlap = |base: u64| (start - base) as usize..(end - base) as usize;
+                    out[overlap(offset)].copy_from_slice(&data[overlap(*at)]);
+                }
+            }
+        })
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.with(|attached| attached.len = len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.with(|_| ())
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.with(|attached| attached.writes.push((offset, data.to_vec())))
+    }
+}

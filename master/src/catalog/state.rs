@@ -1,0 +1,161 @@
+//! One master's catalog between two log entries, and how an entry's commits are decided.
+//!
+//! Invariant: `view` overlaid with `changed` is the catalog after entry `applied`. While it is damaged
+//! nothing is decided: later entries wait in the backlog for a catalog that can be trusted.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    io,
+    ops::Bound::{Included, Unbounded},
+    sync::Arc,
+};
+
+use dulse_shared::wire::{Commit, Row};
+
+use super::{corruption::corrupt, file::Format, merge::Window, view::View};
+
+/// What a row takes in memory beside its text.
+const ROW_OVERHEAD_BYTES: usize = 128;
+
+pub(super) type Changes = BTreeMap<Arc<str>, Change>;
+
+/// A write or a deletion.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Change {
+    /// The log entry that made it.
+    pub(super) revision: u64,
+    pub(super) value: Option<Arc<str>>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct State {
+    pub(super) view: View,
+    pub(super) changed: Changes,
+    pub(super) changed_bytes: usize,
+    /// The last log entry that changed rows.
+    pub(super) applied: u64,
+    /// The format that the cluster's feature level calls for.
+    pub(super) format: Format,
+    /// How often the file was replaced. Damage found in an earlier one is ignored.
+    pub(super) generation: u64,
+    /// Why the rows cannot be trusted, if so.
+    pub(super) damage: Option<String>,
+    /// Undecided entries: index and commits.
+    pub(super) backlog: VecDeque<(u64, Vec<Commit>)>,
+    /// The latest salvage entry. No catalog from before it is valid.
+    pub(super) salvage_entry: u64,
+}
+
+impl Change {
+    pub(super) fn row(&self) -> Option<Row> {
+        Some(Row { revision: self.revision, value: self.value.clone()? })
+    }
+}
+
+impl State {
+    pub(super) fn require_health(&self) -> io::Result<()> {
+        self.damage.as_ref().map_or(Ok(()), |reason| Err(corrupt(reason)))
+    }
+
+    /// The entry that a replacement has to include, so that the backlog continues it.
+    pub(super) fn required(&self) -> u64 {
+        self.applied.max(self.salvage_entry)
+    }
+
+    /// Which commits of an entry hold, and what they change. Each sees those before it.
+    pub(super) fn decide(
+        &self,
+        entry: u64,
+        commits: &[Commit],
+    ) -> io::Result<(Vec<bool>, Changes)> {
+        let (mut held, mut pending) = (Vec::with_capacity(commits.len()), Changes::new());
+        for commit in commits {
+            let holds = self.holds(commit, &pending)?;
+            if holds {
+                pending.extend(changes_of(commit, entry));
+            }
+            held.push(holds);
+        }
+        Ok((held, pending))
+    }
+
+    /// Makes a decided entry visible.
+    pub(super) fn publish(&mut self, entry: u64, held: &[bool], changes: Changes) {
+        self.changed_bytes += changes.iter().map(memory_bytes).sum::<usize>();
+        self.changed.extend(changes);
+        if held.contains(&true) {
+            self.applied = entry;
+        }
+    }
+
+    /// Switches to a view that has all entries up to its position.
+    pub(super) fn advance(&mut self, view: View) -> View {
+        self.changed.retain(|_, change| change.revision > view.header.applied);
+        self.changed_bytes = self.changed.iter().map(memory_bytes).sum();
+        self.applied = self.applied.max(view.header.applied);
+        std::mem::replace(&mut self.view, view)
+    }
+
+    pub(super) fn all_changed(&self) -> Window {
+        self.changed.iter().map(|(key, change)| (key.clone(), change.row())).collect()
+    }
+
+    fn holds(&self, commit: &Commit, pending: &Changes) -> io::Result<bool> {
+        for (key, revision) in &commit.expect {
+            if self.revision(key, pending)? != *revision {
+                return Ok(false);
+            }
+        }
+        for (from, to) in &commit.expect_none {
+            if self.has_rows(from, to, pending)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    pub(super) fn revision(&self, key: &str, pending: &Changes) -> io::Result<u64> {
+        let row = match pending.get(key).or_else(|| self.changed.get(key)) {
+            Some(change) => change.row(),
+            None => self.view.row(key)?,
+        };
+        Ok(row.map_or(0, |row| row.revision))
+    }
+
+    pub(super) fn has_rows(&self, from: &str, to: &str, pending: &Changes) -> io::Result<bool> {
+        let latest = |key: &str| pending.get(key).or_else(|| self.changed.get(key));
+        let is_live = |key: &str| latest(key).is_none_or(|change| change.value.is_some());
+        let mut in_memory = between(pending, from, to).chain(between(&self.changed, from, to));
+        if in_memory.any(|(key, _)| is_live(key)) {
+            return Ok(true);
+        }
+        let mut stored = self.view.cursor(from)?;
+        while let Some((key, _)) = stored.next()?.filter(|(key, _)| &**key < to) {
+            if is_live(&key) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+pub(super) fn changes_of(
+    commit: &Commit,
+    revision: u64,
+) -> impl Iterator<Item = (Arc<str>, Change)> {
+    let rows = commit.rows.iter();
+    rows.map(move |(key, value)| (key.as_str().into(), Change { revision, value: value.clone() }))
+}
+
+/// The changes from `from` up to, but excluding, `to`.
+pub(super) fn between<'a>(
+    changes: &'a Changes,
+    from: &str,
+    to: &'a str,
+) -> impl Iterator<Item = (&'a Arc<str>, &'a Change)> {
+    changes.range::<str, _>((Included(from), Unbounded)).take_while(move |(key, _)| &***key < to)
+}
+
+fn memory_bytes((key, change): (&Arc<str>, &Change)) -> usize {
+    ROW_OVERHEAD_BYTES + key.len() + change.value.as_ref().map_or(0, |value| value.len())
+}

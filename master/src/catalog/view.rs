@@ -1,0 +1,119 @@
+//! Verified reads of one state of the catalog file.
+//!
+//! A damaged key looks like an absent one, and a search that it misleads ends next to it. So an absence
+//! is believed only between two verified rows that enclose it. A read of all rows verifies the digest.
+
+use std::{
+    io,
+    ops::Bound::{Excluded, Included, Unbounded},
+    sync::Arc,
+};
+
+use dulse_catalog::checksum::Digest;
+use dulse_shared::wire::Row;
+
+use super::{
+    corruption::{corrupt, failed, guarded},
+    file::{CatalogFile, Header, KeyedRow, Range, StoredRow, Table},
+};
+
+/// The file as of one commit. The default is a catalog that has no file yet. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct View {
+    pub(super) header: Header,
+    /// `None` before the first commit.
+    pub(super) table: Option<Arc<Table>>,
+    pub(super) file: Option<Arc<CatalogFile>>,
+}
+
+impl View {
+    /// The latest commit of `file`.
+    pub(super) fn of(file: impl Into<Arc<CatalogFile>>) -> io::Result<Self> {
+        let file = file.into();
+        let (header, table) = guarded(|| {
+            let transaction = file.begin_read()?;
+            if transaction.list_tables().map_err(failed)?.next().is_none() {
+                return Ok((Header::default(), None));
+            }
+            Ok((Header::read(&transaction)?, Some(Arc::new(Table::open(&transaction)?))))
+        })?;
+        Ok(Self { header, table, file: Some(file) })
+    }
+
+    pub(super) fn row(&self, key: &str) -> io::Result<Option<Row>> {
+        let Some(table) = &self.table else { return Ok(None) };
+        match table.range(Included(key), Unbounded)?.forward()?.transpose()? {
+            Some(next) if &*next.key == key => Ok(Some(next.row)),
+            Some(next) if &*next.key < key => Err(out_of_order()),
+            _ => verify_predecessor(table, key).map(|()| None),
+        }
+    }
+
+    /// The rows from `from` to the end of the file.
+    pub(super) fn cursor(&self, from: &str) -> io::Result<Cursor> {
+        let range = self.table.as_ref().map(|table| {
+            verify_predecessor(table, from)?;
+            table.range(Included(from), Unbounded)
+        });
+        Ok(Cursor {
+            range: range.transpose()?,
+            position: from.into(),
+            is_from_start: from.is_empty(),
+            seen: Digest::default(),
+            view: self.clone(),
+        })
+    }
+
+    /// Verifies and visits every row.
+    pub(super) fn for_each(
+        &self,
+        mut visit: impl FnMut(&str, &Row) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut cursor = self.cursor("")?;
+        while let Some((key, row)) = cursor.next()? {
+            visit(&key, &row)?;
+        }
+        Ok(())
+    }
+}
+
+fn verify_predecessor(table: &Table, key: &str) -> io::Result<()> {
+    match table.range(Unbounded, Excluded(key))?.backward()?.transpose()? {
+        Some(previous) if &*previous.key >= key => Err(out_of_order()),
+        _ => Ok(()),
+    }
+}
+
+fn out_of_order() -> io::Error {
+    corrupt("keys are out of order")
+}
+
+/// Rows in key order.
+pub(super) struct Cursor {
+    range: Option<Range>,
+    /// The last key returned, or the start key.
+    position: Arc<str>,
+    is_from_start: bool,
+    seen: Digest,
+    view: View,
+}
+
+impl Cursor {
+    pub(super) fn next(&mut self) -> io::Result<Option<KeyedRow>> {
+        let Some(range) = &mut self.range else { return Ok(None) };
+        let Some(StoredRow { key, row, checksum }) = range.forward()?.transpose()? else {
+            let (expected, found) = (self.view.header.digest, self.seen);
+            if self.is_from_start && expected != found {
+                let (expected, found) = (expected.rows, found.rows);
+                return Err(corrupt(format!("digest mismatch, with {found} of {expected} rows")));
+            }
+            return Ok(None);
+        };
+        if key < self.position || (key == self.position && self.seen.rows > 0) {
+            return Err(out_of_order());
+        }
+        self.position = key.clone();
+        self.seen.add(checksum);
+        Ok(Some((key, row)))
+    }
+}

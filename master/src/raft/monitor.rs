@@ -1,0 +1,134 @@
+//! The leader's watch over its followers: which lag, which have a damaged catalog, which fail to receive
+//! one. Each condition is a health finding, and a log line when it begins.
+
+use std::{collections::VecDeque, time::Duration};
+
+use dulse_shared::net::{address::ServerAddress, peer::PeerError};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::{node::Raft, rpc, type_config::NodeId};
+use crate::health::{Finding, Verdict};
+
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+/// A follower is stalled if it lacks an entry that the leader had this many rounds ago.
+const STALL_ROUNDS: usize = 3;
+/// A master answers from memory.
+const REPORT_LIMIT: Duration = Duration::from_secs(2);
+
+/// What a master reports about its catalog.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub(super) struct CatalogReport {
+    pub(super) damage: Option<String>,
+    pub(super) transfer_failure: Option<String>,
+}
+
+/// What the last rounds found.
+#[derive(Default)]
+pub(super) struct Observations {
+    reports: Vec<(NodeId, CatalogReport)>,
+    /// The end of the leader's log in each round, oldest first.
+    log_ends: VecDeque<u64>,
+}
+
+pub(super) async fn run(raft: &Raft) {
+    let mut logged = Vec::new();
+    loop {
+        observe(raft).await;
+        step_down_if_damaged(raft).await;
+        let findings = follower_findings(raft);
+        for finding in findings.iter().filter(|finding| !logged.contains(*finding)) {
+            tracing::warn!("{}", finding.sentence);
+        }
+        logged = findings;
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+}
+
+async fn observe(raft: &Raft) {
+    let reports = reports(raft).await;
+    let log_end = raft.status.log_bounds().last;
+    let mut observations = raft.observations.lock();
+    observations.reports = reports;
+    observations.log_ends.push_back(log_end);
+    if observations.log_ends.len() > STALL_ROUNDS {
+        observations.log_ends.pop_front();
+    }
+}
+
+/// The reports of the followers that respond to this leader. The others are `MASTER_GONE`.
+async fn reports(raft: &Raft) -> Vec<(NodeId, CatalogReport)> {
+    let heard = raft.status.others().into_iter().filter(|(node, _)| raft.status.was_heard(*node));
+    let asked = heard
+        .map(|(node, address)| async move { Some((node, ask(raft, node, &address).await.ok()?)) });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// A master that is too old to detect damage counts as healthy.
+pub(super) async fn ask(
+    raft: &Raft,
+    node: NodeId,
+    address: &ServerAddress,
+) -> Result<CatalogReport, PeerError> {
+    let path = format!("{}?node={node}", rpc::CATALOG_REPORT);
+    match raft.peers.client.fetch(&address.cluster(), &path, REPORT_LIMIT).await {
+        Err(PeerError::Refused { status: 404, .. }) => Ok(CatalogReport::default()),
+        report => report,
+    }
+}
+
+/// Hands leadership to a healthy follower. Without one this master keeps leading, for the fid API.
+pub(super) async fn step_down_if_damaged(raft: &Raft) {
+    if raft.catalog.damage().is_none() {
+        return;
+    }
+    for (node, report) in reports(raft).await {
+        let is_current = raft.status.replicated(node) >= Some(raft.catalog.applied());
+        if report.damage.is_none() && is_current && raft.members.hand_over(Some(node)).await {
+            tracing::warn!("gave up leadership, because this master's catalog is damaged");
+            return;
+        }
+    }
+}
+
+impl Raft {
+    /// What is wrong with this master's catalog and, on the leader, with its followers.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
+        let own =
+            self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
+        own.into_iter().chain(follower_findings(self)).collect()
+    }
+}
+
+fn follower_findings(raft: &Raft) -> Vec<Finding> {
+    let (status, observations) = (&raft.status, raft.observations.lock());
+    let overdue = observations.log_ends.front().copied();
+    let mut findings = Vec::new();
+    for (node, address) in status.others().into_iter().filter(|(node, _)| status.was_heard(*node)) {
+        if let Some((_, report)) = observations.reports.iter().find(|(id, _)| *id == node) {
+            findings
+                .extend(report.damage.iter().map(|why| damaged(Verdict::AtRisk, &address, why)));
+            findings.extend(report.transfer_failure.iter().map(|failure| {
+                let message = format!("master {address} cannot resynchronize: {failure}");
+                Finding::new(Verdict::AtRisk, "CATALOG_TRANSFER_FAILED", message)
+            }));
+        }
+        if status.replicated(node) < overdue {
+            let message = format!(
+                "master {address} responds, but has not caught up with the Raft log: stop no other \
+                 master until it has, and check its log if this persists"
+            );
+            findings.push(Finding::new(Verdict::AtRisk, "MASTER_LAGGING", message));
+        }
+    }
+    findings
+}
+
+fn damaged(verdict: Verdict, master: &ServerAddress, reason: &str) -> Finding {
+    let message = format!(
+        "the S3 catalog of master {master} is damaged ({reason}): it is repaired from another master \
+         if one is healthy, otherwise run `dulse s3 rebuild`"
+    );
+    Finding::new(verdict, "CATALOG_DAMAGED", message)
+}

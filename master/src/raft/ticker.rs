@@ -1,0 +1,72 @@
+//! Decides when to send heartbeats and when to call an election.
+//!
+//! openraft abandons a heartbeat after one heartbeat interval and a vote after its shortest election
+//! timeout, so its own timers give either fast failover or tolerance of latency. They are all set to
+//! the election timeout and serve as deadlines. Whether a vote is granted remains its decision.
+
+use std::time::Duration;
+
+use openraft::{ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{node::Raft, type_config::TypeConfig};
+
+/// Runs until the node ends.
+pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
+    while raft.status.wait_until(|status| !status.leads_nobody()).await {
+        if is_leader(raft) {
+            raft.core.trigger().heartbeat().await?;
+            sleep(raft.status.timing.heartbeat).await;
+        } else {
+            follow(raft).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Calls an election whenever the leader is silent, until this master leads.
+async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
+    let status = &raft.status;
+    let (mut since, mut attempts) = (Instant::now(), 0);
+    let mut wait = patience(raft, attempts);
+    let mut last_vote = status.metrics.borrow_watched().vote;
+    while !is_leader(raft) {
+        let (now, vote) = (Instant::now(), status.metrics.borrow_watched().vote);
+        let has_voted = std::mem::replace(&mut last_vote, vote) != vote;
+        let heard = status.leader_silence().and_then(|silence| now.checked_sub(silence));
+        if has_voted && vote.leader_id.voted_for == status.id {
+            since = now;
+        } else if has_voted {
+            (since, wait) = (now, patience(raft, 0));
+        } else if let Some(heard) = heard.filter(|heard| *heard > since + CLOCK_SLACK) {
+            (since, wait, attempts) = (heard, patience(raft, 0), 0);
+        } else if now >= since + wait {
+            raft.core.trigger().elect(true).await?;
+            attempts = attempts.saturating_add(1);
+            (since, wait) = (now, patience(raft, attempts));
+        }
+        sleep_until((since + wait).min(now + status.timing.heartbeat)).await;
+    }
+    Ok(())
+}
+
+/// Two clocks that are read one after the other may differ by this much.
+const CLOCK_SLACK: Duration = Duration::from_millis(1);
+
+/// How long to wait after this many failed elections. Random, so that masters rarely collide.
+fn patience(raft: &Raft, attempts: u8) -> Duration {
+    let timeouts = match attempts {
+        // A damaged master leads only if no other can.
+        _ if raft.catalog.damage().is_some() => 2.0..3.0,
+        0 => 1.02..1.3,
+        // Probably a split vote.
+        1 => 0.25..0.5,
+        // Perhaps an election takes longer than that.
+        _ => 0.5..1.2,
+    };
+    raft.status.timing.election_timeout.mul_f64(rand::random_range(timeouts))
+}
+
+fn is_leader(raft: &Raft) -> bool {
+    raft.status.metrics.borrow_watched().state == ServerState::Leader
+}

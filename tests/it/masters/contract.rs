@@ -1,0 +1,129 @@
+//! The catalog's contract on every back end, and commits whose outcome is unknown.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{Json, Router, routing};
+use dulse_catalog::{Catalog, CommitOutcome, FeatureLevel, MemoryCatalog, conformance, protocol};
+use dulse_client::{Client, S3Catalog};
+use dulse_master::{Master, MasterConfig};
+use dulse_shared::{
+    clock::Clock,
+    net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
+    wire::{Code, Masters},
+};
+use parking_lot::Mutex;
+use reqwest::Method;
+use tokio::net::TcpListener;
+
+use crate::{
+    harness::eventually,
+    http::send,
+    masters::{
+        link::HOST,
+        quorum::{LIMIT, Quorum, SHORT_LOG, put},
+    },
+};
+
+/// Moves a follower into this process, to call it as a gateway beside it does.
+fn embed_follower(quorum: &mut Quorum, tasks: &Tasks) -> Master {
+    quorum.elect(0);
+    quorum.masters[2].terminate();
+    let peers: Vec<ServerAddress> = quorum.addresses.iter().map(|a| a.parse().unwrap()).collect();
+    let config = MasterConfig {
+        dir: quorum.masters[2].dir().to_owned(),
+        listening: Listening { advertise: HOST.to_owned(), ..Listening::default() },
+        port: peers[2].port,
+        cluster_port: peers[2].cluster_port,
+        peers,
+        beside: None,
+        volume_size_limit_bytes: None,
+        default_replication: "000".parse().unwrap(),
+        repair_delay: Duration::from_secs(10),
+        max_needle_bytes: 1 << 20,
+    };
+    quorum.runtime.block_on(async {
+        let master = Master::start(config, Clock::System, Metrics::default(), tasks).await.unwrap();
+        master.ready().await;
+        master
+    })
+}
+
+#[tokio::test]
+async fn the_memory_catalog_conforms() {
+    conformance::check(&MemoryCatalog::default()).await.unwrap();
+}
+
+#[test]
+fn the_embedded_catalog_conforms_for_clients_and_followers() {
+    let (mut quorum, tasks) = (Quorum::start(3, &[SHORT_LOG]), Tasks::new());
+    let follower = embed_follower(&mut quorum, &tasks);
+    for catalog in [&quorum.catalog as &dyn Catalog, follower.catalog()] {
+        quorum.runtime.block_on(conformance::check(catalog)).unwrap();
+        assert_eq!(quorum.runtime.block_on(catalog.feature_level()), Ok(FeatureLevel::HIGHEST));
+    }
+    quorum.runtime.block_on(follower.stop());
+    tasks.stop();
+}
+
+#[test]
+fn a_commit_whose_response_is_lost_is_not_resent() {
+    let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
+    let follower = embed_follower(&mut quorum, &tasks);
+    for (key, catalog) in [("a", &quorum.catalog as &dyn Catalog), ("b", follower.catalog())] {
+        quorum.links[0].lock().lose_response = Some(protocol::COMMIT);
+        let outcome = quorum.runtime.block_on(catalog.commit(&put(key, "value")));
+        assert!(matches!(outcome, Ok(CommitOutcome::Unknown(_))), "{outcome:?}");
+    }
+    assert_eq!(quorum.rows().len(), 2);
+    quorum.runtime.block_on(follower.stop());
+    tasks.stop();
+}
+
+#[test]
+fn a_commit_that_times_out_in_the_log_is_reported_with_a_code_that_nobody_retries() {
+    let quorum = Quorum::start(3, &[]);
+    quorum.links.iter().for_each(|link| link.lock().lose_request = Some("change_catalog"));
+    let error = quorum.runtime.block_on(quorum.catalog.commit(&put("late", "value"))).unwrap_err();
+    assert_eq!(error.code(), Some(Code::WriteUnknown), "{error}");
+    quorum.links.iter().for_each(|link| link.lock().lose_request = None);
+    eventually("the late commit", LIMIT, || (quorum.rows().len() == 1).then_some(()));
+}
+
+#[tokio::test]
+async fn an_old_leader_is_asked_again_only_if_the_commit_did_not_arrive() {
+    let responses = Arc::new(Mutex::new(vec![
+        "a response that nobody asks for",
+        "the change may or may not have been made: no answer within 5 s",
+        "this master does not lead: no master leads at present, try again",
+    ]));
+    let left = responses.clone();
+    let commit = move |_: String| async move {
+        let body = serde_json::json!({"code": "no_leader", "error": left.lock().pop()});
+        (http::StatusCode::SERVICE_UNAVAILABLE, Json(body))
+    };
+    let routes = Router::new()
+        .route("/admin/masters", routing::get(async || Json(Masters { masters: Vec::new() })))
+        .route(protocol::COMMIT, routing::post(commit));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("127.0.0.1:1.{}", listener.local_addr().unwrap().port());
+    let tasks = Tasks::new();
+    tasks.spawn_contained(async { axum::serve(listener, routes).await.unwrap() });
+
+    let catalog = S3Catalog::from(Client::new(&[address]).unwrap());
+    let outcome = Catalog::commit(&catalog, &put("key", "value")).await;
+    assert!(matches!(outcome, Ok(CommitOutcome::Unknown(_))), "{outcome:?}");
+    assert_eq!(responses.lock().len(), 1);
+    assert_eq!(catalog.feature_level().await, Ok(FeatureLevel::INITIAL));
+    assert_eq!(catalog.salvage().await.unwrap(), None);
+}
+
+#[test]
+fn callers_that_state_no_feature_level_are_refused() {
+    let quorum = Quorum::start(1, &[]);
+    for path in [protocol::ROWS, protocol::COMMIT, "/raft/vote", "/raft/append", "/raft/join"] {
+        let url = format!("http://{}{path}", quorum.masters[0].master_cluster_address());
+        let response = send(Method::POST, &url, &[], b"[]".to_vec());
+        assert_eq!(response.status, 403, "{path}");
+        assert!(response.text().contains("feature level"), "{}", response.text());
+    }
+}
