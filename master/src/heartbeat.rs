@@ -106,9 +106,10 @@ impl Cluster {
 
     fn grant_lease(&self, server: ServerId) -> bool {
         let now = self.clock.boot();
-        self.look(|state, topology| {
-            topology.server(server).is_some_and(|server| self.leases.grant(state, server, now))
-        })
+        self.log.may_grant_leases()
+            && self.look(|state, topology| {
+                topology.server(server).is_some_and(|server| self.leases.grant(state, server, now))
+            })
     }
 
     /// Has a server that was started again go on with the volumes that it holds alone.
