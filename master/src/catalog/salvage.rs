@@ -58,7 +58,7 @@ impl Catalog {
         state.view = self.stage(entry, |writer| {
             let Some(table) = &source.table else { return Ok(()) };
             // A file that is newer than the log has revisions which the log would hand out again.
-            extracted = extract(table, |key, row| {
+            extracted = extract(table, &self.0.path, |key, row| {
                 writer.set(key, Some(&Row { revision: row.revision.min(entry), ..row }))
             })?;
             Ok(())

@@ -1,17 +1,25 @@
 //! Reads every reachable row that verifies from a damaged table, and notes where rows may be lost.
 //!
-//! An invalid page ends an iteration. The walk then seeks to a later key that is readable, and reads
-//! backwards from there to the other edge of the damage.
+//! An invalid page ends an iteration. The walk resumes at the next key that begins a leaf page in the
+//! raw file. Such keys are only hints: rows are read through the tree, so no freed page contributes one.
 
 use std::{
+    collections::BTreeSet,
+    fs::File,
     io,
     ops::Bound::{Excluded, Included, Unbounded},
+    os::unix::fs::FileExt,
+    path::Path,
 };
 
 use dulse_catalog::checksum::Digest;
-use dulse_shared::wire::{Row, behind_all};
+use dulse_shared::wire::Row;
 
-use crate::catalog::file::{StoredRow, Table};
+use crate::catalog::file::Table;
+
+const PAGE_BYTES: usize = 4096;
+/// The first byte of a leaf page in redb's file format.
+const LEAF: u8 = 1;
 
 /// Keys from `from` up to, but excluding, `to`. Without `to` it has no end.
 pub(super) struct Gap {
@@ -25,89 +33,57 @@ pub(super) struct Extracted {
     pub(super) gaps: Vec<Gap>,
 }
 
-struct Walk<'a, F> {
-    table: &'a Table,
-    keep: F,
-    extracted: Extracted,
-    /// All keys before this one are done.
-    position: String,
-}
-
-/// Calls `keep` once for each row that verifies, in no particular order.
+/// Calls `keep` for each row that verifies, in key order. `path` is the table's file.
 pub(super) fn extract(
     table: &Table,
-    keep: impl FnMut(&str, Row) -> io::Result<()>,
+    path: &Path,
+    mut keep: impl FnMut(&str, Row) -> io::Result<()>,
 ) -> io::Result<Extracted> {
-    let mut walk = Walk { table, keep, extracted: Extracted::default(), position: String::new() };
-    while walk.forward()? {
-        let resume = walk.readable_key();
-        walk.backward(resume.clone())?;
-        let Some(resume) = resume else { break };
-        walk.position = resume;
+    let (hints, mut extracted) = (leaf_keys(path)?, Extracted::default());
+    // The key after the last kept row, and the last hint that was tried.
+    let (mut position, mut tried, mut is_in_gap) = (String::new(), "", false);
+    let mut range = table.range(Unbounded, Unbounded)?;
+    while let Some(step) = range.forward().transpose() {
+        match step {
+            Ok(Ok(stored)) if *stored.key >= *position => {
+                let from = std::mem::replace(&mut position, format!("{}\0", stored.key));
+                if std::mem::take(&mut is_in_gap) {
+                    extracted.gaps.push(Gap { from, to: Some(stored.key.to_string()) });
+                }
+                extracted.digest.add(stored.checksum);
+                keep(&stored.key, stored.row)?;
+            }
+            Ok(_) => is_in_gap = true,
+            Err(_) => {
+                is_in_gap = true;
+                let later = (Excluded(tried.max(&position)), Unbounded);
+                let Some(hint) = hints.range::<str, _>(later).next() else { break };
+                (tried, range) = (hint, table.range(Included(hint), Unbounded)?);
+            }
+        }
     }
-    Ok(walk.extracted)
+    extracted.gaps.extend(is_in_gap.then_some(Gap { from: position, to: None }));
+    Ok(extracted)
 }
 
-impl<F: FnMut(&str, Row) -> io::Result<()>> Walk<'_, F> {
-    /// Returns whether an invalid page stopped it before the end.
-    fn forward(&mut self) -> io::Result<bool> {
-        let mut range = self.table.range(Included(&self.position), Unbounded)?;
-        let mut is_in_gap = false;
-        loop {
-            let next = match range.forward() {
-                Err(_) => return Ok(true),
-                Ok(None) => None,
-                Ok(Some(Ok(stored))) if *stored.key >= *self.position => Some(stored),
-                Ok(Some(_)) => {
-                    is_in_gap = true;
-                    continue;
-                }
-            };
-            if std::mem::take(&mut is_in_gap) {
-                let to = next.as_ref().map(|stored| stored.key.to_string());
-                self.extracted.gaps.push(Gap { from: self.position.clone(), to });
-            }
-            let Some(stored) = next else { return Ok(false) };
-            self.position = format!("{}\0", stored.key);
-            self.take(stored)?;
-        }
-    }
+/// The first key of every readable page that looks like a leaf.
+fn leaf_keys(path: &Path) -> io::Result<BTreeSet<String>> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
+        file => file?,
+    };
+    let mut page = [0; PAGE_BYTES];
+    let keys = (0..file.metadata()?.len()).step_by(PAGE_BYTES).filter_map(|offset| {
+        file.read_exact_at(&mut page, offset).ok()?;
+        first_key(&page).map(str::to_owned)
+    });
+    Ok(keys.collect())
+}
 
-    /// Reads from `end` back to the position.
-    fn backward(&mut self, mut end: Option<String>) -> io::Result<()> {
-        let mut range = self.table.range(Unbounded, end.as_deref().map_or(Unbounded, Excluded))?;
-        let mut is_in_gap = false;
-        while let Ok(Some(stored)) = range.backward() {
-            let is_ordered = |row: &StoredRow| end.as_deref().is_none_or(|end| &*row.key < end);
-            let Some(stored) = stored.ok().filter(is_ordered) else {
-                is_in_gap = true;
-                continue;
-            };
-            if *stored.key < *self.position {
-                break;
-            }
-            let to = end.replace(stored.key.to_string());
-            if std::mem::take(&mut is_in_gap) {
-                self.extracted.gaps.push(Gap { from: format!("{}\0", stored.key), to });
-            }
-            self.take(stored)?;
-        }
-        self.extracted.gaps.push(Gap { from: self.position.clone(), to: end });
-        Ok(())
-    }
-
-    /// A key after the position at which a row is readable, trying ever larger steps.
-    fn readable_key(&self) -> Option<String> {
-        let prefixes = (1..=self.position.len()).rev().filter_map(|end| self.position.get(..end));
-        let initials = ('\0'..='\x7f').map(String::from).filter(|key| *key > self.position);
-        prefixes.filter_map(behind_all).chain(initials).find(|key| {
-            let range = self.table.range(Included(key), Unbounded);
-            matches!(range.and_then(|mut range| range.forward()), Ok(Some(Ok(_))))
-        })
-    }
-
-    fn take(&mut self, stored: StoredRow) -> io::Result<()> {
-        self.extracted.digest.add(stored.checksum);
-        (self.keep)(&stored.key, stored.row)
-    }
+/// A leaf has its type (2 bytes), its row count (2), the end of each key and value (4), then the keys.
+fn first_key(page: &[u8]) -> Option<&str> {
+    let [LEAF, _, low, high, ends @ ..] = page else { return None };
+    let start = 4 + 8 * usize::from(u16::from_le_bytes([*low, *high]));
+    let end = u32::from_le_bytes(*ends.first_chunk()?) as usize;
+    str::from_utf8(page.get(start..end)?).ok()
 }

@@ -129,14 +129,17 @@ fn any_flipped_bit_is_harmless_or_detected_and_a_salvage_invents_no_row() {
         bytes[at] ^= 1 << random.random_range(0..8);
         fs::write(&stored.path, bytes).unwrap();
         let catalog = stored.open();
-        let read = catalog.scrub(&CancellationToken::new()).and_then(|()| catalog.rows(&keys));
+        catalog.apply(2, &[put("~ not listed", "")]).unwrap();
+        let flushed = if seed % 3 == 0 { catalog.flush().map(drop) } else { Ok(()) };
+        let scrubbed = flushed.and_then(|()| catalog.scrub(&CancellationToken::new()));
+        let read = scrubbed.and_then(|()| catalog.rows(&keys));
         if let Ok(read) = read {
             assert!(read == rows, "seed {seed}");
             continue;
         }
         assert!(catalog.damage().is_some(), "seed {seed}: {read:?}");
         detected += 1;
-        fs::remove_file(catalog.salvage(2).unwrap().damaged_file.unwrap()).unwrap();
+        fs::remove_file(catalog.salvage(3).unwrap().damaged_file.unwrap()).unwrap();
         let mut intact_rows = stored.rows.iter();
         let is_intact = |row: &Item| intact_rows.any(|intact| intact == row);
         assert!(all(&catalog).unwrap().iter().all(is_intact), "seed {seed}");
@@ -279,4 +282,15 @@ fn the_file_is_migrated_at_level_2_unless_it_is_damaged() {
     let stored = Stored::new(FeatureLevel::INITIAL);
     stored.flip("value-077");
     assert!(is_corrupt(&stored.open().migrate(&stop).unwrap_err()));
+}
+
+#[test]
+fn the_fixture_of_format_2_opens_whole() {
+    let stored = Stored::new(LEVEL);
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/catalog-v2.redb.gz");
+    let mut fixture = flate2::read::GzDecoder::new(fs::File::open(fixture).unwrap());
+    std::io::copy(&mut fixture, &mut fs::File::create(&stored.path).unwrap()).unwrap();
+    let catalog = stored.open();
+    catalog.scrub(&CancellationToken::new()).unwrap();
+    assert!(!catalog.needs_migration() && all(&catalog).unwrap() == stored.rows);
 }
