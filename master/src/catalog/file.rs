@@ -110,6 +110,13 @@ impl CatalogFile {
         Self::open_with_cache(path, CACHE_BYTES)
     }
 
+    /// Opens an existing file after reading all of it. A commit on damaged bookkeeping pages panics
+    /// twice within redb, which aborts the process, and would again after every restart.
+    pub(super) fn open_verified(path: &Path) -> io::Result<Self> {
+        Self::open_shadow(path)?.verify_pages()?;
+        Self::open(path)
+    }
+
     pub(super) fn open_with_cache(path: &Path, bytes: usize) -> io::Result<Self> {
         let open = || redb::Builder::new().set_cache_size(bytes).create(path).map_err(failed);
         Ok(Self { database: Some(guarded(open)?), shadow: None })
@@ -130,7 +137,7 @@ impl CatalogFile {
         Ok(Self { database: Some(database), shadow: None })
     }
 
-    /// Verifies redb's own page checksums, the only ones that the plain format has.
+    /// Verifies redb's own page checksums, which its reads ignore.
     pub(super) fn verify_pages(&mut self) -> io::Result<()> {
         let database = self.database.as_mut().ok_or(io::ErrorKind::NotConnected)?;
         guarded(|| database.check_integrity().map(drop).map_err(failed))

@@ -53,7 +53,7 @@ impl Catalog {
         let path = dir.join(CATALOG_FILE);
         remove_staged(&path)?;
         let opened = match path.try_exists()? {
-            true => CatalogFile::open(&path).and_then(View::of),
+            true => CatalogFile::open_verified(&path).and_then(View::of),
             false => Ok(View::default()),
         };
         let checked = opened.and_then(|view| match view.header.applied {

@@ -66,7 +66,7 @@ impl Stored {
         catalog
     }
 
-    /// Opens it without a cache, so that later damage is met by a read, not by the open.
+    /// Opens it unverified and without a cache, so that damage is met by a read, not by the open.
     fn open_uncached(&self) -> Catalog {
         let file = CatalogFile::open_with_cache(&self.path, 0).unwrap();
         Catalog::new(self.path.clone(), View::of(file).unwrap())
@@ -99,12 +99,12 @@ fn a_flipped_key_or_value_is_never_a_wrong_row_an_absent_row_or_a_conflict() {
     {
         let stored = Stored::new(LEVEL);
         stored.damage(text, |page, at| page[at + offset] ^= bit);
-        assert!(is_corrupt(&stored.open().rows(&[key(77)]).unwrap_err()));
+        assert!(is_corrupt(&stored.open_uncached().rows(&[key(77)]).unwrap_err()));
         let scan = Scan { from: key(77), to: key(78), limit: 9, ..Scan::default() };
-        assert!(is_corrupt(&stored.open().scan(&scan).unwrap_err()));
+        assert!(is_corrupt(&stored.open_uncached().scan(&scan).unwrap_err()));
         let if_empty = Commit { expect_none: vec![(key(77), key(78))], ..put("x", "") };
         for commit in [put_if(("key-077", 0), "x"), put_if(("key-077", 1), "x"), if_empty] {
-            let catalog = stored.open();
+            let catalog = stored.open_uncached();
             assert!(catalog.apply(2, &[put("y", ""), commit]).unwrap().is_empty());
             assert!(catalog.rows(&[key(0)]).is_err(), "it is out of service");
             assert_eq!(catalog.applied(), 1);
@@ -281,7 +281,7 @@ fn the_file_is_migrated_at_level_2_unless_it_is_damaged() {
 
     let stored = Stored::new(FeatureLevel::INITIAL);
     stored.flip("value-077");
-    assert!(is_corrupt(&stored.open().migrate(&stop).unwrap_err()));
+    assert!(is_corrupt(&stored.open_uncached().migrate(&stop).unwrap_err()));
 }
 
 #[test]
