@@ -1,52 +1,33 @@
-//! The S3 gateway: objects are needles, and rows of the masters' catalog say which.
+//! The S3 gateway. Objects' bytes are needles, and their names and metadata are rows of a catalog.
 //!
-//! An upload first goes into needles, and then into the catalog by one commit that checks its conditions: what
-//! is not in the catalog is not there. The protocol itself is the crate `s3s`'s.
+//! `api` speaks the protocol and `workers` runs in the background. Both use `auth`, `data` and `metadata`,
+//! never the reverse. An upload goes into needles first, and exists once one commit has referenced them.
 
-mod about;
-mod access;
+mod admin;
 mod api;
-mod arriving;
-mod attributes;
-mod buckets;
-mod change;
-mod check;
-mod chunked;
-mod cluster;
-mod completion;
-mod conditions;
-mod cors;
-mod errors;
-mod expiry;
-mod fids;
+mod auth;
+mod compat;
+mod data;
+mod error;
+#[cfg(test)]
+mod flaw;
 mod gateway;
-mod identities;
-mod leftovers;
-mod listing;
-mod lock;
-mod needles;
-mod parts;
-mod port;
-mod put;
-mod query;
-mod read;
-mod rebuild;
-mod record;
-mod rows;
-mod settings;
-mod sums;
-mod upload;
-mod versions;
-mod walk;
-mod xml;
-mod xml_body;
+mod metadata;
+mod workers;
 
-pub use check::{Orphans, check_rows};
-pub use cluster::{Catalog, Cluster, Door};
-pub use fids::COLLECTION;
-pub use gateway::{Gateway, GatewaySettings};
-pub use identities::{
-    Identity, Keys, Right, gateway_on_duty, identities, remove_identity, set_identity,
+pub use admin::{Admin, NeedleInfo, check_rows, gc_lease_holder};
+pub use api::S3Port;
+pub use compat::{
+    Catalog, Cluster, GatewaySettings, Orphans, Rebuild, gateway_on_duty, identities,
+    remove_identity, set_identity,
 };
-pub use port::S3Port;
-pub use rebuild::Rebuild;
+pub use data::http_needles::{COLLECTION, HttpTransport, HttpTransport as Door};
+pub use gateway::{Gateway, GatewayConfig};
+pub use metadata::access_keys::{
+    Identity, Keys, Permission, Permission as Right, delete_access_key, list_access_keys,
+    put_access_key,
+};
+pub use workers::{
+    backup,
+    rebuild::{OnConflict, RebuildReport},
+};

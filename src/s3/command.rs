@@ -1,24 +1,18 @@
 //! What `dulse s3` does beside running a gateway.
 
-use std::{io::Write, time::Duration};
+use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
-use dulse_client::{ClientError, S3Catalog};
+use dulse_client::S3Catalog;
 use dulse_s3::{
-    COLLECTION, Gateway, GatewaySettings, Identity, Keys, Orphans, Rebuild, Right, check_rows,
-    gateway_on_duty, identities, remove_identity, set_identity,
+    Identity, Keys, OnConflict, Permission, delete_access_key, gc_lease_holder, list_access_keys,
+    put_access_key,
 };
-use dulse_shared::{clock::Clock, id::Fid, wire::Problem};
 use serde_json::json;
 use tokio::net::TcpStream;
 
-use super::remote::{self, Rows};
-use crate::{
-    administration::AdminArgs,
-    cli::OutputArgs,
-    cluster::TokenArgs,
-    exit::{Exit, one_line},
-};
+use super::maintenance::{DataArgs, failed, say};
+use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
 
 /// A gateway that runs takes a connection within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
@@ -69,27 +63,46 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Look whether each object has its needles, and each needle an object.
+    /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
-    /// Exit code 1 if not.
+    /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
     #[command(before_help = "Example:\n  dulse s3 check")]
     Check {
+        /// Move unreferenced needles into quarantine first.
+        #[arg(long)]
+        quarantine: bool,
         #[command(flatten)]
-        tokens: TokenArgs,
-        #[command(flatten)]
-        admin: AdminArgs,
+        data: DataArgs,
     },
-    /// Make a lost catalog anew from the volumes: which object is where.
+    /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is one.
     ///
-    /// Objects that are known stay as they are; it can be repeated. What was deleted in the last minutes may
-    /// be there again. Tags, locks and ACLs that were changed after an upload are as they were then, and
-    /// empty buckets, settings of buckets, delete markers and all keys are lost.
+    /// It deletes nothing and can be repeated. Objects return private, with the tags and locks of their
+    /// upload. Recently deleted objects may return. Bucket settings, delete markers and access keys do not.
     #[command(before_help = "Example:\n  dulse s3 rebuild")]
     Rebuild {
+        /// Also adopt uploads that are newer than the catalog's version, though they may have been rejected.
+        #[arg(long)]
+        replace: bool,
         #[command(flatten)]
-        tokens: TokenArgs,
+        data: DataArgs,
+    },
+    /// Delete the needles in quarantine for good.
+    #[command(before_help = "Examples:\n  dulse s3 purge\n  dulse s3 purge --yes")]
+    Purge {
+        /// Delete them, instead of listing them.
+        #[arg(long)]
+        yes: bool,
         #[command(flatten)]
-        admin: AdminArgs,
+        data: DataArgs,
+    },
+    /// Set the trusted time of lifecycle rules and object lock to this machine's clock.
+    #[command(before_help = "Examples:\n  dulse s3 confirm-clock\n  dulse s3 confirm-clock --yes")]
+    ConfirmClock {
+        /// Set it, instead of showing the difference.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        data: DataArgs,
     },
 }
 
@@ -106,63 +119,78 @@ pub(crate) enum RightArg {
 
 /// Does what is asked.
 pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
-    let failed = |problem: Problem| Exit::Failed(problem.message);
     match command {
-        S3Command::Env { endpoint, admin } => {
-            let catalog = Rows::from(admin.connect()?);
-            let callers = identities(&catalog).await.map_err(failed)?;
-            let endpoint = match endpoint {
-                Some(endpoint) => endpoint,
-                None => {
-                    let gateway = gateway_on_duty(&catalog).await.map_err(failed)?;
-                    let none = || Exit::Failed("no gateway runs: start one".to_owned());
-                    let gateway = gateway.ok_or_else(none)?;
-                    check_that_it_answers(&gateway).await?;
-                    admin.http()?.url(&gateway, "")
-                }
-            };
-            let may_all = |(_, identity): &(String, Identity)| {
-                identity.rights.contains(&("*".to_owned(), Right::All))
-            };
-            let Some((access_key, identity)) = callers.into_iter().find(may_all) else {
-                let text = "no key may do everything: make one with `dulse s3 add-key --bucket '*' \
-                            --right all`";
-                return Err(Exit::Failed(text.to_owned()));
-            };
-            say(&format!(
-                "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={} \
-                 AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1",
-                identity.secret_key
-            ));
-        }
+        S3Command::Env { endpoint, admin } => print_env(endpoint, &admin).await?,
         S3Command::Keys { output, admin } => {
-            let callers = identities(&Rows::from(admin.connect()?)).await.map_err(failed)?;
+            let callers =
+                list_access_keys(&S3Catalog::from(admin.connect()?)).await.map_err(failed)?;
             for (access_key, identity) in callers {
                 print_key(&access_key, &identity, output.json);
             }
         }
         S3Command::AddKey { bucket, right, output, admin } => {
             let right = match right {
-                RightArg::Read => Right::Read,
-                RightArg::Write => Right::Write,
-                RightArg::All => Right::All,
+                RightArg::Read => Permission::Read,
+                RightArg::Write => Permission::Write,
+                RightArg::All => Permission::All,
             };
             let Keys { access_key, secret_key } = Keys::random();
             let rights = bucket.into_iter().map(|bucket| (bucket, right)).collect();
             let identity = Identity { secret_key, rights };
-            let catalog = Rows::from(admin.connect()?);
-            set_identity(&catalog, &access_key, &identity).await.map_err(failed)?;
+            let catalog = S3Catalog::from(admin.connect()?);
+            put_access_key(&catalog, &access_key, &identity).await.map_err(failed)?;
             print_key(&access_key, &identity, output.json);
         }
         S3Command::DeleteKey { access_key, admin } => {
-            let catalog = Rows::from(admin.connect()?);
-            if !remove_identity(&catalog, &access_key).await.map_err(failed)? {
+            let catalog = S3Catalog::from(admin.connect()?);
+            if !delete_access_key(&catalog, &access_key).await.map_err(failed)? {
                 return Err(Exit::Failed(format!("there is no key {access_key}: `dulse s3 keys`")));
             }
         }
-        S3Command::Check { tokens, admin } => return check(&tokens, &admin).await,
-        S3Command::Rebuild { tokens, admin } => return rebuild(&tokens, &admin).await,
+        S3Command::Check { quarantine, data } => {
+            let maintenance = data.connect().await?;
+            if quarantine {
+                maintenance.quarantine().await?;
+            }
+            maintenance.check().await?;
+        }
+        S3Command::Rebuild { replace, data } => {
+            let on_conflict = if replace { OnConflict::Replace } else { OnConflict::Keep };
+            data.connect().await?.rebuild(on_conflict).await?;
+        }
+        S3Command::Purge { yes: true, data } => data.connect().await?.purge().await?,
+        S3Command::Purge { yes: false, data } => data.connect().await?.preview_purge().await?,
+        S3Command::ConfirmClock { yes, data } => data.connect().await?.confirm_clock(yes).await?,
     }
+    Ok(())
+}
+
+async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Exit> {
+    let catalog = S3Catalog::from(admin.connect()?);
+    let callers = list_access_keys(&catalog).await.map_err(failed)?;
+    let endpoint = match endpoint {
+        Some(endpoint) => endpoint,
+        None => {
+            let gateway = gc_lease_holder(&catalog).await.map_err(failed)?;
+            let none = || Exit::Failed("no gateway runs: start one".to_owned());
+            let gateway = gateway.ok_or_else(none)?;
+            check_that_it_answers(&gateway).await?;
+            admin.http()?.url(&gateway, "")
+        }
+    };
+    let may_all = |(_, identity): &(String, Identity)| {
+        identity.rights.contains(&("*".to_owned(), Permission::All))
+    };
+    let Some((access_key, identity)) = callers.into_iter().find(may_all) else {
+        let text = "no key may do everything: make one with `dulse s3 add-key --bucket '*' \
+                            --right all`";
+        return Err(Exit::Failed(text.to_owned()));
+    };
+    say(&format!(
+        "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={} \
+                 AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1",
+        identity.secret_key
+    ));
     Ok(())
 }
 
@@ -182,99 +210,6 @@ async fn check_that_it_answers(gateway: &str) -> Result<(), Exit> {
         "the gateway {gateway} does not answer: name another with --endpoint, or try again in half a minute"
     );
     Err(Exit::Failed(text))
-}
-
-/// Who reads no further, hears no more.
-fn say(line: &str) {
-    let _ = writeln!(std::io::stdout(), "{line}");
-}
-
-async fn check(tokens: &TokenArgs, admin: &AdminArgs) -> Result<(), Exit> {
-    let (catalog, gateway) = open(tokens, admin).await?;
-    let mut found = 0;
-    let report = |finding: String| {
-        found += 1;
-        say(&finding);
-    };
-    let objects = check_rows(&gateway, report).await.map_err(Exit::Failed)?;
-    let (mut needles, mut orphans, mut found_orphans) = (0, Orphans::new(gateway.clone()), 0);
-    each_needle(&catalog, async |fid, _, pairs| {
-        needles += 1;
-        if orphans.has(fid, &pairs).await? {
-            found_orphans += 1;
-            say(&format!("{fid} belongs to nothing"));
-        }
-        Ok(())
-    })
-    .await?;
-    found += found_orphans;
-    say(&format!(
-        "{objects} objects, versions and parts and {needles} needles looked at: {found} wrong"
-    ));
-    if found_orphans > 0 {
-        eprintln!(
-            "if the masters lost their directories, `dulse s3 rebuild` brings back what needles belong to; \
-             `dulse delete FID` deletes one that nobody misses"
-        );
-    }
-    if found == 0 { Ok(()) } else { Err(Exit::Told) }
-}
-
-async fn rebuild(tokens: &TokenArgs, admin: &AdminArgs) -> Result<(), Exit> {
-    let (catalog, gateway) = open(tokens, admin).await?;
-    let rebuild = tokio::sync::Mutex::new(Rebuild::new(gateway));
-    each_needle(&catalog, async |fid, size, pairs| {
-        let mut rebuild = rebuild.lock().await;
-        rebuild.take(fid, size, &pairs).await.map_err(|error| format!("{fid}: {error}"))
-    })
-    .await?;
-    let mut rebuild = rebuild.into_inner();
-    rebuild.finish().await.map_err(Exit::Failed)?;
-    for object in &rebuild.left_out {
-        say(&format!("left out, its needles cannot be read: {object}"));
-    }
-    say(&format!("{} objects are back", rebuild.objects));
-    if rebuild.left_out.is_empty() { Ok(()) } else { Err(Exit::Told) }
-}
-
-/// A gateway that works for this command alone.
-async fn open(tokens: &TokenArgs, admin: &AdminArgs) -> Result<(S3Catalog, Gateway), Exit> {
-    let client = admin.connect()?;
-    let cluster = remote::cluster(client.clone(), admin.http()?, admin.masters(), None).await?;
-    let settings = GatewaySettings {
-        cluster,
-        name: String::new(),
-        is_name_its_own: false,
-        keys: None,
-        tokens: tokens.keys("127.0.0.1")?,
-        clock: Clock::default(),
-    };
-    Ok((client.into(), Gateway::new(settings)))
-}
-
-/// Goes over all needles of S3, with what is stored with them.
-async fn each_needle(
-    catalog: &S3Catalog,
-    mut look: impl AsyncFnMut(Fid, u64, String) -> Result<(), String>,
-) -> Result<(), Exit> {
-    let failed = |error: ClientError| Exit::Failed(one_line(&error));
-    // Where there is no cluster, nothing is found, and nothing lost.
-    catalog.rows(&[]).await.map_err(failed)?;
-    let collection = COLLECTION.parse().map_err(|_| Exit::Failed("no collection".to_owned()))?;
-    for held in catalog.held_volumes(&collection).await.map_err(failed)? {
-        let mut first = None;
-        loop {
-            let page = catalog.described_needles(&held, first).await.map_err(failed)?;
-            for (fid, size, pairs) in page.needles {
-                look(fid, size, pairs).await.map_err(Exit::Failed)?;
-            }
-            first = page.next;
-            if first.is_none() {
-                break;
-            }
-        }
-    }
-    Ok(())
 }
 
 fn print_key(access_key: &str, identity: &Identity, is_json: bool) {

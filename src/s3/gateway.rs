@@ -1,12 +1,12 @@
 //! The S3 gateway: in `dulse server`, where it calls the master and the volume server of its own process, and
 //! as `dulse s3`.
 
-use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{fs, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_client::Client;
-use dulse_master::{CatalogService, Master};
-use dulse_s3::{Catalog, Cluster, Gateway, GatewaySettings, Keys, S3Port};
+use dulse_master::Master;
+use dulse_s3::{Gateway, GatewayConfig, Keys, S3Port};
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -17,14 +17,13 @@ use dulse_shared::{
         port::Port,
         tasks::Tasks,
     },
-    wire::{Commit, Page, Problem, Row, Scan},
 };
 use dulse_volume::server::VolumeServer;
-use futures_util::future::BoxFuture;
 
 use super::{command::S3Command, remote};
 use crate::{
     cli::ListenArgs,
+    cli_values::parse_interval,
     exit::{Exit, one_line},
     role::{ReadyText, Running, from_args, run, url},
 };
@@ -41,6 +40,17 @@ pub(crate) struct S3Args {
     /// File with the secret that belongs to it.
     #[arg(long, value_name = "FILE", env = "DULSE_S3_SECRET_KEY_FILE", requires = "s3_access_key")]
     s3_secret_key_file: Option<PathBuf>,
+    /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
+    #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
+    s3_gc_grace: Duration,
+}
+
+fn parse_grace(text: &str) -> Result<Duration, String> {
+    let grace = parse_interval(text)?;
+    match grace.as_secs() {
+        1..=86_400 => Ok(grace),
+        _ => Err("it must be between 1s and 1d".to_owned()),
+    }
 }
 
 /// Run another S3 gateway, or look after what S3 has.
@@ -72,22 +82,6 @@ pub(crate) struct S3GatewayArgs {
     listen: ListenArgs,
 }
 
-struct Rows(CatalogService);
-
-impl Catalog for Rows {
-    fn rows<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
-        Box::pin(self.0.rows(keys))
-    }
-
-    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
-        Box::pin(self.0.scan(scan))
-    }
-
-    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<bool, Problem>> {
-        Box::pin(self.0.commit(commit))
-    }
-}
-
 /// Starts to answer S3 in a server; where.
 pub(crate) async fn start_s3(
     args: &S3Args,
@@ -97,11 +91,11 @@ pub(crate) async fn start_s3(
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
     let volumes = volume.door().ok_or_else(|| Exit::Failed("no volume server".to_owned()))?;
-    let cluster = Cluster {
-        catalog: Arc::new(Rows(master.catalog().clone())),
-        master: Arc::new(master.door()),
-        volumes: Arc::new(volumes),
-    };
+    let cluster = GatewayConfig::new(
+        Arc::new(master.catalog().clone()),
+        Arc::new(master.door()),
+        Arc::new(volumes),
+    );
     let address = serve(args, (cluster, true), at, metrics, tasks).await?;
     master.note_s3(address.port());
     Ok(address)
@@ -126,23 +120,21 @@ pub(crate) fn run_gateway(args: S3GatewayArgs) -> Result<(), Exit> {
 
 async fn serve(
     args: &S3Args,
-    (cluster, is_server): (Cluster, bool),
+    (mut config, is_server): (GatewayConfig, bool),
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
     let port = Port::open_for_clients(at, args.s3_port, "--s3-port").await;
     let port = port.map_err(|error| Exit::Failed(one_line(&error)))?;
-    let settings = GatewaySettings {
-        cluster,
-        name: format!("{}:{}", at.advertise, port.address.port()),
-        // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.
-        is_name_its_own: is_server,
-        keys: args.keys()?,
-        tokens: at.tokens.clone(),
-        clock: Clock::default(),
-    };
-    let gateway = Gateway::start(settings, tasks);
+    config.name = format!("{}:{}", at.advertise, port.address.port());
+    // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.
+    config.has_unique_name = is_server;
+    config.keys = args.keys()?;
+    config.tokens = at.tokens.clone();
+    config.gc_grace = args.s3_gc_grace;
+    let gateway = Gateway::open(config);
+    gateway.spawn_workers(metrics, tasks);
     let (address, requests) = (port.address, RequestMetrics::register(metrics, "s3"));
     // A server has them on ports that fewer people reach.
     let shown = (!is_server).then(|| metrics.clone());

@@ -2,9 +2,11 @@
 
 mod command;
 mod gateway;
+mod maintenance;
 mod remote;
 
 pub(crate) use self::{
     command::administer,
     gateway::{S3Args, S3GatewayArgs, run_gateway, start_s3},
+    maintenance::quarantine_orphans,
 };

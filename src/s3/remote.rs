@@ -6,8 +6,8 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
-use dulse_client::{Client, ClientError, ClusterHealth, S3Catalog};
-use dulse_s3::{Catalog, Cluster, Door};
+use dulse_client::{Client, ClusterHealth, S3Catalog};
+use dulse_s3::{GatewayConfig, HttpTransport};
 use dulse_shared::{
     net::{
         address::master_address,
@@ -15,7 +15,7 @@ use dulse_shared::{
         peer::PeerClient,
         tasks::Tasks,
     },
-    wire::{Code, Commit, Page, Problem, Row, Scan},
+    wire::{Code, Problem},
 };
 use futures_util::future::BoxFuture;
 use http::Request;
@@ -26,40 +26,13 @@ use crate::exit::{Exit, one_line};
 /// How often servers are looked for.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
 
-/// The masters' rows, read and changed on their cluster ports.
-pub(super) struct Rows(S3Catalog);
-
-impl From<Client> for Rows {
-    fn from(client: Client) -> Self {
-        Self(client.into())
-    }
-}
-
-impl Catalog for Rows {
-    fn rows<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
-        Box::pin(async { self.0.rows(keys).await.map_err(problem) })
-    }
-
-    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
-        Box::pin(async { self.0.scan(scan).await.map_err(problem) })
-    }
-
-    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<bool, Problem>> {
-        Box::pin(async { self.0.commit(commit).await.map_err(problem) })
-    }
-}
-
-fn problem(error: ClientError) -> Problem {
-    Problem::new(error.code().unwrap_or(Code::NoLeader), one_line(&error))
-}
-
 /// Servers that answer the same; the one that answered last is asked.
 struct Ports {
     http: GatewayClient,
     addresses: Mutex<Vec<ServerPorts>>,
 }
 
-impl Door for Ports {
+impl HttpTransport for Ports {
     fn ask(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
         Box::pin(async {
             let (parts, body) = request.into_parts();
@@ -92,19 +65,19 @@ pub(super) async fn cluster(
     http: PeerClient,
     masters: Vec<String>,
     tasks: Option<&Tasks>,
-) -> Result<Cluster, Exit> {
+) -> Result<GatewayConfig, Exit> {
     let health = client.health().await.map_err(|error| Exit::Failed(one_line(&error)))?;
     let http = GatewayClient::new(http, client.peers().clone());
     let ports =
         |addresses| Arc::new(Ports { http: http.clone(), addresses: Mutex::new(addresses) });
     let master = ports(master_ports(&masters, &health));
     let volumes = ports(volume_ports(&health));
-    let catalog = Arc::new(Rows::from(client.clone()));
+    let catalog = Arc::new(S3Catalog::from(client.clone()));
     if let Some(tasks) = tasks {
         let follow = follow(client, masters, master.clone(), volumes.clone(), tasks.clone());
         tasks.spawn("server discovery", follow);
     }
-    Ok(Cluster { catalog, master, volumes })
+    Ok(GatewayConfig::new(catalog, master, volumes))
 }
 
 /// Keeps up with which servers there are.

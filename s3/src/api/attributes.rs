@@ -1,0 +1,78 @@
+//! GetObjectAttributes: what is known of an object, its parts among it.
+
+use s3s::{
+    S3Result,
+    dto::{
+        self, ETag, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
+        ObjectAttributes, ObjectPart,
+    },
+};
+
+use super::{
+    checksums::{set_checksums, type_of},
+    fields::{limit, path_of, time_of},
+    multipart::{PartsPage, parts_page},
+};
+use crate::metadata::{objects, rows::CompletedUpload, store::Store};
+
+pub(super) async fn attributes(
+    store: &Store,
+    input: GetObjectAttributesInput,
+) -> S3Result<GetObjectAttributesOutput> {
+    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let requested =
+        input.object_attributes.iter().flat_map(|requested| requested.as_str().split(','));
+    let requested: Vec<&str> = requested.map(str::trim).collect();
+    let is_requested = |name: &str| requested.contains(&name);
+    let checksum =
+        (is_requested(ObjectAttributes::CHECKSUM) && !object.checksums.is_empty()).then(|| {
+            let checksum_type = type_of(&object.checksums);
+            let mut checksum = dto::Checksum { checksum_type, ..dto::Checksum::default() };
+            set_checksums!(object.checksums, checksum);
+            checksum
+        });
+    let object_parts = match &object.upload {
+        Some(parts) if is_requested(ObjectAttributes::OBJECT_PARTS) => {
+            Some(object_parts(store, parts, &input).await?)
+        }
+        _ => None,
+    };
+    let storage_class = dto::StorageClass::from_static(dto::StorageClass::STANDARD);
+    Ok(GetObjectAttributesOutput {
+        checksum,
+        object_parts,
+        e_tag: is_requested(ObjectAttributes::ETAG).then(|| ETag::Strong(object.etag.clone())),
+        last_modified: Some(time_of(object.stored_ms())),
+        object_size: is_requested(ObjectAttributes::OBJECT_SIZE)
+            .then_some(object.size.cast_signed()),
+        storage_class: is_requested(ObjectAttributes::STORAGE_CLASS).then_some(storage_class),
+        version_id: object.version_id(),
+        ..GetObjectAttributesOutput::default()
+    })
+}
+
+async fn object_parts(
+    store: &Store,
+    upload: &CompletedUpload,
+    input: &GetObjectAttributesInput,
+) -> S3Result<GetObjectAttributesParts> {
+    let (after, max) = (input.part_number_marker.unwrap_or(0), limit(input.max_parts)?);
+    let PartsPage { parts, is_truncated } = parts_page(store, &upload.id, after, max).await?;
+    let entries = parts.iter().map(|(number, part)| {
+        let mut entry = ObjectPart {
+            part_number: Some(*number),
+            size: Some(part.size.cast_signed()),
+            ..ObjectPart::default()
+        };
+        set_checksums!(part.checksums, entry);
+        entry
+    });
+    Ok(GetObjectAttributesParts {
+        parts: Some(entries.collect()),
+        is_truncated: Some(is_truncated),
+        max_parts: Some(max),
+        part_number_marker: Some(after),
+        next_part_number_marker: parts.last().map(|(number, _)| *number),
+        total_parts_count: Some(upload.count.cast_signed()),
+    })
+}

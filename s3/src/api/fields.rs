@@ -1,0 +1,58 @@
+//! Conversions of the fields that many requests and responses share.
+
+use std::time::{Duration, SystemTime};
+
+use s3s::{
+    S3Request, S3Result,
+    dto::{self, Timestamp},
+    s3_error,
+};
+
+use crate::metadata::object_lock::Governance;
+
+/// The longest page of a listing.
+const MAX_KEYS: i32 = 1_000;
+
+/// The bucket and key of any input that has them.
+macro_rules! path_of {
+    ($input:expr) => {
+        $crate::metadata::keys::ObjectPath { bucket: &$input.bucket, key: &$input.key }
+    };
+}
+
+pub(super) use path_of;
+
+/// The access key that signed a request.
+pub(super) fn access_key<T>(request: &S3Request<T>) -> Option<&str> {
+    request.credentials.as_ref().map(|credentials| credentials.access_key.as_str())
+}
+
+/// The length of a page.
+pub(super) fn limit(requested: Option<i32>) -> S3Result<i32> {
+    match requested.unwrap_or(MAX_KEYS) {
+        requested @ 0.. => Ok(requested.min(MAX_KEYS)),
+        _ => Err(s3_error!(
+            InvalidArgument,
+            "max-keys, max-parts and max-uploads must not be negative"
+        )),
+    }
+}
+
+pub(super) fn governance(bypass: Option<bool>) -> Governance {
+    if bypass == Some(true) { Governance::Bypass } else { Governance::Enforce }
+}
+
+pub(super) fn owner(access_key: &str) -> dto::Owner {
+    let name = Some(access_key.to_owned());
+    dto::Owner { display_name: name.clone(), id: name }
+}
+
+pub(super) fn initiator(access_key: &str) -> dto::Initiator {
+    let dto::Owner { display_name, id } = owner(access_key);
+    dto::Initiator { display_name, id }
+}
+
+/// In whole seconds, as in headers: otherwise a downloaded copy seems older than the listing says.
+pub(super) fn time_of(ms: u64) -> Timestamp {
+    (SystemTime::UNIX_EPOCH + Duration::from_secs(ms / 1000)).into()
+}

@@ -1,0 +1,109 @@
+//! PutBucketLifecycleConfiguration: a rule is stored only if it is complete and can be honoured.
+
+use std::collections::BTreeSet;
+
+use s3s::{S3Request, S3Result, dto::*, s3_error};
+
+use super::{settings, xml_body::document};
+use crate::metadata::store::Store;
+
+const MAX_RULES: usize = 1_000;
+const MAX_ID_CHARS: usize = 255;
+const MAX_NEWER_VERSIONS: i32 = 100;
+
+pub(super) async fn put(
+    store: &Store,
+    request: S3Request<PutBucketLifecycleConfigurationInput>,
+) -> S3Result<()> {
+    let mut configuration: BucketLifecycleConfiguration = document(&request)?;
+    if configuration.rules.len() > MAX_RULES {
+        return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
+    }
+    let mut ids = BTreeSet::new();
+    for rule in &mut configuration.rules {
+        check_actions(rule)?;
+        check_filter(rule)?;
+        let id = rule.id.get_or_insert_with(|| format!("{:016x}", store.random()));
+        if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
+            return Err(s3_error!(
+                InvalidArgument,
+                "rule IDs must be unique and at most 255 characters long"
+            ));
+        }
+    }
+    settings::put(store, &request.input.bucket, configuration).await
+}
+
+fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
+    if ![ExpirationStatus::ENABLED, ExpirationStatus::DISABLED].contains(&rule.status.as_str()) {
+        return Err(s3_error!(MalformedXML, "Status must be Enabled or Disabled"));
+    }
+    if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
+        return Err(s3_error!(
+            NotImplemented,
+            "transitions are not implemented: there is one storage class"
+        ));
+    }
+    if let Some(action) = &rule.noncurrent_version_expiration {
+        check_days("NoncurrentDays", action.noncurrent_days)?;
+        if action
+            .newer_noncurrent_versions
+            .is_some_and(|kept| !(0..=MAX_NEWER_VERSIONS).contains(&kept))
+        {
+            return Err(s3_error!(
+                InvalidArgument,
+                "NewerNoncurrentVersions must be between 0 and 100"
+            ));
+        }
+    }
+    if let Some(action) = &rule.abort_incomplete_multipart_upload {
+        check_days("DaysAfterInitiation", action.days_after_initiation)?;
+    }
+    match rule.expiration.as_ref().map(|action| (action.days, action.date.clone())) {
+        Some((Some(_), Some(_))) => {
+            Err(s3_error!(MalformedXML, "Expiration takes Days or Date, not both"))
+        }
+        Some((days @ Some(_), None)) => check_days("Days", days),
+        Some((None, Some(date))) => {
+            match time::OffsetDateTime::from(date).unix_timestamp() % 86_400 {
+                0 => Ok(()),
+                _ => Err(s3_error!(InvalidArgument, "Date must be midnight UTC")),
+            }
+        }
+        Some((None, None)) | None => Ok(()),
+    }
+}
+
+fn check_days(name: &str, days: Option<i32>) -> S3Result<()> {
+    match days {
+        Some(1..) => Ok(()),
+        Some(_) => Err(s3_error!(InvalidArgument, "{name} must be positive")),
+        None => Err(s3_error!(MalformedXML, "{name} is required")),
+    }
+}
+
+fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
+    let Some(filter) = &rule.filter else { return Ok(()) };
+    let and = filter.and.clone().unwrap_or_default();
+    let tags: Vec<&Tag> = filter.tag.iter().chain(and.tags.iter().flatten()).collect();
+    if tags.iter().any(|tag| tag.key.as_ref().is_none_or(String::is_empty)) {
+        return Err(s3_error!(MalformedXML, "a Tag in a filter requires a Key"));
+    }
+    let sizes = [
+        filter.object_size_greater_than,
+        filter.object_size_less_than,
+        and.object_size_greater_than,
+        and.object_size_less_than,
+    ];
+    if sizes.into_iter().flatten().any(|size| size < 0) {
+        return Err(s3_error!(InvalidArgument, "object sizes in a filter must not be negative"));
+    }
+    let has_size = sizes.into_iter().flatten().any(|size| size > 0);
+    if rule.abort_incomplete_multipart_upload.is_some() && (has_size || !tags.is_empty()) {
+        return Err(s3_error!(
+            InvalidRequest,
+            "AbortIncompleteMultipartUpload can be filtered only by prefix"
+        ));
+    }
+    Ok(())
+}

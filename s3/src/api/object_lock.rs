@@ -1,0 +1,149 @@
+//! The operations of object lock: bucket configuration, retention and legal hold.
+
+use http::StatusCode;
+use s3s::{S3ErrorCode, S3Request, S3Result, dto::*, s3_error};
+
+use super::{
+    fields::{governance, path_of, time_of},
+    settings,
+    xml_body::document,
+};
+use crate::metadata::{
+    buckets, object_lock, objects,
+    rows::{ObjectMetadata, Retention},
+    store::Store,
+};
+
+pub(super) async fn put_configuration(
+    store: &Store,
+    request: S3Request<PutObjectLockConfigurationInput>,
+) -> S3Result<()> {
+    let configuration: ObjectLockConfiguration = document(&request)?;
+    let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
+    if enabled != Some(ObjectLockEnabled::ENABLED) {
+        return Err(s3_error!(MalformedXML, "ObjectLockEnabled must be Enabled"));
+    }
+    if let Some(default) =
+        configuration.rule.as_ref().and_then(|rule| rule.default_retention.as_ref())
+    {
+        check_default(default)?;
+    }
+    settings::put(store, &request.input.bucket, configuration).await
+}
+
+fn check_default(default: &DefaultRetention) -> S3Result<()> {
+    is_compliance(default.mode.as_ref().map_or("", ObjectLockRetentionMode::as_str))?;
+    match (default.days, default.years) {
+        (Some(1..=36_500), None) | (None, Some(1..=100)) => Ok(()),
+        (Some(_), Some(_)) | (None, None) => {
+            Err(s3_error!(MalformedXML, "give either Days or Years"))
+        }
+        _ => {
+            let mut error =
+                s3_error!(InvalidArgument, "the period must be between 1 day and 100 years");
+            error.set_code(S3ErrorCode::Custom("InvalidRetentionPeriod".into()));
+            error.set_status_code(StatusCode::BAD_REQUEST);
+            Err(error)
+        }
+    }
+}
+
+pub(super) async fn put_retention(
+    store: &Store,
+    request: S3Request<PutObjectRetentionInput>,
+) -> S3Result<()> {
+    let input = &request.input;
+    let requested = input.retention.as_ref().map(|_| document(&request)).transpose()?;
+    let retention = match requested.unwrap_or_default() {
+        ObjectLockRetention { mode: Some(mode), retain_until_date: Some(until) } => {
+            Some(parse_retention(mode.as_str(), until)?)
+        }
+        ObjectLockRetention { mode: None, retain_until_date: None } => None,
+        _ => return Err(s3_error!(MalformedXML, "a retention requires both a mode and a date")),
+    };
+    require_enabled(store, &input.bucket).await?;
+    let (now, governance) = (store.now().await?, governance(input.bypass_governance_retention));
+    object_lock::require_future(retention, now)?;
+    let change =
+        |metadata: &mut _| object_lock::set_retention(metadata, retention, governance, now);
+    objects::edit(store, path_of!(input), input.version_id.as_deref(), change).await?;
+    Ok(())
+}
+
+pub(super) async fn retention(
+    store: &Store,
+    input: GetObjectRetentionInput,
+) -> S3Result<GetObjectRetentionOutput> {
+    require_enabled(store, &input.bucket).await?;
+    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let retention =
+        object.metadata.retention.ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration))?;
+    let retention = ObjectLockRetention {
+        mode: Some(mode_of(retention).into()),
+        retain_until_date: Some(time_of(retention.until_ms)),
+    };
+    Ok(GetObjectRetentionOutput { retention: Some(retention) })
+}
+
+pub(super) async fn put_legal_hold(
+    store: &Store,
+    request: S3Request<PutObjectLegalHoldInput>,
+) -> S3Result<()> {
+    let (input, ObjectLockLegalHold { status }) = (&request.input, document(&request)?);
+    let is_on = parse_legal_hold(status.as_ref().map_or("", ObjectLockLegalHoldStatus::as_str))?;
+    require_enabled(store, &input.bucket).await?;
+    let change = |metadata: &mut ObjectMetadata| {
+        metadata.has_legal_hold = is_on;
+        Ok(())
+    };
+    objects::edit(store, path_of!(input), input.version_id.as_deref(), change).await?;
+    Ok(())
+}
+
+pub(super) async fn legal_hold(
+    store: &Store,
+    input: GetObjectLegalHoldInput,
+) -> S3Result<GetObjectLegalHoldOutput> {
+    require_enabled(store, &input.bucket).await?;
+    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let status = Some(ObjectLockLegalHoldStatus::from_static(if object.metadata.has_legal_hold {
+        "ON"
+    } else {
+        "OFF"
+    }));
+    Ok(GetObjectLegalHoldOutput { legal_hold: Some(ObjectLockLegalHold { status }) })
+}
+
+/// Object lock is never disabled again, so no commit has to depend on this.
+async fn require_enabled(store: &Store, bucket: &str) -> S3Result<()> {
+    Ok(object_lock::require_enabled(&buckets::find(store, bucket).await?)?)
+}
+
+/// In whole seconds, as responses show it.
+pub(super) fn parse_retention(mode: &str, until: Timestamp) -> S3Result<Retention> {
+    let is_compliance = is_compliance(mode)?;
+    let until = u64::try_from(time::OffsetDateTime::from(until).unix_timestamp());
+    let until =
+        until.map_err(|error| s3_error!(error, InvalidArgument, "the date is before 1970"))?;
+    Ok(Retention { until_ms: until * 1_000, is_compliance })
+}
+
+pub(super) fn parse_legal_hold(status: &str) -> S3Result<bool> {
+    match status {
+        "ON" => Ok(true),
+        "OFF" => Ok(false),
+        _ => Err(s3_error!(MalformedXML, "a legal hold must be ON or OFF")),
+    }
+}
+
+pub(super) fn mode_of(retention: Retention) -> String {
+    if retention.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" }.to_owned()
+}
+
+fn is_compliance(mode: &str) -> S3Result<bool> {
+    match mode {
+        "COMPLIANCE" => Ok(true),
+        "GOVERNANCE" => Ok(false),
+        _ => Err(s3_error!(MalformedXML, "the mode must be GOVERNANCE or COMPLIANCE")),
+    }
+}

@@ -1,0 +1,213 @@
+//! Completing a multipart upload.
+//!
+//! The upload is closed, which freezes its parts; manifests of their needles are stored; and one commit
+//! replaces the upload by the object. A repeated request finds that object, or supersedes the earlier attempt.
+
+use std::collections::BTreeMap;
+
+use dulse_shared::wire::{Chunk, ChunkList};
+use md5::{Digest, Md5};
+
+use super::{
+    checksums,
+    fids::NewNeedle,
+    ingest::store_bytes,
+    record::Record,
+    storage::Storage,
+    write::{admit, release_on_error},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        clock::Time,
+        codec::Stored,
+        garbage::Garbage,
+        history::Preconditions,
+        keys::{self, ObjectPath},
+        objects::{Purpose, read_history},
+        rows::{Checksums, CompletedUpload, Object, Piece, Upload, fids},
+        store::Store,
+        transaction::Writes,
+        uploads::{self, Parts},
+    },
+};
+
+/// Needles of unlisted parts that one commit releases.
+const RELEASED_PER_COMMIT: usize = 500;
+
+pub(crate) struct Completion<'a> {
+    pub(crate) path: ObjectPath<'a>,
+    pub(crate) upload_id: &'a str,
+    pub(crate) parts: Vec<ListedPart>,
+    pub(crate) preconditions: Preconditions,
+    /// What the object's checksums must be.
+    pub(crate) checksums: Checksums,
+}
+
+/// A part as the client names it.
+#[derive(Default)]
+pub(crate) struct ListedPart {
+    pub(crate) number: u32,
+    pub(crate) etag: Option<String>,
+    pub(crate) checksums: Checksums,
+}
+
+pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Result<Object> {
+    let store = &storage.store;
+    let closed = match uploads::close(store, request.path, request.upload_id).await {
+        Err(Error::NoSuchUpload) => return completed_before(store, request).await,
+        closed => closed?,
+    };
+    let completed = assemble(storage, request, &closed).await;
+    if completed.is_err()
+        && let Err(error) = uploads::reopen(store, closed).await
+    {
+        tracing::warn!("S3: reopening an upload of {} failed: {error}", request.path);
+    }
+    release_on_error(storage, completed).await
+}
+
+async fn completed_before(store: &Store, request: &Completion<'_>) -> Result<Object> {
+    let current = read_history(&mut store.begin(), request.path, Purpose::Put).await?.current;
+    let is_meant = |object: &Object| object.is_from_upload(request.upload_id);
+    current.map(|current| current.value).filter(is_meant).ok_or(Error::NoSuchUpload)
+}
+
+async fn assemble(
+    storage: &Storage,
+    request: &Completion<'_>,
+    closed: &Stored<Upload>,
+) -> Result<Object> {
+    let (store, Completion { path, upload_id, preconditions, .. }) = (&storage.store, request);
+    let mut txn = store.begin();
+    let mut history = read_history(&mut txn, *path, Purpose::Put).await?;
+    let now = store.now().await?;
+    let metadata = admit(&history, &closed.value.metadata, preconditions, now)?;
+    let uploaded = uploads::parts(store, upload_id).await?;
+    let (parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
+    let is_versioned = history.is_versioning_enabled();
+    let object = Object {
+        stamp: now.stamp(),
+        is_versioned,
+        metadata,
+        ..describe(upload_id, &closed.value, &parts)
+    };
+    checksums::verify(&request.checksums, &object.checksums)?;
+
+    let (data, mut needles) = store_manifests(storage, *path, &object, &parts).await?;
+    let mut object = Object { id: store.object_id(object.stamp), data, ..object };
+    let unlisted = release_excess(store, closed, unlisted).await?;
+    loop {
+        let now = store.now().await?;
+        object.metadata = admit(&history, &closed.value.metadata, preconditions, now)?;
+        let version = history.put(&mut txn.writes, object.clone(), now)?;
+        release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
+        txn.claim(closed);
+        if storage.fids.commit(store, &mut txn, &mut needles).await? {
+            return Ok(version);
+        }
+        if uploads::find(store, *path, upload_id).await?.revision != closed.revision {
+            return Err(Error::CompletionSuperseded);
+        }
+        history = read_history(&mut txn, *path, Purpose::Put).await?;
+    }
+}
+
+/// Splits the uploaded parts into the listed ones and the others.
+fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result<(Parts, Parts)> {
+    if !listed.is_sorted_by_key(|part| part.number) {
+        return Err(Error::InvalidPartOrder);
+    }
+    // If a number is listed twice, the last entry counts.
+    let listed: BTreeMap<u32, &ListedPart> =
+        listed.iter().map(|part| (part.number, part)).collect();
+    let is_valid = |listed: &&ListedPart| {
+        uploaded.get(&listed.number).is_some_and(|part| {
+            listed.etag.as_ref().is_none_or(|etag| *etag == part.etag)
+                && checksums::verify(&listed.checksums, &part.checksums).is_ok()
+        })
+    };
+    if !listed.values().all(is_valid) {
+        return Err(Error::InvalidPart);
+    }
+    let (parts, unlisted): (Parts, Parts) =
+        uploaded.into_iter().partition(|(number, _)| listed.contains_key(number));
+    if parts.values().rev().skip(1).any(|part| part.size < min_part_bytes) {
+        return Err(Error::PartTooSmall);
+    }
+    Ok((parts, unlisted))
+}
+
+/// The size, ETag and checksum of the object that these parts form.
+fn describe(upload_id: &str, upload: &Upload, parts: &Parts) -> Object {
+    let mut etags = Md5::new();
+    for md5 in parts.values().filter_map(|part| u128::from_str_radix(&part.etag, 16).ok()) {
+        etags.update(md5.to_be_bytes());
+    }
+    let sized: Vec<_> = parts.values().map(|part| (&part.checksums, part.size)).collect();
+    let checksums = upload.checksum.as_ref().and_then(|(algorithm, is_composite)| {
+        checksums::of_parts(algorithm, *is_composite, &sized)
+    });
+    Object {
+        size: parts.values().map(|part| part.size).sum(),
+        etag: format!("{}-{}", checksums::etag(etags.finalize().into()), parts.len()),
+        checksums: checksums.unwrap_or_default(),
+        upload: Some(CompletedUpload { id: upload_id.to_owned(), count: parts.len() as u32 }),
+        ..Object::default()
+    }
+}
+
+async fn store_manifests(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    parts: &Parts,
+) -> Result<(Vec<Piece>, Vec<NewNeedle>)> {
+    let pieces: Vec<Piece> = parts.values().flat_map(|part| &part.data).copied().collect();
+    let (mut data, mut needles, mut record) =
+        (Vec::new(), Vec::new(), Record::new(path, object.clone()));
+    for pieces in pieces.chunks(storage.sizes.manifest_needles) {
+        let (mut chunks, mut size) = (Vec::new(), 0);
+        for piece in pieces {
+            chunks.push(Chunk { fid: piece.fid, offset: size, size: piece.size });
+            size += piece.size;
+        }
+        let manifest = ChunkList { name: None, mime: None, size, chunks: Some(chunks) };
+        let manifest = serde_json::to_vec(&manifest).map_err(Error::internal)?;
+        let needle = store_bytes(storage, &record, manifest.into()).await?;
+        data.push(Piece { fid: needle.fid, size });
+        needles.push(needle);
+        record.offset += size;
+    }
+    Ok((data, needles))
+}
+
+/// Releases ahead of time the unlisted parts that do not fit the final commit, and returns the rest.
+async fn release_excess(store: &Store, closed: &Stored<Upload>, unlisted: Parts) -> Result<Parts> {
+    let (mut rest, mut needles) = (Parts::new(), 0);
+    for (number, part) in unlisted {
+        if needles >= RELEASED_PER_COMMIT {
+            let mut txn = store.begin();
+            txn.require(closed);
+            release_parts(
+                &mut txn.writes,
+                keys::upload_id_of(&closed.key),
+                &rest,
+                store.now().await?,
+            )?;
+            if !txn.commit().await? {
+                return Err(Error::CompletionSuperseded);
+            }
+            (rest, needles) = (Parts::new(), 0);
+        }
+        needles += part.data.len();
+        rest.insert(number, part);
+    }
+    Ok(rest)
+}
+
+fn release_parts(writes: &mut Writes, upload_id: &str, parts: &Parts, now: Time) -> Result<()> {
+    parts.keys().for_each(|number| writes.delete(keys::part(upload_id, *number)));
+    let needles = parts.values().flat_map(|part| fids(&part.data)).collect();
+    Garbage::of_needles(needles).enqueue(writes, now.trusted_ms)
+}

@@ -1,0 +1,253 @@
+//! Fids for new needles, and what becomes of each one.
+//!
+//! A needle ends in one of three ways. A commit references it; or its upload fails for certain, and it is
+//! released; or nobody knows, and its batch is sealed and examined. A crash is the third case.
+
+use std::sync::Arc;
+
+use dulse_shared::{
+    clock::BootTime,
+    id::{Fid, VolumeId},
+};
+use parking_lot::Mutex;
+
+use super::needles::NeedleStore;
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        batches::{self, Batch},
+        codec::Stored,
+        garbage::Garbage,
+        store::Store,
+        transaction::Transaction,
+    },
+};
+
+/// Batches in use at a time, so that uploads spread over volumes.
+const ACTIVE_BATCHES: usize = 4;
+/// Retired batches that await a commit. Beyond this they are abandoned, as by a crash.
+const MAX_RETIRED: usize = 1_000;
+/// A batch is retired long before the collector presumes its owner dead.
+const MAX_BATCH_AGE_SECS: u64 = 3_600;
+
+struct OpenBatch {
+    fence: Stored<Batch>,
+    opened_at: BootTime,
+    usage: Mutex<Usage>,
+}
+
+#[derive(Default)]
+struct Usage {
+    handed_out: u64,
+    /// Needles to release, at most one entry per fid.
+    rejected: Vec<(Fid, Stage)>,
+    needs_examination: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The write is unacknowledged, and may still arrive.
+    Writing,
+    Written,
+    /// A commit that references it was sent, and its outcome is unknown.
+    Committing,
+    Referenced,
+}
+
+/// A needle that no row references yet. Dropping it reports its fate to its batch.
+pub(crate) struct NewNeedle {
+    pub(crate) fid: Fid,
+    batch: Arc<OpenBatch>,
+    stage: Stage,
+}
+
+impl NewNeedle {
+    pub(crate) fn mark_written(&mut self) {
+        self.stage = Stage::Written;
+    }
+}
+
+impl Drop for NewNeedle {
+    fn drop(&mut self) {
+        match self.stage {
+            Stage::Writing | Stage::Written => {
+                self.batch.usage.lock().rejected.push((self.fid, self.stage))
+            }
+            Stage::Committing => self.batch.usage.lock().needs_examination = true,
+            Stage::Referenced => {}
+        }
+    }
+}
+
+/// One gateway's batches.
+pub(crate) struct Fids {
+    pub(crate) gateway: String,
+    /// Distinguishes this run from earlier ones of the same gateway.
+    pub(crate) run: u64,
+    pool: Mutex<Pool>,
+    /// Lets one request open a batch while the others wait for it.
+    opening: tokio::sync::Semaphore,
+}
+
+#[derive(Default)]
+struct Pool {
+    active: Vec<Arc<OpenBatch>>,
+    retired: Vec<Arc<OpenBatch>>,
+    turn: usize,
+}
+
+impl Pool {
+    fn retire(&mut self, is_meant: impl Fn(&OpenBatch) -> bool) {
+        self.retired.extend(self.active.extract_if(.., |batch| is_meant(batch)));
+        self.retired.truncate(MAX_RETIRED);
+    }
+
+    fn retire_spent(&mut self, now: BootTime) {
+        self.retire(|batch| {
+            let usage = batch.usage.lock();
+            usage.needs_examination
+                || batch.fence.value.fid(usage.handed_out).is_none()
+                || now.since(batch.opened_at).as_secs() >= MAX_BATCH_AGE_SECS
+        });
+    }
+
+    fn take(&mut self, now: BootTime) -> Option<NewNeedle> {
+        self.retire_spent(now);
+        if self.active.len() < ACTIVE_BATCHES {
+            return None;
+        }
+        self.turn = (self.turn + 1) % ACTIVE_BATCHES;
+        let batch = &self.active[self.turn];
+        let mut usage = batch.usage.lock();
+        let fid = batch.fence.value.fid(usage.handed_out)?;
+        usage.handed_out += 1;
+        Some(NewNeedle { fid, batch: batch.clone(), stage: Stage::Writing })
+    }
+}
+
+impl Fids {
+    pub(crate) fn new(gateway: String, run: u64) -> Self {
+        Self { gateway, run, pool: Mutex::default(), opening: tokio::sync::Semaphore::new(1) }
+    }
+
+    pub(crate) async fn take(&self, store: &Store, needles: &dyn NeedleStore) -> Result<NewNeedle> {
+        loop {
+            if let Some(needle) = self.pool.lock().take(store.clock.boot()) {
+                return Ok(needle);
+            }
+            let _permit = self.opening.acquire().await.map_err(Error::internal)?;
+            if self.pool.lock().active.len() < ACTIVE_BATCHES {
+                let (first, count) = needles.assign().await?;
+                let (opened_at, opened_secs) =
+                    (store.clock.boot(), store.now().await?.trusted_ms / 1_000);
+                let batch =
+                    Batch { first, count, opened_secs, owner: (self.gateway.clone(), self.run) };
+                let fence = batches::open(store, &batch).await?;
+                self.pool.lock().active.push(Arc::new(OpenBatch {
+                    fence,
+                    opened_at,
+                    usage: Mutex::default(),
+                }));
+            }
+        }
+    }
+
+    /// Stops using a volume that refused a write.
+    pub(crate) fn avoid(&self, volume: VolumeId) {
+        self.pool.lock().retire(|batch| batch.fence.value.first.volume == volume);
+    }
+
+    /// Commits a transaction that references new needles, fenced by their batches.
+    pub(crate) async fn commit(
+        &self,
+        store: &Store,
+        txn: &mut Transaction<'_>,
+        needles: &mut [NewNeedle],
+    ) -> Result<bool> {
+        for needle in needles.iter_mut() {
+            txn.require(&needle.batch.fence);
+            needle.stage = Stage::Committing;
+        }
+        let outcome = txn.commit().await;
+        let stage = match outcome {
+            Ok(true) => Stage::Referenced,
+            Err(Error::OutcomeUnknown(_)) => Stage::Committing,
+            Ok(false) | Err(_) => Stage::Written,
+        };
+        needles.iter_mut().for_each(|needle| needle.stage = stage);
+        if outcome == Ok(false) {
+            let batches = needles.iter().map(|needle| needle.batch.clone()).collect();
+            if self.retire_if_sealed(store, batches).await? {
+                return Err(Error::BatchSealed);
+            }
+        }
+        outcome
+    }
+
+    /// If one batch was sealed the others probably were too, so all are retired.
+    async fn retire_if_sealed(&self, store: &Store, batches: Vec<Arc<OpenBatch>>) -> Result<bool> {
+        let keys: Vec<String> = batches.iter().map(|batch| batch.fence.key.clone()).collect();
+        let rows = store.catalog().get(&keys).await?;
+        let revisions = rows.iter().map(|row| row.as_ref().map(|row| row.revision));
+        let is_sealed = revisions.ne(batches.iter().map(|batch| Some(batch.fence.revision)));
+        if is_sealed {
+            self.pool.lock().retire(|_| true);
+        }
+        Ok(is_sealed)
+    }
+
+    /// Queues the needles of failed uploads for deletion.
+    pub(crate) async fn release_rejected(&self, store: &Store) -> Result<()> {
+        let batches = {
+            let pool = self.pool.lock();
+            [&pool.active[..], &pool.retired[..]].concat()
+        };
+        for batch in batches {
+            batch.release_rejected(store).await?;
+        }
+        Ok(())
+    }
+
+    /// Releases rejected needles, and closes or seals the batches that no upload uses any more.
+    pub(crate) async fn maintain(&self, store: &Store) -> Result<()> {
+        let active = self.pool.lock().active.clone();
+        self.retire_if_sealed(store, active).await?;
+        let idle: Vec<Arc<OpenBatch>> = {
+            let mut pool = self.pool.lock();
+            pool.retire_spent(store.clock.boot());
+            pool.retired.iter().filter(|batch| Arc::strong_count(batch) == 1).cloned().collect()
+        };
+        self.release_rejected(store).await?;
+        for batch in idle {
+            let needs_examination = batch.usage.lock().needs_examination;
+            match needs_examination {
+                true => batches::seal(store, &batch.fence.value).await?,
+                false => batches::close(store, &batch.fence).await?,
+            }
+            self.pool.lock().retired.retain(|other| !Arc::ptr_eq(other, &batch));
+        }
+        Ok(())
+    }
+}
+
+impl OpenBatch {
+    /// Fenced, because a rebuild may have adopted the needles of a sealed batch.
+    async fn release_rejected(&self, store: &Store) -> Result<()> {
+        let rejected = self.usage.lock().rejected.clone();
+        if rejected.is_empty() {
+            return Ok(());
+        }
+        let now = store.now().await?;
+        let mut txn = store.begin();
+        txn.require(&self.fence);
+        for (fid, stage) in &rejected {
+            let due_ms = if *stage == Stage::Written { now.trusted_ms } else { now.garbage_due_ms };
+            Garbage::of_needles(vec![*fid]).enqueue(&mut txn.writes, due_ms)?;
+        }
+        let is_released = txn.commit().await?;
+        let mut usage = self.usage.lock();
+        usage.needs_examination |= !is_released;
+        usage.rejected.retain(|entry| !rejected.contains(entry));
+        Ok(())
+    }
+}

@@ -1,0 +1,252 @@
+//! Streams a request body into needles, several at a time, and verifies its length and checksums.
+
+use std::{
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use axum::body::{Body, HttpBody, to_bytes};
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use bytes::Bytes;
+use futures_util::{
+    StreamExt,
+    stream::{BoxStream, FuturesOrdered},
+};
+use hyper::body::{Frame, SizeHint};
+use md5::{Digest, Md5};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{
+    checksums::{self, Hasher},
+    fids::NewNeedle,
+    record::Record,
+    storage::Storage,
+};
+use crate::{
+    error::{Error, Result},
+    metadata::rows::{Checksums, Piece},
+};
+
+/// Needles in flight: one receives bytes while the others are synced.
+const CONCURRENT_PIECES: usize = 4;
+/// A piece up to this size is buffered, so that it can be retried on another volume.
+const BUFFERED_BYTES: u64 = 64 << 10;
+/// Volumes that are tried for one needle.
+const MAX_ATTEMPTS: usize = 8;
+
+/// A body, and what the client declared about it.
+pub(crate) struct Payload {
+    pub(crate) body: BoxStream<'static, io::Result<Bytes>>,
+    pub(crate) size: u64,
+    /// In base64.
+    pub(crate) md5: Option<String>,
+    pub(crate) checksums: Checksums,
+    /// Further checksums to compute.
+    pub(crate) algorithms: Vec<String>,
+    /// Returns the checksums that follow the body, once it was read.
+    pub(crate) trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
+}
+
+impl Payload {
+    pub(crate) fn new(body: Body, size: u64) -> Self {
+        let body = body.into_data_stream().map(|data| data.map_err(io::Error::other)).boxed();
+        Self {
+            body,
+            size,
+            md5: None,
+            checksums: Checksums::new(),
+            algorithms: Vec::new(),
+            trailer: None,
+        }
+    }
+}
+
+/// A stored and verified body. Its needles are released unless they are committed.
+pub(crate) struct Ingested {
+    pub(crate) data: Vec<Piece>,
+    pub(crate) needles: Vec<NewNeedle>,
+    pub(crate) etag: String,
+    pub(crate) checksums: Checksums,
+}
+
+/// The body, which the pieces read in turn.
+struct Source {
+    body: BoxStream<'static, io::Result<Bytes>>,
+    /// Received, but not yet taken by a piece.
+    pending: Bytes,
+    md5: Md5,
+    hasher: Hasher,
+    position: u64,
+}
+
+/// The next bytes of the source, as the body of one needle.
+#[derive(Clone)]
+struct PieceBody {
+    source: Arc<Mutex<Source>>,
+    remaining: u64,
+    consumed: Arc<Notify>,
+}
+
+impl HttpBody for PieceBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        if self.remaining == 0 {
+            return Poll::Ready(None);
+        }
+        let bytes = ready!(self.source.lock().poll_bytes(self.remaining, context))?;
+        let bytes =
+            bytes.ok_or_else(|| io::Error::other("it is shorter than its declared length"))?;
+        self.remaining -= bytes.len() as u64;
+        if self.remaining == 0 {
+            self.consumed.notify_one();
+        }
+        Poll::Ready(Some(Ok(Frame::data(bytes))))
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.remaining)
+    }
+}
+
+impl Source {
+    fn poll_bytes(
+        &mut self,
+        at_most: u64,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<Option<Bytes>>> {
+        while self.pending.is_empty() {
+            match ready!(self.body.poll_next_unpin(context)) {
+                Some(bytes) => self.pending = bytes?,
+                None => return Poll::Ready(Ok(None)),
+            }
+        }
+        let len = usize::try_from(at_most).unwrap_or(usize::MAX).min(self.pending.len());
+        let bytes = self.pending.split_to(len);
+        self.md5.update(&bytes);
+        self.hasher.update(&bytes);
+        self.position += len as u64;
+        Poll::Ready(Ok(Some(bytes)))
+    }
+}
+
+fn invalid_body(cause: impl ToString) -> Error {
+    Error::IncompleteBody(cause.to_string())
+}
+
+pub(crate) async fn ingest(
+    storage: &Storage,
+    payload: Payload,
+    record: &Record,
+) -> Result<Ingested> {
+    let Payload { body, size, md5: expected_md5, checksums: expected, algorithms, trailer } =
+        payload;
+    let hasher = Hasher::new(|name| {
+        expected.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)
+    });
+    let source = Source { body, pending: Bytes::new(), md5: Md5::new(), hasher, position: 0 };
+    let source = Arc::new(Mutex::new(source));
+    let (data, needles) = store_pieces(storage, &source, size, record).await?.into_iter().unzip();
+
+    let excess = std::future::poll_fn(|context| source.lock().poll_bytes(1, context)).await;
+    if excess.map_err(invalid_body)?.is_some() {
+        return Err(invalid_body("it is longer than its declared length"));
+    }
+    let mut source = source.lock();
+    let md5: [u8; 16] = source.md5.finalize_reset().into();
+    let computed = std::mem::replace(&mut source.hasher, Hasher::new(|_| false)).finish();
+    if let Some(trailer) = trailer {
+        checksums::verify(&trailer()?, &computed)?;
+    }
+    if let Some(expected) = expected_md5 {
+        checksums::verify_one("Content-MD5", &expected, &BASE64.encode(md5))?;
+    }
+    checksums::verify(&expected, &computed)?;
+    Ok(Ingested { data, needles, etag: checksums::etag(md5), checksums: computed })
+}
+
+/// Even an empty body gets a needle, so that a rebuild finds the object.
+async fn store_pieces(
+    storage: &Storage,
+    source: &Arc<Mutex<Source>>,
+    size: u64,
+    record: &Record,
+) -> Result<Vec<(Piece, NewNeedle)>> {
+    let (mut stored, mut in_flight, mut offset) = (Vec::new(), FuturesOrdered::new(), 0);
+    loop {
+        let (remaining, consumed) =
+            (storage.sizes.piece_bytes.min(size - offset), Arc::new(Notify::new()));
+        let body = PieceBody { source: source.clone(), remaining, consumed: consumed.clone() };
+        in_flight.push_back(store_piece(storage, body, Record { offset, ..record.clone() }));
+        offset += remaining;
+        let may_remain = if offset == size { 0 } else { CONCURRENT_PIECES - 1 };
+        // The next piece begins where this one ends.
+        let mut is_consumed = false;
+        while !is_consumed || in_flight.len() > may_remain {
+            tokio::select! {
+                biased;
+                () = consumed.notified(), if !is_consumed => is_consumed = true,
+                Some(piece) = in_flight.next() => {
+                    stored.push(piece?);
+                    is_consumed |= in_flight.is_empty();
+                }
+            }
+        }
+        if offset == size {
+            return Ok(stored);
+        }
+    }
+}
+
+async fn store_piece(
+    storage: &Storage,
+    body: PieceBody,
+    record: Record,
+) -> Result<(Piece, NewNeedle)> {
+    let size = body.remaining;
+    let needle = if size <= BUFFERED_BYTES {
+        let bytes = to_bytes(Body::new(body), size as usize).await.map_err(invalid_body)?;
+        store_bytes(storage, &record, bytes).await?
+    } else {
+        let is_unread = || body.source.lock().position == record.offset;
+        store_needle(storage, &record, size, || Body::new(body.clone()), is_unread).await?
+    };
+    Ok((Piece { fid: needle.fid, size }, needle))
+}
+
+pub(crate) async fn store_bytes(
+    storage: &Storage,
+    record: &Record,
+    bytes: Bytes,
+) -> Result<NewNeedle> {
+    store_needle(storage, record, bytes.len() as u64, || bytes.clone().into(), || true).await
+}
+
+async fn store_needle(
+    storage: &Storage,
+    record: &Record,
+    size: u64,
+    body: impl Fn() -> Body,
+    can_retry: impl Fn() -> bool,
+) -> Result<NewNeedle> {
+    let mut attempts = 0;
+    loop {
+        let mut needle = storage.fids.take(&storage.store, &*storage.needles).await?;
+        let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
+            needle.mark_written();
+            return Ok(needle);
+        };
+        storage.fids.avoid(needle.fid.volume);
+        attempts += 1;
+        if attempts == MAX_ATTEMPTS || !can_retry() {
+            return Err(error);
+        }
+    }
+}

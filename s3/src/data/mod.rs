@@ -1,0 +1,13 @@
+//! Objects' bytes: fid batches, needle I/O and checksums, and the writes and reads made of them.
+
+pub(crate) mod checksums;
+pub(crate) mod completion;
+pub(crate) mod downloads;
+pub(crate) mod fids;
+pub(crate) mod http_needles;
+pub(crate) mod ingest;
+pub(crate) mod needles;
+pub(crate) mod read;
+pub(crate) mod record;
+pub(crate) mod storage;
+pub(crate) mod write;

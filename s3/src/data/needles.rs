@@ -1,0 +1,39 @@
+//! What S3 needs from the volume servers.
+
+use std::ops::Range;
+
+use async_trait::async_trait;
+use axum::body::Body;
+use dulse_shared::{id::Fid, wire::ChunkList};
+use serde::{Deserialize, Serialize};
+
+use super::record::Record;
+use crate::error::Result;
+
+/// A stored needle, without its bytes.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Needle {
+    pub(crate) fid: Fid,
+    pub(crate) size: u64,
+    pub(crate) record: Record,
+}
+
+#[async_trait]
+pub(crate) trait NeedleStore: Send + Sync {
+    /// The first of some consecutive unused fids, and their number.
+    async fn assign(&self) -> Result<(Fid, u64)>;
+
+    /// Stores a needle durably. After an error it may exist, or appear later.
+    async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
+
+    async fn describe(&self, fid: Fid) -> Result<Option<Needle>>;
+
+    /// The bytes of a needle, or of the needles that a manifest lists.
+    async fn read(&self, fid: Fid, range: Option<Range<u64>>) -> Result<(Record, Body)>;
+
+    async fn manifest(&self, fid: Fid) -> Result<ChunkList>;
+
+    /// Deletes a needle if it exists, but not those that it lists.
+    async fn delete(&self, fid: Fid) -> Result<()>;
+}

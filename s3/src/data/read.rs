@@ -1,0 +1,109 @@
+//! Reading an object's bytes. A needle is served only if its own record says that it belongs there.
+
+use std::{ops::Range, sync::Arc};
+
+use axum::body::Body;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http_body_util::BodyExt;
+
+use super::{needles::NeedleStore, record::Record, storage::Storage};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        keys::ObjectPath,
+        rows::{Checksums, Object, Piece},
+        uploads,
+    },
+};
+
+/// The requested bytes of one needle.
+struct Slice {
+    piece: Piece,
+    /// Where the needle begins in the object.
+    offset: u64,
+    range: Range<u64>,
+}
+
+/// The first needle is opened at once, so that its failure can still be the response.
+pub(crate) async fn read(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: Range<u64>,
+) -> Result<Body> {
+    if object.data.iter().map(|piece| piece.size).sum::<u64>() != object.size {
+        return Err(mismatch(path));
+    }
+    let mut slices = slices(object, &range).into_iter();
+    let Some(first) = slices.next() else { return Ok(Body::empty()) };
+    let download = storage.downloads.begin(object.data[0].fid, storage.store.clock.boot());
+    let mut body = open(&*storage.needles, path, object, first).await?;
+    if slices.len() > 0 {
+        let shared = Arc::new((storage.needles.clone(), Record::new(path, object.clone())));
+        let rest = stream::iter(slices).then(move |slice| {
+            let shared = shared.clone();
+            async move {
+                let (needles, owner) = &*shared;
+                open(&**needles, owner.path(), &owner.object, slice).await
+            }
+        });
+        let rest = rest.map_err(axum::Error::new).map_ok(Body::into_data_stream).try_flatten();
+        body = Body::from_stream(body.into_data_stream().chain(rest));
+    }
+    // The closure owns the registration for as long as the body lives.
+    Ok(Body::new(body.map_err(move |error| {
+        let _registered = &download;
+        tracing::warn!("S3: a download failed: {error}");
+        error
+    })))
+}
+
+fn slices(object: &Object, wanted: &Range<u64>) -> Vec<Slice> {
+    let (mut slices, mut offset) = (Vec::new(), 0);
+    for piece in &object.data {
+        let within = |position: u64| position.saturating_sub(offset).min(piece.size);
+        let range = within(wanted.start)..within(wanted.end);
+        if !range.is_empty() {
+            slices.push(Slice { piece: *piece, offset, range });
+        }
+        offset += piece.size;
+    }
+    slices
+}
+
+async fn open(
+    needles: &dyn NeedleStore,
+    path: ObjectPath<'_>,
+    object: &Object,
+    slice: Slice,
+) -> Result<Body> {
+    let range = Some(slice.range).filter(|range| *range != (0..slice.piece.size));
+    let (record, body) = needles.read(slice.piece.fid, range).await?;
+    if record.belongs_to(path, object, slice.offset) { Ok(body) } else { Err(mismatch(path)) }
+}
+
+fn mismatch(path: ObjectPath<'_>) -> Error {
+    Error::Corrupt(format!(
+        "the catalog row of {path} does not match its needles: run `dulse s3 check`"
+    ))
+}
+
+/// Where a part lies in an object, and its checksums.
+pub(crate) async fn locate_part(
+    storage: &Storage,
+    object: &Object,
+    number: u32,
+) -> Result<(Range<u64>, Checksums)> {
+    let Some(upload) = &object.upload else {
+        return (number == 1)
+            .then(|| (0..object.size, object.checksums.clone()))
+            .ok_or(Error::InvalidPart);
+    };
+    let mut parts = uploads::parts(&storage.store, &upload.id).await?;
+    if parts.len() != upload.count as usize {
+        return Err(Error::Corrupt("the catalog lacks a part of the object".to_owned()));
+    }
+    let start = parts.range(..number).map(|(_, part)| part.size).sum();
+    let part = parts.remove(&number).ok_or(Error::InvalidPart)?;
+    Ok((start..start + part.size, part.checksums))
+}

@@ -1,0 +1,99 @@
+//! The record stored with each needle, which names its object. Reads verify it, and a rebuild starts from it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    error::{Error, Result},
+    metadata::{keys::ObjectPath, rows::Object},
+};
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) bucket: String,
+    pub(crate) key: String,
+    /// As far as it was known when the needle was written: all of it for a manifest.
+    pub(crate) object: Object,
+    /// The part of an upload that the bytes belong to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) part: Option<(String, u32)>,
+    /// Where they begin in that, or in the object.
+    #[serde(default)]
+    pub(crate) offset: u64,
+}
+
+impl Record {
+    pub(crate) fn new(path: ObjectPath<'_>, object: Object) -> Self {
+        let (bucket, key) = (path.bucket.to_owned(), path.key.to_owned());
+        Self { bucket, key, object, part: None, offset: 0 }
+    }
+
+    pub(crate) fn path(&self) -> ObjectPath<'_> {
+        ObjectPath { bucket: &self.bucket, key: &self.key }
+    }
+
+    /// Whether the needle lists the needles of a multipart object's parts.
+    pub(crate) fn is_manifest(&self) -> bool {
+        self.object.upload.is_some()
+    }
+
+    /// Whether the needle holds this version's bytes from `offset` on.
+    pub(crate) fn belongs_to(&self, path: ObjectPath<'_>, object: &Object, offset: u64) -> bool {
+        self.path() == path
+            && self.part.is_none()
+            && self.offset == offset
+            && self.object.size == object.size
+            && self.object.upload == object.upload
+            && object.id.is_none_or(|id| id == self.object.stamp)
+    }
+
+    /// From a needle's name-value pairs, as volume servers list them.
+    pub(crate) fn from_pairs(pairs: &str) -> Option<Self> {
+        Self::decode(serde_json::from_str::<serde_json::Value>(pairs).ok()?.get("S3")?.as_str()?)
+    }
+
+    /// As a header: JSON in ASCII.
+    pub(crate) fn encode(&self) -> Result<String> {
+        let text = serde_json::to_string(self);
+        let text = text.map_err(Error::internal)?;
+        if text.chars().all(is_plain) {
+            return Ok(text);
+        }
+        let mut ascii = String::with_capacity(text.len() * 2);
+        for char in text.chars() {
+            match is_plain(char) {
+                true => ascii.push(char),
+                false => char.encode_utf16(&mut [0; 2]).iter().for_each(|unit| {
+                    ascii += &format!("\\u{unit:04x}");
+                }),
+            }
+        }
+        Ok(ascii)
+    }
+
+    pub(crate) fn decode(text: &str) -> Option<Self> {
+        serde_json::from_str(text).ok()
+    }
+}
+
+/// Whether a header may have it.
+fn is_plain(char: char) -> bool {
+    (' '..='~').contains(&char)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_record_is_ascii_and_read_as_it_was_written(key in "[\u{0}-\u{7f}é\u{1f600}]{0,9}", offset: u64) {
+            let path = ObjectPath { bucket: "b", key: &key };
+            let record = Record { offset, ..Record::new(path, Object::default()) };
+            let text = record.encode().unwrap();
+            prop_assert!(text.bytes().all(|byte| (b' '..=b'~').contains(&byte)), "{text}");
+            prop_assert_eq!(Record::decode(&text), Some(record));
+        }
+    }
+}

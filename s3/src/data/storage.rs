@@ -1,0 +1,42 @@
+//! Everything that requests and workers need to store objects, with no protocol attached.
+
+use std::sync::Arc;
+
+use super::{downloads::Downloads, fids::Fids, needles::NeedleStore};
+use crate::metadata::store::Store;
+
+pub(crate) struct Storage {
+    pub(crate) store: Store,
+    pub(crate) needles: Arc<dyn NeedleStore>,
+    pub(crate) fids: Fids,
+    pub(crate) downloads: Downloads,
+    pub(crate) sizes: Sizes,
+}
+
+/// Sizes that the simulation shrinks.
+#[derive(Clone, Copy)]
+pub(crate) struct Sizes {
+    /// The largest needle: a range is served without reading much more than this.
+    pub(crate) piece_bytes: u64,
+    /// The smallest part, unless it is the last.
+    pub(crate) min_part_bytes: u64,
+    /// Needles in one manifest: volume servers read manifests of up to 1 MiB.
+    pub(crate) manifest_needles: usize,
+}
+
+impl Sizes {
+    pub(crate) const STANDARD: Self =
+        Self { piece_bytes: 8 << 20, min_part_bytes: 5 << 20, manifest_needles: 5_000 };
+}
+
+impl Storage {
+    pub(crate) fn new(
+        store: Store,
+        needles: Arc<dyn NeedleStore>,
+        gateway: String,
+        sizes: Sizes,
+    ) -> Self {
+        let fids = Fids::new(gateway, store.random());
+        Self { store, needles, fids, downloads: Downloads::default(), sizes }
+    }
+}

@@ -1,0 +1,128 @@
+//! Storing an object or a part: first its needles, then one fenced commit that makes it exist.
+
+use super::{
+    ingest::{Ingested, Payload, ingest},
+    record::Record,
+    storage::Storage,
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        clock::Time,
+        garbage::Garbage,
+        history::{History, Preconditions},
+        keys::{self, ObjectPath},
+        object_lock,
+        objects::{Purpose, read_history},
+        rows::{Object, ObjectMetadata, Part, Upload, fids},
+        transaction::Transaction,
+    },
+};
+
+/// Returns the new version.
+pub(crate) async fn put_object(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    payload: Payload,
+    requested: &ObjectMetadata,
+    preconditions: &Preconditions,
+) -> Result<Object> {
+    let store = &storage.store;
+    let mut txn = store.begin();
+    let mut history = read_history(&mut txn, path, Purpose::Put).await?;
+    let now = store.now().await?;
+    object_lock::require_future(requested.retention, now)?;
+    let object = Object {
+        stamp: now.stamp(),
+        is_versioned: history.is_versioning_enabled(),
+        size: payload.size,
+        metadata: admit(&history, requested, preconditions, now)?,
+        ..Object::default()
+    };
+    let record = Record::new(path, object);
+    let stored = async {
+        let Ingested { data, mut needles, etag, checksums } =
+            ingest(storage, payload, &record).await?;
+        let id = store.object_id(record.object.stamp);
+        let mut object = Object { id, data, etag, checksums, ..record.object };
+        loop {
+            let now = store.now().await?;
+            object.metadata = admit(&history, requested, preconditions, now)?;
+            let version = history.put(&mut txn.writes, object.clone(), now)?;
+            if storage.fids.commit(store, &mut txn, &mut needles).await? {
+                return Ok(version);
+            }
+            history = read_history(&mut txn, path, Purpose::Put).await?;
+        }
+    };
+    release_on_error(storage, stored.await).await
+}
+
+/// Checks that a new version may follow `history`, and returns its metadata. It runs before the body is
+/// read, and again for the state that the commit depends on.
+pub(super) fn admit(
+    history: &History<'_>,
+    requested: &ObjectMetadata,
+    preconditions: &Preconditions,
+    now: Time,
+) -> Result<ObjectMetadata> {
+    preconditions.check(history.current.as_ref())?;
+    object_lock::apply_default(&history.bucket, requested, now)
+}
+
+pub(crate) async fn put_part(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    upload_id: &str,
+    number: u32,
+    mut payload: Payload,
+) -> Result<Part> {
+    let store = &storage.store;
+    let mut txn = store.begin();
+    let (upload, mut previous) = read_part(&mut txn, path, upload_id, number).await?;
+    payload.algorithms.extend(upload.checksum.map(|(algorithm, _)| algorithm));
+    let part = Some((upload_id.to_owned(), number));
+    let (record, size) = (Record { part, ..Record::new(path, Object::default()) }, payload.size);
+    let stored = async {
+        let Ingested { data, mut needles, etag, checksums } =
+            ingest(storage, payload, &record).await?;
+        let now = store.now().await?;
+        let part = Part { stored_ms: now.latest_ms(), data, size, etag, checksums };
+        loop {
+            txn.writes.put(keys::part(upload_id, number), &part)?;
+            if let Some(previous) = &previous {
+                Garbage::of_needles(fids(&previous.data))
+                    .enqueue(&mut txn.writes, now.trusted_ms)?;
+            }
+            if storage.fids.commit(store, &mut txn, &mut needles).await? {
+                return Ok(part);
+            }
+            (_, previous) = read_part(&mut txn, path, upload_id, number).await?;
+        }
+    };
+    release_on_error(storage, stored.await).await
+}
+
+/// An upload that accepts parts, and the part that it has under this number.
+async fn read_part(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'_>,
+    upload_id: &str,
+    number: u32,
+) -> Result<(Upload, Option<Part>)> {
+    let [upload, part] =
+        txn.lookup([keys::upload(path, upload_id), keys::part(upload_id, number)]).await?;
+    let upload = upload.decode::<Upload>()?.filter(|upload| upload.value.closed_by.is_none());
+    Ok((upload.ok_or(Error::NoSuchUpload)?.value, part.decode()?.map(|part| part.value)))
+}
+
+/// Releases a rejected upload before the client hears of it, so that no later rebuild can adopt it. If the
+/// cluster itself failed, that is left to the background.
+pub(super) async fn release_on_error<T>(storage: &Storage, result: Result<T>) -> Result<T> {
+    if !matches!(result, Ok(_) | Err(Error::Cluster(_) | Error::OutcomeUnknown(_)))
+        && let Err(error) = storage.fids.release_rejected(&storage.store).await
+    {
+        tracing::warn!("S3: releasing a rejected upload failed and will be retried: {error}");
+    }
+    result
+}

@@ -1,0 +1,84 @@
+//! Why an operation failed. `api` maps these to S3's error codes; nothing else knows HTTP.
+
+use dulse_shared::wire::{Code, Problem};
+
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+
+/// After any error but [`Error::OutcomeUnknown`], the failed commit was not applied and never will be.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the bucket does not exist")]
+    NoSuchBucket,
+    #[error("the object does not exist")]
+    NoSuchKey { delete_marker: Option<String> },
+    #[error("the version does not exist")]
+    NoSuchVersion,
+    #[error("the version is a delete marker")]
+    DeleteMarker(String),
+    #[error("the multipart upload does not exist: it may have been completed or aborted")]
+    NoSuchUpload,
+    #[error("the bucket has objects or noncurrent versions: delete them first")]
+    BucketNotEmpty,
+    #[error("another owner has a bucket with this name")]
+    BucketAlreadyExists,
+    #[error("you already own this bucket, with different settings")]
+    BucketAlreadyOwned,
+    #[error("the {0} condition does not hold")]
+    PreconditionFailed(&'static str),
+    #[error("the version is protected by object lock")]
+    Locked,
+    #[error("{0}")]
+    InvalidArgument(&'static str),
+    #[error("{0}")]
+    InvalidRequest(&'static str),
+    #[error("{0}")]
+    InvalidBucketState(&'static str),
+    #[error("a part does not exist, or its ETag or checksum does not match")]
+    InvalidPart,
+    #[error("parts must be listed in ascending order")]
+    InvalidPartOrder,
+    #[error("every part but the last must be at least 5 MiB")]
+    PartTooSmall,
+    #[error("{algorithm} mismatch: expected {expected:?}, computed {computed:?}")]
+    BadDigest { algorithm: String, expected: String, computed: String },
+    #[error("invalid request body: {0}")]
+    IncompleteBody(String),
+    #[error("too many concurrent changes to the same resource: try again")]
+    Contention,
+    #[error("another request is completing this multipart upload")]
+    CompletionSuperseded,
+    #[error("the upload's file ids were revoked before it could commit: upload it again")]
+    BatchSealed,
+    #[error("the change may or may not have been applied: {0}")]
+    OutcomeUnknown(Problem),
+    #[error("{0}")]
+    Corrupt(String),
+    #[error("catalog row {key:?} has format {format}, which this build cannot read: upgrade it")]
+    NewerFormat { key: String, format: u32 },
+    #[error(transparent)]
+    Cluster(#[from] Problem),
+}
+
+impl Error {
+    /// Whether stored data is damaged, so that trying again will not help.
+    pub(crate) fn is_corruption(&self) -> bool {
+        matches!(self, Self::Corrupt(_) | Self::Cluster(Problem { code: Code::Corrupt, .. }))
+    }
+
+    pub(crate) fn internal(cause: impl std::fmt::Display) -> Self {
+        Problem::new(Code::Internal, cause.to_string()).into()
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let code = match &error {
+            Error::Cluster(problem) => problem.code,
+            Error::OutcomeUnknown(_) => Code::WriteUnknown,
+            Error::Corrupt(_) => Code::Corrupt,
+            Error::NewerFormat { .. } => Code::Internal,
+            _ => Code::Conflict,
+        };
+        Self::new(code, error.to_string())
+    }
+}

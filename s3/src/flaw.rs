@@ -1,0 +1,30 @@
+//! Defects that tests switch on, to show that the simulation finds them.
+
+use std::cell::Cell;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Flaw {
+    /// A commit whose reply was lost is sent again.
+    ResendUnknownCommits,
+    /// A commit does not depend on the noncurrent versions that it only read.
+    IncompleteConditions,
+    /// A lifecycle filter for a tag without a value matches objects without the tag.
+    EmptyTagMatchesAbsentTag,
+    /// A commit does not depend on its needles' batch.
+    NoBatchFence,
+}
+
+thread_local! {
+    static ACTIVE: Cell<Option<Flaw>> = const { Cell::new(None) };
+}
+
+impl Flaw {
+    /// For the rest of the calling thread's life.
+    pub(crate) fn activate(self) {
+        ACTIVE.set(Some(self));
+    }
+
+    pub(crate) fn is_active(self) -> bool {
+        ACTIVE.get() == Some(self)
+    }
+}

@@ -1,0 +1,120 @@
+//! Creating, changing and deleting buckets.
+
+use super::{
+    codec,
+    keys::{self, Table},
+    object_lock, restore,
+    rows::{Bucket, Object, Versioning},
+    store::Store,
+    uploads,
+};
+use crate::error::{Error, Result};
+
+/// Uploads that one commit can abort even if all have the longest key.
+const ABORTED_PER_COMMIT: usize = 20;
+
+pub(crate) async fn find(store: &Store, name: &str) -> Result<Bucket> {
+    Ok(codec::get(store.catalog(), keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?.value)
+}
+
+/// Succeeds too if the owner already has the bucket as requested.
+pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result<()> {
+    let mut txn = store.begin();
+    let existing = loop {
+        if let Some(existing) = txn.get::<Bucket>(keys::bucket(name)).await? {
+            break existing.value;
+        }
+        restore::require_finished(&mut txn).await?;
+        txn.writes.put(keys::bucket(name), bucket)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    };
+    if existing.owner != bucket.owner {
+        return Err(Error::BucketAlreadyExists);
+    }
+    let lacks_lock = object_lock::is_enabled(bucket) && !object_lock::is_enabled(&existing);
+    if existing.acl != bucket.acl || lacks_lock {
+        return Err(Error::BucketAlreadyOwned);
+    }
+    Ok(())
+}
+
+/// Deletes an empty bucket and aborts its multipart uploads, so that no later bucket inherits them.
+pub(crate) async fn delete(store: &Store, name: &str) -> Result<()> {
+    let mut txn = store.begin();
+    loop {
+        let bucket = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
+        for table in [Table::Objects, Table::Versions] {
+            if !txn.first::<Object>(table.in_bucket(name), 1).await?.is_empty() {
+                return Err(Error::BucketNotEmpty);
+            }
+        }
+        let open = txn.first(Table::Uploads.in_bucket(name), ABORTED_PER_COMMIT).await?;
+        let now = store.now().await?;
+        open.iter().try_for_each(|upload| uploads::stage_abort(&mut txn, upload, now))?;
+        let is_last = open.len() < ABORTED_PER_COMMIT;
+        if is_last {
+            txn.writes.delete(bucket.key);
+        }
+        if txn.commit().await? && is_last {
+            return Ok(());
+        }
+    }
+}
+
+pub(crate) async fn edit(
+    store: &Store,
+    name: &str,
+    change: impl Fn(&mut Bucket) -> Result<()>,
+) -> Result<()> {
+    let mut txn = store.begin();
+    loop {
+        let stored = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
+        let mut bucket = stored.value.clone();
+        change(&mut bucket)?;
+        txn.writes.put(stored.key, &bucket)?;
+        if bucket == stored.value || txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+pub(crate) async fn set_versioning(
+    store: &Store,
+    name: &str,
+    versioning: Versioning,
+) -> Result<()> {
+    let change = |bucket: &mut Bucket| {
+        if versioning == Versioning::Suspended && object_lock::is_enabled(bucket) {
+            return Err(Error::InvalidBucketState(
+                "object lock requires versioning to stay enabled",
+            ));
+        }
+        bucket.versioning = Some(versioning);
+        Ok(())
+    };
+    edit(store, name, change).await
+}
+
+/// Stores or removes one XML configuration.
+pub(crate) async fn configure(
+    store: &Store,
+    name: &str,
+    setting: &str,
+    xml: Option<&str>,
+) -> Result<()> {
+    let change = |bucket: &mut Bucket| {
+        if setting == object_lock::SETTING && bucket.versioning != Some(Versioning::Enabled) {
+            return Err(Error::InvalidBucketState(
+                "object lock requires versioning: enable it first",
+            ));
+        }
+        match xml {
+            Some(xml) => bucket.settings.insert(setting.to_owned(), xml.to_owned()),
+            None => bucket.settings.remove(setting),
+        };
+        Ok(())
+    };
+    edit(store, name, change).await
+}

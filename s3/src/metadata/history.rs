@@ -1,0 +1,146 @@
+//! The versions of one key, and every transition between them. Pure.
+//!
+//! The current version has a row in the objects table. Noncurrent versions and delete markers are in the
+//! versions table, newest first. There is a current version exactly if the newest is no delete marker.
+
+use super::{
+    clock::Time,
+    codec::Stored,
+    garbage::Garbage,
+    keys::{self, ObjectPath},
+    rows::{Bucket, Object, Versioning},
+    transaction::Writes,
+};
+use crate::error::{Error, Result};
+
+pub(crate) type StoredVersion = Stored<Object>;
+
+/// As much of a key's history as one transition depends on.
+#[derive(Clone, Debug)]
+pub(crate) struct History<'a> {
+    pub(crate) path: ObjectPath<'a>,
+    pub(crate) bucket: Bucket,
+    pub(crate) current: Option<StoredVersion>,
+    /// The first rows of the versions table.
+    pub(crate) noncurrent: Vec<StoredVersion>,
+    /// The null version, if it was searched for.
+    pub(crate) null: Option<StoredVersion>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum EtagPattern {
+    Any,
+    Exactly(String),
+}
+
+/// The conditions of a write or a delete.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Preconditions {
+    pub(crate) if_match: Option<EtagPattern>,
+    pub(crate) if_none_match: Option<EtagPattern>,
+}
+
+impl EtagPattern {
+    pub(crate) fn matches(&self, object: &Object) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Exactly(etag) => *etag == object.etag,
+        }
+    }
+}
+
+impl Preconditions {
+    pub(crate) fn check(&self, version: Option<&StoredVersion>) -> Result<()> {
+        let object = version.map(|version| &version.value);
+        if let Some(pattern) = &self.if_match
+            && !pattern.matches(object.ok_or(Error::NoSuchKey { delete_marker: None })?)
+        {
+            return Err(Error::PreconditionFailed("If-Match"));
+        }
+        match self.if_none_match.as_ref().zip(object) {
+            Some((pattern, object)) if pattern.matches(object) => {
+                Err(Error::PreconditionFailed("If-None-Match"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl History<'_> {
+    pub(crate) fn newest(&self) -> Option<&StoredVersion> {
+        self.current.as_ref().or(self.noncurrent.first())
+    }
+
+    pub(crate) fn is_versioning_enabled(&self) -> bool {
+        self.bucket.versioning == Some(Versioning::Enabled)
+    }
+
+    /// Makes `object` the newest version, and returns it with its final stamp.
+    pub(crate) fn put(&self, writes: &mut Writes, object: Object, now: Time) -> Result<Object> {
+        let stamp = match self.newest().map(|newest| newest.value.stamp) {
+            // Adding just 1 would reuse the id of a version that was deleted from this position.
+            Some(newest) if newest >= object.stamp => newest + 1 + object.stamp % 1_000_003,
+            _ => object.stamp,
+        };
+        let object = Object { stamp, is_versioned: self.is_versioning_enabled(), ..object };
+        if let Some(replaced) = self.insert(writes, &object)? {
+            Garbage::of_object(replaced).enqueue(writes, now.garbage_due_ms)?;
+        }
+        Ok(object)
+    }
+
+    /// Deletes the current version, or in a versioned bucket adds a delete marker and returns it.
+    pub(crate) fn delete(&self, writes: &mut Writes, now: Time) -> Result<Option<Object>> {
+        if self.bucket.versioning.is_some() {
+            let marker = Object { stamp: now.stamp(), is_marker: true, ..Object::default() };
+            return self.put(writes, marker, now).map(Some);
+        }
+        if let Some(current) = &self.current {
+            self.remove(writes, current, now)?;
+        }
+        Ok(None)
+    }
+
+    /// Deletes one version permanently. If it was the newest, the next one takes its place.
+    pub(crate) fn remove(
+        &self,
+        writes: &mut Writes,
+        version: &StoredVersion,
+        now: Time,
+    ) -> Result<()> {
+        writes.delete(version.key.clone());
+        Garbage::of_object(&version.value).enqueue(writes, now.garbage_due_ms)?;
+        if self.newest().is_some_and(|newest| newest.key == version.key)
+            && let Some(next) = self.noncurrent.iter().find(|next| next.key != version.key)
+            && !next.value.is_marker
+        {
+            writes.delete(next.key.clone());
+            writes.put(keys::object(self.path), &next.value)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a version at the position that its stamp gives it. A null version replaces the existing one,
+    /// which must be older, and is returned without being released.
+    pub(crate) fn insert(&self, writes: &mut Writes, object: &Object) -> Result<Option<&Object>> {
+        let replaced = self.null.as_ref().filter(|_| !object.is_versioned);
+        if let Some(replaced) = replaced {
+            writes.delete(replaced.key.clone());
+        }
+        let newer = self.newest().filter(|newest| newest.value.stamp > object.stamp);
+        if let Some(newest) = newer {
+            // Searches rely on the newest row changing whenever a version is added.
+            writes.put(newest.key.clone(), &newest.value)?;
+        } else if let Some(current) = &self.current
+            && replaced.is_none_or(|replaced| replaced.key != current.key)
+        {
+            writes.delete(current.key.clone());
+            writes.put(keys::version(self.path, current.value.stamp), &current.value)?;
+        }
+        match newer.is_some() || object.is_marker {
+            true => writes.put(keys::version(self.path, object.stamp), object)?,
+            false => writes.put(keys::object(self.path), object)?,
+        }
+        Ok(replaced.map(|replaced| &replaced.value))
+    }
+}

@@ -1,0 +1,150 @@
+//! The catalog's key space. No other file knows a prefix; `s3/FORMAT.md` lists them.
+//!
+//! Fields are separated by NUL, which no name contains, so that rows sort as S3 listings do.
+
+use dulse_shared::id::Fid;
+use md5::{Digest, Md5};
+
+use crate::error::{Error, Result};
+
+/// The kinds of rows, by the first byte of their keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[repr(u8)]
+pub(crate) enum Table {
+    AccessKeys = b'a',
+    Buckets = b'b',
+    Lease = b'd',
+    SealedBatches = b'e',
+    OpenBatches = b'f',
+    Holds = b'h',
+    Objects = b'o',
+    Parts = b'p',
+    Quarantine = b'q',
+    Status = b's',
+    Clock = b't',
+    Uploads = b'u',
+    Versions = b'v',
+    Garbage = b'x',
+    GarbageRetries = b'y',
+}
+
+impl Table {
+    /// The prefix of all its rows, and the key of the row in a table that has only one.
+    pub(crate) fn prefix(self) -> String {
+        self.key("")
+    }
+
+    pub(crate) fn key(self, name: impl std::fmt::Display) -> String {
+        format!("{}{name}", char::from(self as u8))
+    }
+
+    /// The prefix of one bucket's objects, versions or uploads.
+    pub(crate) fn in_bucket(self, bucket: &str) -> String {
+        self.key(format_args!("{bucket}\0"))
+    }
+
+    pub(crate) fn contains(self, key: &str) -> bool {
+        key.as_bytes().first() == Some(&(self as u8))
+    }
+}
+
+/// An object's bucket and key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ObjectPath<'a> {
+    pub(crate) bucket: &'a str,
+    pub(crate) key: &'a str,
+}
+
+impl<'a> ObjectPath<'a> {
+    /// The path in the key of an object, version or upload row.
+    pub(crate) fn of_row(row_key: &'a str) -> Self {
+        Self { bucket: field(row_key, 0), key: field(row_key, 1) }
+    }
+
+    pub(crate) fn validate(self) -> Result<()> {
+        match self.key.contains('\0') {
+            true => Err(Error::InvalidArgument("a key must not contain NUL")),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Quoted, because keys end up in logs and terminals.
+impl std::fmt::Display for ObjectPath<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.bucket.escape_debug(), self.key.escape_debug())
+    }
+}
+
+fn field(key: &str, index: usize) -> &str {
+    key.get(1..).and_then(|fields| fields.split('\0').nth(index)).unwrap_or_default()
+}
+
+/// The name in the key of a bucket or an access key.
+pub(crate) fn name_of(key: &str) -> &str {
+    field(key, 0)
+}
+
+pub(crate) fn bucket(name: &str) -> String {
+    Table::Buckets.key(name)
+}
+
+pub(crate) fn object(path: ObjectPath<'_>) -> String {
+    Table::Objects.in_bucket(path.bucket) + path.key
+}
+
+/// The prefix of an object's noncurrent versions and delete markers.
+pub(crate) fn versions(path: ObjectPath<'_>) -> String {
+    Table::Versions.in_bucket(path.bucket) + path.key + "\0"
+}
+
+pub(crate) fn version(path: ObjectPath<'_>, stamp: u64) -> String {
+    versions(path) + &version_id(stamp)
+}
+
+/// Inverted, so that the newest version sorts first.
+pub(crate) fn version_id(stamp: u64) -> String {
+    format!("{:016x}", !stamp)
+}
+
+pub(crate) fn upload(path: ObjectPath<'_>, id: &str) -> String {
+    Table::Uploads.in_bucket(path.bucket) + path.key + "\0" + id
+}
+
+pub(crate) fn upload_id_of(upload_key: &str) -> &str {
+    field(upload_key, 2)
+}
+
+/// The prefix of an upload's parts.
+pub(crate) fn parts(upload_id: &str) -> String {
+    Table::Parts.key(upload_id) + "\0"
+}
+
+pub(crate) fn part(upload_id: &str, number: u32) -> String {
+    format!("{}{number:05}", parts(upload_id))
+}
+
+/// The upload id and the part number.
+pub(crate) fn part_of(part_key: &str) -> (&str, u32) {
+    (field(part_key, 0), field(part_key, 1).parse().unwrap_or_default())
+}
+
+/// An entry of a garbage queue; `name` distinguishes entries that are due together.
+pub(crate) fn garbage(queue: Table, due_ms: u64, name: &str) -> String {
+    queue.key(format_args!("{due_ms:015}\0{name}"))
+}
+
+pub(crate) fn due_ms_of(garbage_key: &str) -> u64 {
+    field(garbage_key, 0).parse().unwrap_or(u64::MAX)
+}
+
+/// The hash keeps one object's needles together, in keys short enough to claim all in one commit.
+pub(crate) fn quarantine(path: ObjectPath<'_>, fid: Fid) -> String {
+    let hash = u128::from_be_bytes(Md5::digest(object(path)).into()) >> 64;
+    Table::Quarantine.key(format_args!("{hash:016x}\0{fid}"))
+}
+
+/// Whether two quarantine rows may belong to the same object.
+pub(crate) fn is_same_quarantine_group(one: &str, other: &str) -> bool {
+    field(one, 0) == field(other, 0)
+}

@@ -1,0 +1,227 @@
+//! Finding, editing and deleting object versions: the reads and commits around [`History`]'s transitions.
+
+use super::{
+    clock::Time,
+    codec,
+    history::{History, Preconditions, StoredVersion},
+    keys::{self, ObjectPath},
+    object_lock::{self, Governance},
+    rows::{Bucket, NULL_VERSION, Object, ObjectMetadata},
+    store::Store,
+    transaction::Transaction,
+    walk::Walk,
+};
+use crate::error::{Error, Result};
+
+/// The transition that a history is read for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Adding a version or a delete marker.
+    Put,
+    /// Inserting a null version, whatever the bucket's versioning state.
+    InsertNull,
+    Remove,
+}
+
+pub(crate) async fn read_history<'a>(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'a>,
+    purpose: Purpose,
+) -> Result<History<'a>> {
+    let mut history =
+        read_newest(txn, path, if purpose == Purpose::Remove { 2 } else { 1 }).await?;
+    if purpose == Purpose::InsertNull
+        || (purpose == Purpose::Put && !history.is_versioning_enabled())
+    {
+        history.null = scan_history(txn, &history, &is_null).await?;
+    }
+    Ok(history)
+}
+
+/// The bucket, and the newest `count` versions of a key.
+async fn read_newest<'a>(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'a>,
+    count: usize,
+) -> Result<History<'a>> {
+    path.validate()?;
+    let [bucket, current] = txn.lookup([keys::bucket(path.bucket), keys::object(path)]).await?;
+    let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
+    let current = current.decode()?;
+    let noncurrent = match bucket.versioning {
+        Some(_) => txn.first(keys::versions(path), count - usize::from(current.is_some())).await?,
+        None => Vec::new(),
+    };
+    Ok(History { path, bucket, current, noncurrent, null: None })
+}
+
+type Predicate<'a> = dyn Fn(&Object) -> bool + Sync + 'a;
+
+fn is_null(object: &Object) -> bool {
+    !object.is_versioned
+}
+
+/// A miss holds if the transaction commits: while the newest row is unchanged, no version is added or moves
+/// between the two tables.
+async fn scan_history(
+    txn: &mut Transaction<'_>,
+    history: &History<'_>,
+    matches: &Predicate<'_>,
+) -> Result<Option<StoredVersion>> {
+    let current = history.current.as_ref().filter(|current| matches(&current.value));
+    if current.is_some() || history.bucket.versioning.is_none() {
+        return Ok(current.cloned());
+    }
+    scan_noncurrent(txn, history.path, matches).await
+}
+
+async fn scan_noncurrent(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'_>,
+    matches: &Predicate<'_>,
+) -> Result<Option<StoredVersion>> {
+    let mut walk = Walk::new(txn.catalog, keys::versions(path));
+    while let Some(version) = walk.next().await? {
+        if matches(&version.value) {
+            txn.require(&version);
+            return Ok(Some(version));
+        }
+    }
+    Ok(None)
+}
+
+/// The version that `matches`, probably the one with `stamp`. A miss is exact even while versions move, and
+/// even if the bucket's row is lost.
+pub(crate) async fn search(
+    store: &Store,
+    path: ObjectPath<'_>,
+    stamp: u64,
+    matches: &Predicate<'_>,
+) -> Result<Option<StoredVersion>> {
+    let mut txn = store.begin();
+    loop {
+        let keys = [keys::bucket(path.bucket), keys::object(path), keys::version(path, stamp)];
+        let [bucket, current, likely] = txn.lookup(keys).await?;
+        let mut known = current.decode()?.into_iter().chain(likely.decode()?);
+        let found = known.find(|version| matches(&version.value));
+        let bucket = bucket.decode::<Bucket>()?;
+        if found.is_some() || bucket.is_some_and(|bucket| bucket.value.versioning.is_none()) {
+            return Ok(found);
+        }
+        txn.first::<Object>(keys::versions(path), usize::from(current.row.is_none())).await?;
+        let found = scan_noncurrent(&mut txn, path, matches).await?;
+        if found.is_some() || txn.commit().await? {
+            return Ok(found);
+        }
+    }
+}
+
+/// The version or delete marker with this id.
+pub(crate) async fn find_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+) -> Result<Option<StoredVersion>> {
+    path.validate()?;
+    let is_stamp = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !is_stamp && id != NULL_VERSION {
+        return Err(Error::InvalidArgument("invalid version id"));
+    }
+    let keys = [keys::bucket(path.bucket), keys::object(path), keys::versions(path) + id];
+    let [bucket, current, noncurrent] = codec::lookup(store.catalog(), keys).await?;
+    bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?;
+    let mut candidates = current.decode::<Object>()?.into_iter().chain(noncurrent.decode()?);
+    match candidates.find(|version| version.value.version() == id) {
+        None if id == NULL_VERSION => search(store, path, 0, &is_null).await,
+        found => Ok(found),
+    }
+}
+
+/// The version with this id, or the current one. Never a delete marker.
+pub(crate) async fn find(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+) -> Result<StoredVersion> {
+    let Some(id) = id else {
+        let History { current, noncurrent, .. } = read_newest(&mut store.begin(), path, 1).await?;
+        let marker = noncurrent.first().filter(|newest| newest.value.is_marker);
+        return current.ok_or_else(|| Error::NoSuchKey {
+            delete_marker: marker.map(|marker| marker.value.version()),
+        });
+    };
+    match find_version(store, path, id).await? {
+        None => Err(Error::NoSuchVersion),
+        Some(version) if version.value.is_marker => Err(Error::DeleteMarker(id.to_owned())),
+        Some(version) => Ok(version),
+    }
+}
+
+/// Deletes the current version, and returns the delete marker if one was added.
+pub(crate) async fn delete(
+    store: &Store,
+    path: ObjectPath<'_>,
+    preconditions: &Preconditions,
+) -> Result<Option<Object>> {
+    let mut txn = store.begin();
+    loop {
+        let history = read_history(&mut txn, path, Purpose::Put).await?;
+        preconditions.check(history.current.as_ref())?;
+        let marker = history.delete(&mut txn.writes, store.now().await?)?;
+        if txn.writes.is_empty() || txn.commit().await? {
+            return Ok(marker);
+        }
+    }
+}
+
+/// Deletes a version permanently, and returns it if it existed.
+pub(crate) async fn delete_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+    preconditions: &Preconditions,
+    governance: Governance,
+) -> Result<Option<Object>> {
+    let mut txn = store.begin();
+    loop {
+        let Some(version) = find_version(store, path, id).await? else { return Ok(None) };
+        preconditions.check(Some(&version))?;
+        stage_removal(&mut txn, &version, governance, store.now().await?).await?;
+        if txn.commit().await? {
+            return Ok(Some(version.value));
+        }
+    }
+}
+
+/// Adds the permanent deletion of a version to a transaction, unless object lock forbids it.
+pub(crate) async fn stage_removal(
+    txn: &mut Transaction<'_>,
+    version: &StoredVersion,
+    governance: Governance,
+    now: Time,
+) -> Result<()> {
+    object_lock::check_deletable(&version.value.metadata, governance, now)?;
+    txn.require(version);
+    let history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
+    history.remove(&mut txn.writes, version, now)
+}
+
+/// Changes the metadata of a version, and returns the result.
+pub(crate) async fn edit(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+    change: impl Fn(&mut ObjectMetadata) -> Result<()>,
+) -> Result<Object> {
+    let mut txn = store.begin();
+    loop {
+        let version = find(store, path, id).await?;
+        let mut object = version.value.clone();
+        change(&mut object.metadata)?;
+        txn.require(&version);
+        txn.writes.put(version.key, &object)?;
+        if object == version.value || txn.commit().await? {
+            return Ok(object);
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! The rows that describe buckets, objects and multipart uploads. Their serialized names are a stored format.
+
+use std::collections::BTreeMap;
+
+use dulse_shared::id::Fid;
+use serde::{Deserialize, Serialize};
+
+use super::{codec::RowValue, keys};
+use crate::error::{Error, Result};
+
+/// The id of a version that was stored while versioning was not enabled.
+pub(crate) const NULL_VERSION: &str = "null";
+
+/// Base64 checksums by algorithm. A composite checksum ends with `-` and the number of parts.
+pub(crate) type Checksums = BTreeMap<String, String>;
+pub(crate) type Tags = BTreeMap<String, String>;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Bucket {
+    #[serde(rename = "made_ms")]
+    pub(crate) created_ms: u64,
+    /// The access key that created it.
+    pub(crate) owner: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) acl: Acl,
+    /// None if versioning was never enabled; the bucket then has no version rows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) versioning: Option<Versioning>,
+    /// Configurations in S3's XML, by the name of their root element.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) settings: BTreeMap<String, String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Versioning {
+    Enabled,
+    Suspended,
+}
+
+/// A version of an object, or a delete marker.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Object {
+    /// Nanoseconds since 1970, raised at commit if needed so that it orders the versions of a key.
+    pub(crate) stamp: u64,
+    /// The stamp in its needles' records, which never changes. Format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) id: Option<u64>,
+    /// Whether the stamp gives its version id; otherwise it is the null version.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_versioned: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) is_marker: bool,
+    /// Its needles in order. Those of a multipart object are manifests of the parts' needles.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) data: Vec<Piece>,
+    pub(crate) size: u64,
+    pub(crate) etag: String,
+    #[serde(rename = "sums", default, skip_serializing_if = "is_default")]
+    pub(crate) checksums: Checksums,
+    #[serde(rename = "about")]
+    pub(crate) metadata: ObjectMetadata,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) upload: Option<CompletedUpload>,
+}
+
+/// What listings show of an object: the head of its row.
+pub(crate) struct ObjectSummary<'a> {
+    pub(crate) stamp: u64,
+    pub(crate) size: u64,
+    pub(crate) etag: &'a str,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ObjectMetadata {
+    /// Stored HTTP headers, such as `content-type`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) headers: BTreeMap<String, String>,
+    #[serde(rename = "metadata", default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) user_defined: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) tags: Tags,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) retention: Option<Retention>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) acl: Acl,
+    #[serde(rename = "is_held", default, skip_serializing_if = "is_default")]
+    pub(crate) has_legal_hold: bool,
+}
+
+/// A canned ACL.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Acl {
+    #[default]
+    Private,
+    AuthenticatedRead,
+    PublicRead,
+    PublicReadWrite,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Retention {
+    pub(crate) until_ms: u64,
+    /// COMPLIANCE mode; otherwise GOVERNANCE, which can be bypassed.
+    #[serde(rename = "is_strict")]
+    pub(crate) is_compliance: bool,
+}
+
+/// A needle, and how many of the object's bytes it serves.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Piece {
+    pub(crate) fid: Fid,
+    pub(crate) size: u64,
+}
+
+/// The multipart upload that created an object. Its part rows live as long as the object.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CompletedUpload {
+    pub(crate) id: String,
+    pub(crate) count: u32,
+}
+
+/// A multipart upload in progress.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Upload {
+    #[serde(rename = "begun_ms")]
+    pub(crate) initiated_ms: u64,
+    #[serde(rename = "by")]
+    pub(crate) initiator: String,
+    #[serde(rename = "about")]
+    pub(crate) metadata: ObjectMetadata,
+    /// The checksum algorithm, and whether the object's checksum is composite.
+    #[serde(rename = "sum", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) checksum: Option<(String, bool)>,
+    /// The attempt that is completing it. No part changes meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) closed_by: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Part {
+    pub(crate) stored_ms: u64,
+    pub(crate) data: Vec<Piece>,
+    pub(crate) size: u64,
+    pub(crate) etag: String,
+    #[serde(rename = "sums", default, skip_serializing_if = "is_default")]
+    pub(crate) checksums: Checksums,
+}
+
+impl RowValue for Bucket {}
+impl RowValue for Upload {}
+impl RowValue for Part {}
+
+impl RowValue for Object {
+    const NEWEST_FORMAT: u32 = 2;
+
+    fn format(&self) -> u32 {
+        if self.id.is_some() { 2 } else { 1 }
+    }
+
+    fn head(&self) -> Option<String> {
+        Some(format!("{} {} {}", self.stamp, self.size, self.etag))
+    }
+}
+
+impl<'a> ObjectSummary<'a> {
+    pub(crate) fn parse(head: &'a str) -> Result<Self> {
+        let mut words = head.splitn(3, ' ');
+        let mut number = || words.next()?.parse().ok();
+        let (stamp, size) = (number(), number());
+        match (stamp, size, words.next()) {
+            (Some(stamp), Some(size), Some(etag)) => Ok(Self { stamp, size, etag }),
+            _ => Err(Error::Corrupt(format!("a catalog row has the invalid head {head:?}"))),
+        }
+    }
+}
+
+impl Object {
+    /// Its version id, `null` included.
+    pub(crate) fn version(&self) -> String {
+        self.version_id().unwrap_or_else(|| NULL_VERSION.to_owned())
+    }
+
+    /// Its version id, unless it is the null version.
+    pub(crate) fn version_id(&self) -> Option<String> {
+        self.is_versioned.then(|| keys::version_id(self.stamp))
+    }
+
+    pub(crate) fn is_from_upload(&self, upload_id: &str) -> bool {
+        self.upload.as_ref().is_some_and(|upload| upload.id == upload_id)
+    }
+
+    pub(crate) fn stored_ms(&self) -> u64 {
+        self.stamp / 1_000_000
+    }
+}
+
+pub(crate) fn fids(data: &[Piece]) -> Vec<Fid> {
+    data.iter().map(|piece| piece.fid).collect()
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

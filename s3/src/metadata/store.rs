@@ -1,0 +1,134 @@
+//! A gateway's handle on the catalog, with the other inputs of its decisions: time, feature level, randomness.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_catalog::{Catalog, FeatureLevel};
+use dulse_shared::clock::Clock;
+use parking_lot::Mutex;
+use rand::{RngExt, rngs::StdRng};
+
+use super::{
+    clock::{ClockRow, Time, TrustedClock},
+    keys::Table,
+    transaction::Transaction,
+    walk::Walk,
+};
+use crate::error::{Error, Result};
+
+pub(crate) struct Store {
+    catalog: Arc<dyn Catalog>,
+    pub(crate) clock: Clock,
+    /// How long a released needle is kept.
+    pub(crate) gc_grace: Duration,
+    machine: String,
+    /// None until the persisted time was read.
+    trusted: Mutex<Option<TrustedClock>>,
+    feature_level: AtomicU32,
+    random: Mutex<StdRng>,
+}
+
+impl Store {
+    /// Gateways that share a clock must have the same `machine`.
+    pub(crate) fn new(
+        catalog: Arc<dyn Catalog>,
+        clock: Clock,
+        machine: String,
+        gc_grace: Duration,
+        random: StdRng,
+    ) -> Self {
+        Self {
+            catalog,
+            clock,
+            gc_grace,
+            machine,
+            trusted: Mutex::default(),
+            feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
+            random: Mutex::new(random),
+        }
+    }
+
+    pub(crate) fn catalog(&self) -> &dyn Catalog {
+        &*self.catalog
+    }
+
+    pub(crate) fn begin(&self) -> Transaction<'_> {
+        Transaction::new(self.catalog())
+    }
+
+    pub(crate) fn walk(&self, prefix: String) -> Walk<'_> {
+        Walk::new(self.catalog(), prefix)
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.random.lock().random()
+    }
+
+    /// Whether the cluster was at `level` when it was last asked.
+    pub(crate) fn has_level(&self, level: FeatureLevel) -> bool {
+        self.feature_level.load(Ordering::Relaxed) >= level.0
+    }
+
+    /// The id for the row of an object whose needle records have `stamp`, if rows may have one yet.
+    pub(crate) fn object_id(&self, stamp: u64) -> Option<u64> {
+        self.has_level(FeatureLevel::PROTECTED_S3).then_some(stamp)
+    }
+
+    /// The time. Only the first call reads the catalog.
+    pub(crate) async fn now(&self) -> Result<Time> {
+        if self.trusted.lock().is_none() {
+            self.observe(&mut self.begin()).await?;
+        }
+        let now = self.clock.read();
+        let trusted_ms = self.trusted.lock().as_ref().map(|clock| clock.trusted_ms(now));
+        let trusted_ms = trusted_ms.ok_or_else(|| Error::internal("trusted time is unknown"))?;
+        let garbage_due_ms = trusted_ms.saturating_add(self.gc_grace.as_millis() as u64);
+        Ok(Time { trusted_ms, wall_ns: now.wall_ns, garbage_due_ms })
+    }
+
+    /// Whether trusted time may still leap over the downtime before this run.
+    pub(crate) fn is_clock_starting(&self) -> bool {
+        self.trusted.lock().as_ref().is_none_or(TrustedClock::is_starting)
+    }
+
+    /// Catches up with the feature level and the persisted time, and advances the latter.
+    pub(crate) async fn synchronize(&self) -> Result<()> {
+        let mut txn = self.begin();
+        if let Some(next) = self.observe(&mut txn).await? {
+            txn.writes.put(Table::Clock.prefix(), &next)?;
+            // On a conflict another gateway has advanced it.
+            txn.commit().await?;
+        }
+        Ok(())
+    }
+
+    async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
+        if !self.has_level(FeatureLevel::HIGHEST) {
+            self.feature_level.fetch_max(self.catalog.feature_level().await?.0, Ordering::Relaxed);
+        }
+        let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
+        let (mut trusted, now) = (self.trusted.lock(), self.clock.read());
+        let start = || TrustedClock::new(self.machine.clone(), row.as_ref(), now);
+        Ok(trusted.get_or_insert_with(start).observe(row.as_ref(), now))
+    }
+
+    /// Sets trusted time to this machine's wall clock.
+    pub(crate) async fn confirm_clock(&self) -> Result<()> {
+        let mut txn = self.begin();
+        loop {
+            let previous = txn.get::<ClockRow>(Table::Clock.prefix()).await?;
+            let wall_ms = self.clock.wall_ns() / 1_000_000;
+            let epoch = previous.map_or(0, |row| row.value.epoch) + 1;
+            let row = ClockRow { trusted_ms: wall_ms, wall_ms, machine: String::new(), epoch };
+            txn.writes.put(Table::Clock.prefix(), &row)?;
+            if txn.commit().await? {
+                return Ok(());
+            }
+        }
+    }
+}

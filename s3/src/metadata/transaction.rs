@@ -1,0 +1,134 @@
+//! The only path by which S3 changes the catalog.
+//!
+//! Whatever a transaction reads becomes a condition of its commit, absences included, so a decision is
+//! applied only to the state that it was made on. Only a conflict is retried, with fresh reads. A commit
+//! whose outcome is unknown is never sent again.
+
+use std::{collections::BTreeMap, mem, sync::Arc};
+
+use dulse_catalog::{Catalog, Commit, CommitOutcome};
+use dulse_shared::wire::behind_all;
+
+use super::{
+    codec::{self, Lookup, RowValue, Stored},
+    walk::Walk,
+};
+use crate::error::{Error, Result};
+
+/// Attempts while other writers keep changing the same rows.
+const MAX_ATTEMPTS: usize = 100;
+
+/// Rows to write and delete. The last change of a key wins.
+#[derive(Default, Debug)]
+pub(crate) struct Writes(BTreeMap<String, Option<Arc<str>>>);
+
+impl Writes {
+    pub(crate) fn put(&mut self, key: String, value: &impl RowValue) -> Result<()> {
+        self.0.insert(key, Some(codec::encode(value)?));
+        Ok(())
+    }
+
+    pub(crate) fn delete(&mut self, key: String) {
+        self.0.insert(key, None);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// An optimistic transaction: read, decide, commit, and start over on a conflict.
+pub(crate) struct Transaction<'a> {
+    pub(crate) catalog: &'a dyn Catalog,
+    pub(crate) writes: Writes,
+    conditions: Commit,
+    conflicts: usize,
+}
+
+impl<'a> Transaction<'a> {
+    pub(crate) fn new(catalog: &'a dyn Catalog) -> Self {
+        Self { catalog, writes: Writes::default(), conditions: Commit::default(), conflicts: 0 }
+    }
+
+    pub(crate) async fn lookup<const N: usize>(
+        &mut self,
+        keys: [String; N],
+    ) -> Result<[Lookup; N]> {
+        let found = codec::lookup(self.catalog, keys).await?;
+        for Lookup { key, row } in &found {
+            self.conditions.expect.push((key.clone(), row.as_ref().map_or(0, |row| row.revision)));
+        }
+        Ok(found)
+    }
+
+    pub(crate) async fn get<T: RowValue>(&mut self, key: String) -> Result<Option<Stored<T>>> {
+        let [found] = self.lookup([key]).await?;
+        found.decode()
+    }
+
+    /// The first `count` rows with a prefix. The gaps around them become conditions too.
+    pub(crate) async fn first<T: RowValue>(
+        &mut self,
+        prefix: String,
+        count: usize,
+    ) -> Result<Vec<Stored<T>>> {
+        let end = behind_all(&prefix).unwrap_or_default();
+        let rows = Walk::new(self.catalog, prefix.clone()).page_size(count).take(count).await?;
+        let mut gap_start = prefix;
+        for row in &rows {
+            self.require(row);
+            self.conditions.expect_none.push((gap_start, row.key.clone()));
+            gap_start = format!("{}\0", row.key);
+        }
+        if rows.len() < count {
+            self.conditions.expect_none.push((gap_start, end));
+        }
+        Ok(rows)
+    }
+
+    /// Makes the commit depend on a row that was read outside this transaction.
+    pub(crate) fn require<T>(&mut self, row: &Stored<T>) {
+        let is_known =
+            |(key, revision): &(String, u64)| *revision == row.revision && *key == row.key;
+        if !self.conditions.expect.iter().any(is_known) {
+            self.conditions.expect.push((row.key.clone(), row.revision));
+        }
+    }
+
+    pub(crate) fn require_absent(&mut self, key: String) {
+        self.conditions.expect.push((key, 0));
+    }
+
+    /// Deletes a row, provided that it is unchanged.
+    pub(crate) fn claim<T>(&mut self, row: &Stored<T>) {
+        self.require(row);
+        self.writes.delete(row.key.clone());
+    }
+
+    /// Returns whether the commit was applied, and leaves the transaction empty for the next attempt.
+    pub(crate) async fn commit(&mut self) -> Result<bool> {
+        let rows = mem::take(&mut self.writes).0.into_iter().collect();
+        let commit = Commit { rows, ..mem::take(&mut self.conditions) };
+        match self.catalog.commit(&commit).await? {
+            CommitOutcome::Committed => Ok(true),
+            CommitOutcome::Conflict => {
+                self.conflicts += 1;
+                if self.conflicts < MAX_ATTEMPTS { Ok(false) } else { Err(Error::Contention) }
+            }
+            CommitOutcome::Unknown(problem) if commit.rows.is_empty() => Err(problem.into()),
+            CommitOutcome::Unknown(problem) => match self.is_visible(&commit).await {
+                true => Ok(true),
+                false => Err(Error::OutcomeUnknown(problem)),
+            },
+        }
+    }
+
+    /// Whether the catalog shows every write of a commit. If not, the outcome is still unknown.
+    async fn is_visible(&self, commit: &Commit) -> bool {
+        let keys: Vec<String> = commit.rows.iter().map(|(key, _)| key.clone()).collect();
+        self.catalog.get(&keys).await.is_ok_and(|found| {
+            let found = found.iter().map(|row| row.as_ref().map(|row| &row.value));
+            found.eq(commit.rows.iter().map(|(_, value)| value.as_ref()))
+        })
+    }
+}

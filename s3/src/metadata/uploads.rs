@@ -1,0 +1,101 @@
+//! The rows of multipart uploads and their parts.
+//!
+//! Every commit that changes a part depends on its upload's row, so closing or deleting that row freezes
+//! the parts.
+
+use std::collections::BTreeMap;
+
+use super::{
+    clock::Time,
+    codec::{self, Stored},
+    garbage::Garbage,
+    keys::{self, ObjectPath},
+    object_lock,
+    rows::{Bucket, Part, Upload},
+    store::Store,
+    transaction::Transaction,
+};
+use crate::error::{Error, Result};
+
+/// `closed_by` of an upload that a rebuild is assembling.
+pub(crate) const CLOSED_BY_REBUILD: Option<u64> = Some(0);
+
+/// Parts by number.
+pub(crate) type Parts = BTreeMap<u32, Part>;
+
+/// Starts an upload now, and returns its id.
+pub(crate) async fn create(store: &Store, path: ObjectPath<'_>, upload: Upload) -> Result<String> {
+    path.validate()?;
+    let now = store.now().await?;
+    let upload = Upload { initiated_ms: now.latest_ms(), ..upload };
+    let id = format!("{:016x}{:016x}", store.random(), store.random());
+    let mut txn = store.begin();
+    loop {
+        let bucket =
+            txn.get::<Bucket>(keys::bucket(path.bucket)).await?.ok_or(Error::NoSuchBucket)?;
+        object_lock::apply_default(&bucket.value, &upload.metadata, now)?;
+        object_lock::require_future(upload.metadata.retention, now)?;
+        txn.writes.put(keys::upload(path, &id), &upload)?;
+        if txn.commit().await? {
+            return Ok(id);
+        }
+    }
+}
+
+pub(crate) async fn find(store: &Store, path: ObjectPath<'_>, id: &str) -> Result<Stored<Upload>> {
+    codec::get(store.catalog(), keys::upload(path, id)).await?.ok_or(Error::NoSuchUpload)
+}
+
+pub(crate) async fn parts(store: &Store, id: &str) -> Result<Parts> {
+    let rows = store.walk(keys::parts(id)).all::<Part>().await?;
+    Ok(rows.into_iter().map(|row| (keys::part_of(&row.key).1, row.value)).collect())
+}
+
+pub(crate) async fn abort(store: &Store, path: ObjectPath<'_>, id: &str) -> Result<()> {
+    let mut txn = store.begin();
+    loop {
+        let [bucket, upload] =
+            txn.lookup([keys::bucket(path.bucket), keys::upload(path, id)]).await?;
+        let missing = if bucket.row.is_some() { Error::NoSuchUpload } else { Error::NoSuchBucket };
+        let upload = upload.decode()?.ok_or(missing)?;
+        stage_abort(&mut txn, &upload, store.now().await?)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
+/// Nobody can be reading the parts, so they get no grace period.
+pub(crate) fn stage_abort(
+    txn: &mut Transaction<'_>,
+    upload: &Stored<Upload>,
+    now: Time,
+) -> Result<()> {
+    txn.claim(upload);
+    let upload = Some(keys::upload_id_of(&upload.key).to_owned());
+    Garbage { upload, ..Garbage::default() }.enqueue(&mut txn.writes, now.trusted_ms)
+}
+
+/// Freezes the parts for one attempt at completion, which supersedes any earlier attempt.
+pub(crate) async fn close(store: &Store, path: ObjectPath<'_>, id: &str) -> Result<Stored<Upload>> {
+    let closed_by = Some(store.random().max(1));
+    let mut txn = store.begin();
+    loop {
+        let upload = find(store, path, id).await?;
+        txn.require(&upload);
+        txn.writes.put(upload.key, &Upload { closed_by, ..upload.value })?;
+        if txn.commit().await? {
+            break;
+        }
+    }
+    let closed = find(store, path, id).await?;
+    if closed.value.closed_by == closed_by { Ok(closed) } else { Err(Error::CompletionSuperseded) }
+}
+
+/// Accepts parts again, unless the upload was completed or closed by another attempt meanwhile.
+pub(crate) async fn reopen(store: &Store, closed: Stored<Upload>) -> Result<()> {
+    let mut txn = store.begin();
+    txn.require(&closed);
+    txn.writes.put(closed.key, &Upload { closed_by: None, ..closed.value })?;
+    txn.commit().await.map(drop)
+}

@@ -1,0 +1,111 @@
+//! XML documents as plain trees, in which no text is lost: bucket settings and request bodies.
+
+use quick_xml::{
+    Reader,
+    escape::{escape, resolve_xml_entity},
+    events::{BytesRef, Event},
+};
+
+/// S3's deepest document has six levels.
+const MAX_DEPTH: usize = 16;
+/// Enough for 10,000 parts with all their checksums.
+const MAX_ELEMENTS: usize = 200_000;
+
+/// An element without its attributes.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Element {
+    pub(crate) name: String,
+    /// All text directly inside it, with references and CDATA sections resolved.
+    pub(crate) text: String,
+    pub(crate) children: Vec<Element>,
+}
+
+impl Element {
+    /// The root element of a document.
+    pub(crate) fn parse(document: &[u8]) -> Result<Self, String> {
+        let mut reader = Reader::from_reader(document);
+        reader.config_mut().expand_empty_elements = true;
+        let (mut ancestors, mut current, mut count) = (Vec::new(), Self::default(), 0);
+        loop {
+            match reader.read_event().map_err(|error| error.to_string())? {
+                Event::Start(start) => {
+                    count += 1;
+                    if ancestors.len() == MAX_DEPTH || count > MAX_ELEMENTS {
+                        return Err(format!(
+                            "more than {MAX_DEPTH} levels or {MAX_ELEMENTS} elements"
+                        ));
+                    }
+                    let name = utf8(start.name().as_ref())?.to_owned();
+                    ancestors
+                        .push(std::mem::replace(&mut current, Self { name, ..Self::default() }));
+                }
+                Event::End(_) => {
+                    let parent = ancestors.pop().ok_or("unexpected end tag")?;
+                    let child = std::mem::replace(&mut current, parent);
+                    if ancestors.is_empty() {
+                        return Ok(child);
+                    }
+                    current.children.push(child);
+                }
+                Event::Text(text) => current.text += utf8(&text)?,
+                Event::CData(text) => current.text += utf8(&text)?,
+                Event::GeneralRef(reference) => current.text += &resolve(&reference)?,
+                Event::Eof => return Err("the document is incomplete".to_owned()),
+                _ => {}
+            }
+        }
+    }
+
+    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
+        self.children.iter().find(|child| child.name == name)
+    }
+
+    pub(crate) fn text_of(&self, name: &str) -> Option<&str> {
+        self.child(name).map(|child| &*child.text)
+    }
+
+    /// The parsed text of a child, if there is one.
+    pub(crate) fn value<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
+        self.text_of(name)
+            .map(|text| text.parse().map_err(|_| format!("invalid {name}")))
+            .transpose()
+    }
+
+    /// The element as a document with nothing but tags and escaped text.
+    pub(crate) fn to_xml(&self) -> String {
+        let children: String = self.children.iter().map(Self::to_xml).collect();
+        format!("<{0}>{1}{children}</{0}>", self.name, escape(&self.text))
+    }
+}
+
+fn resolve(reference: &BytesRef<'_>) -> Result<String, String> {
+    if let Some(char) = reference.resolve_char_ref().map_err(|error| error.to_string())? {
+        return Ok(char.into());
+    }
+    Ok(resolve_xml_entity(utf8(reference)?).ok_or("unknown entity")?.to_owned())
+}
+
+fn utf8(bytes: &[u8]) -> Result<&str, String> {
+    std::str::from_utf8(bytes).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_text_is_kept() {
+        let root = Element::parse(b"<A><B> a&amp;&#x42;<![CDATA[<c>]]><!-- d --> </B><C/></A>");
+        let root = root.unwrap();
+        assert_eq!(root.children[0].text, " a&B<c> ");
+        assert_eq!(Element::parse(root.to_xml().as_bytes()), Ok(root));
+    }
+
+    #[test]
+    fn invalid_and_oversized_documents_are_refused() {
+        let deep = "<A>".repeat(17) + &"</A>".repeat(17);
+        for document in ["", "<A>", "<A></B>", "<A>&x;</A>", &deep] {
+            assert!(Element::parse(document.as_bytes()).is_err(), "{document}");
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! What backup and restore need to know about the catalog: a hold on garbage collection, the needles that
+//! an export references, and the rows to restore.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use dulse_catalog::Catalog;
+use dulse_shared::{
+    id::Fid,
+    wire::{Code, Problem, behind_all},
+};
+
+pub use crate::metadata::restore::RESTORE_KEY;
+use crate::{
+    error::Result,
+    metadata::{
+        codec,
+        garbage::{Garbage, QUEUES},
+        holds::Hold,
+        keys::{self, Table},
+        rows::{Object, Part, fids},
+        transaction::Transaction,
+        walk::Walk,
+    },
+};
+
+/// Attempts to reach the catalog when a hold ends, so that one election does not fail a whole backup.
+const RELEASE_ATTEMPTS: usize = 10;
+
+/// While it is held, no needle that the catalog referenced at or after its start is deleted.
+pub struct GcHold {
+    catalog: Arc<dyn Catalog>,
+    key: String,
+}
+
+impl GcHold {
+    /// How often [`Self::renew`] must be called.
+    pub const RENEW_INTERVAL: Duration = Duration::from_secs(5);
+
+    /// Takes a new hold.
+    pub async fn acquire(catalog: Arc<dyn Catalog>) -> Result<Self, Problem> {
+        Self::acquire_as(catalog, rand::random()).await
+    }
+
+    pub(crate) async fn acquire_as(
+        catalog: Arc<dyn Catalog>,
+        holder: u64,
+    ) -> Result<Self, Problem> {
+        let key = Hold::key(holder);
+        let mut txn = Transaction::new(&*catalog);
+        txn.writes.put(key.clone(), &Hold::Everything)?;
+        txn.commit().await?;
+        Ok(Self { catalog, key })
+    }
+
+    /// Fails only if the hold is known to be lost.
+    pub async fn renew(&self) -> Result<(), Problem> {
+        match self.touch().await {
+            Ok(true) => {}
+            Ok(false) => return Err(lost()),
+            Err(error) => tracing::warn!("renewing the hold on garbage collection failed: {error}"),
+        }
+        Ok(())
+    }
+
+    /// Ends the hold. Succeeds only if it was in force throughout: a lapsed hold's row never returns.
+    pub async fn release(&self) -> Result<(), Problem> {
+        let mut attempts = 1;
+        loop {
+            match self.touch().await {
+                Ok(true) => break,
+                Ok(false) => return Err(lost()),
+                Err(error) if attempts == RELEASE_ATTEMPTS => return Err(error.into()),
+                Err(_) => attempts += 1,
+            }
+        }
+        let mut txn = Transaction::new(&*self.catalog);
+        txn.writes.delete(self.key.clone());
+        if let Err(error) = txn.commit().await {
+            tracing::warn!(
+                "releasing the hold on garbage collection failed; it will lapse: {error}"
+            );
+        }
+        Ok(())
+    }
+
+    /// Rewrites the row, and returns whether it still existed.
+    async fn touch(&self) -> Result<bool> {
+        let mut txn = Transaction::new(&*self.catalog);
+        while txn.get::<Hold>(self.key.clone()).await?.is_some() {
+            txn.writes.put(self.key.clone(), &Hold::Everything)?;
+            if txn.commit().await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+fn lost() -> Problem {
+    Problem::new(Code::Conflict, "the hold on garbage collection was lost")
+}
+
+/// Finds the needles that an export of the catalog needs.
+#[derive(Default)]
+pub struct References {
+    /// The parts' needles by upload, until the garbage rows have shown which uploads are dead.
+    parts: BTreeMap<String, Vec<Fid>>,
+}
+
+impl References {
+    /// Takes the next row in key order, and returns needles that are now known to be needed.
+    pub fn add(&mut self, key: &str, value: &str) -> Result<Vec<Fid>, Problem> {
+        if Table::Objects.contains(key) || Table::Versions.contains(key) {
+            return Ok(fids(&codec::decode::<Object>(key, value)?.data));
+        }
+        if Table::Parts.contains(key) {
+            let needles = fids(&codec::decode::<Part>(key, value)?.data);
+            self.parts.entry(keys::part_of(key).0.to_owned()).or_default().extend(needles);
+        } else if QUEUES.iter().any(|queue| queue.contains(key))
+            && let Some(upload_id) = codec::decode::<Garbage>(key, value)?.upload
+        {
+            self.parts.remove(&upload_id);
+        }
+        Ok(Vec::new())
+    }
+
+    /// The remaining needles, after the last row.
+    pub fn finish(self) -> Vec<Fid> {
+        self.parts.into_values().flatten().collect()
+    }
+}
+
+/// When a row is restored.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum RestorePhase {
+    /// First, while no request or lifecycle rule can reach it.
+    Contents,
+    /// Last: a bucket's row makes its contents visible.
+    Buckets,
+}
+
+/// None for a row that describes the running cluster rather than its data.
+pub fn restore_phase(key: &str) -> Option<RestorePhase> {
+    use Table::{Buckets, Clock, Holds, Lease, OpenBatches, SealedBatches, Status};
+    let is_transient = [Clock, Holds, Lease, OpenBatches, SealedBatches, Status]
+        .iter()
+        .any(|table| table.contains(key));
+    if is_transient || key.starts_with(RESTORE_KEY) {
+        return None;
+    }
+    Some(if Buckets.contains(key) { RestorePhase::Buckets } else { RestorePhase::Contents })
+}
+
+/// Whether a catalog has no buckets, objects or uploads.
+pub async fn is_catalog_empty(catalog: &dyn Catalog) -> Result<bool, Problem> {
+    for table in [Table::Buckets, Table::Objects, Table::Versions, Table::Uploads] {
+        if Walk::new(catalog, table.prefix()).page_size(1).peek().await?.is_some() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// The half-open key range of all access keys.
+pub fn access_key_range() -> (String, String) {
+    range(Table::AccessKeys)
+}
+
+/// The half-open key range of all buckets.
+pub fn bucket_range() -> (String, String) {
+    range(Table::Buckets)
+}
+
+fn range(table: Table) -> (String, String) {
+    (table.prefix(), behind_all(&table.prefix()).unwrap_or_default())
+}

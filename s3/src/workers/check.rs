@@ -1,0 +1,96 @@
+//! Checks that every object and part has its needles, and that those say the same.
+
+use std::sync::Arc;
+
+use dulse_catalog::Row;
+
+use super::references::filter_map;
+use crate::{
+    data::{record::Record, storage::Storage},
+    error::Result,
+    metadata::{
+        codec, garbage,
+        keys::{self, ObjectPath, Table},
+        rows::{Object, Part, Piece},
+        uploads,
+    },
+};
+
+const PAGE_ROWS: usize = 200;
+
+/// Reports each row with a fault, and returns the number of rows.
+pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)) -> Result<u64> {
+    let mut count = 0;
+    for table in [Table::Objects, Table::Versions, Table::Parts] {
+        let (mut walk, mut page) = (storage.store.walk(table.prefix()), Vec::new());
+        while let Some(row) = walk.next_row().await? {
+            count += 1;
+            page.push(row);
+            if page.len() == PAGE_ROWS || walk.peek().await?.is_none() {
+                let findings = filter_map(std::mem::take(&mut page), |(key, row)| {
+                    check_row(storage, key, row)
+                });
+                findings.await?.into_iter().for_each(&mut report);
+            }
+        }
+    }
+    Ok(count)
+}
+
+async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<String>> {
+    let faults = match Table::Parts.contains(&key) {
+        true => part_faults(storage, &key, &row).await,
+        false => object_faults(storage, &key, &row).await,
+    };
+    let faults = faults.unwrap_or_else(|error| vec![error.to_string()]);
+    if faults.is_empty() {
+        return Ok(None);
+    }
+    // It may have been replaced and collected meanwhile.
+    let [again] = codec::lookup(storage.store.catalog(), [key.to_string()]).await?;
+    let name = key.get(1..).unwrap_or_default().replace('\0', "/");
+    Ok((again.row == Some(row)).then(|| format!("{}: {}", name.escape_debug(), faults.join(", "))))
+}
+
+async fn object_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<String>> {
+    let object: Object = codec::decode(key, &row.value)?;
+    let belongs =
+        |record: &Record, offset| record.belongs_to(ObjectPath::of_row(key), &object, offset);
+    let mut faults = needle_faults(storage, &object.data, belongs).await;
+    if let Some(upload) = &object.upload
+        && uploads::parts(&storage.store, &upload.id).await?.len() != upload.count as usize
+    {
+        faults.push("a part's row is missing: copy the object to repair it".to_owned());
+    }
+    Ok(faults)
+}
+
+async fn part_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<String>> {
+    let (part, (upload_id, number)) = (codec::decode::<Part>(key, &row.value)?, keys::part_of(key));
+    let owner = Some((upload_id.to_owned(), number));
+    let faults = needle_faults(storage, &part.data, |record, offset| {
+        record.part == owner && record.offset == offset
+    })
+    .await;
+    // The collector deletes a part's needles before its row.
+    let is_garbage = !faults.is_empty() && garbage::has_upload(&storage.store, upload_id).await?;
+    Ok(if is_garbage { Vec::new() } else { faults })
+}
+
+async fn needle_faults(
+    storage: &Storage,
+    data: &[Piece],
+    belongs: impl Fn(&Record, u64) -> bool,
+) -> Vec<String> {
+    let (mut faults, mut offset) = (Vec::new(), 0);
+    for Piece { fid, size } in data {
+        match storage.needles.describe(*fid).await {
+            Ok(Some(needle)) if belongs(&needle.record, offset) => {}
+            Ok(Some(_)) => faults.push(format!("{fid} belongs to another object")),
+            Ok(None) => faults.push(format!("{fid} is missing")),
+            Err(error) => faults.push(format!("{fid} cannot be read: {error}")),
+        }
+        offset += size;
+    }
+    faults
+}

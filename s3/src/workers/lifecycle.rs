@@ -1,0 +1,170 @@
+//! Applies lifecycle rules: expires objects, noncurrent versions, delete markers and multipart uploads.
+//!
+//! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
+//! left to the next pass.
+
+use std::collections::VecDeque;
+
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        codec::{self, Stored},
+        history::StoredVersion,
+        keys::{self, ObjectPath, Table},
+        lifecycle::{self, Rule},
+        object_lock::Governance,
+        objects::{self, Purpose},
+        rows::{Bucket, Object, Upload},
+        store::Store,
+        transaction::Transaction,
+        uploads,
+        walk::Walk,
+    },
+};
+
+/// One pass over all buckets. A bucket that fails does not hold up the others.
+pub(crate) async fn expire(store: &Store) -> Result<()> {
+    let (mut buckets, mut result) = (store.walk(Table::Buckets.prefix()), Ok(()));
+    while let Some((key, row)) = buckets.next_row().await? {
+        let expired = async {
+            let bucket = Stored::<Bucket>::decode(&key, &row)?;
+            let pass = Pass { store, rules: lifecycle::rules(&bucket.value)?, bucket };
+            pass.expire_current().await?;
+            pass.expire_noncurrent().await?;
+            pass.abort_uploads().await
+        };
+        if let Err(error) = expired.await {
+            result = Err(Error::internal(format!("bucket {}: {error}", keys::name_of(&key))));
+        }
+    }
+    result
+}
+
+struct Pass<'a> {
+    store: &'a Store,
+    bucket: Stored<Bucket>,
+    rules: Vec<Rule>,
+}
+
+impl Pass<'_> {
+    /// The rows that the rules with some action could match.
+    fn walk(&self, table: Table, has_action: fn(&Rule) -> bool) -> Option<Walk<'_>> {
+        let prefix = self
+            .rules
+            .iter()
+            .filter(|rule| has_action(rule))
+            .map(Rule::prefix)
+            .reduce(common_prefix)?;
+        Some(self.store.walk(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix))
+    }
+
+    fn begin(&self) -> Transaction<'_> {
+        let mut txn = self.store.begin();
+        txn.require(&self.bucket);
+        txn
+    }
+
+    fn find_rule(&self, version: &StoredVersion, applies: impl Fn(&Rule) -> bool) -> Option<&Rule> {
+        let key = ObjectPath::of_row(&version.key).key;
+        self.rules.iter().find(|rule| applies(rule) && rule.matches(key, &version.value))
+    }
+
+    async fn expire_current(&self) -> Result<()> {
+        let Some(mut walk) = self.walk(Table::Objects, Rule::acts_on_current) else {
+            return Ok(());
+        };
+        while let Some(current) = walk.next::<Object>().await? {
+            let now = self.store.now().await?;
+            if self
+                .find_rule(&current, |rule| rule.expires_current(&current.value, now.earliest_ms()))
+                .is_some()
+            {
+                let mut txn = self.begin();
+                txn.require(&current);
+                let history =
+                    objects::read_history(&mut txn, ObjectPath::of_row(&current.key), Purpose::Put)
+                        .await?;
+                history.delete(&mut txn.writes, now)?;
+                txn.commit().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn expire_noncurrent(&self) -> Result<()> {
+        let Some(mut walk) = self.walk(Table::Versions, Rule::acts_on_noncurrent) else {
+            return Ok(());
+        };
+        let most_kept =
+            self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
+        // The surviving newer versions of the same key, nearest first.
+        let mut newer = VecDeque::<StoredVersion>::new();
+        while let Some(version) = walk.next::<Object>().await? {
+            let path = ObjectPath::of_row(&version.key);
+            if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
+                newer = codec::get(self.store.catalog(), keys::object(path))
+                    .await?
+                    .into_iter()
+                    .collect();
+            }
+            if !self.expire_version(&version, &newer).await? {
+                newer.truncate(most_kept);
+                newer.push_front(version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the version was deleted.
+    async fn expire_version(
+        &self,
+        version: &StoredVersion,
+        newer: &VecDeque<StoredVersion>,
+    ) -> Result<bool> {
+        let (mut txn, now) = (self.begin(), self.store.now().await?);
+        if let Some(successor) = newer.front() {
+            let since_ms = successor.value.stored_ms();
+            let is_due =
+                |rule: &Rule| rule.expires_noncurrent(since_ms, newer.len() - 1, now.earliest_ms());
+            let Some(rule) = self.find_rule(version, is_due) else { return Ok(false) };
+            newer.iter().take(rule.newer_noncurrent_versions + 1).for_each(|row| txn.require(row));
+        } else {
+            let path = ObjectPath::of_row(&version.key);
+            txn.require_absent(keys::object(path));
+            let is_expired_marker = version.value.is_marker
+                && self.find_rule(version, |rule| rule.removes_expired_markers).is_some()
+                && txn.first::<Object>(keys::versions(path), 2).await?.len() == 1;
+            if !is_expired_marker {
+                return Ok(false);
+            }
+        }
+        match objects::stage_removal(&mut txn, version, Governance::Enforce, now).await {
+            Ok(()) => txn.commit().await,
+            Err(Error::Locked) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn abort_uploads(&self) -> Result<()> {
+        let Some(mut walk) = self.walk(Table::Uploads, Rule::acts_on_uploads) else {
+            return Ok(());
+        };
+        while let Some(upload) = walk.next::<Upload>().await? {
+            let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
+            let is_due =
+                |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
+            if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due)
+            {
+                let mut txn = self.begin();
+                uploads::stage_abort(&mut txn, &upload, now)?;
+                txn.commit().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn common_prefix<'a>(one: &'a str, other: &str) -> &'a str {
+    let same = one.chars().zip(other.chars()).take_while(|(one, other)| one == other);
+    one.get(..same.map(|(char, _)| char.len_utf8()).sum()).unwrap_or_default()
+}

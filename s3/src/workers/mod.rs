@@ -1,0 +1,14 @@
+//! Work outside requests: garbage collection, lifecycle, quarantine, check, rebuild and support for backups.
+
+pub mod backup;
+pub(crate) mod check;
+pub(crate) mod collector;
+pub(crate) mod lifecycle;
+pub(crate) mod metrics;
+pub(crate) mod quarantine;
+pub(crate) mod rebuild;
+mod rebuild_parts;
+pub(crate) mod references;
+pub(crate) mod scheduler;
+pub(crate) mod sealing;
+pub(crate) mod status;

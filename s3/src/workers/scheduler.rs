@@ -1,0 +1,178 @@
+//! When each worker runs. Every worker has its own task, so that a slow one delays no other.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
+use parking_lot::Mutex;
+
+use super::{collector::Collector, lifecycle, metrics::WorkerMetrics, sealing, status};
+use crate::{
+    data::storage::Storage,
+    error::Result,
+    metadata::{access_keys, lease, restore},
+};
+
+/// A tick is an eighth of the grace period, but at most this.
+const MAX_TICK: Duration = Duration::from_secs(5);
+/// Between attempts to start, while the cluster is not there yet.
+const START_PAUSE: Duration = Duration::from_millis(200);
+/// After an outage or a leap of trusted time, gateways get this many ticks to renew their holds.
+const SETTLING_TICKS: u32 = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Worker {
+    Lease,
+    Downloads,
+    Batches,
+    Collector,
+    Sealing,
+    Status,
+    Lifecycle,
+}
+
+/// Each worker, its name, and the ticks between two of its passes.
+const WORKERS: [(Worker, &str, u32); 7] = [
+    (Worker::Lease, "lease", 1),
+    (Worker::Downloads, "downloads", 1),
+    (Worker::Batches, "batches", 1),
+    (Worker::Collector, "collector", 1),
+    (Worker::Sealing, "sealing", 6),
+    (Worker::Status, "status", 3),
+    (Worker::Lifecycle, "lifecycle", 720),
+];
+
+struct Scheduler {
+    storage: Arc<Storage>,
+    collector: Collector,
+    metrics: WorkerMetrics,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct State {
+    has_lease: bool,
+    is_restoring: bool,
+    last_tick_ms: u64,
+    steady_ticks: u32,
+}
+
+/// Starts all workers. They end when `tasks` stop.
+pub(crate) fn spawn(
+    storage: Arc<Storage>,
+    has_unique_name: bool,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) {
+    let collector = Collector::default();
+    let metrics = WorkerMetrics::register(metrics, collector.deleted_needles.clone());
+    WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
+    let scheduler = Arc::new(Scheduler { storage, collector, metrics, state: Mutex::default() });
+    let inner = tasks.clone();
+    spawn_until_stopped(tasks, async move {
+        while let Err(error) = scheduler.start(has_unique_name).await {
+            tracing::debug!("S3: waiting for the catalog: {error}");
+            tokio::time::sleep(START_PAUSE).await;
+        }
+        for (worker, name, ticks) in WORKERS {
+            spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
+        }
+        std::future::pending().await
+    });
+}
+
+fn spawn_until_stopped(tasks: &Tasks, work: impl Future<Output = ()> + Send + 'static) {
+    let inner = tasks.clone();
+    tasks.spawn("s3 worker", async move {
+        tokio::select! {
+            () = inner.stopped() => {}
+            () = work => {}
+        }
+    });
+}
+
+impl Scheduler {
+    async fn start(&self, has_unique_name: bool) -> Result<()> {
+        self.renew_lease().await?;
+        access_keys::ensure_first(self.storage.store.catalog()).await?;
+        if has_unique_name {
+            sealing::seal_earlier_runs(&self.storage).await?;
+        }
+        Ok(())
+    }
+
+    async fn repeat(self: Arc<Self>, worker: Worker, name: &'static str, ticks: u32) {
+        let grace = self.storage.store.gc_grace;
+        let tick = MAX_TICK.min(grace / 8);
+        let mut last_error = None;
+        loop {
+            while !self.may_run(worker) {
+                tokio::time::sleep(tick).await;
+            }
+            let error = self.run(worker).await.err();
+            if let Some(error) = &error {
+                self.metrics.errors_of(name).inc();
+                if last_error.as_ref() != Some(error) {
+                    tracing::warn!("S3: the {name} worker failed and will retry: {error}");
+                }
+            }
+            last_error = error;
+            tokio::time::sleep((tick * ticks).min(grace * 4)).await;
+        }
+    }
+
+    fn may_run(&self, worker: Worker) -> bool {
+        let state = *self.state.lock();
+        match worker {
+            Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
+            Worker::Collector | Worker::Sealing | Worker::Lifecycle => {
+                state.has_lease && !state.is_restoring
+            }
+        }
+    }
+
+    async fn run(&self, worker: Worker) -> Result<()> {
+        let (storage, store, state) = (&*self.storage, &self.storage.store, *self.state.lock());
+        match worker {
+            Worker::Lease => self.renew_lease().await,
+            Worker::Downloads => storage.downloads.renew_hold(store, storage.fids.run).await,
+            Worker::Batches => storage.fids.maintain(store).await,
+            Worker::Collector => {
+                let now_ms = store.now().await?.trusted_ms;
+                if state.steady_ticks < SETTLING_TICKS || self.is_leap(state, now_ms) {
+                    return Ok(());
+                }
+                self.collector.collect(storage).await
+            }
+            Worker::Sealing => {
+                sealing::seal_abandoned(store).await?;
+                sealing::examine_sealed(storage).await
+            }
+            Worker::Status => {
+                if state.has_lease {
+                    status::publish(store).await?;
+                }
+                self.metrics.show(&status::read(store).await?);
+                Ok(())
+            }
+            Worker::Lifecycle => lifecycle::expire(store).await,
+        }
+    }
+
+    async fn renew_lease(&self) -> Result<()> {
+        let store = &self.storage.store;
+        store.synchronize().await?;
+        let has_lease = lease::acquire(store, &self.storage.fids.gateway).await?;
+        let is_restoring = restore::is_unfinished(&mut store.begin()).await?;
+        let now_ms = store.now().await?.trusted_ms;
+        let mut state = self.state.lock();
+        let steady_ticks =
+            if self.is_leap(*state, now_ms) { 0 } else { state.steady_ticks.saturating_add(1) };
+        *state = State { has_lease, is_restoring, last_tick_ms: now_ms, steady_ticks };
+        Ok(())
+    }
+
+    /// Whether so much time passed since the last tick that a download may lack its hold.
+    fn is_leap(&self, state: State, now_ms: u64) -> bool {
+        Duration::from_millis(now_ms.abs_diff(state.last_tick_ms)) > self.storage.store.gc_grace / 2
+    }
+}
