@@ -315,15 +315,7 @@ impl ClusterState {
                 self.awaited.insert(*server, *until_secs);
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
-            Command::MoveCopies { volumes } => {
-                for (id, moved) in volumes {
-                    match moved.filter(|moved| self.has_member(*id, moved.from)) {
-                        Some(moved) => self.moves.insert(*id, moved),
-                        None => self.moves.remove(id),
-                    };
-                }
-                Ok(Outcome::Changed { ids: Vec::new() })
-            }
+            Command::MoveCopies { volumes } => Ok(self.move_copies(volumes)),
             Command::DrainServer { server, is_leaving } => {
                 match is_leaving {
                     true => self.leaving.insert(*server),
@@ -351,6 +343,16 @@ impl ClusterState {
     /// Whether a server is a member of a volume.
     pub fn has_member(&self, volume: VolumeId, server: ServerId) -> bool {
         self.volume(volume).is_some_and(|config| config.has_member(server))
+    }
+
+    fn move_copies(&mut self, volumes: &[(VolumeId, Option<Move>)]) -> Outcome {
+        for (id, moved) in volumes {
+            match moved.filter(|moved| self.has_member(*id, moved.from)) {
+                Some(moved) => self.moves.insert(*id, moved),
+                None => self.moves.remove(id),
+            };
+        }
+        Outcome::Changed { ids: Vec::new() }
     }
 
     fn grant_keys(&mut self, count: u64, at_least: u64) -> Result<Outcome, Refusal> {
