@@ -329,9 +329,8 @@ impl ClusterState {
                 self.forgotten.insert(*server, *run);
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
-            Command::ChangeCatalog { .. } | Command::SalvageCatalog => {
-                Ok(Outcome::Committed { made: Vec::new() })
-            }
+            Command::ChangeCatalog { .. } => Ok(Outcome::Committed { made: Vec::new() }),
+            Command::SalvageCatalog => Ok(Outcome::Changed { ids: Vec::new() }),
             Command::RaiseFeatureLevel { level } => {
                 self.feature_level = self.feature_level.max(*level);
                 Ok(Outcome::Changed { ids: Vec::new() })
