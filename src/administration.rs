@@ -4,11 +4,12 @@ use clap::{Args, Subcommand};
 use dulse_client::Client;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, VolumeId},
-    net::peer::PeerClient,
+    net::{address::ServerAddress, peer::PeerClient},
 };
 
 use crate::{
-    cli::{Masters, OutputArgs},
+    backup::RestoreVolumeArgs,
+    cli::{ListenArgs, Masters, OutputArgs},
     cli_values::parse_garbage,
     cluster::SecretArgs,
     exit::Exit,
@@ -66,6 +67,7 @@ pub(crate) enum VolumeCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
+    Restore(RestoreVolumeArgs),
     /// Move a copy of a volume to another volume server.
     ///
     /// It goes on when this command is stopped; run it again to see how far it is.
@@ -136,6 +138,15 @@ pub(crate) struct AdminArgs {
 }
 
 impl AdminArgs {
+    /// How a server with these flags administers its own cluster.
+    pub(crate) fn of_server(listen: &ListenArgs, masters: &[ServerAddress]) -> Self {
+        let master = masters.iter().map(ToString::to_string).collect();
+        Self {
+            secret: listen.secret.clone(),
+            master: Masters { master, tls: listen.tls.authority.clone() },
+        }
+    }
+
     pub(crate) fn connect(&self) -> Result<Client, Exit> {
         self.master.connect(self.secret.identity()?.as_ref())
     }

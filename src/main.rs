@@ -5,6 +5,7 @@
 //! client crate.
 
 mod administration;
+mod backup;
 mod cli;
 mod cli_values;
 mod cluster;
@@ -182,6 +183,7 @@ async fn administer_volumes(command: VolumeCommand) -> Done {
         VolumeCommand::Repair { volume, from, may_lose, admin } => {
             Ok(command::repair(&admin.connect()?, volume, from, may_lose).await)
         }
+        VolumeCommand::Restore(args) => args.run().await.map(Ok),
         VolumeCommand::Move { volume, to, from, admin } => {
             change_copies(&admin, ChangeCopies::Move { volume, from, to }).await
         }
@@ -214,10 +216,9 @@ async fn administer_cluster(command: ClusterCommand) -> Done {
             let asked = StartRecovery { from, dry_run };
             Ok(command::recover(&admin.connect()?, &asked, output.json).await)
         }
-        ClusterCommand::Backup { dir, admin } => {
-            resources::keep_files_private();
-            Ok(command::backup(&admin.connect()?, &dir, offline::verify).await)
-        }
+        ClusterCommand::Backup(args) => args.run().await.map(Ok),
+        ClusterCommand::VerifyBackup(args) => args.run().await.map(Ok),
+        ClusterCommand::Restore(args) => args.run().await.map(Ok),
         ClusterCommand::FinalizeUpgrade(reach) => {
             Ok(command::finalize_upgrade(&reach.admin.connect()?, reach.output.json).await)
         }

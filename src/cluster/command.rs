@@ -1,6 +1,6 @@
 //! What `dulse cluster` can do, and the flags of each command.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use dulse_shared::net::address::{ServerAddress, master_address};
@@ -8,6 +8,7 @@ use dulse_shared::net::address::{ServerAddress, master_address};
 use super::new_secret::NewSecretArgs;
 use crate::{
     administration::{AdminArgs, SureArgs},
+    backup::{BackupArgs, RestoreArgs, VerifyArgs},
     cli::{Masters, OutputArgs},
     cli_values::parse_interval,
 };
@@ -103,20 +104,9 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         sure: SureArgs,
     },
-    /// Copy all volumes of the running cluster into a directory.
-    ///
-    /// Run it again with the same directory, and only volumes that changed are copied. To have everything
-    /// back, start a new server on a copy of the directory.
-    #[command(before_help = "Examples:\n  \
-        dulse cluster backup /mnt/backup\n  \
-        dulse server --dir /mnt/copy-of-backup")]
-    Backup {
-        /// Where to; it is made if it is not there.
-        #[arg(value_name = "DIR")]
-        dir: PathBuf,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Backup(BackupArgs),
+    VerifyBackup(VerifyArgs),
+    Restore(RestoreArgs),
     /// Make the masters' state anew from the volume servers, after all masters lost theirs.
     ///
     /// Start the volume servers with their directories, then the masters with empty ones, then run this.

@@ -26,7 +26,7 @@ const MAX_BYTES: u64 = 4 << 10;
 const OTHERS: u32 = 0o066;
 
 /// Which cluster the process belongs to.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SecretArgs {
     /// File with the cluster's secret, as `dulse cluster new-secret` makes it; cluster ports then
     /// speak mutual TLS.
@@ -63,7 +63,7 @@ impl SecretArgs {
 }
 
 /// What clients have to show.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TokenArgs {
     /// File with the key of the tokens that uploads and deletes need, the same on every server [default:
     /// they need none].

@@ -8,7 +8,7 @@ use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
 use crate::exit::{Exit, one_line};
 
 /// Whom a client trusts.
-#[derive(Debug, Default, Args)]
+#[derive(Clone, Debug, Default, Args)]
 pub(crate) struct AuthorityArgs {
     /// File with the authorities that sign the certificates of the ports for clients, as PEM [default: those
     /// ports speak plain HTTP].

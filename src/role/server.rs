@@ -20,7 +20,9 @@ use super::{
     ready::{ReadyText, reachable_host},
     volume::{MAX_NEEDLE_BYTES, VolumePlace, start_volume, volume_config, with_limits},
 };
-use crate::{cli::ServerArgs, cli_values::VolumeDir, exit::Exit, s3::start_s3};
+use crate::{
+    backup::InPlaceRestore, cli::ServerArgs, cli_values::VolumeDir, exit::Exit, s3::start_s3,
+};
 
 /// Runs both roles until the process is told to stop.
 pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
@@ -68,6 +70,7 @@ impl Plan {
 async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let metrics = Metrics::default();
     let peers = plan.args.cluster.peers.clone();
+    let restore = InPlaceRestore::find(&plan.volume_dirs)?;
     let beside = plan.volumes_beside();
     let master =
         master_config(plan.dir.join("master"), plan.master, &plan.listening, &plan.args.cluster);
@@ -81,10 +84,15 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
         cluster_port: plan.volume_cluster_port,
         masters: masters(&master, &plan.listening, peers),
     };
+    // The public port need not listen where the cluster port does.
+    let reachable =
+        [&place.masters[..], &[address_of(&master, plan.listening.advertise.clone())]].concat();
+    let restore = restore.begin(&plan.args.listen, &reachable).await?;
     let volume = volume_config(place, &plan.listening, plan.args.store);
     let volume = start_volume(volume, plan.args.fid_api, &metrics, tasks).await?;
     volume.ready().await;
     master.finalize_upgrade_if_alone().await;
+    restore.finish().await?;
     let s3 = start_s3(&plan.args.s3, (&master, &volume), &plan.listening, &metrics, tasks).await?;
     let curl = plan.args.listen.tls.authority.curl();
     announce(&master, &volume, &plan.listening, &curl, s3, options.s3_only);
@@ -93,11 +101,14 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
 
 /// The master of this process where its cluster port is, the others where they are.
 fn masters(own: &Master, listening: &Listening, peers: Vec<ServerAddress>) -> Vec<ServerAddress> {
-    let (port, cluster_port) = (own.public_address().port(), own.cluster_address().port());
-    let here = |host: String| ServerAddress { host, port, cluster_port };
-    let advertised = here(listening.advertise.clone());
+    let advertised = address_of(own, listening.advertise.clone());
     let others = peers.into_iter().filter(|peer| *peer != advertised);
-    [here(reachable_host(own.cluster_address()))].into_iter().chain(others).collect()
+    [address_of(own, reachable_host(own.cluster_address()))].into_iter().chain(others).collect()
+}
+
+fn address_of(master: &Master, host: String) -> ServerAddress {
+    let (port, cluster_port) = (master.public_address().port(), master.cluster_address().port());
+    ServerAddress { host, port, cluster_port }
 }
 
 fn announce(

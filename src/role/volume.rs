@@ -20,7 +20,8 @@ use super::{
     ready::ReadyText,
 };
 use crate::{
-    cli::{StoreArgs, VolumeArgs},
+    backup::InPlaceRestore,
+    cli::{ListenArgs, StoreArgs, VolumeArgs},
     cli_values::VolumeDir,
     exit::{Exit, one_line},
 };
@@ -38,7 +39,7 @@ pub(crate) fn run_volume(args: VolumeArgs) -> Result<(), Exit> {
     let listening = listening::from_args(&args.listen)?;
     let config = volume_config(place, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
-        start(config, args.fid_api, &listening, tasks).await
+        start(config, args.fid_api, &args.listen, &listening, tasks).await
     })
 }
 
@@ -60,11 +61,14 @@ pub(super) fn with_limits(dirs: Vec<VolumeDir>, args: &StoreArgs) -> Result<Vec<
 async fn start(
     config: VolumeServerConfig,
     fid_api: FidApiArgs,
+    listen: &ListenArgs,
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<Running, Exit> {
+    let restore = InPlaceRestore::find(&config.dirs)?.begin(listen, &config.masters).await?;
     let volume = start_volume(config, fid_api, &Metrics::default(), tasks).await?;
     volume.ready().await;
+    restore.finish().await?;
     let url = listening::url(listening, volume.public_address());
     let mut ready = ReadyText::default();
     ready.listener("volume server", &url, volume.cluster_address());

@@ -1,5 +1,13 @@
 //! A running cluster is copied, everything is lost, and the copy is served.
 
+mod commands;
+mod formats;
+mod interruption;
+mod lost_volume;
+mod restore;
+mod s3_state;
+mod verification;
+
 use std::{path::Path, process::Output};
 
 use reqwest::Method;

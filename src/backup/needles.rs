@@ -1,0 +1,79 @@
+//! Which needles the files of a backed-up volume hold.
+
+use std::{io, path::Path, sync::Arc};
+
+use dulse_client::backup::VolumeEntry;
+use dulse_shared::id::{Fid, NeedleKey};
+use dulse_volume::{
+    disk::{Disk, OpenMode, RealDisk, VolumeName, read_exact_at},
+    engine::{
+        check::{Finding, check_files},
+        log::load_rows,
+        map::{Entry, Loader, NeedleMap},
+        open::Files,
+    },
+    format::{HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, RowSize},
+};
+
+/// Opens a volume's files for reading.
+pub(super) fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let name = VolumeName { collection: volume.collection.clone(), id: volume.id };
+    Files::open(&disk, dir, &name, OffsetWidth::default(), OpenMode::Read).map_err(io::Error::other)
+}
+
+/// The needles that a volume's index names. The index of a snapshot may lack its last records.
+pub(super) struct IndexedNeedles(NeedleMap);
+
+impl IndexedNeedles {
+    pub(super) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+        let (files, mut loader) = (open_files(volume, dir)?, Loader::default());
+        load_rows(
+            &*files.idx,
+            files.width,
+            0..files.idx.len()?,
+            |IndexRow { key, offset, size }| {
+                loader.enter(key, Entry { offset, size }, |_, _, _| {});
+            },
+        )?;
+        Ok(Self(loader.finish(|_, _, _| {})))
+    }
+
+    pub(super) fn contains(&self, fid: Fid) -> bool {
+        live(&self.0, fid.key).is_some()
+    }
+}
+
+/// The needles of a volume whose every record was read and verified.
+pub(super) struct ScannedNeedles {
+    files: Files,
+    map: NeedleMap,
+    pub(super) count: u64,
+    pub(super) damage: Vec<Finding>,
+}
+
+impl ScannedNeedles {
+    pub(super) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
+        let files = open_files(volume, dir)?;
+        let checked = check_files(&files.subject(None), &mut drop)?;
+        let mut damage = checked.findings.as_slice().to_vec();
+        // A server rebuilds an index that lags behind.
+        damage.retain(|finding| !matches!(finding, Finding::Index { .. }));
+        Ok(Self { files, map: checked.map, count: checked.counters.live_needles, damage })
+    }
+
+    /// Whether the needle is live, not among the corrupt ones, and has the fid's cookie.
+    pub(super) fn contains(&self, fid: Fid) -> io::Result<bool> {
+        let Some(entry) = live(&self.map, fid.key) else { return Ok(false) };
+        let mut header = [0; HEADER_LEN];
+        read_exact_at(&*self.files.dat, &mut header, entry.offset.as_bytes())?;
+        let names_it =
+            |finding: &Finding| matches!(finding, Finding::Record { key, .. } if *key == fid.key);
+        Ok(NeedleHeader::parse(&header).is_ok_and(|header| header.cookie == fid.cookie)
+            && !self.damage.iter().any(names_it))
+    }
+}
+
+fn live(map: &NeedleMap, key: NeedleKey) -> Option<Entry> {
+    map.lookup(key).filter(|entry| entry.size != RowSize::Tombstone)
+}

@@ -1,0 +1,107 @@
+//! Checks that a backup's volumes hold every needle that its catalog references, one volume at a time.
+
+use std::{collections::BTreeSet, fmt, io, path::Path};
+
+use dulse_client::backup::{CatalogRows, ReferenceSpool, VolumeEntry};
+use dulse_s3::backup::References;
+use dulse_shared::id::{Fid, VolumeId};
+
+use super::needles::{IndexedNeedles, ScannedNeedles};
+
+/// Missing needles that are named; the others are counted.
+const MAX_EXAMPLES: usize = 5;
+
+pub(super) struct ReferenceCheck {
+    spool: ReferenceSpool,
+    unchecked: BTreeSet<VolumeId>,
+    report: ReferenceReport,
+}
+
+#[derive(Default)]
+pub(super) struct ReferenceReport {
+    pub(super) references: u64,
+    pub(super) missing: u64,
+    examples: Vec<String>,
+}
+
+impl ReferenceCheck {
+    /// Collects the references of an export, in a temporary file in `scratch`.
+    pub(super) fn new(rows: CatalogRows, scratch: &Path) -> io::Result<Self> {
+        let (mut spool, mut references) = (ReferenceSpool::new_in(scratch)?, References::default());
+        for row in rows {
+            let (key, value) = row?;
+            let invalid = |problem| io::Error::other(format!("catalog row {key:?}: {problem}"));
+            spool.add(references.add(&key, &value).map_err(invalid)?)?;
+        }
+        spool.add(references.finish())?;
+        Ok(Self { unchecked: spool.volumes().collect(), spool, report: ReferenceReport::default() })
+    }
+
+    /// Checks a volume by its index, if it verified when it was copied and the index has all that is needed.
+    pub(super) fn check_copied(&mut self, volume: &VolumeEntry, dir: &Path) -> io::Result<()> {
+        if !self.unchecked.contains(&volume.id) {
+            return Ok(());
+        }
+        if volume.snapshot.is_some() && self.is_indexed(volume, dir)? {
+            return self.check(volume.id, |_| Ok(true));
+        }
+        let needles = ScannedNeedles::read(volume, dir)?;
+        self.check(volume.id, |fid| needles.contains(fid))
+    }
+
+    fn is_indexed(&self, volume: &VolumeEntry, dir: &Path) -> io::Result<bool> {
+        let index = IndexedNeedles::read(volume, dir)?;
+        let mut batches = self.spool.batches(volume.id);
+        batches
+            .try_fold(true, |all, fids| Ok(all && fids?.into_iter().all(|fid| index.contains(fid))))
+    }
+
+    pub(super) fn check(
+        &mut self,
+        volume: VolumeId,
+        contains: impl Fn(Fid) -> io::Result<bool>,
+    ) -> io::Result<()> {
+        self.unchecked.remove(&volume);
+        for fids in self.spool.batches(volume) {
+            let mut fids = fids?;
+            // Roughly the order of the file.
+            fids.sort_unstable_by_key(|fid| fid.key);
+            for fid in fids {
+                self.report.references += 1;
+                if !contains(fid)? {
+                    self.report.add_missing(fid);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The needles of volumes that were not checked are missing.
+    pub(super) fn finish(mut self) -> io::Result<ReferenceReport> {
+        while let Some(volume) = self.unchecked.pop_first() {
+            self.check(volume, |_| Ok(false))?;
+        }
+        Ok(self.report)
+    }
+}
+
+impl ReferenceReport {
+    fn add_missing(&mut self, fid: Fid) {
+        self.missing += 1;
+        if self.examples.len() < MAX_EXAMPLES {
+            // Without the cookie, which is a secret.
+            self.examples.push(format!("needle {} of volume {}", fid.key, fid.volume));
+        }
+    }
+}
+
+impl fmt::Display for ReferenceReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (missing, references, examples) =
+            (self.missing, self.references, self.examples.join(", "));
+        write!(
+            f,
+            "{missing} of {references} needles that the S3 catalog references are missing or corrupt, such as {examples}"
+        )
+    }
+}

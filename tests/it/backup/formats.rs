@@ -1,0 +1,86 @@
+//! Backups of every format restore, and one of format 1 is continued in place.
+//!
+//! Each fixture holds the object `/photos/cat`, uploaded as `meow` with a public ACL and then made private.
+//! Format 1 was written by dfcfa25.
+
+use std::{fs, path::Path};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::{
+    backup::commands::{
+        administer, assert_failure, assert_intact, at, call_master, copy_of, fails, succeeds,
+        verify,
+    },
+    harness::Server,
+    http::get,
+    s3_client::Caller,
+};
+
+fn fixture(format: u32) -> TempDir {
+    copy_of(
+        &Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join(format!("tests/fixtures/backup-format-{format}")),
+    )
+}
+
+fn edit_manifest(dir: &Path, edit: impl FnOnce(&mut Value)) {
+    let path = dir.join("backup.json");
+    let mut manifest = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    edit(&mut manifest);
+    fs::write(path, manifest.to_string()).unwrap();
+}
+
+#[test]
+fn a_backup_of_format_1_restores_and_is_continued() {
+    let (dir, copy) = (fixture(1), fixture(1));
+    assert_intact(dir.path());
+    let (in_place, uploaded) =
+        (Server::builder().dir(copy.path()).start(), Server::builder().start());
+    assert!(in_place.stderr().contains("no S3 catalog"));
+    fails(&uploaded, "cluster restore", dir.path(), "no S3 catalog");
+    for server in [&in_place, &uploaded] {
+        administer(server, "s3 rebuild");
+        assert_eq!(Caller::of(server).get("/photos/cat").text(), "meow");
+    }
+    // This cluster stands in for the one that the fixture is a backup of.
+    let cluster = call_master(&in_place, "/admin/inventory", &json!(null))["cluster"].take();
+    edit_manifest(dir.path(), |manifest| manifest["cluster"] = cluster);
+    succeeds(&in_place, "cluster backup", dir.path());
+    assert_intact(dir.path());
+    let restored = Server::builder().dir(dir.path()).start();
+    assert_eq!(at(&restored, &Caller::of(&in_place)).get("/photos/cat").text(), "meow");
+}
+
+#[test]
+fn a_backup_of_format_2_restores_once() {
+    let dir = fixture(2);
+    assert_intact(dir.path());
+    let mut server = Server::builder().dir(dir.path()).start();
+    let root = Caller::of(&server);
+    assert!(
+        fs::read_to_string(dir.path().join("catalog.jsonl")).unwrap().contains(&root.secret_key)
+    );
+    assert_eq!(root.get("/photos/cat").text(), "meow");
+    assert_eq!(get(&format!("{}/photos/cat", server.s3_url())).status, 403);
+    root.put("/photos/cat", "newer".into());
+    server.kill9();
+    // As if the first start had died just before its last step.
+    fs::rename(dir.path().join("backup.restored.json"), dir.path().join("backup.json")).unwrap();
+    server.restart();
+    assert_eq!(root.get("/photos/cat").text(), "newer");
+}
+
+#[test]
+fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
+    let dir = fixture(2);
+    edit_manifest(dir.path(), |manifest| {
+        manifest["backup"]["settings"]["feature_level"] = json!(99);
+        manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
+    });
+    fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
+    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(3));
+    assert_failure(verify(dir.path()), "format 3 is unknown");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 3 is unknown");
+}

@@ -1,0 +1,108 @@
+//! A backup run that does not finish leaves the previous backup restorable.
+
+use std::{fs, path::Path};
+
+use dulse_client::{Client, command};
+use serde_json::json;
+
+use crate::{
+    backup::commands::{
+        Background, assert_failure, assert_intact, at, await_file, back_up, call_master, copy_of,
+        store_cat, succeeds, verify, volume_with,
+    },
+    harness::Server,
+    http::runtime,
+    needles::Needles,
+    s3_client::Caller,
+};
+
+fn slow_server() -> Server {
+    Server::builder().flag("--repair-rate=1MB").start()
+}
+
+/// Adds a volume that takes two seconds to copy.
+fn add_ballast(server: &Server) {
+    Needles::default().put(server, &vec![7; 2 << 20]);
+}
+
+fn cat_in(backup: &Path, root: &Caller) -> String {
+    let copy = copy_of(backup);
+    let server = Server::builder().dir(copy.path()).start();
+    assert_intact(backup);
+    at(&server, root).get("/photos/cat").text()
+}
+
+#[test]
+fn a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what_it_copied() {
+    let server = slow_server();
+    let root = store_cat(&server, b"first cat");
+    let dir = back_up(&server);
+    root.put("/photos/cat", "second cat".into());
+    add_ballast(&server);
+    let changed = volume_with(server.dir(), b"second cat");
+    let backup = Background::start(&server, "cluster backup", dir.path());
+    await_file(&dir.path().join(format!("backup.next/{changed}.receipt")));
+    drop(backup);
+    assert_eq!(cat_in(dir.path(), &root), "first cat");
+    let written = |stage: &str| {
+        dir.path().join(format!("{stage}/s3_{changed}.dat")).metadata().unwrap().modified().unwrap()
+    };
+    let staged = written("backup.next");
+    succeeds(&server, "cluster backup", dir.path());
+    assert_eq!(written("."), staged);
+    assert_eq!(cat_in(dir.path(), &root), "second cat");
+}
+
+#[test]
+fn a_run_that_dies_after_publishing_is_completed_by_whoever_opens_the_directory() {
+    let server = Server::builder().start();
+    let root = store_cat(&server, b"first cat");
+    let dir = back_up(&server);
+    root.put("/photos/cat", "second cat".into());
+    let staging = dir.path().join("backup.next");
+    succeeds(&server, "cluster backup", &staging);
+    fs::rename(staging.join("catalog.jsonl"), dir.path().join("catalog.jsonl")).unwrap();
+    assert_eq!(cat_in(dir.path(), &root), "second cat");
+}
+
+#[test]
+fn a_first_run_that_is_killed_does_not_pass_for_a_backup() {
+    let (server, dir) = (slow_server(), tempfile::tempdir().unwrap());
+    add_ballast(&server);
+    drop(Background::copying(&server, dir.path()));
+    assert_failure(verify(dir.path()), "no finished backup");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "no finished backup");
+}
+
+#[test]
+fn a_run_that_loses_its_hold_is_not_published() {
+    let server = slow_server();
+    let root = store_cat(&server, b"first cat");
+    let dir = back_up(&server);
+    root.put("/photos/cat", "second cat".into());
+    add_ballast(&server);
+    let backup = Background::copying(&server, dir.path());
+    // As the collector does when a hold expires.
+    let holds =
+        call_master(&server, "/leader/catalog/scan", &json!({"from": "h", "to": "i", "limit": 1}));
+    let removal = json!({"expect": [], "rows": [[holds["items"][0]["Row"][0], null]]});
+    call_master(&server, "/leader/catalog/commit", &removal);
+    assert_failure(backup.wait(), "lost its hold");
+    assert_eq!(cat_in(dir.path(), &root), "first cat");
+}
+
+#[test]
+fn the_library_backs_up_volumes_but_never_replaces_a_backup_that_has_a_catalog() {
+    let (server, mut files) = (Server::builder().start(), Needles::default());
+    files.put(&server, b"a plain file");
+    let client = Client::new(&[server.master_address()]).unwrap();
+    let run = |dir: &Path| {
+        let backup: futures_util::future::BoxFuture<'_, _> =
+            Box::pin(command::backup(&client, dir, |_| Ok(())));
+        runtime().block_on(backup)
+    };
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(run(dir.path()).unwrap(), command::Outcome::Done);
+    files.assert_kept(&Server::builder().dir(dir.path()).start());
+    assert!(run(back_up(&server).path()).unwrap_err().to_string().contains("has an S3 catalog"));
+}

@@ -1,0 +1,94 @@
+//! A lost volume is put back from a backup into a running cluster, never over a replica.
+
+use std::fs;
+
+use reqwest::Method;
+
+use crate::{
+    backup::commands::{administer, back_up, fails, find, store_cat, succeeds, volume_with},
+    copies::{LIMIT, cluster, copies, lose},
+    harness::{Role, Server, eventually},
+    http::{get, send},
+    needles::Needles,
+};
+
+fn address(server: &Server) -> String {
+    server.volume_url().replace("http://", "")
+}
+
+#[test]
+fn a_volume_whose_files_are_gone_serves_its_objects_again() {
+    let mut server = Server::builder().start();
+    let root = store_cat(&server, b"the cat's bytes");
+    let dir = back_up(&server);
+    let restore = format!("volume restore {} --from", volume_with(dir.path(), b"the cat's bytes"));
+    fails(&server, &restore, dir.path(), "has a replica");
+    fails(&server, "volume restore 99 --from", dir.path(), "has no volume 99");
+    let (dat, _) = find(server.dir(), b"the cat's bytes");
+    let remove = |server: &mut Server, suffixes: &[&str]| {
+        server.kill9();
+        suffixes.iter().for_each(|suffix| fs::remove_file(dat.with_extension(suffix)).unwrap());
+        server.restart();
+    };
+    remove(&mut server, &["dat"]);
+    fails(&server, &restore, dir.path(), "move them out");
+    remove(&mut server, &["idx", "vif", "dulse"]);
+    succeeds(&server, &restore, dir.path());
+    assert_eq!(root.get("/photos/cat").text(), "the cat's bytes");
+    server.kill9();
+    server.restart();
+    assert_eq!(root.get("/photos/cat").text(), "the cat's bytes");
+}
+
+#[test]
+fn a_replica_on_an_unreachable_server_is_given_up_only_on_request() {
+    let master = Server::builder().role(Role::Master).start();
+    let (mut lost, mut files) = (master.volume_server().start(), Needles::default());
+    files.put(&master, b"backed up");
+    let (dir, _spare) = (back_up(&master), master.volume_server().start());
+    let volume = volume_with(dir.path(), b"backed up");
+    lose(&master, &mut lost);
+    fails(
+        &master,
+        &format!("volume restore {volume} --from"),
+        dir.path(),
+        "may hold a newer replica",
+    );
+    succeeds(&master, &format!("volume restore {volume} --may-lose --from"), dir.path());
+    files.assert_kept(&master);
+}
+
+#[test]
+fn a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_it() {
+    let ((master, mut lost), mut files) = (cluster(2), Needles::default());
+    let stored = files.put(&master, b"backed up");
+    let dir = back_up(&master);
+    assert_eq!(send(Method::PUT, &stored.url, &[], "lost with its servers".into()).status, 201);
+    for server in &mut lost {
+        let address = address(server);
+        server.kill9();
+        eventually("the master notices", LIMIT, || {
+            let health = get(&format!("{}/cluster/health", master.master_url())).json();
+            health["servers"]
+                .as_array()?
+                .iter()
+                .any(|s| s["url"] == address && s["is_alive"] == false)
+                .then_some(())
+        });
+        administer(&master, &format!("cluster forget {address} --yes"));
+    }
+    let _spare = master.volume_server().start();
+    let volume = volume_with(dir.path(), b"backed up");
+    succeeds(&master, &format!("volume restore {volume} --from"), dir.path());
+    files.assert_kept(&master);
+    lost[0].restart();
+    let replicas = eventually("two equal replicas", LIMIT, || {
+        let urls = copies(&master, &stored.fid);
+        (urls.len() == 2 && urls.iter().all(|url| get(url).body == b"backed up")).then_some(urls)
+    });
+    eventually("a delete", LIMIT, || {
+        (send(Method::DELETE, &replicas[0], &[], Vec::new()).status < 300).then_some(())
+    });
+    files.note_deleted(&stored.fid);
+    files.assert_kept(&master);
+}
