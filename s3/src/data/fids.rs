@@ -59,16 +59,27 @@ pub(crate) struct NewNeedle {
     pub(crate) fid: Fid,
     batch: Arc<OpenBatch>,
     stage: Stage,
+    /// Earlier writes of the same bytes, which failed but may have left a needle. The commit that references
+    /// this one releases them: otherwise a rebuild could bring the object back after its deletion.
+    failed_attempts: Vec<NewNeedle>,
 }
 
 impl NewNeedle {
-    pub(crate) fn mark_written(&mut self) {
+    pub(crate) fn mark_written(&mut self, failed_attempts: Vec<Self>) {
         self.stage = Stage::Written;
+        self.failed_attempts = failed_attempts;
+    }
+
+    fn batches(&self) -> impl Iterator<Item = Arc<OpenBatch>> {
+        self.failed_attempts.iter().chain([self]).map(|needle| needle.batch.clone())
     }
 }
 
 impl Drop for NewNeedle {
     fn drop(&mut self) {
+        if self.stage == Stage::Referenced {
+            self.failed_attempts.iter_mut().for_each(|released| released.stage = Stage::Referenced);
+        }
         match self.stage {
             Stage::Writing | Stage::Written => {
                 self.batch.usage.lock().rejected.push((self.fid, self.stage))
@@ -121,7 +132,12 @@ impl Pool {
         let mut usage = batch.usage.lock();
         let fid = batch.fence.value.fid(usage.handed_out)?;
         usage.handed_out += 1;
-        Some(NewNeedle { fid, batch: batch.clone(), stage: Stage::Writing })
+        Some(NewNeedle {
+            fid,
+            batch: batch.clone(),
+            stage: Stage::Writing,
+            failed_attempts: Vec::new(),
+        })
     }
 }
 
@@ -164,10 +180,15 @@ impl Fids {
         txn: &mut Transaction<'_>,
         needles: &mut [NewNeedle],
     ) -> Result<bool> {
-        for needle in needles.iter_mut() {
-            txn.require(&needle.batch.fence);
-            needle.stage = Stage::Committing;
-        }
+        let batches: Vec<_> = needles.iter().flat_map(NewNeedle::batches).collect();
+        batches.iter().for_each(|batch| txn.require(&batch.fence));
+        let failed = needles
+            .iter()
+            .flat_map(|needle| &needle.failed_attempts)
+            .map(|needle| needle.fid)
+            .collect();
+        Garbage::of_needles(failed).enqueue(&mut txn.writes, store.now().await?.garbage_due_ms)?;
+        needles.iter_mut().for_each(|needle| needle.stage = Stage::Committing);
         let outcome = txn.commit().await;
         let stage = match outcome {
             Ok(true) => Stage::Referenced,
@@ -175,11 +196,8 @@ impl Fids {
             Ok(false) | Err(_) => Stage::Written,
         };
         needles.iter_mut().for_each(|needle| needle.stage = stage);
-        if outcome == Ok(false) {
-            let batches = needles.iter().map(|needle| needle.batch.clone()).collect();
-            if self.retire_if_sealed(store, batches).await? {
-                return Err(Error::BatchSealed);
-            }
+        if outcome == Ok(false) && self.retire_if_sealed(store, batches).await? {
+            return Err(Error::BatchSealed);
         }
         outcome
     }

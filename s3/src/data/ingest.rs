@@ -236,16 +236,16 @@ async fn store_needle(
     body: impl Fn() -> Body,
     can_retry: impl Fn() -> bool,
 ) -> Result<NewNeedle> {
-    let mut attempts = 0;
+    let mut failed = Vec::new();
     loop {
         let mut needle = storage.fids.take(&storage.store, &*storage.needles).await?;
         let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
-            needle.mark_written();
+            needle.mark_written(failed);
             return Ok(needle);
         };
         storage.fids.avoid(needle.fid.volume);
-        attempts += 1;
-        if attempts == MAX_ATTEMPTS || !can_retry() {
+        failed.push(needle);
+        if failed.len() == MAX_ATTEMPTS || !can_retry() {
             return Err(error);
         }
     }
