@@ -13,6 +13,8 @@ mod error;
 mod flaw;
 mod gateway;
 mod metadata;
+#[cfg(test)]
+mod simulation;
 mod workers;
 
 pub use admin::{Admin, NeedleInfo, check_rows, gc_lease_holder};

@@ -1,0 +1,11 @@
+//! A deterministic simulation of several gateways: the real `metadata`, `data` and `workers` code on an
+//! in-memory catalog and needle store, under a seeded scheduler, against a reference model of S3.
+
+mod backends;
+mod invariants;
+mod model;
+mod requests;
+mod runs;
+mod scenarios;
+mod scheduler;
+mod world;

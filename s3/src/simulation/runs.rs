@@ -1,0 +1,82 @@
+//! The seeded runs, and the proof that they find known defects.
+
+use std::{collections::BTreeMap, ops::Range, panic::catch_unwind};
+
+use super::scheduler::Simulation;
+use crate::flaw::Flaw;
+
+const DEFAULT_SEEDS: Range<u64> = 0..500;
+
+/// What happened in a run, or its first violation.
+fn run(seed: u64) -> Result<BTreeMap<&'static str, u64>, String> {
+    let run = || {
+        let mut simulation = Simulation::new(seed);
+        simulation.run();
+        simulation.world().coverage.clone()
+    };
+    catch_unwind(run).map_err(|panic| {
+        panic.downcast::<String>().map_or_else(
+            |panic| panic.downcast_ref::<&str>().copied().unwrap_or_default().to_owned(),
+            |message| *message,
+        )
+    })
+}
+
+#[test]
+fn no_seed_violates_an_invariant() {
+    let seeds = std::env::var("DULSE_S3_SEEDS").map_or(DEFAULT_SEEDS, |seeds| {
+        let (first, end) = seeds.split_once("..").expect("DULSE_S3_SEEDS is FIRST..END");
+        first.parse().unwrap()..end.parse().unwrap()
+    });
+    let mut total = BTreeMap::<_, u64>::new();
+    for seed in seeds.clone() {
+        let coverage =
+            run(seed).unwrap_or_else(|_| panic!("repeat with DULSE_S3_SEEDS={seed}..{}", seed + 1));
+        coverage.into_iter().for_each(|(event, count)| *total.entry(event).or_default() += count);
+    }
+    println!("seeds {seeds:?}: no violation; {total:?}");
+    if seeds == DEFAULT_SEEDS {
+        assert!(
+            total.len() == 9 && total.values().all(|count| *count >= 20),
+            "too little is covered"
+        );
+    }
+}
+
+#[test]
+fn a_seed_always_gives_the_same_run() {
+    let rows = || {
+        let mut simulation = Simulation::new(7);
+        simulation.run();
+        simulation.world().catalog.snapshot()
+    };
+    assert_eq!(rows(), rows());
+}
+
+fn assert_found(flaw: Flaw, symptom: &str) {
+    flaw.activate();
+    let found = DEFAULT_SEEDS
+        .into_iter()
+        .find(|seed| run(*seed).is_err_and(|message| message.contains(symptom)));
+    println!("{flaw:?} is found by seed {}", found.expect("no seed finds the defect"));
+}
+
+#[test]
+fn resending_a_commit_is_found() {
+    assert_found(Flaw::ResendUnknownCommits, "a live needle is queued as garbage");
+}
+
+#[test]
+fn a_commit_that_does_not_depend_on_all_it_read_is_found() {
+    assert_found(Flaw::IncompleteConditions, "is hidden or misplaced");
+}
+
+#[test]
+fn expiring_objects_without_the_tag_is_found() {
+    assert_found(Flaw::EmptyTagMatchesAbsentTag, "no rule turns");
+}
+
+#[test]
+fn a_missing_batch_fence_is_found() {
+    assert_found(Flaw::NoBatchFence, "needle");
+}

@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Runs the S3 simulation for many seeds, on all cores. Exit 1 at a violation, with the seed that repeats it.
+#
+#   scripts/s3-simulation.sh [SEEDS]    # 100000 by default
+set -euo pipefail
+cd "$(dirname "$0")/.."
+seeds=${1:-100000}
+shards=$(nproc)
+# Only the two crates that the simulation spends its time in are optimized, so the tests' build is reused.
+test=(cargo test --locked --quiet --package dulse --package dulse-s3 --lib
+  --config profile.dev.package.dulse-s3.opt-level=3
+  --config profile.dev.package.dulse-catalog.opt-level=3)
+"${test[@]}" --no-run
+pids=()
+for ((shard = 0; shard < shards; shard++)); do
+  DULSE_S3_SEEDS="$((seeds * shard / shards))..$((seeds * (shard + 1) / shards))" \
+    "${test[@]}" -- --nocapture no_seed_violates_an_invariant &
+  pids+=($!)
+done
+status=0
+for pid in "${pids[@]}"; do
+  wait "$pid" || status=1
+done
+exit "$status"
