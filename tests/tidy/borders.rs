@@ -129,7 +129,7 @@ fn raft_stays_home(file: &RustFile) -> Vec<String> {
     lines.into_iter().map(violation).collect()
 }
 
-fn lines_naming(tokens: TokenStream, name: &str, lines: &mut BTreeSet<usize>) {
+pub(crate) fn lines_naming(tokens: TokenStream, name: &str, lines: &mut BTreeSet<usize>) {
     for token in tokens {
         match token {
             TokenTree::Group(group) => lines_naming(group.stream(), name, lines),
@@ -150,7 +150,7 @@ fn is_below(path: &str, prefix: &str) -> bool {
 }
 
 /// Every path that the items name, `use` trees spelled out, with its line.
-fn named_paths(file: &syn::File) -> Vec<(String, usize)> {
+pub(crate) fn named_paths(file: &syn::File) -> Vec<(String, usize)> {
     struct Paths(Vec<(String, usize)>);
     impl<'ast> Visit<'ast> for Paths {
         fn visit_path(&mut self, path: &'ast syn::Path) {
@@ -171,7 +171,7 @@ fn named_paths(file: &syn::File) -> Vec<(String, usize)> {
     paths.0
 }
 
-fn spell_out(tree: &UseTree, before: &str, found: &mut Vec<(String, usize)>) {
+pub(crate) fn spell_out(tree: &UseTree, before: &str, found: &mut Vec<(String, usize)>) {
     let joined = |name: &syn::Ident| {
         let name = name.to_string();
         match before {

@@ -17,6 +17,7 @@ mod documents;
 mod layout;
 mod licences;
 mod methods;
+mod s3_layers;
 mod source;
 mod words;
 
