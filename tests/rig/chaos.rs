@@ -39,7 +39,7 @@ const COPIES: usize = 2;
 const LOOKED_AT: usize = 50;
 
 /// Clusters take turns: their time limits are for a machine that runs one.
-static TURN: Mutex<()> = Mutex::new(());
+pub static TURN: Mutex<()> = Mutex::new(());
 
 /// Runs clients and a schedule against a cluster, then every check. `test` is the name by which it
 /// is run again.
@@ -81,7 +81,7 @@ fn is_stored(event: &Event) -> bool {
 }
 
 /// What the environment says.
-fn setting<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
+pub fn setting<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok()?;
     Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error:?}")))
 }

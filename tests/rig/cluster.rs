@@ -1,6 +1,7 @@
 //! Masters and volume servers as processes, each in a namespace of its own.
 //!
-//! Masters are named `m1`, `m2`, …, volume servers `v1`, … and processes that are both `s1`, ….
+//! Masters are named `m1`, `m2`, …, volume servers `v1`, …, processes that are both `s1`, …, and
+//! standalone S3 gateways `g1`, ….
 //! Each has default ports at its own address, and they know each other by a cluster secret. A
 //! process dies with the thread that starts it, so one thread starts all of a cluster.
 
@@ -11,10 +12,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
+    catalog_file,
     disk::SmallDisk,
     fault::{Target, Ways},
     history::Stopwatch,
-    http::Http,
+    http::{Http, Reply},
     network::{Network, Way},
     process::{Process, dulse, eventually, run},
 };
@@ -24,7 +26,16 @@ const CLIENT: &str = "client";
 const VOLUMES: [&str; 2] = ["--max-volumes=100", "--scrub-rate=1GB"];
 /// Two copies, and another one soon after one is lost.
 const COPIES: [&str; 2] = ["--default-replication=001", "--repair-delay=2s"];
+/// With these, a few seconds of S3 requests cross snapshots, log trimming, scrubs and collection.
+const SHORT_THRESHOLDS: [(&str, &str); 3] = [
+    ("DULSE_RAFT_SNAPSHOT_ENTRIES", "50"),
+    ("DULSE_CATALOG_SCRUB_INTERVAL", "1s"),
+    ("DULSE_S3_GC_GRACE", "2s"),
+];
 const MASTER_PORT: u16 = 9333;
+const S3_PORT: u16 = 8333;
+/// Polling any faster takes processor time from the servers.
+pub const POLL: Duration = Duration::from_millis(50);
 /// Clients write so long what an older directory does not know.
 const MEANWHILE: Duration = Duration::from_secs(1);
 /// Elections take under a second and a half, a start less; the rest is for a busy machine.
@@ -44,6 +55,10 @@ pub struct Layout {
     pub volume_servers: usize,
     /// `dulse server`: both.
     pub both: usize,
+    /// `dulse s3`.
+    pub gateways: usize,
+    /// Whether snapshots, catalog scrubs and garbage collection come within seconds.
+    pub has_short_thresholds: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -51,6 +66,7 @@ enum Role {
     Master,
     Volume,
     Both,
+    Gateway,
 }
 
 struct Node {
@@ -87,16 +103,32 @@ impl Role {
             Self::Master => "master",
             Self::Volume => "volume",
             Self::Both => "server",
+            Self::Gateway => "s3",
         }
+    }
+
+    fn is_master(self) -> bool {
+        matches!(self, Self::Master | Self::Both)
+    }
+
+    fn has_volumes(self) -> bool {
+        matches!(self, Self::Volume | Self::Both)
     }
 }
 
 impl Layout {
+    /// Variables, not flags: a role or an earlier release that lacks the setting ignores them.
+    fn envs(self) -> Vec<(String, String)> {
+        let short = SHORT_THRESHOLDS.iter().filter(|_| self.has_short_thresholds);
+        short.map(|(name, value)| (name.to_string(), value.to_string())).collect()
+    }
+
     fn members(self) -> Vec<(String, Role)> {
         let kinds = [
             ("m", self.masters, Role::Master),
             ("v", self.volume_servers, Role::Volume),
             ("s", self.both, Role::Both),
+            ("g", self.gateways, Role::Gateway),
         ];
         let members = |(letter, count, role): (&str, usize, Role)| {
             (1..=count).map(move |n| (format!("{letter}{n}"), role)).collect::<Vec<_>>()
@@ -120,26 +152,27 @@ impl Cluster {
             .map(|(name, role)| (name.clone(), role, network.add(&name)))
             .collect();
         network.add(CLIENT);
-        let masters = members.iter().filter(|(_, role, _)| *role != Role::Volume);
+        let masters = members.iter().filter(|(_, role, _)| role.is_master());
         let peers: Vec<&str> = masters.map(|(_, _, address)| address.as_str()).collect();
         let secret = format!("--cluster-secret-file={}", secret.display());
         let node = |(name, role, address): &(String, Role, String)| {
             let dir = scratch.path().join(name);
             let joined = match role {
                 Role::Master | Role::Both => format!("--peers={}", peers.join(",")),
-                Role::Volume => format!("--master={}", peers.join(",")),
+                Role::Volume | Role::Gateway => format!("--master={}", peers.join(",")),
             };
             let (dir_flag, ip) = (format!("--dir={}", dir.display()), format!("--ip={address}"));
-            let mut args =
-                [role.command(), &dir_flag, &ip, &secret, &joined].map(str::to_owned).to_vec();
-            if *role != Role::Volume {
+            let mut args = [role.command(), &ip, &secret, &joined].map(str::to_owned).to_vec();
+            args.extend((*role != Role::Gateway).then_some(dir_flag));
+            if role.is_master() {
                 args.extend(COPIES.map(str::to_owned));
             }
-            if *role != Role::Master {
+            if role.has_volumes() {
                 args.extend(VOLUMES.map(str::to_owned));
             }
             let output = tempfile::tempdir().unwrap();
-            let process = Process::new(output, args).run_by(network.runner(name));
+            let process =
+                Process::new(output, args).envs(layout.envs()).run_by(network.runner(name));
             let disk = (*role == Role::Volume).then(|| SmallDisk::mount(&dir));
             Node { name: name.clone(), role: *role, address: address.clone(), dir, process, disk }
         };
@@ -147,9 +180,12 @@ impl Cluster {
         let http = Http::inside(network.namespace_file(CLIENT));
         let cuts = Vec::new();
         let mut cluster = Self { nodes, http, network, cuts, secret, _scratch: scratch };
-        cluster.nodes.iter_mut().for_each(|node| node.process.spawn());
-        cluster.nodes.iter_mut().for_each(|node| node.process.await_ready());
+        // Gateways come last: one that reaches no master exits.
+        let servers = cluster.nodes.len() - layout.gateways;
+        cluster.nodes[..servers].iter_mut().for_each(|node| node.process.spawn());
+        cluster.nodes[..servers].iter_mut().for_each(|node| node.process.await_ready());
         cluster.wait_until_whole();
+        cluster.nodes[servers..].iter_mut().for_each(|node| node.process.restart());
         cluster
     }
 
@@ -164,9 +200,43 @@ impl Cluster {
         masters.map(|node| (node.name.clone(), node.master_url())).collect()
     }
 
+    /// Name and `host:port` of each S3 gateway.
+    pub fn gateways(&self) -> Vec<(String, String)> {
+        let gateways =
+            self.nodes.iter().filter(|node| matches!(node.role, Role::Both | Role::Gateway));
+        gateways.map(|node| (node.name.clone(), format!("{}:{S3_PORT}", node.address))).collect()
+    }
+
+    /// A metric without labels of a master or a standalone gateway, if it responds and has it.
+    pub fn metric(&self, name: &str, metric: &str) -> Option<f64> {
+        let node = self.node(name);
+        let port = if node.is_master() { MASTER_PORT } else { S3_PORT };
+        let Reply::Answer(answer) =
+            self.http.get(&format!("http://{}:{port}/metrics", node.address))
+        else {
+            return None;
+        };
+        answer
+            .text()
+            .lines()
+            .find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse().ok())
+    }
+
+    /// Runs an administrative command: whether it succeeded, and what it printed.
+    pub fn command(&self, words: &[&str]) -> (bool, String) {
+        let args = words.iter().map(ToString::to_string).chain([self.secret.clone()]).collect();
+        let masters: Vec<&str> =
+            self.nodes.iter().filter(|n| n.is_master()).map(|n| &*n.address).collect();
+        let envs = vec![("DULSE_MASTER".to_owned(), masters.join(","))];
+        let command = Process::new(tempfile::tempdir().unwrap(), args);
+        let mut command = command.envs(envs).run_by(self.network.runner(CLIENT));
+        command.spawn();
+        (command.wait_for_exit().success(), command.stdout() + &command.stderr())
+    }
+
     /// The names of those that hold volumes.
     pub fn volume_servers(&self) -> Vec<String> {
-        let holders = self.nodes.iter().filter(|node| node.role != Role::Master);
+        let holders = self.nodes.iter().filter(|node| node.role.has_volumes());
         holders.map(|node| node.name.clone()).collect()
     }
 
@@ -246,19 +316,36 @@ impl Cluster {
     /// Spoils bits on the disk of a volume server, and has scrubs find them until all are mended.
     pub fn spoil(&self, name: &str) {
         self.disk(name).spoil();
-        let runner = self.network.runner(CLIENT);
         eventually("what was spoiled is mended", WHOLE_LIMIT, || {
-            let args = ["volume", "scrub", &self.secret].map(str::to_owned).to_vec();
-            let masters: Vec<&str> =
-                self.nodes.iter().filter(|n| n.is_master()).map(|n| &*n.address).collect();
-            let envs = vec![("DULSE_MASTER".to_owned(), masters.join(","))];
-            let scrub = Process::new(tempfile::tempdir().unwrap(), args);
-            let mut scrub = scrub.envs(envs).run_by(runner.clone());
-            scrub.spawn();
             // Servers that were wiped count as missing, so that it never succeeds.
-            scrub.wait_for_exit();
-            scrub.stdout().contains("sound").then_some(())
+            self.command(&["volume", "scrub"]).1.contains("sound").then_some(())
         });
+    }
+
+    /// Corrupts the catalog of a stopped master, and waits until it has repaired itself.
+    pub fn flip(&mut self, name: &str) {
+        let node = self.node_mut(name);
+        let file = catalog_file::await_canary(&node.dir);
+        let status = node.process.terminate();
+        assert!(status.success(), "{name} did not stop in an orderly way: {status}");
+        catalog_file::flip_canary_bit(&file);
+        node.process.spawn();
+        eventually(&format!("{name} repairs its catalog"), WHOLE_LIMIT, || {
+            sleep(POLL);
+            self.metric(name, "dulse_catalog_repairs_total").filter(|repairs| *repairs > 0.0)
+        });
+    }
+
+    /// Corrupts the catalog of a running master, then crashes it. It may have rewritten the page
+    /// from its cache by then, so no repair is demanded.
+    pub fn rot(&mut self, name: &str) {
+        let node = self.node_mut(name);
+        catalog_file::flip_canary_bit(&catalog_file::await_canary(&node.dir));
+        sleep(MEANWHILE.mul_f64(rand::random()));
+        node.process.kill9();
+        node.process.spawn();
+        // One scrub, so that the next fault does not meet undetected corruption.
+        sleep(MEANWHILE);
     }
 
     /// Has every sync of a volume server fail.
@@ -316,6 +403,7 @@ impl Cluster {
         let stopwatch = Stopwatch::start();
         let mut since = None;
         eventually("the cluster is whole", WHOLE_LIMIT, || {
+            sleep(POLL);
             since = self.is_whole().then(|| since.unwrap_or_else(|| stopwatch.now()));
             (stopwatch.now().since(since?) >= SETTLED).then_some(())
         });
@@ -371,7 +459,7 @@ impl Cluster {
 
 impl Node {
     fn is_master(&self) -> bool {
-        self.role != Role::Volume
+        self.role.is_master()
     }
 
     fn master_url(&self) -> String {

@@ -55,6 +55,10 @@ pub enum Fault {
     Rewind(Target),
     /// Bits of its volume files flip while it runs.
     Spoil(Target),
+    /// A master is stopped, a bit of a catalog row flips, and it is started again.
+    Flip(Target),
+    /// A bit of a catalog row flips under a running master, which is then killed and started again.
+    Rot(Target),
     /// Its disk has no byte left.
     Fill(Target),
     /// Every sync of its disk fails.
@@ -106,6 +110,8 @@ impl Fault {
             | Self::Wipe(_)
             | Self::Rewind(_)
             | Self::Spoil(_)
+            | Self::Flip(_)
+            | Self::Rot(_)
             | Self::Wait(_)
             | Self::Heal => None,
         }
@@ -121,6 +127,8 @@ impl Fault {
             | Self::Wipe(target)
             | Self::Rewind(target)
             | Self::Spoil(target)
+            | Self::Flip(target)
+            | Self::Rot(target)
             | Self::Fill(target)
             | Self::Fail(target) => Some(target),
             Self::Wait(_) | Self::Heal => None,
@@ -165,6 +173,45 @@ impl Schedule {
         };
         Self(faults.into_iter().map(&mut step).collect())
     }
+
+    /// `count` short faults of masters and of `others`, in shuffled rounds of one of each kind.
+    pub fn random_for_s3(seed: u64, others: &[String], count: usize) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut faults = Vec::new();
+        while faults.len() < count {
+            let one_way = *[Ways::Outbound, Ways::Inbound].choose(&mut rng).unwrap();
+            let master = [Target::Leader, Target::Follower].choose(&mut rng).unwrap().clone();
+            let mut other = || Target::Named(others.choose(&mut rng).unwrap().clone());
+            let mut round = [
+                // These come first, so that the shortest run has them.
+                Fault::Wipe(Target::Leader),
+                Fault::Flip(Target::Leader),
+                Fault::Kill(Target::Leader),
+                Fault::Cut(Target::Leader, one_way),
+                Fault::Stop(other()),
+                Fault::Rot(master),
+                Fault::Wipe(Target::Follower),
+                Fault::Flip(Target::Follower),
+                Fault::Stop(Target::Leader),
+                Fault::Cut(Target::Leader, Ways::Both),
+                Fault::Restart(Target::Leader),
+                Fault::Kill(Target::Follower),
+                Fault::Kill(other()),
+                Fault::Cut(other(), Ways::Inbound),
+                Fault::Cut(other(), Ways::Outbound),
+            ]
+            .to_vec();
+            round.truncate(count - faults.len());
+            round.shuffle(&mut rng);
+            faults.append(&mut round);
+        }
+        let step = |fault: Fault| {
+            // The longest outlast a client's timeout and the grace period of garbage.
+            let lasts = Duration::from_millis(100 * rng.random_range(4..=25));
+            Step { lasts: fault.undo().map(|_| lasts), fault }
+        };
+        Self(faults.into_iter().map(step).collect())
+    }
 }
 
 impl fmt::Display for Target {
@@ -197,6 +244,8 @@ impl fmt::Display for Fault {
             Self::Wipe(target) => write!(f, "wipe {target}"),
             Self::Rewind(target) => write!(f, "rewind {target}"),
             Self::Spoil(target) => write!(f, "spoil {target}"),
+            Self::Flip(target) => write!(f, "flip {target}"),
+            Self::Rot(target) => write!(f, "rot {target}"),
             Self::Fill(target) => write!(f, "fill {target}"),
             Self::Fail(target) => write!(f, "fail {target}"),
             Self::Wait(time) => write!(f, "wait {}", time_text(*time)),
@@ -248,6 +297,8 @@ impl FromStr for Step {
             ["wipe", target] => Fault::Wipe(read_target(target)),
             ["rewind", target] => Fault::Rewind(read_target(target)),
             ["spoil", target] => Fault::Spoil(read_target(target)),
+            ["flip", target] => Fault::Flip(read_target(target)),
+            ["rot", target] => Fault::Rot(read_target(target)),
             ["fill", target] => Fault::Fill(read_target(target)),
             ["fail", target] => Fault::Fail(read_target(target)),
             ["heal"] => Fault::Heal,
@@ -315,6 +366,7 @@ mod tests {
             "kill leader, stop follower, cut leader both, heal",
             "stop leader 5s, cut m1 outbound 300ms, cut v2 inbound, wait 1s",
             "restart m2, wipe m1, kill v3 1500ms",
+            "flip leader, rot m2",
             "rewind v1, spoil v2, fill v3 2s, fail v1 300ms",
         ] {
             let schedule: Schedule = text.parse().unwrap();

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use reqwest::{Client, Method, redirect::Policy};
+use reqwest::{Client, Method, header::HeaderMap, redirect::Policy};
 use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 
@@ -37,6 +37,8 @@ pub struct Answer {
     pub status: u16,
     /// The header `Location`.
     pub location: Option<String>,
+    /// All headers.
+    pub headers: HeaderMap,
     /// The body.
     pub body: Vec<u8>,
 }
@@ -77,7 +79,21 @@ impl Http {
 
     /// A request, waited for.
     pub fn send(&self, method: Method, url: &str, body: Vec<u8>) -> Reply {
-        let request = self.client.request(method, url).body(body);
+        self.send_with(method, url, Vec::new(), body)
+    }
+
+    /// The same with headers.
+    pub fn send_with(
+        &self,
+        method: Method,
+        url: &str,
+        headers: Vec<(String, String)>,
+        body: Vec<u8>,
+    ) -> Reply {
+        let mut request = self.client.request(method, url).body(body);
+        for (name, value) in headers {
+            request = request.header(name, value);
+        }
         let exchange = self.runtime.spawn(async {
             let response = match request.send().await {
                 Ok(response) => response,
@@ -87,8 +103,11 @@ impl Http {
             let status = response.status().as_u16();
             let location = response.headers().get("location");
             let location = location.map(|value| String::from_utf8_lossy(value.as_bytes()).into());
+            let headers = response.headers().clone();
             match response.bytes().await {
-                Ok(body) => Reply::Answer(Answer { status, location, body: body.to_vec() }),
+                Ok(body) => {
+                    Reply::Answer(Answer { status, location, headers, body: body.to_vec() })
+                }
                 Err(error) => Reply::Lost(chain(&error)),
             }
         });
@@ -105,6 +124,16 @@ impl Http {
 }
 
 impl Answer {
+    /// A header, if it is there.
+    pub fn header(&self, name: &str) -> Option<String> {
+        Some(self.headers.get(name)?.to_str().ok()?.to_owned())
+    }
+
+    /// The body as text.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
+    }
+
     /// The body as JSON; null if it is none.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()

@@ -12,6 +12,7 @@
 )]
 
 mod body;
+mod catalog_file;
 mod chaos;
 mod checks;
 mod client;
@@ -25,3 +26,6 @@ mod network;
 #[path = "../it/process.rs"]
 mod process;
 mod require;
+mod s3;
+#[path = "../it/s3_client/sigv4.rs"]
+mod sigv4;

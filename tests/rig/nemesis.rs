@@ -68,6 +68,8 @@ impl<'a> Nemesis<'a> {
             Fault::Wipe(_) => self.cluster.wipe(server),
             Fault::Rewind(_) => self.cluster.rewind(server),
             Fault::Spoil(_) => self.cluster.spoil(server),
+            Fault::Flip(_) => self.cluster.flip(server),
+            Fault::Rot(_) => self.cluster.rot(server),
             Fault::Fill(_) => self.cluster.disk(server).fill(),
             Fault::Fail(_) => self.cluster.fail_disk(server),
             Fault::Wait(time) => sleep(*time),
