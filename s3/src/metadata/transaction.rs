@@ -125,6 +125,10 @@ impl<'a> Transaction<'a> {
 
     /// Whether the catalog shows every write of a commit. If not, the outcome is still unknown.
     async fn is_visible(&self, commit: &Commit) -> bool {
+        // An absent row alone proves nothing: another commit may have moved or replaced it.
+        if commit.rows.iter().all(|(_, value)| value.is_none()) {
+            return false;
+        }
         let keys: Vec<String> = commit.rows.iter().map(|(key, _)| key.clone()).collect();
         self.catalog.get(&keys).await.is_ok_and(|found| {
             let found = found.iter().map(|row| row.as_ref().map(|row| &row.value));
