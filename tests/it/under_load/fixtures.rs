@@ -78,6 +78,7 @@ fn open(archive: &Path) {
         .dir(scratch.path().join("data"))
         .flag("--max-volumes=100")
         .flag("--garbage-threshold=1")
+        .flag("--s3-gc-grace=2s")
         .start();
     expected.verify(&server);
 
@@ -144,6 +145,9 @@ impl ExpectedS3 {
         if time::OffsetDateTime::now_utc().unix_timestamp() < self.garbage_due_secs {
             return;
         }
+        // A fixture ages beyond the downtime that the trusted clock accepts by itself.
+        let (is_confirmed, output) = s3(server, &["confirm-clock", "--yes"]);
+        assert!(is_confirmed, "{output}");
         eventually("the pending garbage is collected", LIMIT, || {
             std::thread::sleep(Duration::from_millis(50));
             let metrics = get(&format!("{}/metrics", server.volume_url())).text();
