@@ -130,6 +130,7 @@ impl Shared {
             76..83 => client.list(&prefix, &paths),
             83..87 => client.get(&format!("{PLAIN}/{CANARY_KEY}")),
             87..90 => client.get(&format!("{bucket}/{}-0", rng.random_range(0..=generation))),
+            90..95 if *bucket == VERSIONED => hide_and_reveal(client, path),
             _ => client.get(path),
         }
     }
@@ -149,6 +150,21 @@ impl Generation {
             *self = Self { number: self.number + 1, ..Self::default() };
         }
     }
+}
+
+/// Stacks two delete markers and removes both at once, which random requests seldom do.
+fn hide_and_reveal(client: &mut Client, path: &str) -> Result<(), Failure> {
+    client.delete(path)?;
+    client.delete(path)?;
+    let marker = |operation: &Operation| match &operation.event {
+        Event::Write(_, version) => version.id.clone(),
+        _ => None,
+    };
+    let markers: Vec<String> = client.history.iter().rev().filter_map(marker).collect();
+    if !markers.is_empty() {
+        client.delete_versions(path, &markers)?;
+    }
+    client.get(path)
 }
 
 /// A unique body: short, or now and then about `large_bytes` long.
