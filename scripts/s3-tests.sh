@@ -12,6 +12,7 @@ cd "$(dirname "$0")/.."
 . scripts/lib/programs.sh
 find_dulse
 case " $* " in *" --weed "*) find_weed ;; esac
+export AWS_EC2_METADATA_DISABLED=true
 tests=$(realpath "$1")
 python3 -m venv "$SCRATCH/python"
 "$SCRATCH/python/bin/pip" install --quiet --disable-pip-version-check -r "$tests/requirements.txt" pytest-timeout
