@@ -17,6 +17,7 @@ use redb::{
 };
 
 use super::{
+    checked_file::CheckedFile,
     corruption::{corrupt, failed, guarded},
     shadow::Shadow,
 };
@@ -118,7 +119,9 @@ impl CatalogFile {
     }
 
     pub(super) fn open_with_cache(path: &Path, bytes: usize) -> io::Result<Self> {
-        let open = || redb::Builder::new().set_cache_size(bytes).create(path).map_err(failed);
+        let file = CheckedFile::open(path).map_err(failed)?;
+        let open =
+            || redb::Builder::new().set_cache_size(bytes).create_with_backend(file).map_err(failed);
         Ok(Self { database: Some(guarded(open)?), shadow: None })
     }
 

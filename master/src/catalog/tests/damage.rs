@@ -148,6 +148,42 @@ fn any_flipped_bit_is_harmless_or_detected_and_a_salvage_invents_no_row() {
 }
 
 #[test]
+fn a_child_pointer_that_flips_while_the_file_is_open_hides_no_row() {
+    const BRANCH: u8 = 2;
+    for (level, bit) in [(LEVEL, 1), (LEVEL, 2), (LEVEL, 4), (FeatureLevel::INITIAL, 1)] {
+        let stored = Stored::new(level);
+        let catalog = stored.open_uncached();
+        // A branch has 8 bytes of header, a checksum (16 bytes) per child, then their pointers (8).
+        stored.damage("key-", |page, _| {
+            if page[0] == BRANCH {
+                page[8 + 16 * (usize::from(page[2]) + 1) + 8 * 3] ^= bit;
+            }
+        });
+        let view = catalog.0.state.read().view.clone();
+        for n in 0..ROWS {
+            match view.row(&key(n)) {
+                Ok(row) => assert!(row.is_some(), "bit {bit} hides row {n}"),
+                Err(error) => assert!(is_corrupt(&error), "{error}"),
+            }
+        }
+        assert!(is_corrupt(&all(&catalog).unwrap_err()));
+    }
+}
+
+#[test]
+fn a_lost_page_write_revives_no_old_row() {
+    let stored = Stored::new(LEVEL);
+    let catalog = stored.open_uncached();
+    let old_page = std::cell::OnceCell::new();
+    stored.damage("value-077", |page, _| old_page.set(page.to_vec()).unwrap());
+    catalog.apply(2, &[put(&key(77), "overwritten")]).unwrap();
+    catalog.flush().unwrap();
+    stored.damage("overwritten", |page, _| page.copy_from_slice(old_page.get().unwrap()));
+    assert_eq!(catalog.apply(3, &[put_if(("key-077", 1), "x")]).unwrap(), [false; 0]);
+    assert!(catalog.damage().is_some());
+}
+
+#[test]
 fn a_scrub_reads_past_the_cache_and_a_salvage_uses_it() {
     let stored = Stored::new(LEVEL);
     let catalog = stored.open();
