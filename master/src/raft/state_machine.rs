@@ -230,6 +230,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: ClusterState,
     ) -> Result<(), io::Error> {
+        // Its rows may be only in memory here, and their log entries are purged next.
+        flush(&self.catalog, &self.storage).await?;
         let stored = SnapshotJson::new(meta, snapshot.clone());
         self.storage.save_snapshot(stored).await?;
         self.applied.change(|inner| *inner = Inner::of(meta, snapshot));
@@ -267,5 +269,31 @@ pub(super) async fn flush(catalog: &Catalog, storage: &Storage) -> io::Result<Op
     match catalog.blocking(Catalog::flush).await {
         Err(error) if is_corrupt(&error) => Ok(None),
         flushed => flushed.map(Some).inspect_err(|error| storage.note_failure(error)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::Commit;
+
+    use super::*;
+    use crate::raft::database::Database;
+
+    #[tokio::test]
+    async fn rows_that_an_installed_snapshot_covers_survive_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::spawn(Database::open(dir.path()).unwrap()).unwrap();
+        let catalog = Catalog::open(dir.path(), 0..=0).unwrap();
+        let rows = vec![("key".into(), Some("value".into()))];
+        catalog.apply(5, &[Commit { rows, ..Commit::default() }]).unwrap();
+        let mut machine =
+            StateMachine::new(Applied::new(None), catalog, storage, Retention::default());
+        let (mut meta, mut snapshot) = machine.applied.snapshot();
+        (meta.last_log_id, snapshot.catalog) = (Some(LogId::new_term_index(1, 9)), 5);
+        machine.install_snapshot(&meta, snapshot).await.unwrap();
+        drop(machine);
+
+        let reopened = Catalog::open(dir.path(), 5..=9).unwrap();
+        assert!(reopened.rows(&["key".into()]).unwrap()[0].is_some());
     }
 }
