@@ -20,12 +20,16 @@ use crate::{
 pub(super) const MAX_COMMIT_BYTES: usize = 128 << 10;
 /// Commits that wait; one more is refused.
 const MAX_WAITING: usize = 4_096;
-/// Keys and values at which a batch is closed. As JSON it has to fit a log entry.
-const BATCH_BYTES: usize = 128 << 10;
+/// The largest batch as JSON, well within a log entry. A larger commit is proposed alone.
+const BATCH_BYTES: usize = 192 << 10;
 /// Between two checks of whether the catalog file has caught up.
 const CROWDED_PAUSE: Duration = Duration::from_millis(20);
 
-type Waiting = (Commit, oneshot::Sender<Result<bool, Problem>>);
+struct Waiting {
+    commit: Commit,
+    json_bytes: usize,
+    reply: oneshot::Sender<Result<bool, Problem>>,
+}
 
 pub(super) struct CommitQueue(mpsc::Sender<Waiting>);
 
@@ -47,8 +51,11 @@ impl CommitQueue {
         if text_bytes(&commit) > MAX_COMMIT_BYTES {
             return Err(Problem::new(Code::TooLarge, "too many rows are changed at once"));
         }
+        let json_bytes = serde_json::to_vec(&commit)
+            .map_err(|error| Problem::new(Code::Internal, error.to_string()))?
+            .len();
         let (reply, replied) = oneshot::channel();
-        self.0.try_send((commit, reply)).map_err(|_| {
+        self.0.try_send(Waiting { commit, json_bytes, reply }).map_err(|_| {
             Problem::new(Code::Overloaded, "too many objects are being changed at once: try again")
         })?;
         replied.await.map_err(|_| unknown_outcome(ProposeError::Stopped))?
@@ -65,15 +72,19 @@ pub(crate) fn text_bytes(commit: &Commit) -> usize {
 }
 
 async fn propose_batches(raft: Raft, mut waiting: mpsc::Receiver<Waiting>) {
-    while let Some((commit, reply)) = waiting.recv().await {
-        let mut bytes = text_bytes(&commit);
+    let mut left_over = None;
+    loop {
+        let first = if left_over.is_some() { left_over.take() } else { waiting.recv().await };
+        let Some(Waiting { commit, mut json_bytes, reply }) = first else { return };
         let (mut commits, mut replies) = (vec![commit], vec![reply]);
-        while bytes < BATCH_BYTES
-            && let Ok((commit, reply)) = waiting.try_recv()
-        {
-            bytes += text_bytes(&commit);
-            commits.push(commit);
-            replies.push(reply);
+        while let Ok(next) = waiting.try_recv() {
+            json_bytes += next.json_bytes;
+            if json_bytes > BATCH_BYTES {
+                left_over = Some(next);
+                break;
+            }
+            commits.push(next.commit);
+            replies.push(next.reply);
         }
         while raft.catalog.is_crowded() {
             tokio::time::sleep(CROWDED_PAUSE).await;
@@ -98,5 +109,41 @@ fn outcome_at(proposed: &Result<Outcome, ProposeError>, position: usize) -> Resu
         Err(error @ (ProposeError::NotLeader { .. } | ProposeError::Overloaded)) => {
             Err(error.clone().into())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::net::peer::PeerClient;
+    use futures_util::future::join_all;
+
+    use super::*;
+    use crate::raft::RaftConfig;
+
+    #[tokio::test]
+    async fn commits_that_grow_as_json_do_not_fail_their_batch() {
+        let (dir, tasks) = (tempfile::tempdir().unwrap(), Tasks::new());
+        let config = RaftConfig {
+            dir: dir.path().to_owned(),
+            address: "127.0.0.1:9333".parse().unwrap(),
+            peers: Vec::new(),
+            client: PeerClient::new(None),
+            beside: None,
+            options: Default::default(),
+        };
+        let raft = Raft::start(config, &tasks).await.unwrap();
+        let queue = CommitQueue::start(raft.clone(), &tasks);
+        // A control character takes six bytes.
+        let submitted = [1, 50_000, 50_000, 1, 100_000, 1].map(|length| {
+            let rows = vec![("key".into(), Some("\u{1}".repeat(length).into()))];
+            queue.submit(Commit { rows, ..Commit::default() })
+        });
+        let outcomes = join_all(submitted).await.into_iter();
+        let outcomes: Vec<_> = outcomes.map(|held| held.map_err(|problem| problem.code)).collect();
+        assert_eq!(
+            outcomes,
+            [Ok(true), Ok(true), Ok(true), Ok(true), Err(Code::TooLarge), Ok(true)]
+        );
+        raft.stop().await;
     }
 }
