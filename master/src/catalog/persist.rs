@@ -178,3 +178,28 @@ pub(super) fn remove_staged(path: &Path) -> io::Result<()> {
         removed => removed,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::Commit;
+
+    use super::*;
+    use crate::catalog::CATALOG_FILE;
+
+    #[test]
+    fn a_new_file_counts_as_flushed_only_once_its_directory_is_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        // The path leads through a link that the rename replaces, so only a sync after it fails.
+        let link = dir.path().join(CATALOG_FILE);
+        fs::create_dir(dir.path().join("inner")).unwrap();
+        std::os::unix::fs::symlink("inner", &link).unwrap();
+        let catalog = Catalog::new(link.join("..").join(CATALOG_FILE), View::default());
+        let rows = vec![("key".into(), Some("value".into()))];
+        catalog.apply(1, &[Commit { rows, ..Commit::default() }]).unwrap();
+
+        assert_eq!(catalog.flush().unwrap_err().kind(), io::ErrorKind::NotADirectory);
+        assert!(link.is_file());
+        let retried = catalog.flush().unwrap_err();
+        assert!(retried.to_string().contains("directory cannot be synced"), "{retried}");
+    }
+}
