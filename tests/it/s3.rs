@@ -322,3 +322,26 @@ fn removing_two_delete_markers_at_once_makes_the_object_current() {
         assert_eq!(caller.get(&target).status, 200, "{target}");
     }
 }
+
+#[test]
+fn a_private_object_is_not_served_to_a_request_authorized_just_before_it() {
+    let server = Server::builder().start();
+    let caller = Caller::of(&server);
+    caller.send(Method::PUT, "/public", &[("x-amz-acl", "public-read")], Vec::new());
+    let url = format!("http://{}/public/a", caller.host);
+    let is_done = std::sync::OnceLock::new();
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                for _ in (0..20_000).take_while(|_| is_done.get().is_none()) {
+                    assert_ne!(send(Method::GET, &url, &[], Vec::new()).status, 200);
+                }
+            });
+        }
+        for _ in 0..100 {
+            caller.put("/public/a", b"private".to_vec());
+            caller.send(Method::DELETE, "/public/a", &[], Vec::new());
+        }
+        is_done.set(()).unwrap();
+    });
+}

@@ -24,7 +24,13 @@ use crate::{
     },
     error::Error,
     gateway::Gateway,
-    metadata::{access_keys::Permission, buckets, keys::ObjectPath, objects, rows::Acl},
+    metadata::{
+        access_keys::Permission,
+        buckets,
+        keys::ObjectPath,
+        objects,
+        rows::{Acl, Object},
+    },
 };
 
 /// Whose ACL decides.
@@ -33,6 +39,8 @@ pub(super) enum Target<'a> {
     Bucket(&'a str),
     /// With a version id, unless the current version is meant.
     Object(ObjectPath<'a>, Option<&'a str>),
+    /// A version that was already read, by its bucket and ACL.
+    Version(&'a str, Acl),
 }
 
 #[async_trait]
@@ -109,6 +117,24 @@ pub(super) async fn principal(gateway: &Gateway, access_key: Option<&str>) -> S3
     Ok(Principal::Key { access_key: access_key.to_owned(), identity })
 }
 
+/// A version that the caller may read. It may have replaced the one that the request was authorized for.
+pub(super) async fn find_readable(
+    gateway: &Gateway,
+    access_key: Option<&str>,
+    path: ObjectPath<'_>,
+    version: Option<&str>,
+) -> S3Result<Object> {
+    let object = objects::find(gateway.store(), path, version).await?.value;
+    require(
+        gateway,
+        access_key,
+        Permission::Read,
+        Target::Version(path.bucket, object.metadata.acl),
+    )
+    .await?;
+    Ok(object)
+}
+
 fn unknown_key() -> S3Error {
     s3_error!(InvalidAccessKeyId, "the access key does not exist")
 }
@@ -121,7 +147,9 @@ pub(super) async fn require(
     target: Target<'_>,
 ) -> S3Result<()> {
     let principal = principal(gateway, access_key).await?;
-    let (Target::Bucket(name) | Target::Object(ObjectPath { bucket: name, .. }, _)) = target;
+    let (Target::Bucket(name)
+    | Target::Version(name, _)
+    | Target::Object(ObjectPath { bucket: name, .. }, _)) = target;
     let allows = |owner: Option<&str>, acl| {
         authorize(&principal, Action::Use(needed), Resource { bucket: name, owner, acl })
     };
@@ -134,6 +162,7 @@ pub(super) async fn require(
     }
     let acl = match target {
         Target::Bucket(_) => bucket.acl,
+        Target::Version(_, acl) => acl,
         Target::Object(path, version) => {
             match objects::find(gateway.store(), path, version).await {
                 Ok(found) => found.value.metadata.acl,

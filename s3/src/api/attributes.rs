@@ -1,7 +1,7 @@
 //! GetObjectAttributes: what is known of an object, its parts among it.
 
 use s3s::{
-    S3Result,
+    S3Request, S3Result,
     dto::{
         self, ETag, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
         ObjectAttributes, ObjectPart,
@@ -9,17 +9,23 @@ use s3s::{
 };
 
 use super::{
+    access::find_readable,
     checksums::{set_checksums, type_of},
-    fields::{limit, path_of, time_of},
+    fields::{access_key, limit, path_of, time_of},
     multipart::{PartsPage, parts_page},
 };
-use crate::metadata::{objects, rows::CompletedUpload, store::Store};
+use crate::gateway::Gateway;
+use crate::metadata::{rows::CompletedUpload, store::Store};
 
 pub(super) async fn attributes(
-    store: &Store,
-    input: GetObjectAttributesInput,
+    gateway: &Gateway,
+    request: S3Request<GetObjectAttributesInput>,
 ) -> S3Result<GetObjectAttributesOutput> {
-    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let input = &request.input;
+    let store = gateway.store();
+    let object =
+        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
+            .await?;
     let requested =
         input.object_attributes.iter().flat_map(|requested| requested.as_str().split(','));
     let requested: Vec<&str> = requested.map(str::trim).collect();
@@ -33,7 +39,7 @@ pub(super) async fn attributes(
         });
     let object_parts = match &object.upload {
         Some(parts) if is_requested(ObjectAttributes::OBJECT_PARTS) => {
-            Some(object_parts(store, parts, &input).await?)
+            Some(object_parts(store, parts, input).await?)
         }
         _ => None,
     };

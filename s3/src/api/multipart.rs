@@ -3,6 +3,7 @@
 use s3s::{S3Request, S3Result, dto::*, s3_error};
 
 use super::{
+    access,
     checksums::{checksum_type, checksums_of, set_checksums, type_of},
     conditions::{preconditions, read_conditions},
     fields::{access_key, initiator, limit, owner, path_of, time_of},
@@ -21,7 +22,7 @@ use crate::{
     },
     gateway::Gateway,
     metadata::{
-        keys, objects,
+        keys,
         rows::{self, Upload},
         store::Store,
         uploads,
@@ -86,7 +87,7 @@ pub(super) async fn copy_part(
     let (storage, input) = (&gateway.storage, &request.input);
     let (from, version) =
         readable_source(gateway, access_key(&request), &input.copy_source).await?;
-    let source = objects::find(&storage.store, from, version).await?.value;
+    let source = access::find_readable(gateway, access_key(&request), from, version).await?;
     read_conditions!(input, copy_source_).check_source(&source)?;
     let range = match input.copy_source_range.as_deref().map(Range::parse) {
         None => 0..source.size,

@@ -4,10 +4,12 @@ use http::StatusCode;
 use s3s::{S3ErrorCode, S3Request, S3Result, dto::*, s3_error};
 
 use super::{
-    fields::{governance, path_of, time_of},
+    access::find_readable,
+    fields::{access_key, governance, path_of, time_of},
     settings,
     xml_body::document,
 };
+use crate::gateway::Gateway;
 use crate::metadata::{
     buckets, object_lock, objects,
     rows::{ObjectMetadata, Retention},
@@ -71,11 +73,15 @@ pub(super) async fn put_retention(
 }
 
 pub(super) async fn retention(
-    store: &Store,
-    input: GetObjectRetentionInput,
+    gateway: &Gateway,
+    request: S3Request<GetObjectRetentionInput>,
 ) -> S3Result<GetObjectRetentionOutput> {
+    let input = &request.input;
+    let store = gateway.store();
     require_enabled(store, &input.bucket).await?;
-    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let object =
+        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
+            .await?;
     let retention =
         object.metadata.retention.ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration))?;
     let retention = ObjectLockRetention {
@@ -101,11 +107,15 @@ pub(super) async fn put_legal_hold(
 }
 
 pub(super) async fn legal_hold(
-    store: &Store,
-    input: GetObjectLegalHoldInput,
+    gateway: &Gateway,
+    request: S3Request<GetObjectLegalHoldInput>,
 ) -> S3Result<GetObjectLegalHoldOutput> {
+    let input = &request.input;
+    let store = gateway.store();
     require_enabled(store, &input.bucket).await?;
-    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let object =
+        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
+            .await?;
     let status = Some(ObjectLockLegalHoldStatus::from_static(if object.metadata.has_legal_hold {
         "ON"
     } else {

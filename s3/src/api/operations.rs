@@ -73,13 +73,13 @@ operations! { gateway, request:
         put::copy_object(gateway, request).await?
     }
     get_object(GetObjectInput) -> GetObjectOutput {
-        read::get(&gateway.storage, request.input).await?
+        read::get(gateway, request).await?
     }
     head_object(HeadObjectInput) -> HeadObjectOutput {
-        read::head(&gateway.storage, request.input).await?
+        read::head(gateway, request).await?
     }
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput {
-        attributes::attributes(gateway.store(), request.input).await?
+        attributes::attributes(gateway, request).await?
     }
     delete_object(DeleteObjectInput) -> DeleteObjectOutput {
         delete::delete_object(gateway.store(), &request.input).await?
@@ -110,7 +110,7 @@ operations! { gateway, request:
     }
 
     get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput {
-        tagging::get(gateway.store(), request.input).await?
+        tagging::get(gateway, request).await?
     }
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput {
         tagging::put(gateway.store(), request).await?
@@ -178,14 +178,14 @@ operations! { gateway, request:
         PutObjectRetentionOutput::default()
     }
     get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput {
-        object_lock::retention(gateway.store(), request.input).await?
+        object_lock::retention(gateway, request).await?
     }
     put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput {
         object_lock::put_legal_hold(gateway.store(), request).await?;
         PutObjectLegalHoldOutput::default()
     }
     get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput {
-        object_lock::legal_hold(gateway.store(), request.input).await?
+        object_lock::legal_hold(gateway, request).await?
     }
 
     put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput {

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     data::{ingest::Payload, read::read, write},
     gateway::Gateway,
-    metadata::{access_keys::Permission, keys::ObjectPath, objects},
+    metadata::{access_keys::Permission, keys::ObjectPath},
 };
 
 pub(super) async fn put_object(
@@ -58,7 +58,7 @@ pub(super) async fn copy_object(
             "a copy of an object onto itself must replace its metadata or tags"
         ));
     }
-    let source = objects::find(gateway.store(), from, version).await?.value;
+    let source = access::find_readable(gateway, access_key(&request), from, version).await?;
     read_conditions!(input, copy_source_).check_source(&source)?;
     if source.size > MAX_BODY_BYTES {
         return Err(s3_error!(InvalidRequest, "use a multipart upload to copy more than 5 GiB"));

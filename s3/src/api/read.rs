@@ -4,26 +4,25 @@ use std::ops::Range;
 
 use http::{HeaderMap, HeaderValue};
 use s3s::{
-    S3Error, S3ErrorCode, S3Result,
+    S3Error, S3ErrorCode, S3Request, S3Result,
     dto::{self, ETag, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput},
     s3_error,
 };
 
 use super::{
+    access::find_readable,
     checksums::{set_checksums, type_of},
     conditions::read_conditions,
-    fields::{path_of, time_of},
+    fields::{access_key, path_of, time_of},
     object_lock::mode_of,
 };
+use crate::gateway::Gateway;
 use crate::{
     data::{
         read::{locate_part, read},
         storage::Storage,
     },
-    metadata::{
-        objects,
-        rows::{Checksums, Object},
-    },
+    metadata::rows::{Checksums, Object},
 };
 
 /// The requested bytes of an object.
@@ -68,9 +67,15 @@ macro_rules! describe {
     };
 }
 
-pub(super) async fn get(storage: &Storage, input: GetObjectInput) -> S3Result<GetObjectOutput> {
+pub(super) async fn get(
+    gateway: &Gateway,
+    request: S3Request<GetObjectInput>,
+) -> S3Result<GetObjectOutput> {
+    let input = &request.input;
+    let storage = &gateway.storage;
     let object =
-        objects::find(&storage.store, path_of!(input), input.version_id.as_deref()).await?.value;
+        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
+            .await?;
     read_conditions!(input,).check(&object)?;
     let selection = select(storage, &object, input.range, input.part_number).await?;
     let body = read(storage, path_of!(input), &object, selection.range.clone()).await?;
@@ -81,9 +86,15 @@ pub(super) async fn get(storage: &Storage, input: GetObjectInput) -> S3Result<Ge
     Ok(output)
 }
 
-pub(super) async fn head(storage: &Storage, input: HeadObjectInput) -> S3Result<HeadObjectOutput> {
+pub(super) async fn head(
+    gateway: &Gateway,
+    request: S3Request<HeadObjectInput>,
+) -> S3Result<HeadObjectOutput> {
+    let input = &request.input;
+    let storage = &gateway.storage;
     let object =
-        objects::find(&storage.store, path_of!(input), input.version_id.as_deref()).await?.value;
+        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
+            .await?;
     read_conditions!(input,).check(&object)?;
     let selection = select(storage, &object, input.range, input.part_number).await?;
     let mut output = HeadObjectOutput::default();

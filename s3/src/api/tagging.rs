@@ -2,7 +2,13 @@
 
 use s3s::{S3Request, S3Result, dto::*, s3_error};
 
-use super::{fields::path_of, query, xml_body::document};
+use super::{
+    access::find_readable,
+    fields::{access_key, path_of},
+    query,
+    xml_body::document,
+};
+use crate::gateway::Gateway;
 use crate::metadata::{
     keys::ObjectPath,
     objects,
@@ -15,10 +21,14 @@ const MAX_KEY_CHARS: usize = 128;
 const MAX_VALUE_CHARS: usize = 256;
 
 pub(super) async fn get(
-    store: &Store,
-    input: GetObjectTaggingInput,
+    gateway: &Gateway,
+    request: S3Request<GetObjectTaggingInput>,
 ) -> S3Result<GetObjectTaggingOutput> {
-    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
+    let input = &request.input;
+
+    let object =
+        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
+            .await?;
     let version_id = object.version_id();
     let tags = object
         .metadata
