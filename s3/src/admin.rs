@@ -7,7 +7,7 @@ use dulse_shared::id::Fid;
 
 use crate::{
     data::{needles::Needle, record::Record},
-    error::Result,
+    error::{Error, Result},
     gateway::Gateway,
     metadata::{keys::Table, lease, restore},
     workers::{
@@ -98,6 +98,13 @@ impl Admin {
 
     /// Has all quarantined needles deleted for good, and returns their number.
     pub async fn purge(&self) -> Result<u64, Problem> {
+        let mut has_faults = false;
+        check::check_rows(&self.0.storage, |_| has_faults = true).await?;
+        if has_faults {
+            let text = "objects lack their data, and the quarantine may hold the only copy: run \
+                        `dulse s3 rebuild --replace`, then replace or delete what `dulse s3 check` names";
+            return Err(Error::InvalidRequest(text).into());
+        }
         Ok(quarantine::purge(&self.0.storage).await?)
     }
 

@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// Three needles: more than socket buffers take.
 const OBJECT_BYTES: usize = 17 << 20;
 
-fn await_deleted(server: &Server, at_least: u64) -> u64 {
+pub fn await_deleted(server: &Server, at_least: u64) -> u64 {
     eventually("needles are collected", LIMIT, || {
         let metrics = get(&format!("{}/metrics", server.master_url())).text();
         let count = metrics

@@ -74,6 +74,7 @@ fn every_object_returns_after_an_old_master_directory_is_put_back() {
     server.signal(rustix::process::Signal::CONT);
     put(&caller, 20..60);
     caller.put("/bucket/changed", b"new".to_vec());
+    crate::s3_garbage::await_deleted(&server, 1);
     server.terminate();
     fs::remove_dir_all(&master).unwrap();
     fs::rename(scratch.path().join("master"), &master).unwrap();
@@ -87,6 +88,7 @@ fn every_object_returns_after_an_old_master_directory_is_put_back() {
         rebuilt.contains("40 objects are back") && rebuilt.contains("bucket/changed"),
         "{rebuilt}"
     );
+    assert!(!s3(&server, &["purge", "--yes"]).0, "the only copy is in quarantine");
     succeeds(&server, &["rebuild", "--replace"]);
     succeeds(&server, &["purge", "--yes"]);
     assert_present(&server, 0..60);
