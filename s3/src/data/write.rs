@@ -14,7 +14,7 @@ use crate::{
         keys::{self, ObjectPath},
         object_lock,
         objects::{Purpose, read_history},
-        rows::{Object, ObjectMetadata, Part, Upload, fids},
+        rows::{Bucket, Object, ObjectMetadata, Part, Upload, fids},
         transaction::Transaction,
     },
 };
@@ -52,7 +52,12 @@ pub(crate) async fn put_object(
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
                 return Ok(version);
             }
+            let Bucket { created_ms, owner, .. } = history.bucket;
             history = read_history(&mut txn, path, Purpose::Put).await?;
+            // The request was not authorized for a later bucket of the same name.
+            if history.bucket.created_ms != created_ms || history.bucket.owner != owner {
+                return Err(Error::NoSuchBucket);
+            }
         }
     };
     release_on_error(storage, stored.await).await

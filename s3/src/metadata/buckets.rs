@@ -25,6 +25,16 @@ pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result
             break existing.value;
         }
         restore::require_finished(&mut txn).await?;
+        // Objects that outlived their bucket's row must not pass to a new owner.
+        for table in [Table::Objects, Table::Versions] {
+            if !txn.first::<Object>(table.in_bucket(name), 1).await?.is_empty()
+                && txn.get::<Bucket>(keys::bucket(name)).await?.is_none()
+            {
+                return Err(Error::Corrupt(format!(
+                    "the row of bucket {name} is lost: run `dulse s3 rebuild`"
+                )));
+            }
+        }
         txn.writes.put(keys::bucket(name), bucket)?;
         if txn.commit().await? {
             return Ok(());

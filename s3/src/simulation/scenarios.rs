@@ -22,11 +22,12 @@ use crate::{
     data::{read::read, storage::Storage},
     error::{Error, Result},
     metadata::{
+        buckets,
         clock::DAY_MS,
         codec,
         keys::{self, ObjectPath},
         objects,
-        rows::{Object, Upload},
+        rows::{Bucket, Object, Upload},
         uploads,
     },
     workers::{lifecycle, quarantine, rebuild::OnConflict, status},
@@ -278,4 +279,24 @@ fn an_object_survives_the_loss_of_any_one_row_and_a_purge() {
         assert_eq!(cluster.get(A).unwrap(), "one two", "without {lost:?}");
         assert_eq!(cluster.network.list_needles(), needles, "without {lost:?}");
     }
+}
+
+#[test]
+fn a_new_bucket_gets_no_upload_or_object_of_an_earlier_one() {
+    let cluster = Simulation::new(UNVERSIONED);
+    let store = &cluster.storage().store;
+    let other = Bucket { owner: "other".to_owned(), ..Bucket::default() };
+    let mut upload = pin!(change(cluster.storage(), A, put("late")));
+    while cluster.world().needles.is_empty() {
+        assert!(upload.as_mut().now_or_never().is_none());
+    }
+    finish(buckets::delete(store, BUCKET)).unwrap();
+    finish(buckets::create(store, BUCKET, &other)).unwrap();
+    assert_eq!(finish(upload), Err(Error::NoSuchBucket));
+
+    cluster.change(A, put("kept")).unwrap();
+    cluster.write_rows(vec![(keys::bucket(BUCKET), None)]);
+    assert!(
+        finish(buckets::create(store, BUCKET, &Bucket::default())).unwrap_err().is_corruption()
+    );
 }
