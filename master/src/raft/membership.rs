@@ -211,7 +211,7 @@ impl Members {
         })?;
         if let Ok(levels) = fetch_levels(&self.peers.client, &address.cluster()).await {
             let level = self.status.applied.feature_level();
-            level.admit(&format!("the master at {address}"), levels.supported)?;
+            level.admit(format!("the master at {address}"), levels.supported)?;
         }
         let is_voter = || self.status.membership().voter_ids().any(|voter| voter == there.node);
         match there.state {
