@@ -41,7 +41,7 @@ fn what_was_stored_before_a_backup_is_read_from_it_when_all_servers_are_lost() {
     let (mut master, mut servers) = cluster(2);
     let mut needles = Needles::default();
     grow(&master, 2);
-    let fids: Vec<String> = (0..60).map(|n| needles.put(&master, &body(n, 1000)).fid).collect();
+    let fids: Vec<String> = (0..60).map(|n| needles.put(&master, &body(n, 1100)).fid).collect();
     let place = tempfile::tempdir().unwrap();
     let back_up = || {
         let done = back_up_to(&master, place.path());
@@ -54,7 +54,7 @@ fn what_was_stored_before_a_backup_is_read_from_it_when_all_servers_are_lost() {
     let other = fids.iter().position(|fid| volume_of(fid) != volume_of(&fids[0])).unwrap();
     for (server, n) in servers.iter().zip([0, other]) {
         // The other server has a sound copy.
-        damage(server, &body(n as u64, 1000));
+        damage(server, &body(n as u64, 1100));
         change(volume_of(&fids[n]), &mut needles, &master);
     }
     assert!(!back_up().contains(" 0 of them copied"));
