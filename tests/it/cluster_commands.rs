@@ -1,10 +1,5 @@
 //! `dulse cluster` against real servers that come and go.
 
-mod feature_levels;
-mod private_needles;
-mod s3_only;
-mod s3_status;
-
 use std::{
     process::{Command, Stdio},
     time::Duration,

@@ -1,8 +1,6 @@
 //! Three machines, each master and volume server, under clients that use the library all the time: whatever
 //! is restarted or dies, no request of theirs fails.
 
-mod fixtures;
-
 use std::{
     sync::{
         Arc,

@@ -1,0 +1,1 @@
+//! The fid API as clients of SeaweedFS use it.
