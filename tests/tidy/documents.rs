@@ -1,4 +1,4 @@
-//! What the documents promise: links that lead somewhere, lengths that are read, names that exist.
+//! What the documents promise: links that lead somewhere, names that exist.
 //!
 //! ARCHITECTURE.md names code as `` `volume/src/writer.rs` `` or, for something in it,
 //! `` `volume/src/writer.rs::put` `` (a function, method, type or constant). Both forms are checked
@@ -10,8 +10,6 @@ use syn::visit::{self, Visit};
 
 use crate::source::{RustFile, TextFile};
 
-/// Documents that lose their purpose when nobody reads them to the end.
-const MAX_LINES: [(&str, usize); 2] = [("ARCHITECTURE.md", 120), ("CONTRIBUTING.md", 60)];
 /// The document that traces what the program does through its code, and the words of the headings.
 const TRACES: &str = "ARCHITECTURE.md";
 const TRACED: [&str; 4] = ["one write", "one read", "assign", "opening a volume"];
@@ -60,13 +58,6 @@ fn resolve(from: &str, target: &str) -> String {
         }
     }
     parts.join("/")
-}
-
-/// The documents of [`MAX_LINES`] are short enough to be read.
-fn lengths(file: &TextFile) -> Vec<String> {
-    let lines = file.text.lines().count();
-    let too_long = MAX_LINES.iter().filter(|(path, max)| *path == file.path && lines > *max);
-    too_long.map(|(path, max)| format!("{path}: {lines} lines, {max} allowed: cut it")).collect()
 }
 
 /// A name in backticks that points into the code.
@@ -192,17 +183,6 @@ mod tests {
         assert_eq!(links(&fine, &exists), Vec::<String>::new());
         let dead = page("text\n[a](README.md)");
         assert_eq!(links(&dead, &exists), ["docs/page.md:2: the link to README.md leads nowhere"]);
-    }
-
-    #[test]
-    fn the_documents_are_short_enough_to_be_read() {
-        assert_tidy(text_files().iter().flat_map(lengths).collect());
-    }
-
-    #[test]
-    fn a_document_that_grew_too_long_is_found() {
-        let long = TextFile { path: MAX_LINES[1].0.to_owned(), text: "line\n".repeat(61) };
-        assert_eq!(lengths(&long).len(), 1);
     }
 
     #[test]

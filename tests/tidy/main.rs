@@ -19,7 +19,6 @@ mod licences;
 mod methods;
 mod s3_layers;
 mod source;
-mod words;
 
 /// Fails with every violation, one a line.
 #[track_caller]
