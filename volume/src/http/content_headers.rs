@@ -7,12 +7,9 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use dulse_shared::net::conditional::{Validators, http_date};
 
-use super::{
-    conditional::{Validators, http_date},
-    needle_path::NeedlePath,
-    query::Query,
-};
+use super::{needle_path::NeedlePath, query::Query};
 use crate::format::NeedleMeta;
 
 /// The type of what has no other.

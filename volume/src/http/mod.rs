@@ -1,10 +1,9 @@
 //! The public port of a volume server: needles, and pages about the server.
 //!
-//! What a request says is decided by pure functions (`needle_path`, `query`, `range`,
-//! `conditional`, `content_headers`); `read`, `write` and `delete` act on it. Errors of
+//! What a request says is decided by pure functions (`needle_path`, `query`,
+//! `content_headers`); `read`, `write` and `delete` act on it. Errors of
 //! the layers below become problems in `error` and nowhere else.
 
-mod conditional;
 mod content_headers;
 mod delete;
 mod error;
@@ -14,7 +13,6 @@ mod manifest;
 mod needle_path;
 mod pages;
 mod query;
-mod range;
 mod read;
 mod router;
 mod s3_guard;

@@ -11,18 +11,22 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use dulse_shared::wire::{Code, FILE_STORE, Problem};
+use dulse_shared::{
+    net::{
+        conditional::Validators,
+        range::{Selection, content_range, select},
+    },
+    wire::{Code, FILE_STORE, Problem},
+};
 use futures_util::{StreamExt, stream};
 
 use super::{
-    conditional::Validators,
     content_headers::{Described, etag},
     error::{read_problem, volume_not_here},
     gunzip,
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
-    range::{Selection, select},
     s3_guard::S3Guard,
     state::PublicPort,
 };
@@ -167,13 +171,13 @@ impl<'a> Answer<'a> {
         let asked = asked.filter(|_| self.described.validators.range_counts(&self.request.headers));
         let (status, range) = match asked.map_or(Selection::Whole, |asked| select(asked, len)) {
             Selection::Unsatisfiable => return None,
-            Selection::Part(range) => {
-                let Range { start, end } = range;
-                let said = format!("bytes {start}-{}/{len}", end.saturating_sub(1));
+            Selection::Parts(mut parts) if parts.len() == 1 => {
+                let range = parts.remove(0);
+                let said = content_range(&range, len);
                 headers.insert(header::CONTENT_RANGE, HeaderValue::try_from(said).ok()?);
                 (StatusCode::PARTIAL_CONTENT, range)
             }
-            Selection::Whole => (StatusCode::OK, 0..len),
+            Selection::Whole | Selection::Parts(_) => (StatusCode::OK, 0..len),
         };
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from(range.end - range.start));
         Some((status, range))

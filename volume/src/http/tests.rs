@@ -12,19 +12,17 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, Ttl},
-    net::{incoming::Incoming, token::TokenKeys},
+    net::{conditional::Validators, incoming::Incoming, range::select, token::TokenKeys},
 };
 use futures_util::{FutureExt, stream};
 use proptest::{collection::vec, prelude::*, sample::Index};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{
-    conditional::Validators,
     content_headers::{Described, OCTET_STREAM},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
-    range::select,
     upload::{UploadBudget, disposition_name, receive, test_dir},
 };
 use crate::format::{DataLen, NeedleMeta};

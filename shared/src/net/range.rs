@@ -1,30 +1,60 @@
 //! Which bytes a `Range` header asks for, by RFC 9110 section 14. Pure.
 //!
-//! What cannot be read is ignored, and so are several ranges: both are answered with the whole, which every
-//! client must be able to take.
+//! What cannot be read is ignored, and so are ranges that together are more than the whole: both
+//! are answered with the whole, which every client must be able to take.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
 use std::ops::Range;
 
+/// Ranges of one request at most; more are answered with the whole. Each costs a part header, and
+/// real clients ask for a handful.
+const MAX_RANGES: usize = 64;
+
+/// What to send.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Selection {
+pub enum Selection {
     /// Everything (200).
     Whole,
-    /// This part, which is not empty (206).
-    Part(Range<u64>),
+    /// These parts, in the order asked for, at least one, none of them empty (206).
+    Parts(Vec<Range<u64>>),
     /// Nothing of what was asked for exists (416).
     Unsatisfiable,
 }
 
 /// What `header` selects of `len` bytes.
-pub(super) fn select(header: &str, len: u64) -> Selection {
-    let asked = header.split_once('=');
-    let asked = asked.filter(|(unit, _)| unit.trim().eq_ignore_ascii_case("bytes"));
-    let Some(spec) = asked.and_then(|(_, range)| parse(range)) else {
+pub fn select(header: &str, len: u64) -> Selection {
+    let Some((unit, ranges)) = header.split_once('=') else {
         return Selection::Whole;
     };
-    spec.within(len).map_or(Selection::Unsatisfiable, Selection::Part)
+    if !unit.trim().eq_ignore_ascii_case("bytes") {
+        return Selection::Whole;
+    }
+    let specs = ranges.split(',').map(str::trim).filter(|spec| !spec.is_empty());
+    let mut parts = Vec::new();
+    let mut asked: usize = 0;
+    for spec in specs {
+        asked = asked.saturating_add(1);
+        match parse(spec) {
+            None => return Selection::Whole,
+            Some(_) if asked > MAX_RANGES => return Selection::Whole,
+            Some(spec) => parts.extend(spec.within(len)),
+        }
+    }
+    let total = parts.iter().fold(0, |sum: u64, part: &Range<u64>| {
+        sum.saturating_add(part.end.saturating_sub(part.start))
+    });
+    match (asked, parts.len()) {
+        (0, _) => Selection::Whole,
+        (_, 0) => Selection::Unsatisfiable,
+        _ if total > len => Selection::Whole,
+        _ => Selection::Parts(parts),
+    }
+}
+
+/// The `Content-Range` of a part of `len` bytes.
+pub fn content_range(part: &Range<u64>, len: u64) -> String {
+    format!("bytes {}-{}/{len}", part.start, part.end.saturating_sub(1))
 }
 
 /// One range as it was written.
@@ -49,7 +79,7 @@ fn parse(spec: &str) -> Option<Spec> {
     Some(Spec::From { first, last })
 }
 
-/// A number beyond 64 bits lies beyond every needle.
+/// A number beyond 64 bits lies beyond every file.
 fn number(digits: &str) -> Option<u64> {
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
@@ -87,21 +117,29 @@ mod tests {
             ("bytes=-99", 0..10),
             ("BYTES = 1-1", 1..2),
             ("bytes=8-99999999999999999999999", 8..10),
+            ("bytes=2-3,50-60", 2..4),
         ] {
-            assert_eq!(select(header, 10), Selection::Part(range), "{header}");
+            assert_eq!(select(header, 10), Selection::Parts(vec![range]), "{header}");
         }
     }
 
     #[test]
+    fn several_ranges_keep_their_order() {
+        let parts = Selection::Parts(vec![5..7, 0..2]);
+        assert_eq!(select("bytes=5-6, ,0-1", 10), parts);
+    }
+
+    #[test]
     fn what_lies_outside_is_unsatisfiable() {
-        for header in ["bytes=10-", "bytes=10-12", "bytes=-0"] {
+        for header in ["bytes=10-", "bytes=10-12", "bytes=-0", "bytes=20-30,40-50"] {
             assert_eq!(select(header, 10), Selection::Unsatisfiable, "{header}");
         }
         assert_eq!(select("bytes=0-", 0), Selection::Unsatisfiable);
     }
 
     #[test]
-    fn what_cannot_be_read_and_several_ranges_are_ignored() {
+    fn what_cannot_be_read_or_is_more_than_the_whole_is_ignored() {
+        let many = format!("bytes={}", "0-0,".repeat(65));
         for header in [
             "",
             "bytes",
@@ -113,7 +151,8 @@ mod tests {
             "bytes=-",
             "bytes=1",
             "lines=1-2",
-            "bytes=0-6,8-9",
+            "bytes=0-6,3-9",
+            &many,
         ] {
             assert_eq!(select(header, 10), Selection::Whole, "{header}");
         }
@@ -121,9 +160,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_part_lies_within(header in "bytes=[0-9,-]{0,20}", len in 0_u64..100) {
-            if let Selection::Part(part) = select(&header, len) {
-                prop_assert!(part.start < part.end && part.end <= len);
+        fn fuzz_parts_lie_within_and_are_no_more_than_the_whole(
+            header in "bytes=[0-9,-]{0,20}", len in 0_u64..100,
+        ) {
+            if let Selection::Parts(parts) = select(&header, len) {
+                prop_assert!(!parts.is_empty());
+                prop_assert!(parts.iter().all(|part| part.start < part.end && part.end <= len));
+                let lens = parts.iter().map(|part| part.end.saturating_sub(part.start));
+                prop_assert!(lens.sum::<u64>() <= len);
             }
         }
     }

@@ -1,0 +1,228 @@
+//! Conditional requests and HTTP dates, by RFC 9110 sections 13 and 5.6.7. Pure.
+//!
+//! A condition on the ETag overrides the corresponding one on the date. Invalid dates are ignored.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use chrono::{DateTime, NaiveDateTime};
+use http::{HeaderMap, HeaderName, header};
+
+/// What a client may compare its copy with.
+#[derive(Clone, Copy, Debug)]
+pub struct Validators<'a> {
+    /// The ETag with its quotes.
+    pub etag: &'a str,
+    /// Seconds since 1970.
+    pub last_modified_secs: Option<u64>,
+}
+
+/// The preconditions of a request. Dates are in seconds since 1970.
+#[derive(Clone, Debug, Default)]
+pub struct Conditions {
+    /// `*`, or a comma-separated list of ETags.
+    pub if_match: Option<String>,
+    pub if_none_match: Option<String>,
+    pub if_modified_since: Option<u64>,
+    pub if_unmodified_since: Option<u64>,
+}
+
+impl Conditions {
+    /// From the standard headers.
+    pub fn of(request: &HeaderMap) -> Self {
+        Self {
+            if_match: list(request, &header::IF_MATCH),
+            if_none_match: list(request, &header::IF_NONE_MATCH),
+            if_modified_since: date(request, &header::IF_MODIFIED_SINCE),
+            if_unmodified_since: date(request, &header::IF_UNMODIFIED_SINCE),
+        }
+    }
+}
+
+/// What the preconditions of a read decide.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Verdict {
+    Proceed,
+    /// 304.
+    NotModified,
+    /// 412.
+    Failed,
+}
+
+impl Validators<'_> {
+    /// Evaluates the conditions in the order of section 13.2.2.
+    pub fn evaluate(&self, conditions: &Conditions) -> Verdict {
+        let changed_since = |since: Option<u64>| Some(self.last_modified_secs? > since?);
+        let has_failed = match &conditions.if_match {
+            Some(tags) => !tags.split(',').any(|tag| ["*", self.etag].contains(&tag.trim())),
+            None => changed_since(conditions.if_unmodified_since) == Some(true),
+        };
+        let is_current = match &conditions.if_none_match {
+            Some(tags) => tags.split(',').any(|tag| self.matches_weakly(tag.trim())),
+            None => changed_since(conditions.if_modified_since) == Some(false),
+        };
+        match (has_failed, is_current) {
+            (true, _) => Verdict::Failed,
+            (false, true) => Verdict::NotModified,
+            (false, false) => Verdict::Proceed,
+        }
+    }
+
+    /// Whether the client's copy is still right, so that 304 is the answer.
+    pub fn is_not_modified(&self, request: &HeaderMap) -> bool {
+        self.evaluate(&Conditions::of(request)) == Verdict::NotModified
+    }
+
+    /// Whether a `Range` header counts: without `If-Range` always, else only if the client's part
+    /// belongs to this version.
+    pub fn range_counts(&self, request: &HeaderMap) -> bool {
+        let Some(value) = request.get(header::IF_RANGE) else {
+            return true;
+        };
+        if value.as_bytes() == self.etag.as_bytes() {
+            return true;
+        }
+        let since = date(request, &header::IF_RANGE);
+        since.is_some() && since == self.last_modified_secs
+    }
+
+    fn matches_weakly(&self, tag: &str) -> bool {
+        tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == self.etag
+    }
+}
+
+/// All lines of a header as one list.
+fn list(request: &HeaderMap, name: &HeaderName) -> Option<String> {
+    let lines = request.get_all(name).iter();
+    let lines = lines.map(|line| String::from_utf8_lossy(line.as_bytes()).into_owned());
+    lines.reduce(|all, line| all + "," + &line)
+}
+
+fn date(request: &HeaderMap, name: &HeaderName) -> Option<u64> {
+    parse_http_date(request.get(name)?.to_str().ok()?)
+}
+
+/// Seconds since 1970, and 0 for any earlier date. Accepts HTTP's three formats and what clients make of them:
+/// one-digit days, `UTC`, and numeric zones.
+pub fn parse_http_date(text: &str) -> Option<u64> {
+    const FORMATS: [&str; 4] =
+        ["%d %b %Y %T UTC", "%d-%b-%y %T GMT", "%d-%b-%Y %T GMT", "%b %d %T %Y"];
+    let date = text.trim().trim_start_matches(char::is_alphabetic).trim_start_matches([',', ' ']);
+    let other = || FORMATS.iter().find_map(|form| NaiveDateTime::parse_from_str(date, form).ok());
+    let time =
+        DateTime::parse_from_rfc2822(date).ok().map(|time| time.naive_utc()).or_else(other)?;
+    Some(u64::try_from(time.and_utc().timestamp()).unwrap_or(0))
+}
+
+/// Seconds since 1970 from which a date has a year of five digits, which HTTP cannot say.
+const END_OF_DATES_SECS: u64 = 253_402_300_800;
+
+/// A date as HTTP writes it; `None` past the year 9999.
+pub fn http_date(secs: u64) -> Option<String> {
+    let time: SystemTime = UNIX_EPOCH.checked_add(Duration::from_secs(secs))?;
+    (secs < END_OF_DATES_SECS).then(|| httpdate::fmt_http_date(time))
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
+
+    use super::*;
+
+    const THEN: u64 = 1_795_305_600;
+    const HERE: Validators<'_> =
+        Validators { etag: "\"3674085d\"", last_modified_secs: Some(THEN) };
+
+    fn request(headers: &[(HeaderName, &str)]) -> HeaderMap {
+        let header = |(name, value): &(HeaderName, &str)| {
+            (name.clone(), HeaderValue::from_str(value).unwrap())
+        };
+        headers.iter().map(header).collect()
+    }
+
+    #[test]
+    fn tags_are_compared_in_lists_weakly_and_by_star() {
+        for (value, is_same) in [
+            ("\"3674085d\"", true),
+            ("W/\"3674085d\"", true),
+            ("\"x\", \"3674085d\"", true),
+            ("*", true),
+            ("3674085d", false),
+            ("\"00000000\"", false),
+            ("", false),
+        ] {
+            let headers = request(&[(header::IF_NONE_MATCH, value)]);
+            assert_eq!(HERE.is_not_modified(&headers), is_same, "{value}");
+        }
+    }
+
+    #[test]
+    fn every_spelling_of_a_date_is_the_same_instant() {
+        for text in [
+            "Tue, 01 Jan 2030 00:00:00 GMT",
+            "Tue, 1 Jan 2030 00:00:00 GMT",
+            "Tue, 1 Jan 2030 00:00:00 UTC",
+            "Tue, 01 Jan 2030 01:00:00 +0100",
+            "Tuesday, 01-Jan-30 00:00:00 GMT",
+            "Tuesday, 1-Jan-2030 00:00:00 GMT",
+            "Tue Jan  1 00:00:00 2030",
+        ] {
+            assert_eq!(parse_http_date(text), Some(1_893_456_000), "{text}");
+        }
+        assert_eq!(parse_http_date("Tue, 32 Jan 2030 00:00:00 GMT"), None);
+    }
+
+    #[test]
+    fn if_match_is_strong_and_overrides_the_date() {
+        let verdict = |tags: Option<&str>| {
+            let (if_match, if_unmodified_since) = (tags.map(str::to_owned), Some(THEN - 1));
+            HERE.evaluate(&Conditions { if_match, if_unmodified_since, ..Conditions::default() })
+        };
+        assert_eq!(verdict(None), Verdict::Failed);
+        assert_eq!(verdict(Some("W/\"3674085d\"")), Verdict::Failed);
+        assert_eq!(verdict(Some("\"x\", \"3674085d\"")), Verdict::Proceed);
+    }
+
+    #[test]
+    fn a_tag_wins_over_a_date() {
+        let date = http_date(THEN).unwrap();
+        let headers =
+            request(&[(header::IF_NONE_MATCH, "\"x\""), (header::IF_MODIFIED_SINCE, &date)]);
+        assert!(!HERE.is_not_modified(&headers));
+        let headers = request(&[(header::IF_MODIFIED_SINCE, &date)]);
+        assert!(HERE.is_not_modified(&headers));
+    }
+
+    #[test]
+    fn a_date_before_the_change_or_none_at_all_is_no_match() {
+        let before = http_date(THEN - 1).unwrap();
+        for value in [before.as_str(), "yesterday"] {
+            let headers = request(&[(header::IF_MODIFIED_SINCE, value)]);
+            assert!(!HERE.is_not_modified(&headers), "{value}");
+        }
+        assert!(!HERE.is_not_modified(&HeaderMap::new()));
+    }
+
+    #[test]
+    fn if_range_takes_a_strong_tag_or_the_exact_date() {
+        let date = http_date(THEN).unwrap();
+        let later = http_date(THEN + 1).unwrap();
+        for (value, counts) in [
+            ("\"3674085d\"", true),
+            ("W/\"3674085d\"", false),
+            ("\"x\"", false),
+            (date.as_str(), true),
+            (later.as_str(), false),
+        ] {
+            let headers = request(&[(header::IF_RANGE, value)]);
+            assert_eq!(HERE.range_counts(&headers), counts, "{value}");
+        }
+        assert!(HERE.range_counts(&HeaderMap::new()));
+    }
+
+    #[test]
+    fn a_date_past_the_year_9999_has_no_text() {
+        assert_eq!(http_date(END_OF_DATES_SECS), None);
+        assert!(http_date(END_OF_DATES_SECS - 1).unwrap().contains("9999"));
+        assert_eq!(http_date(u64::MAX), None);
+    }
+}
