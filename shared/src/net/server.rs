@@ -5,7 +5,8 @@
 //! nothing of this.
 
 use std::{
-    convert::Infallible, future::Future, io, panic::AssertUnwindSafe, sync::Arc, time::Duration,
+    convert::Infallible, future::Future, io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc,
+    time::Duration,
 };
 
 use axum::{
@@ -66,10 +67,26 @@ impl std::fmt::Display for RequestId {
     }
 }
 
+/// A request extension for access logs: see [`Answer::NEEDS_REQUEST_INFO`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RequestInfo {
+    /// The id that the response will carry.
+    pub id: RequestId,
+    /// The other end of the connection.
+    pub peer: Option<SocketAddr>,
+}
+
 /// What answers the requests of a listener: a router, or where its cost counts a single handler.
 pub trait Answer: Send + Sync + 'static {
     /// Whether the names of headers begin with capitals: some clients know them by these letters only.
     const HAS_TITLES: bool = true;
+    /// The most headers in a request, if not hyper's 100. Setting it costs an allocation per request.
+    const MAX_HEADERS: Option<usize> = None;
+    /// The longest request head.
+    const MAX_HEAD_BYTES: usize = MAX_HEAD_BYTES;
+    /// Whether requests carry a [`RequestInfo`], which costs allocations too.
+    const NEEDS_REQUEST_INFO: bool = false;
 
     /// The answer to one request.
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send;
@@ -152,16 +169,17 @@ async fn serve_connection<A: Answer>(
         Ok(stream) => stream,
         Err(error) => return tracing::warn!("cannot serve a connection: {error}"),
     };
+    let peer = A::NEEDS_REQUEST_INFO.then(|| stream.peer_addr().ok()).flatten();
     // A token of its own: looking at the one that all share takes a lock that all take.
     let stopping = tasks.stopping();
     match &shared.secure {
-        None => talk(WriteLimited::new(stream, shared.write_limit), &shared, &stopping).await,
+        None => talk(WriteLimited::new(stream, shared.write_limit), peer, &shared, &stopping).await,
         // In a box: connections without TLS would be as large.
         Some(secure) => {
             Box::pin(async {
                 let opening = secure.open(stream, shared.write_limit);
                 if let Some(Some(stream)) = stopping.run_until_cancelled(opening).await {
-                    talk(stream, &shared, &stopping).await;
+                    talk(stream, peer, &shared, &stopping).await;
                 }
             })
             .await;
@@ -173,19 +191,24 @@ async fn serve_connection<A: Answer>(
 /// Answers requests until the other side hangs up or the process stops.
 async fn talk<A: Answer>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+    peer: Option<SocketAddr>,
     shared: &Arc<Shared<A>>,
     stopping: &CancellationToken,
 ) {
     let id = rand::random();
     let service = service_fn(move |request| {
         note_request(id);
-        answer(request, shared.clone())
+        answer(request, peer, shared.clone())
     });
-    let connection = http1::Builder::new()
+    let mut builder = http1::Builder::new();
+    if let Some(most) = A::MAX_HEADERS {
+        builder.max_headers(most);
+    }
+    let connection = builder
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_LIMIT)
         .title_case_headers(A::HAS_TITLES)
-        .max_buf_size(MAX_HEAD_BYTES)
+        .max_buf_size(A::MAX_HEAD_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     // In a box: each place that it is moved through would be as large once more, for every client.
     let mut connection = Box::pin(connection);
@@ -202,16 +225,20 @@ async fn talk<A: Answer>(
 }
 
 async fn answer<A: Answer>(
-    request: hyper::Request<Incoming>,
+    mut request: hyper::Request<Incoming>,
+    peer: Option<SocketAddr>,
     shared: Arc<Shared<A>>,
 ) -> Result<Response, Infallible> {
     let start = shared.clock.boot();
     let id = RequestId(rand::random());
+    if A::NEEDS_REQUEST_INFO {
+        request.extensions_mut().insert(RequestInfo { id, peer });
+    }
     let verb = request.method().clone();
     let answer = shared.answer.answer(request.map(Body::new));
     let response = match AssertUnwindSafe(answer).catch_unwind().await {
         Ok(response) => response,
-        Err(_) => Problem::new(Code::Internal, "the server made a mistake; its log says where")
+        Err(_) => Problem::new(Code::Internal, "internal server error: see the server log")
             .into_response(),
     };
     let response = finish(response, id, &verb);
