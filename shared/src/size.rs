@@ -11,7 +11,7 @@ const UNITS: [&str; 6] = ["B", "KB", "MB", "GB", "TB", "PB"];
 
 /// A text that is not a size.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not a size: use a whole number and B, KB, MB, GB or TB, as in 30GB")]
+#[error("invalid size {0:?}: expected a number and B, KB, MB, GB or TB, such as 30GB or 1.5Gi")]
 pub struct ParseByteSizeError(pub String);
 
 impl FromStr for ByteSize {
@@ -19,20 +19,30 @@ impl FromStr for ByteSize {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let error = || ParseByteSizeError(text.to_owned());
-        let digits_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-        let (digits, unit) = text.split_at(digits_end);
-        let unit = unit.trim().to_ascii_uppercase().replace("IB", "B");
-        let power = match unit.as_str() {
-            "" | "B" => 0,
-            short if short.len() == 1 => {
-                UNITS.iter().position(|u| u.starts_with(short)).ok_or_else(error)?
-            }
-            long => UNITS.iter().position(|u| *u == long).ok_or_else(error)?,
+        let text = text.trim();
+        let unit = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
+        let number = text.strip_suffix(unit).unwrap_or_default();
+        let unit = unit.trim().to_ascii_uppercase();
+        let is_unit = |known: &&str| {
+            matches!(unit.strip_prefix(&known[..1]), Some("" | "B" | "I" | "IB")) && *known != "B"
         };
-        let number: u64 = digits.parse().map_err(|_| error())?;
-        let factor = 1_u64 << (10 * power);
-        number.checked_mul(factor).map(Self).ok_or_else(error)
+        let power = match unit.as_str() {
+            // A fraction of a byte is a forgotten unit.
+            "" | "B" if !number.contains('.') => 0,
+            _ => UNITS.iter().position(is_unit).ok_or_else(error)?,
+        };
+        scale_decimal(number, 1 << (10 * power)).map(Self).ok_or_else(error)
     }
+}
+
+/// A decimal number such as `1.5` times `factor`, rounded up so that only zero gives zero. `None` if the text
+/// is not such a number or the result overflows.
+pub fn scale_decimal(number: &str, factor: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = Some([whole, fraction].concat()).filter(|digits| !digits.starts_with('+'))?;
+    let scaled = digits.parse::<u128>().ok()?.checked_mul(factor.into())?;
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    scaled.div_ceil(divisor).try_into().ok()
 }
 
 impl fmt::Display for ByteSize {
@@ -66,10 +76,12 @@ mod tests {
             ("30GB", 30 << 30),
             ("30GiB", 30 << 30),
             ("2 TB", 2 << 40),
+            ("1.5GB", 3 << 29),
+            (" 10Gi ", 10 << 30),
         ] {
             assert_eq!(text.parse(), Ok(ByteSize(bytes)), "{text}");
         }
-        for bad in ["", "GB", "1.5GB", "-1", "1XB", "99999999999TB"] {
+        for bad in ["", "GB", "1.5", "1,5GB", "1.2.3GB", ".GB", "-1", "1XB", "99999999999TB"] {
             assert!(bad.parse::<ByteSize>().is_err(), "{bad}");
         }
     }

@@ -55,8 +55,11 @@ pub fn is_loopback(host: &str) -> bool {
 
 /// A master's address as people write it: without a port, the usual one.
 pub fn master_address(text: &str) -> Result<ServerAddress, ParseServerAddressError> {
-    let text = text.trim_start_matches("https://").trim_start_matches("http://");
+    let text = text.trim().trim_start_matches("https://").trim_start_matches("http://");
     let text = text.trim_end_matches('/');
+    if text.contains(char::is_whitespace) {
+        return Err(ParseServerAddressError::Form(text.to_owned()));
+    }
     // A bare IPv6 address has colons of its own; with brackets around it its port is told apart.
     let has_port = text.rsplit_once(']').map_or(text, |(_, rest)| rest).contains(':');
     if has_port || text.is_empty() {
@@ -79,7 +82,7 @@ impl fmt::Display for ServerAddress {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseServerAddressError {
     /// Not of the form.
-    #[error("{0:?} is not an address: expected host:port, or host:port.clusterport")]
+    #[error("invalid address {0:?}: expected host:port, or host:port.clusterport")]
     Form(String),
     /// The cluster port would be past 65535.
     #[error(
