@@ -14,5 +14,6 @@ pub mod history;
 pub mod id;
 pub mod net;
 pub mod size;
+pub mod text_file;
 pub mod traffic;
 pub mod wire;

@@ -112,7 +112,7 @@ fn clients_and_servers_speak_tls_and_whoever_does_not_is_told_so() {
     let elsewhere = tempfile::tempdir().unwrap();
     let other = Files::new(elsewhere.path());
     let refused = client(&master, &["get", &fid], Some(&other.authority));
-    assert!(words(&refused.stderr).contains("its certificate is refused"), "{refused:?}");
+    assert!(words(&refused.stderr).contains("certificate verification failed"), "{refused:?}");
 
     runtime().block_on(async {
         let http =

@@ -15,11 +15,12 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
-    version::TLS13,
+    version::{TLS12, TLS13},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::{address::bare, cluster_identity::provider, cluster_trust::find_tls};
+use crate::text_file;
 
 /// How a server speaks TLS on its public port, and to those of others. Cheap to clone; clones share the
 /// certificate.
@@ -70,7 +71,7 @@ impl PublicTls {
         let current = RwLock::new(authorities.read_certificate(&chain_file, &key_file, &name)?);
         let certificate = Arc::new(Certificate { chain_file, key_file, name, current });
         let answering = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&TLS13])
+            .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(|error| unusable(&certificate.chain_file, &error))?
             .with_no_client_auth()
             .with_cert_resolver(certificate.clone());
@@ -91,13 +92,19 @@ impl PublicTls {
     }
 }
 
+/// A file that was joined from several may have a byte order mark before each section.
+fn read_pem(path: &Path) -> Result<Vec<u8>, CertificateError> {
+    let bytes = text_file::read_bytes(path).map_err(|error| unusable(path, &error))?;
+    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+    Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes())
+}
+
 /// All certificates of a file, at least one.
 fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
-    let chain =
-        CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let chain = CertificateDer::pem_slice_iter(&read_pem(path)?).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| unusable(path, &error))?;
     if chain.is_empty() {
-        return Err(unusable(path, &"there is no certificate in it"));
+        return Err(unusable(path, &"the file contains no PEM certificate"));
     }
     Ok(chain)
 }
@@ -114,12 +121,12 @@ impl Authorities {
     pub fn read(path: &Path) -> Result<Self, CertificateError> {
         let mut roots = RootCertStore::empty();
         if roots.add_parsable_certificates(read_chain(path)?).0 == 0 {
-            return Err(unusable(path, &"no authority in it can be read"));
+            return Err(unusable(path, &"the file contains no valid CA certificate"));
         }
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
         let verifier = verifier.build().map_err(|error| unusable(path, &error))?;
         let config = ClientConfig::builder_with_provider(provider());
-        let config = config.with_protocol_versions(&[&TLS13]);
+        let config = config.with_protocol_versions(&[&TLS13, &TLS12]);
         let config = config.map_err(|error| unusable(path, &error))?;
         let calling = config.with_webpki_verifier(verifier.clone()).with_no_client_auth();
         Ok(Self { verifier, calling: Arc::new(calling) })
@@ -131,8 +138,10 @@ impl Authorities {
         key_file: &Path,
         name: &str,
     ) -> Result<Arc<CertifiedKey>, CertificateError> {
-        let key = PrivateKeyDer::from_pem_file(key_file);
-        let key = key.map_err(|error| unusable(key_file, &format!("no private key: {error}")))?;
+        let key = PrivateKeyDer::from_pem_slice(&read_pem(key_file)?);
+        let key = key.map_err(|error| {
+            unusable(key_file, &format!("cannot read a PEM private key: {error}"))
+        })?;
         let refused = |error: &dyn fmt::Display| unusable(chain_file, error);
         let chain = read_chain(chain_file)?;
         let name_of_server = name_of(name).map_err(|error| refused(&error))?;
@@ -141,9 +150,9 @@ impl Authorities {
             .verify_server_cert(&chain[0], others, &name_of_server, &[], now)
             .map_err(|error| refused(&format!("{error}: {RULES} (this server is {name})")))?;
         let certified = CertifiedKey::from_der(chain, key, &provider());
-        certified
-            .map(Arc::new)
-            .map_err(|error| refused(&format!("{error}: is its key in {}?", key_file.display())))
+        certified.map(Arc::new).map_err(|error| {
+            refused(&format!("{error}: check that {} holds its private key", key_file.display()))
+        })
     }
 
     pub(super) fn connector(&self) -> TlsConnector {
@@ -152,8 +161,8 @@ impl Authorities {
 }
 
 /// What a certificate is refused for, mostly.
-const RULES: &str = "it has to be valid today, for the name by which the server is called, signed by an \
-                     authority in --tls-ca-file, and no authority itself (CA:FALSE)";
+const RULES: &str = "the certificate must be unexpired, valid for the server's host name, signed by a CA in \
+                     --tls-ca-file, and not a CA itself (CA:FALSE)";
 
 /// The name that the certificate of `host` has to be for.
 pub(super) fn name_of(host: &str) -> io::Result<ServerName<'static>> {
@@ -164,11 +173,12 @@ pub(super) fn name_of(host: &str) -> io::Result<ServerName<'static>> {
 pub(super) fn explain(error: &(dyn Error + 'static)) -> String {
     match find_tls(error) {
         Some(rustls::Error::InvalidCertificate(reason)) => {
-            format!("its certificate is refused ({reason}): {RULES}")
+            format!("certificate verification failed ({reason}): {RULES}")
         }
         Some(rustls::Error::InvalidMessage(_)) => {
-            "it speaks no TLS: leave out --tls-ca-file, or start it with --tls-cert-file".to_owned()
+            "the server does not use TLS: omit --tls-ca-file, or start it with --tls-cert-file"
+                .to_owned()
         }
-        _ => format!("no handshake: {error}"),
+        _ => format!("TLS handshake failed: {error}"),
     }
 }
