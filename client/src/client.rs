@@ -24,7 +24,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     cluster_health::{self, ClusterHealth},
@@ -204,7 +204,10 @@ impl Client {
         if !download.is_in_chunks() {
             return Ok(download);
         }
-        Ok(self.open_chunks(fid).await?.unwrap_or(download))
+        Ok(match self.open_chunks(fid).await? {
+            Some(chunks) => chunks.described_by(download),
+            None => download,
+        })
     }
 
     /// Opens what is stored under a fid, asked for with this query.
@@ -290,6 +293,13 @@ impl Client {
 
     /// What a master saw happen after `since_ms`, the time of an event; after 0 all that it remembers.
     pub async fn events(&self, since_ms: u64) -> Result<EventList, ClientError> {
+        self.events_as(since_ms).await
+    }
+
+    pub(crate) async fn events_as<T: DeserializeOwned>(
+        &self,
+        since_ms: u64,
+    ) -> Result<T, ClientError> {
         let path = format!("/cluster/events?since={since_ms}");
         self.inner.masters.fetch(&path, LOOKUP_LIMIT).await
     }

@@ -37,7 +37,7 @@ pub struct ClusterHealth {
 
 /// All that `/cluster/health` returns.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ClusterStatus {
+pub(crate) struct HealthReport {
     #[serde(flatten)]
     pub(crate) health: ClusterHealth,
     #[serde(default)]
@@ -100,7 +100,7 @@ impl ClusterHealth {
 
 /// The cluster as the leader sees it if one of the masters knows who leads, else as the last one sees
 /// it that answers.
-pub(crate) async fn fetch(client: &Client) -> Result<ClusterStatus, ClientError> {
+pub(crate) async fn fetch(client: &Client) -> Result<HealthReport, ClientError> {
     let places = client.masters().places();
     let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
     let mut seen = Err(ClientError::NoMasters);
@@ -120,6 +120,6 @@ pub(crate) async fn fetch(client: &Client) -> Result<ClusterStatus, ClientError>
     Ok(ask(client, &health.leader).await.unwrap_or(status))
 }
 
-async fn ask(client: &Client, place: &str) -> Result<ClusterStatus, ClientError> {
+pub(crate) async fn ask(client: &Client, place: &str) -> Result<HealthReport, ClientError> {
     Ok(client.http().fetch(place, "/cluster/health", LIMIT).await?)
 }

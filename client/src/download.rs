@@ -23,7 +23,7 @@ use flate2::write::MultiGzDecoder;
 use futures_util::StreamExt;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use crate::error::ClientError;
+use crate::{error::ClientError, needle_info::NeedleInfo};
 
 /// A server that sends nothing for this long is given up.
 const IDLE_LIMIT: Duration = Duration::from_secs(30);
@@ -35,9 +35,7 @@ const UNPACK_BYTES: usize = 8 << 10;
 pub struct Download {
     fid: Fid,
     url: String,
-    size: Option<u64>,
-    /// CRC-32C of the stored bytes; none for a file in chunks.
-    crc: Option<u32>,
+    info: NeedleInfo,
     is_in_chunks: bool,
     body: BodyDataStream,
     idle_limit: Duration,
@@ -60,16 +58,29 @@ impl Download {
         let is_in_chunks = headers.contains_key(FILE_STORE);
         let crc = checksum(headers).filter(|_| !is_in_chunks).map(|(_, crc)| crc);
         let size = response.body().size_hint().exact().filter(|_| !is_packed);
+        let info = NeedleInfo::new(headers, size, crc);
         let unpacker = is_packed
             .then(|| Unpacker { decoder: MultiGzDecoder::new(Vec::new()), packed: Bytes::new() });
         let (body, idle_limit) = (response.into_body().into_data_stream(), IDLE_LIMIT);
-        Self { fid, url, size, crc, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
+        Self { fid, url, info, is_in_chunks, body, idle_limit, arrived_crc: 0, unpacker }
     }
 
     /// A file whose chunks are downloads of their own, with a limit each.
     pub(crate) fn of_chunks(fid: Fid, size: u64, chunks: Body) -> Self {
         let whole = Self::new(fid, fid.to_string(), Response::new(chunks));
-        Self { size: Some(size), idle_limit: Duration::MAX, ..whole }
+        let info = NeedleInfo { size: Some(size), ..whole.info };
+        Self { info, idle_limit: Duration::MAX, ..whole }
+    }
+
+    /// Takes the file name and content type from another download of the same file.
+    pub(crate) fn described_by(self, other: Self) -> Self {
+        let info = NeedleInfo { name: other.info.name, mime: other.info.mime, ..self.info };
+        Self { info, ..self }
+    }
+
+    /// The file name, content type, size and checksum that the server reported.
+    pub fn info(&self) -> &NeedleInfo {
+        &self.info
     }
 
     /// Whether a server puts the file together from chunks.
@@ -79,7 +90,7 @@ impl Download {
 
     /// Length in bytes, if known: of a compressed needle it is not.
     pub fn size(&self) -> Option<u64> {
-        self.size
+        self.info.size
     }
 
     /// The next bytes. `None` means that all have come and that their checksum is right.
@@ -141,7 +152,7 @@ impl Download {
     }
 
     fn verify(&self) -> Result<(), ClientError> {
-        match self.crc {
+        match self.info.crc {
             Some(stored) if stored != self.arrived_crc => {
                 Err(ClientError::Damaged { fid: self.fid, stored, arrived: self.arrived_crc })
             }

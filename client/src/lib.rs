@@ -25,11 +25,13 @@ mod client;
 mod cluster_health;
 pub mod command;
 mod copies_work;
+mod deprecated;
 mod download;
 mod error;
 mod location_cache;
 mod masters;
 mod masters_work;
+mod needle_info;
 mod retry;
 mod source;
 mod upload;
@@ -39,9 +41,15 @@ pub use catalog::S3Catalog;
 pub use client::{AssignOptions, Client};
 pub use cluster_health::{ClusterHealth, Finding, HealthyServer};
 pub use copies_work::Comparison;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use deprecated::{
+    Assigned, ClusterMasters, ClusterStatus, DiskStatus, MAX_NEEDLE_BYTES, MasterRole,
+    ServerStatus, UnservedStatus, VolumeState, VolumeStatus, WorkAt,
+};
 pub use download::Download;
 pub use dulse_shared::net::public_tls::Authorities;
 pub use error::ClientError;
+pub use needle_info::NeedleInfo;
 pub use source::Source;
 pub use upload::{Progress, Stored, UploadOptions};
 pub use volume_work::{VolumeWork, Work, WorkProgress, WorkingServer};

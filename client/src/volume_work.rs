@@ -32,6 +32,13 @@ pub trait VolumeWork: DeserializeOwned + Serialize + Clone {
 
     /// How far it is.
     fn job(&self) -> &VolumeJob;
+
+    /// The progress, without the collection.
+    #[deprecated(note = "use `VolumeWork::job`")]
+    #[expect(deprecated, reason = "it returns the deprecated type")]
+    fn at(&self) -> crate::WorkAt {
+        self.job().into()
+    }
 }
 
 impl VolumeWork for VolumeScrub {

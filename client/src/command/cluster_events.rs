@@ -3,13 +3,28 @@
 use std::time::Duration;
 
 use chrono::DateTime;
-use dulse_shared::wire::{ClusterEvent, EventList};
+use dulse_shared::wire::ClusterEvent;
+use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say};
 use crate::{client::Client, error::ClientError};
 
 /// Between two questions while events are followed.
 const PAUSE: Duration = Duration::from_secs(1);
+
+#[derive(Deserialize)]
+struct EventList {
+    events: Vec<NumberedEvent>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct NumberedEvent {
+    #[serde(flatten)]
+    event: ClusterEvent,
+    /// Masters of release dfcfa25 do not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    number: Option<u64>,
+}
 
 /// Prints what a master remembers and, if `follow`, what happens from then on, until it is ended.
 pub async fn cluster_events(
@@ -18,11 +33,11 @@ pub async fn cluster_events(
     json: bool,
 ) -> Result<Outcome, ClientError> {
     let mut seen_ms = 0;
-    let mut told = client.events(seen_ms).await?;
+    let mut told: EventList = client.events_as(seen_ms).await?;
     loop {
-        for event in &told.events {
-            print(event, json)?;
-            seen_ms = event.at_ms;
+        for numbered in &told.events {
+            print(numbered, json)?;
+            seen_ms = numbered.event.at_ms;
         }
         if !follow {
             return Ok(Outcome::Done);
@@ -36,7 +51,7 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
     let mut is_told = false;
     loop {
         tokio::time::sleep(PAUSE).await;
-        match client.events(seen_ms).await {
+        match client.events_as(seen_ms).await {
             Ok(told) => return told,
             Err(error) if !is_told => {
                 say::error(&error);
@@ -47,10 +62,11 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
     }
 }
 
-fn print(event: &ClusterEvent, json: bool) -> Result<(), ClientError> {
+fn print(numbered: &NumberedEvent, json: bool) -> Result<(), ClientError> {
     if json {
-        return say::json(event);
+        return say::json(numbered);
     }
+    let event = &numbered.event;
     let at = i64::try_from(event.at_ms).ok().and_then(DateTime::from_timestamp_millis);
     let at = at.unwrap_or_default().format("%F %T");
     say::data(&format!("{at}  {:<15}  {}", event.kind.words(), event.text))

@@ -5,6 +5,7 @@
 
 mod backup;
 mod cluster_events;
+mod cluster_status;
 mod cluster_wait;
 mod copies;
 mod delete;
@@ -25,6 +26,8 @@ mod work;
 
 pub use backup::{backup, report_backup};
 pub use cluster_events::cluster_events;
+#[expect(deprecated, reason = "released names stay exported")]
+pub use cluster_status::cluster_status;
 pub use cluster_wait::{Wanted, cluster_wait};
 pub use copies::{change_copies, repair};
 pub use delete::delete;

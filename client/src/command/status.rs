@@ -7,7 +7,8 @@ use dulse_shared::{size::ByteSize, wire::S3Status};
 use super::{Outcome, masters::add_masters, say, table::add_table};
 use crate::{
     client::Client,
-    cluster_health::{self, ClusterStatus, HealthyServer},
+    cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer},
+    deprecated::status_json,
     error::ClientError,
 };
 
@@ -15,15 +16,30 @@ use crate::{
 pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError> {
     let cluster = cluster_health::fetch(client).await?;
     if json {
-        say::json(&cluster)?;
+        say::json(&status_json(client, &cluster).await)?;
     } else {
         say::data(render(&cluster).trim_end())?;
     }
     Ok(Outcome::Done)
 }
 
-fn render(status: &ClusterStatus) -> String {
-    let ClusterStatus { health, feature_level, notices, s3 } = status;
+fn render(status: &HealthReport) -> String {
+    let HealthReport { health, feature_level, notices, s3 } = status;
+    let mut text = format!("{}features  level {feature_level}\n", summary(health));
+    text.extend(s3.as_ref().map(s3_line));
+    text.extend(health.findings.iter().map(finding_line));
+    for notice in notices {
+        // Writing into a String cannot fail.
+        let _ = writeln!(text, "{}: {}", notice.code, notice.sentence);
+    }
+    add_masters(&mut text, &health.masters);
+    let servers = health.servers.iter().map(server_row).collect();
+    let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
+    add_table(&mut text, head, servers);
+    text
+}
+
+pub(super) fn summary(health: &ClusterHealth) -> String {
     let leader = match health.leader.as_str() {
         "" => "none: nothing can be assigned until a master leads".to_owned(),
         leader => format!("{leader}, in term {}", health.term),
@@ -33,23 +49,12 @@ fn render(status: &ClusterStatus) -> String {
         none if none.is_empty() => "none yet".to_owned(),
         counts => counts,
     };
-    let mut text = format!(
-        "health    {}\nleader    {leader}\nvolumes   {volumes}\nfeatures  level {feature_level}\n",
-        health.verdict.replace('_', " ")
-    );
-    text.extend(s3.as_ref().map(s3_line));
-    for finding in &health.findings {
-        // Writing into a String cannot fail.
-        let _ = writeln!(text, "{}: {}", finding.code, finding.sentence);
-    }
-    for notice in notices {
-        let _ = writeln!(text, "{}: {}", notice.code, notice.sentence);
-    }
-    add_masters(&mut text, &health.masters);
-    let servers = health.servers.iter().map(server_row).collect();
-    let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
-    add_table(&mut text, head, servers);
-    text
+    let verdict = health.verdict.replace('_', " ");
+    format!("health    {verdict}\nleader    {leader}\nvolumes   {volumes}\n")
+}
+
+pub(super) fn finding_line(finding: &Finding) -> String {
+    format!("{}: {}\n", finding.code, finding.sentence)
 }
 
 fn s3_line(status: &S3Status) -> String {
@@ -64,7 +69,7 @@ fn s3_line(status: &S3Status) -> String {
     )
 }
 
-fn server_row(server: &HealthyServer) -> [String; 5] {
+pub(super) fn server_row(server: &HealthyServer) -> [String; 5] {
     let mut state = server.state.clone();
     if !server.plan.is_empty() {
         state += &format!(", {}", server.plan);
@@ -86,7 +91,6 @@ mod tests {
     use dulse_shared::wire::{FeatureLevel, MasterReport, MasterRole};
 
     use super::*;
-    use crate::cluster_health::{ClusterHealth, Finding};
 
     #[test]
     fn what_is_wrong_comes_before_the_tables() {
@@ -117,7 +121,7 @@ mod tests {
             servers: Vec::new(),
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
-        let text = render(&ClusterStatus {
+        let text = render(&HealthReport {
             health,
             feature_level: FeatureLevel(2),
             notices: Vec::new(),

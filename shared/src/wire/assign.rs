@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::Fid;
+use crate::id::{Fid, NeedleKey};
 
 /// A fid to write to and where.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -19,4 +19,12 @@ pub struct AssignResponse {
     /// What volume servers want to be shown for them, if anything; it is in the `Authorization` header too.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub auth: String,
+}
+
+impl AssignResponse {
+    /// All assigned fids: consecutive keys with the same volume and cookie.
+    pub fn fids(&self) -> impl Iterator<Item = Fid> {
+        let keys = (0..self.count).map_while(|n| self.fid.key.as_u64().checked_add(n));
+        keys.map_while(NeedleKey::new).map(|key| Fid { key, ..self.fid })
+    }
 }

@@ -1,0 +1,57 @@
+//! Earlier names for items that have a direct replacement.
+
+use dulse_shared::{
+    id::VolumeId,
+    net::cluster_identity::ClusterIdentity,
+    wire::{AssignResponse, JobPhase, VolumeJob},
+};
+
+use crate::{Client, ClientError, ClusterHealth};
+
+/// The maximum size of one needle.
+#[deprecated(note = "`Client::upload` splits larger files into chunks")]
+pub const MAX_NEEDLE_BYTES: u64 = 256 << 20;
+
+/// The result of [`Client::assign`].
+#[deprecated(note = "use `dulse_shared::wire::AssignResponse`")]
+pub type Assigned = AssignResponse;
+
+/// The progress of a scrub or vacuum of one volume.
+#[deprecated(note = "use `dulse_shared::wire::VolumeJob`")]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct WorkAt {
+    /// The volume.
+    pub volume: VolumeId,
+    /// Whether a job is queued or running.
+    pub phase: JobPhase,
+    /// Jobs that have ended since the server started.
+    pub completed: u64,
+    /// Bytes that the running job has processed.
+    pub done_bytes: u64,
+    /// Bytes to process in total.
+    pub total_bytes: u64,
+}
+
+impl From<&VolumeJob> for WorkAt {
+    fn from(job: &VolumeJob) -> Self {
+        let VolumeJob { volume, phase, completed, done_bytes, total_bytes, .. } = *job;
+        Self { volume, phase, completed, done_bytes, total_bytes }
+    }
+}
+
+impl Client {
+    /// A client that may administer a cluster that has a secret.
+    #[deprecated(note = "use `Client::with_trust`")]
+    pub fn with_identity<T: AsRef<str>>(
+        masters: &[T],
+        identity: Option<&ClusterIdentity>,
+    ) -> Result<Self, ClientError> {
+        Self::with_trust(masters, identity, None)
+    }
+
+    /// The cluster's health as reported by the leader, or by another master if there is none.
+    #[deprecated(note = "use `Client::health`")]
+    pub async fn leader_health(&self) -> Result<ClusterHealth, ClientError> {
+        self.health().await
+    }
+}
