@@ -7,16 +7,25 @@ use std::collections::VecDeque;
 
 use dulse_shared::wire::{ClusterEvent, EventKind};
 use parking_lot::Mutex;
+use serde::Serialize;
 
 use crate::{events::Observer, raft::Leadership, topology::Topology};
 
 /// Events that are remembered.
 const MAX_EVENTS: usize = 1_000;
 
+#[derive(Clone, Serialize)]
+pub(crate) struct NumberedEvent {
+    #[serde(flatten)]
+    pub(crate) event: ClusterEvent,
+    /// Counts from 1 at each start of the master.
+    pub(crate) number: u64,
+}
+
 #[derive(Default)]
 pub(crate) struct EventBoard {
     observer: Mutex<Observer>,
-    events: Mutex<VecDeque<ClusterEvent>>,
+    events: Mutex<VecDeque<NumberedEvent>>,
 }
 
 impl EventBoard {
@@ -34,23 +43,26 @@ impl EventBoard {
     pub(crate) fn record(&self, new: Vec<ClusterEvent>, at_ms: u64) {
         let mut events = self.events.lock();
         for mut event in new {
-            let earliest = events.back().map_or(0, |last| last.at_ms + 1);
+            let earliest = events.back().map_or(0, |last| last.event.at_ms + 1);
+            let number = events.back().map_or(1, |last| last.number + 1);
             event.at_ms = at_ms.max(earliest);
             log(&event);
             if events.len() >= MAX_EVENTS {
                 events.pop_front();
             }
-            events.push_back(event);
+            events.push_back(NumberedEvent { event, number });
         }
     }
 
     /// What happened after a time, oldest first.
-    pub(crate) fn since(&self, at_ms: u64) -> Vec<ClusterEvent> {
-        self.events.lock().iter().filter(|event| event.at_ms > at_ms).cloned().collect()
+    pub(crate) fn since(&self, at_ms: u64) -> Vec<NumberedEvent> {
+        let events = self.events.lock();
+        let first = events.partition_point(|numbered| numbered.event.at_ms <= at_ms);
+        events.range(first..).cloned().collect()
     }
 
     /// The last `count`, newest first.
-    pub(crate) fn newest(&self, count: usize) -> Vec<ClusterEvent> {
+    pub(crate) fn newest(&self, count: usize) -> Vec<NumberedEvent> {
         self.events.lock().iter().rev().take(count).cloned().collect()
     }
 }
@@ -75,8 +87,8 @@ mod tests {
             let leadership = Leadership { is_leader: false, term: 1, leader };
             board.record(board.look_at_leader(&leadership), 7);
         }
-        let times = |events: Vec<ClusterEvent>| -> Vec<u64> {
-            events.iter().map(|event| event.at_ms).collect()
+        let times = |events: Vec<NumberedEvent>| -> Vec<u64> {
+            events.iter().map(|numbered| numbered.event.at_ms).collect()
         };
         assert_eq!(times(board.since(0)), (10..=1_009).collect::<Vec<u64>>());
         assert_eq!(times(board.since(1_007)), [1_008, 1_009]);

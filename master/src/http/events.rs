@@ -1,28 +1,48 @@
 //! `/cluster/events`: what this master saw happen.
 
 use axum::{
+    Extension,
     extract::State,
     http::{StatusCode, Uri},
     response::Response,
 };
-use dulse_shared::wire::{EventList, Problem};
+use dulse_shared::wire::Problem;
+use serde::Serialize;
 
 use super::{
+    deprecated::{event_cursor::EventCursors, long_poll::LongPoll},
     params::{Params, bad_request},
     render::json,
     state::HttpState,
 };
+use crate::event_board::NumberedEvent;
 
-/// Answers the events after `since`, the time of one, in milliseconds since 1970; without it all
-/// that are remembered.
-pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+#[derive(Serialize)]
+struct EventsResponse {
+    events: Vec<NumberedEvent>,
+    cursor: String,
+}
+
+/// Returns the events after `since`, in milliseconds since 1970, or all that are retained. A request
+/// with a cursor as `since`, or with `wait`, is held until there is one.
+pub(super) async fn events(
+    State(state): State<HttpState>,
+    Extension((long_poll, cursors)): Extension<(LongPoll, EventCursors)>,
+    uri: Uri,
+) -> Result<Response, Problem> {
     let params = Params::from_query(uri.query());
     let since = params.value("since").unwrap_or("0");
-    let since_ms: u64 = since.parse().map_err(|_| {
+    let cursor_ms = cursors.parse(since);
+    let since_ms = cursor_ms.or_else(|| since.parse().ok()).ok_or_else(|| {
         bad_request(format!(
-            "since={since} is no time: pass the `at_ms` of the last event you have"
+            "invalid since={since}: expected the `at_ms` of the last event received"
         ))
     })?;
-    let events = state.cluster.events.since(since_ms);
-    json(StatusCode::OK, &params, &EventList { events })
+    let board = &state.cluster.events;
+    if cursor_ms.is_some() || params.has("wait") {
+        long_poll.wait(&params, || !board.since(since_ms).is_empty()).await?;
+    }
+    let events = board.since(since_ms);
+    let cursor = cursors.format(events.last().map_or(since_ms, |last| last.event.at_ms));
+    json(StatusCode::OK, &params, &EventsResponse { events, cursor })
 }

@@ -8,7 +8,10 @@ use axum::{
 use dulse_shared::wire::{Code, Problem};
 use serde::Serialize;
 
-use super::{params::Params, render::json, state::HttpState, view::health_view};
+use super::{
+    deprecated::fields::with_address, params::Params, render::json, state::HttpState,
+    view::health_view,
+};
 
 #[derive(Serialize)]
 struct Health {
@@ -40,7 +43,8 @@ pub(super) async fn cluster_health(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    json(StatusCode::OK, &Params::from_query(uri.query()), &health_view(&state))
+    let view = with_address(&state, health_view(&state));
+    json(StatusCode::OK, &Params::from_query(uri.query()), &view)
 }
 
 /// All metrics of the process.

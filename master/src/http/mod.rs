@@ -8,6 +8,7 @@ mod backup;
 mod client_body;
 mod cluster;
 mod collection;
+mod deprecated;
 mod events;
 mod grow;
 mod health;

@@ -1,7 +1,7 @@
 //! The routes of the public port.
 
 use axum::{
-    Router,
+    Extension, Router,
     extract::{DefaultBodyLimit, Request, State},
     http::{Method, StatusCode, Uri},
     middleware::{Next, from_fn, from_fn_with_state},
@@ -14,7 +14,15 @@ use dulse_shared::{
 };
 
 use super::{
-    assign, collection, events, grow, health, lookup, state::HttpState, status, submit, ui, vacuum,
+    assign, collection,
+    deprecated::{
+        event_cursor::EventCursors,
+        long_poll::LongPoll,
+        volume_map::{self, MapCache},
+    },
+    events, grow, health, lookup,
+    state::HttpState,
+    status, submit, ui, vacuum,
 };
 
 /// Everything that clients and browsers may ask of a master.
@@ -32,7 +40,7 @@ pub(crate) fn public_router(state: HttpState) -> Router {
         .route("/collection/info", any(collection::info))
         .route("/cluster/status", get(status::cluster_status))
         .route("/cluster/health", get(health::cluster_health))
-        .route("/cluster/events", get(events::events))
+        .merge(long_polling(&state))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/cluster/healthz", get(health::readyz))
@@ -54,6 +62,16 @@ pub(crate) fn public_router(state: HttpState) -> Router {
         // Handlers that read a body limit it themselves.
         .layer(DefaultBodyLimit::disable())
         .with_state(state)
+}
+
+/// The routes that can hold a request until something changes.
+fn long_polling(state: &HttpState) -> Router<HttpState> {
+    let long_poll = LongPoll::new(state.tasks.clone());
+    let for_events = Extension((long_poll.clone(), EventCursors::random()));
+    let for_map = Extension((long_poll, MapCache::default()));
+    Router::new()
+        .route("/cluster/events", get(events::events).route_layer(for_events))
+        .route("/cluster/map", get(volume_map::map).route_layer(for_map))
 }
 
 /// What signs tokens or does without one, where clients need them: a page in a friend's browser is none.

@@ -20,6 +20,7 @@ use dulse_shared::{
 };
 
 use super::{
+    deprecated::fields::with_layouts,
     params::Params,
     render::json,
     routes::no_route,
@@ -162,5 +163,5 @@ pub(super) async fn status_json(
 ) -> Result<Response, Problem> {
     let params = Params::from_query(uri.query());
     let view = StatusView { volumes: all_volumes(&state), ..status_view(&state) };
-    json(StatusCode::OK, &params, &view)
+    json(StatusCode::OK, &params, &with_layouts(&state, view))
 }

@@ -17,6 +17,7 @@ use super::{state::HttpState, status};
 use crate::{
     cluster::{s3_status, upgrade},
     cluster_state::ClusterState,
+    event_board::NumberedEvent,
     health::{Health, gravity, judge},
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
@@ -109,6 +110,8 @@ pub(super) struct ServerView {
     pub(super) rack: String,
     pub(super) version: String,
     pub(super) is_alive: bool,
+    /// Deprecated in favour of `state`.
+    is_stopping: bool,
     /// `alive`, `stopping`, `stopped` or `gone`.
     pub(super) state: &'static str,
     /// What an operator began with it, in words.
@@ -126,6 +129,7 @@ pub(super) struct ServerView {
 pub(super) struct EventView {
     #[serde(flatten)]
     pub(super) event: ClusterEvent,
+    number: u64,
     pub(super) secs_ago: u64,
 }
 
@@ -185,9 +189,10 @@ pub(super) fn status_view(state: &HttpState) -> StatusView {
 /// The last events, newest first.
 pub(super) fn event_views(state: &HttpState, most: usize) -> Vec<EventView> {
     let now_ms = state.cluster.clock.wall_ns() / 1_000_000;
-    let view = |event: ClusterEvent| EventView {
+    let view = |NumberedEvent { event, number }| EventView {
         secs_ago: now_ms.saturating_sub(event.at_ms) / 1_000,
         event,
+        number,
     };
     state.cluster.events.newest(most).into_iter().map(view).collect()
 }
@@ -277,6 +282,7 @@ fn server_views(agreed: &ClusterState, topology: &Topology, clock: &Clock) -> Ve
         rack: server.rack.clone(),
         version: server.version.clone(),
         is_alive: server.is_alive,
+        is_stopping: server.stopping,
         state: match (server.is_alive, server.stopping) {
             (true, false) => "alive",
             (true, true) => "stopping",

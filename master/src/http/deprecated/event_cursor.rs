@@ -1,0 +1,27 @@
+//! The `cursor` of `/cluster/events`: `RUN.TIME`.
+//!
+//! `RUN` identifies the master process, and `TIME` is the `at_ms` of the last event returned. The dot
+//! distinguishes a cursor, which waits for the next event, from a plain timestamp, which does not.
+
+/// Writes and reads the cursors of one master process.
+#[derive(Clone, Copy)]
+pub(in crate::http) struct EventCursors {
+    run: u64,
+}
+
+impl EventCursors {
+    pub(in crate::http) fn random() -> Self {
+        Self { run: rand::random() }
+    }
+
+    pub(in crate::http) fn format(self, at_ms: u64) -> String {
+        format!("{:x}.{at_ms}", self.run)
+    }
+
+    /// The time to continue after. A cursor from another process starts over, so no event is missed.
+    pub(in crate::http) fn parse(self, cursor: &str) -> Option<u64> {
+        let (run, at_ms) = cursor.split_once('.')?;
+        let (run, at_ms) = (u64::from_str_radix(run, 16).ok()?, at_ms.parse().ok()?);
+        Some(if run == self.run { at_ms } else { 0 })
+    }
+}
