@@ -116,7 +116,7 @@ class Cluster:
         """Has the leader hand over to any other master."""
         body = json.dumps({"transfer": None})
         headers = {"Content-Type": "application/json"}
-        master = self.masters[0]
+        master = self.wait_for_leader()
         status, _, answer = request(master.cluster_address, "POST", "/admin/masters", body, headers)
         if status != 200:
             raise ScriptError(f"no transfer: {status} {answer[:300]!r}")
