@@ -1,4 +1,9 @@
-"""Wipes each of three masters in turn under S3 load, and compares the listing that its new catalog gives."""
+"""Stores a million S3 objects on three servers, then wipes each master in turn under load.
+
+    scripts/check s3-replace-masters [--objects 1000000] [--join-seconds 180]
+
+Exit 1 unless each replacement joins and gives the same listing, and no acknowledged write is lost.
+"""
 
 import argparse
 import os

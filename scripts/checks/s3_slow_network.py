@@ -1,4 +1,11 @@
-"""S3 with default flags over a long round trip, and a follower that catches up over a slow link."""
+"""Three servers with default flags on slow networks.
+
+    scripts/check s3-slow-network [--only latency|catch-up] [--rtt-ms 100] [--seconds 20]
+                                  [--mbit 100] [--objects 100000] [--join-seconds 120]
+
+Exit 1 unless S3 works at a round trip of 100 ms, through a failover too, and a follower that missed writes or was
+wiped catches up over 100 Mbit/s. Needs root, iproute2 and /dev/net/tun.
+"""
 
 import argparse
 import contextlib

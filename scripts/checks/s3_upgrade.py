@@ -1,4 +1,9 @@
-"""A rolling upgrade of three servers and a standalone gateway under S3 load, to a higher feature level."""
+"""Upgrades three servers and a standalone gateway one by one under S3 load, then finalizes the upgrade.
+
+    scripts/check s3-upgrade OLD_BINARY [--objects 5500] [--writes 200]
+
+Exit 1 if anything is lost or changed, or if the old binary is still admitted afterwards.
+"""
 
 import argparse
 import hashlib
@@ -129,7 +134,7 @@ def upgrade(cluster: Deployment, new: str, objects: int, writes: int) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("old", help="a binary of a lower feature level")
+    parser.add_argument("old", type=os.path.realpath, help="a binary of a lower feature level")
     parser.add_argument("--objects", type=int, default=5_500, help="stored first; the default forces a snapshot")
     parser.add_argument("--writes", type=int, default=200, help="acknowledged writes between two steps")
     options = parser.parse_args()

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs the S3 simulation for many seeds, on all cores. Exit 1 at a violation, with the seed that repeats it.
 #
-#   scripts/s3-simulation.sh [SEEDS]    # 100000 by default
+#   scripts/check s3-simulation [SEEDS]    # 100000 by default
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 seeds=${1:-100000}
 shards=$(nproc)
 # Only the two crates that the simulation spends its time in are optimized, so the tests' build is reused.

@@ -2,19 +2,17 @@
 # S3 clients race through three gateways while servers are killed, paused and partitioned, masters are wiped and
 # catalog bits flip. Exit 1 if anything is lost, resurrected or dangling. See docs/chaos.md.
 #
-#   scripts/s3-chaos.sh [FAULTS [CLUSTERS]]
+#   scripts/check s3-chaos [FAULTS [CLUSTERS]]
 #
 # 300 faults unless told otherwise, in runs of 30, on 3 clusters side by side. For root on Linux with iproute2.
-# DULSE names the binary, otherwise it is built. Each run's log stays in target/s3-chaos.
+# Each run's log stays in target/s3-chaos.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 faults=${1:-300} clusters=${2:-3} per_run=30
 if ! [[ "$faults $clusters" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]]; then
   echo "FAULTS and CLUSTERS must be positive numbers" >&2
   exit 2
 fi
-. scripts/lib/programs.sh
-find_dulse
 rig=$(cargo test --workspace --test rig --no-run --message-format=json-render-diagnostics |
   sed -n 's/.*"executable":"\([^"]*\/rig-[^"]*\)".*/\1/p')
 logs=target/s3-chaos
