@@ -1,8 +1,7 @@
 //! The documents, held to what they print: every shell block is run, in order, against the built
 //! program, and every flag is described.
 //!
-//! Two substitutions are made: the built program stands for `cargo run --release --` and for
-//! `target/release/dulse`, and free ports stand for the default ones.
+//! The built program is first on `PATH`, and free ports stand for the default ones.
 
 use std::{
     collections::BTreeSet,
@@ -10,12 +9,15 @@ use std::{
     process::Command,
 };
 
-use crate::harness::{Role, Server, ServerBuilder, dulse, free_port, run};
+use crate::{
+    harness::{Server, ServerBuilder, dulse, free_port, run},
+    process::program,
+};
 
-/// Blocks that begin so are left to others: the first would run this test again, the second is what
-/// `scripts/check-package.sh` does.
-const LEFT_OUT: [&str; 2] = ["cargo test --workspace", "scripts/package.sh"];
-const RUN_PREFIX: &str = "cargo run --release -- ";
+/// Blocks that would run this test again, or build the program a second time.
+const LEFT_OUT: [&str; 2] = ["cargo test --workspace", "cargo install"];
+/// Blocks that keep running.
+const SERVERS: [&str; 2] = ["dulse server", "dulse volume --"];
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -38,6 +40,7 @@ impl Reader {
     fn follow(document: &str) {
         let scratch = tempfile::tempdir().unwrap();
         std::fs::copy(root().join("README.md"), scratch.path().join("README.md")).unwrap();
+        std::os::unix::fs::symlink(program(), scratch.path().join("dulse")).unwrap();
         let mut reader = Self { scratch, servers: Vec::new() };
         let blocks = shell_blocks(document);
         assert!(blocks.len() >= 4, "{document} has lost its blocks");
@@ -49,9 +52,10 @@ impl Reader {
                 eprintln!("left out, because there is no aws: {block}");
                 continue;
             }
-            match block.strip_prefix(RUN_PREFIX) {
-                Some(arguments) => reader.start(arguments),
-                None => reader.run_script(&block),
+            if SERVERS.iter().any(|server| block.starts_with(server)) {
+                reader.start(block.trim_start_matches("dulse "));
+            } else {
+                reader.run_script(&block);
             }
         }
     }
@@ -102,11 +106,12 @@ impl Reader {
         let server = self.first();
         let script = block
             .replace("127.0.0.1:9333", &address(server.master_url()))
-            .replace("127.0.0.1:8080", &address(server.volume_url()))
-            .replace("target/release/dulse", env!("CARGO_BIN_EXE_dulse"));
-        assert!(!script.contains("cargo "), "a server command needs its own block: {block}");
+            .replace("127.0.0.1:8080", &address(server.volume_url()));
         let mut shell = Command::new("sh");
         shell.args(["-euc", &script]).current_dir(&self.scratch);
+        let path = std::env::var("PATH").unwrap();
+        shell.env("PATH", format!("{}:{path}", self.scratch.path().display()));
+        shell.env("AWS_EC2_METADATA_DISABLED", "true");
         shell.env("DULSE_MASTER", server.master_address());
         let output = run(&mut shell);
         assert!(
@@ -138,7 +143,7 @@ fn the_quick_start_works_as_printed() {
 /// The default ports are what the documents say, though tests use others.
 #[test]
 fn the_default_ports_are_those_of_the_documents() {
-    let help = help_of(Role::Server);
+    let help = help_of("server");
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
     for port in ["9333", "8080"] {
         assert!(help.contains(&format!("[default: {port}]")), "{help}");
@@ -147,22 +152,22 @@ fn the_default_ports_are_those_of_the_documents() {
     assert_ne!(free_port(), 9333);
 }
 
-fn help_of(role: Role) -> String {
-    let output = run(dulse().args([role.name(), "--help"]));
+fn help_of(role: &str) -> String {
+    let output = run(dulse().args([role, "--help"]));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// Words that look like flags.
 fn flags_in(text: &str) -> BTreeSet<&str> {
-    let is_part = |c: char| c.is_ascii_lowercase() || c == '-';
+    let is_part = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     let words = text.split(|c: char| !is_part(c));
     words.filter(|word| word.starts_with("--") && word.len() > 2).collect()
 }
 
 #[test]
-fn the_operations_page_has_every_flag_under_its_roles_and_no_other() {
-    let page = std::fs::read_to_string(root().join("docs/operations.md")).unwrap();
-    for (column, role) in [Role::Server, Role::Master, Role::Volume].into_iter().enumerate() {
+fn the_configuration_page_has_every_flag_under_its_roles_and_no_other() {
+    let page = std::fs::read_to_string(root().join("docs/configuration.md")).unwrap();
+    for (column, role) in ["server", "master", "volume", "s3"].into_iter().enumerate() {
         let help = help_of(role);
         let options = help.split("Options:").nth(1).unwrap();
         let first = options.lines().filter_map(|line| line.trim_start().split(' ').next());
