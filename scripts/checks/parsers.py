@@ -49,7 +49,7 @@ class Test:
 
 def build() -> dict[Path, Path]:
     """The unit test binaries, each with its crate's directory."""
-    command = "cargo test --workspace --locked --lib --no-run --message-format=json-render-diagnostics"
+    command = "cargo test --workspace --locked --lib --bins --no-run --message-format=json-render-diagnostics"
     messages = map(json.loads, subprocess.check_output(command.split(), cwd=ROOT).splitlines())
     return {
         Path(message["executable"]): Path(message["manifest_path"]).parent
