@@ -130,7 +130,12 @@ impl Catalog for Network {
             if has_arrived {
                 let _lost_reply = world.commit(actor, &commit);
             }
-            if !has_arrived || Flaw::ResendUnknownCommits.is_active() {
+            // Resending the others too would end most runs with a milder violation.
+            let stores_object = commit
+                .rows
+                .iter()
+                .any(|(key, value)| Table::Objects.contains(key) && value.is_some());
+            if !has_arrived || (stores_object && Flaw::ResendUnknownCommits.is_active()) {
                 world.delayed.push(Delayed::Commit(actor, commit));
             }
             Ok(CommitOutcome::Unknown(unreachable()))

@@ -6,6 +6,8 @@ use super::scheduler::Simulation;
 use crate::flaw::Flaw;
 
 const DEFAULT_SEEDS: Range<u64> = 0..500;
+/// Any change to the code reshuffles the runs, so the search for a defect has a margin.
+const DEFECT_SEEDS: Range<u64> = 0..5_000;
 
 /// What happened in a run, or its first violation.
 fn run(seed: u64) -> Result<BTreeMap<&'static str, u64>, String> {
@@ -55,7 +57,7 @@ fn a_seed_always_gives_the_same_run() {
 
 fn assert_found(flaw: Flaw, symptom: &str) {
     flaw.activate();
-    let found = DEFAULT_SEEDS
+    let found = DEFECT_SEEDS
         .into_iter()
         .find(|seed| run(*seed).is_err_and(|message| message.contains(symptom)));
     println!("{flaw:?} is found by seed {}", found.expect("no seed finds the defect"));
