@@ -6,6 +6,7 @@ use dulse_catalog::Catalog;
 use dulse_shared::{
     clock::Clock,
     net::{metrics::Metrics, tasks::Tasks, token::TokenKeys},
+    wire::Problem,
 };
 use rand::{SeedableRng, rngs::StdRng};
 
@@ -15,7 +16,8 @@ use crate::{
         http_needles::{HttpNeedles, HttpTransport},
         storage::{Sizes, Storage},
     },
-    metadata::{access_keys::Keys, store::Store},
+    error::Error,
+    metadata::{access_keys::Keys, buckets, rows::Bucket, store::Store},
     workers::scheduler,
 };
 
@@ -99,6 +101,18 @@ impl Gateway {
     /// Runs garbage collection, lifecycle rules and the other background work until `tasks` stop.
     pub fn spawn_workers(&self, metrics: &Metrics, tasks: &Tasks) {
         scheduler::spawn(self.storage.clone(), self.has_unique_name, metrics, tasks);
+    }
+
+    /// Creates a private bucket unless one with this name exists. The name must pass [`crate::check_bucket_name`].
+    pub async fn ensure_bucket(&self, name: &str) -> Result<(), Problem> {
+        let store = self.store();
+        let owner = self.identities.administrator(store).await?;
+        let bucket =
+            Bucket { created_ms: store.now().await?.latest_ms(), owner, ..Bucket::default() };
+        match buckets::create(store, name, &bucket).await {
+            Ok(_) | Err(Error::BucketAlreadyExists | Error::BucketAlreadyOwned) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     pub(crate) fn store(&self) -> &Store {

@@ -18,7 +18,7 @@ mod simulation;
 mod workers;
 
 pub use admin::{Admin, NeedleInfo, check_rows, gc_lease_holder};
-pub use api::S3Port;
+pub use api::{AccessLog, PortConfig, S3Port, check_bucket_name};
 pub use compat::{
     Catalog, Cluster, GatewaySettings, Orphans, Rebuild, gateway_on_duty, identities,
     remove_identity, set_identity,

@@ -1,226 +1,171 @@
-//! Authorizes each request: finds the permission that it needs and its resource, and asks `auth`.
+//! Authorizes each request: finds the permissions that it needs and their resources, and asks `auth`.
 
-use async_trait::async_trait;
-use http::{HeaderMap, Method};
-use s3s::{
-    S3Error, S3Request, S3Result,
-    access::{S3Access, S3AccessContext},
-    auth::{S3Auth, SecretKey},
-    dto::PostObjectInput,
-    path::S3Path,
-    s3_error,
-};
+use s3s::{S3Error, S3Result, s3_error};
 
-use super::{
-    acl,
-    fields::access_key,
-    query::{check_subresources, parameter},
-    signature::check_signature,
-};
+use super::{acl, context::Context, request::routes::Access};
 use crate::{
-    auth::{
-        authorize::{Action, Resource, authorize},
-        principals::Principal,
-    },
+    auth::authorize::{Action, Resource, authorize, is_granted_by},
     error::Error,
-    gateway::Gateway,
     metadata::{
         access_keys::Permission,
         buckets,
         keys::ObjectPath,
-        objects,
-        rows::{Acl, Object},
+        objects::{self, Found},
+        rows::{Acl, Bucket},
+        uploads,
     },
 };
 
-/// Whose ACL decides.
+/// What a request needs in a bucket.
 #[derive(Clone, Copy)]
-pub(super) enum Target<'a> {
-    Bucket(&'a str),
-    /// With a version id, unless the current version is meant.
-    Object(ObjectPath<'a>, Option<&'a str>),
-    /// A version that was already read, by its bucket and ACL.
-    Version(&'a str, Acl),
+pub(super) struct Need<'a> {
+    /// For the message.
+    purpose: &'a str,
+    permission: Permission,
+    /// A grant in the bucket's ACL that suffices too.
+    by_acl: Option<Permission>,
 }
 
-#[async_trait]
-impl S3Auth for Gateway {
-    async fn get_secret_key(&self, access_key: &str) -> S3Result<SecretKey> {
-        let identity = self.identities.find(self.store(), access_key).await?;
-        Ok(identity.ok_or_else(unknown_key)?.secret_key.as_str().into())
+impl<'a> Need<'a> {
+    pub(super) const DELETE_VERSION: Self = Self::key("deleting a version", Permission::Write);
+
+    pub(super) const fn key(purpose: &'a str, permission: Permission) -> Self {
+        Self { purpose, permission, by_acl: None }
+    }
+
+    fn or_acl(self, granted: Permission) -> Self {
+        Self { by_acl: Some(granted), ..self }
     }
 }
 
-#[async_trait]
-impl S3Access for Gateway {
-    async fn check(&self, cx: &mut S3AccessContext<'_>) -> S3Result<()> {
-        let access_key = cx.credentials().map(|credentials| &*credentials.access_key);
-        let (operation, query) = (cx.s3_op().name(), cx.uri().query().unwrap_or_default());
-        check_subresources(operation, cx.method(), query)?;
-        if access_key.is_some() && operation != "PostObject" {
-            check_signature(operation, cx.headers(), query, self.store().clock.wall_secs())?;
+pub(super) async fn check(cx: &Context) -> S3Result<()> {
+    let (bucket, name) = (&*cx.head.bucket, cx.operation.name);
+    match cx.operation.access {
+        Access::Signed | Access::NewBucket if cx.principal.access_key().is_none() => {
+            return Err(s3_error!(AccessDenied, "{name} requires a signed request"));
         }
-        if let (Some(owner), Some(bucket)) =
-            (cx.headers().get("x-amz-expected-bucket-owner"), cx.s3_path().get_bucket_name())
-            && owner.as_bytes() != buckets::find(self.store(), bucket).await?.owner.as_bytes()
+        Access::NewBucket
+            if !authorize(&cx.principal, Action::CreateBucket, Resource::default()) =>
         {
-            return Err(s3_error!(AccessDenied, "the bucket has another owner"));
+            return Err(denied(cx, "*", Need::key(name, Permission::All)));
         }
-        let needed =
-            needed_by_operation(operation, cx.method()).max(needed_by_headers(cx.headers())?);
-        match cx.s3_path() {
-            S3Path::Root if access_key.is_some() => Ok(()),
-            S3Path::Root => Err(s3_error!(AccessDenied, "the request is not signed")),
-            _ if operation == "CreateBucket" => {
-                match authorize(
-                    &principal(self, access_key).await?,
-                    Action::CreateBucket,
-                    Resource::default(),
-                ) {
-                    true => Ok(()),
-                    false => Err(s3_error!(AccessDenied, "the caller may not create buckets")),
-                }
-            }
-            S3Path::Object { bucket, key } if cx.method().is_safe() => {
-                let version = parameter(query, "versionId");
-                require(
-                    self,
-                    access_key,
-                    needed,
-                    Target::Object(ObjectPath { bucket, key }, version.as_deref()),
-                )
-                .await
-            }
-            S3Path::Bucket { bucket } | S3Path::Object { bucket, .. } => {
-                require(self, access_key, needed, Target::Bucket(bucket)).await
+        Access::Signed | Access::NewBucket => return Ok(()),
+        Access::Key(permission) => require(cx, bucket, Need::key(name, permission)).await?,
+        Access::BucketAcl(permission) => {
+            require(cx, bucket, Need::key(name, permission).or_acl(permission)).await?;
+            for need in further_needs(cx)? {
+                require(cx, bucket, need).await?;
             }
         }
+        Access::Upload(permission) => check_upload(cx, Need::key(name, permission)).await?,
+        Access::ObjectAcl => {}
     }
+    check_owner(cx, bucket, "x-amz-expected-bucket-owner").await
+}
 
-    /// A POST upload has in its fields what other requests have in headers.
-    async fn post_object(&self, request: &mut S3Request<PostObjectInput>) -> S3Result<()> {
-        let input = &request.input;
-        let is_shared = acl::parse(input.acl.as_ref().map(|acl| acl.as_str()))? != Acl::Private;
-        let has_lock =
-            input.object_lock_mode.is_some() || input.object_lock_legal_hold_status.is_some();
-        if !is_shared && !has_lock {
-            return Ok(());
+/// What a write needs beyond the permission to write.
+fn further_needs(cx: &Context) -> S3Result<Vec<Need<'static>>> {
+    let mut needs = Vec::new();
+    if acl::parse(cx.member("x-amz-acl"))? != Acl::Private {
+        // As on AWS, whoever uploads by a bucket's ACL chooses the ACL of that object.
+        needs.push(Need::key("setting an ACL", Permission::All).or_acl(Permission::Write));
+    }
+    if cx.member("x-amz-tagging").is_some() {
+        needs.push(Need::key("tagging an object", Permission::Write));
+    }
+    if cx.member("x-amz-object-lock-mode").or(cx.member("x-amz-object-lock-legal-hold")).is_some() {
+        needs.push(Need::key("locking an object", Permission::All));
+    }
+    if cx
+        .member("x-amz-bypass-governance-retention")
+        .is_some_and(|it| !it.eq_ignore_ascii_case("false"))
+    {
+        needs.push(Need::key("bypassing governance retention", Permission::All));
+    }
+    if cx.head.method == http::Method::DELETE && cx.version_id().is_some() {
+        needs.push(Need::DELETE_VERSION);
+    }
+    Ok(needs)
+}
+
+async fn check_upload(cx: &Context, need: Need<'_>) -> S3Result<()> {
+    let Err(refusal) = require(cx, &cx.head.bucket, need).await else { return Ok(()) };
+    require(cx, &cx.head.bucket, need.or_acl(Permission::Write)).await?;
+    match uploads::find(cx.store(), cx.path(), cx.head.query.get("uploadId").unwrap_or_default())
+        .await
+    {
+        Ok(upload) if upload.value.initiator != cx.principal.access_key().unwrap_or_default() => {
+            Err(refusal)
         }
-        require(self, access_key(request), Permission::All, Target::Bucket(&input.bucket)).await
+        // A repeated completion still succeeds.
+        Ok(_) | Err(Error::NoSuchUpload) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 
-pub(super) async fn principal(gateway: &Gateway, access_key: Option<&str>) -> S3Result<Principal> {
-    let Some(access_key) = access_key else { return Ok(Principal::Anonymous) };
-    let identity =
-        gateway.identities.find(gateway.store(), access_key).await?.ok_or_else(unknown_key)?;
-    Ok(Principal::Key { access_key: access_key.to_owned(), identity })
+pub(super) async fn check_owner(cx: &Context, bucket: &str, header: &str) -> S3Result<()> {
+    match cx.head.header(header) {
+        Some(owner) if owner != buckets::find(cx.store(), bucket).await?.owner => {
+            Err(s3_error!(AccessDenied, "{header} is not the owner of bucket {bucket}"))
+        }
+        _ => Ok(()),
+    }
 }
 
-/// A version that the caller may read. It may have replaced the one that the request was authorized for.
+/// Reads the bucket only if the caller's own permissions do not suffice.
+pub(super) async fn require(cx: &Context, name: &str, need: Need<'_>) -> S3Result<()> {
+    if authorize(
+        &cx.principal,
+        Action::Use(need.permission),
+        Resource { bucket: name, ..Resource::default() },
+    ) {
+        return Ok(());
+    }
+    let Bucket { owner, acl, .. } = buckets::find(cx.store(), name).await?;
+    let owned = Resource { bucket: name, owner: Some(&owner), acl: Acl::Private };
+    let is_allowed = authorize(&cx.principal, Action::Use(need.permission), owned)
+        || need.by_acl.is_some_and(|granted| is_granted_by(acl, &cx.principal, granted));
+    if is_allowed { Ok(()) } else { Err(denied(cx, name, need)) }
+}
+
+/// Whether the caller may read an object that has this ACL.
+pub(super) fn may_read(cx: &Context, name: &str, bucket: &Bucket, acl: Acl) -> bool {
+    authorize(
+        &cx.principal,
+        Action::Use(Permission::Read),
+        Resource { bucket: name, owner: Some(&bucket.owner), acl },
+    )
+}
+
+/// A version that the caller may read. Only those who may list the bucket learn that it does not exist.
 pub(super) async fn find_readable(
-    gateway: &Gateway,
-    access_key: Option<&str>,
+    cx: &Context,
     path: ObjectPath<'_>,
     version: Option<&str>,
-) -> S3Result<Object> {
-    let object = objects::find(gateway.store(), path, version).await?.value;
-    require(
-        gateway,
-        access_key,
-        Permission::Read,
-        Target::Version(path.bucket, object.metadata.acl),
-    )
-    .await?;
-    Ok(object)
-}
-
-fn unknown_key() -> S3Error {
-    s3_error!(InvalidAccessKeyId, "the access key does not exist")
-}
-
-/// Refuses a caller who lacks a permission. Reads only as much of the catalog as the decision needs.
-pub(super) async fn require(
-    gateway: &Gateway,
-    access_key: Option<&str>,
-    needed: Permission,
-    target: Target<'_>,
-) -> S3Result<()> {
-    let principal = principal(gateway, access_key).await?;
-    let (Target::Bucket(name)
-    | Target::Version(name, _)
-    | Target::Object(ObjectPath { bucket: name, .. }, _)) = target;
-    let allows = |owner: Option<&str>, acl| {
-        authorize(&principal, Action::Use(needed), Resource { bucket: name, owner, acl })
-    };
-    if allows(None, Acl::Private) {
-        return Ok(());
-    }
-    let bucket = buckets::find(gateway.store(), name).await?;
-    if allows(Some(&bucket.owner), Acl::Private) {
-        return Ok(());
-    }
-    let acl = match target {
-        Target::Bucket(_) => bucket.acl,
-        Target::Version(_, acl) => acl,
-        Target::Object(path, version) => {
-            match objects::find(gateway.store(), path, version).await {
-                Ok(found) => found.value.metadata.acl,
-                // Whoever may list the bucket may learn that an object does not exist.
-                Err(
-                    Error::NoSuchKey { .. }
-                    | Error::NoSuchVersion
-                    | Error::DeleteMarker(_)
-                    | Error::InvalidArgument(_),
-                ) => bucket.acl,
-                Err(error) => return Err(error.into()),
-            }
+) -> S3Result<Found> {
+    let need = Need::key("reading an object", Permission::Read);
+    match objects::find_with_bucket(cx.store(), path, version).await {
+        Ok(found) if may_read(cx, path.bucket, &found.bucket, found.version.value.metadata.acl) => {
+            Ok(found)
         }
-    };
-    if allows(Some(&bucket.owner), acl) {
-        return Ok(());
+        Ok(_) => Err(denied(cx, path.bucket, need)),
+        // The object may be public, so an outage must not become a 403.
+        Err(error @ Error::Cluster(_)) => Err(error.into()),
+        Err(error) => {
+            require(cx, path.bucket, need.or_acl(Permission::Read)).await.and(Err(error.into()))
+        }
     }
-    let needed = format!("{needed:?}").to_lowercase();
-    Err(s3_error!(
+}
+
+fn denied(cx: &Context, bucket: &str, need: Need<'_>) -> S3Error {
+    let permission = format!("{:?}", need.permission).to_lowercase();
+    let caller = cx
+        .principal
+        .access_key()
+        .map_or("an anonymous request".to_owned(), |key| format!("access key {key}"));
+    s3_error!(
         AccessDenied,
-        "this request needs the permission `{needed}` for the bucket {name}"
-    ))
-}
-
-fn needed_by_operation(operation: &str, method: &Method) -> Permission {
-    const WRITES: [&str; 12] = [
-        "AbortMultipartUpload",
-        "CompleteMultipartUpload",
-        "CopyObject",
-        "CreateMultipartUpload",
-        "DeleteObject",
-        "DeleteObjects",
-        "DeleteObjectTagging",
-        "PostObject",
-        "PutObject",
-        "PutObjectTagging",
-        "UploadPart",
-        "UploadPartCopy",
-    ];
-    match operation {
-        _ if WRITES.contains(&operation) => Permission::Write,
-        "GetBucketAcl" | "GetObjectAcl" => Permission::All,
-        _ if method.is_safe() => Permission::Read,
-        _ => Permission::All,
-    }
-}
-
-/// Sharing or locking an object takes more than the permission to write it.
-fn needed_by_headers(headers: &HeaderMap) -> S3Result<Permission> {
-    const LOCKS: [&str; 3] = [
-        "x-amz-bypass-governance-retention",
-        "x-amz-object-lock-mode",
-        "x-amz-object-lock-legal-hold",
-    ];
-    let acl = headers.get("x-amz-acl").map(|acl| acl.to_str().unwrap_or_default());
-    let is_shared = acl::parse(acl)? != Acl::Private;
-    Ok(match is_shared || LOCKS.iter().any(|name| headers.contains_key(*name)) {
-        true => Permission::All,
-        false => Permission::Read,
-    })
+        "{} requires the permission `{permission}` on bucket {bucket}, which {caller} does not have",
+        need.purpose
+    )
 }

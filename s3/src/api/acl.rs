@@ -1,12 +1,19 @@
 //! The canned ACLs of buckets and objects.
 
+use std::collections::BTreeSet;
+
 use s3s::{S3Result, dto::*, s3_error};
 
-use super::fields::{owner, path_of};
+use super::{
+    context::Context,
+    fields::{owner, path_of},
+    xml_body::malformed,
+};
 use crate::metadata::{
     buckets, objects,
     rows::{self, Acl, ObjectMetadata},
     store::Store,
+    xml::Element,
 };
 
 /// The bucket's owner has every permission anyway, so the ACLs that grant only that are private.
@@ -18,16 +25,66 @@ pub(super) fn parse(name: Option<&str>) -> S3Result<Acl> {
         Some("authenticated-read") => Ok(Acl::AuthenticatedRead),
         Some("public-read") => Ok(Acl::PublicRead),
         Some("public-read-write") => Ok(Acl::PublicReadWrite),
-        Some(_) => Err(s3_error!(InvalidArgument, "invalid canned ACL")),
+        Some(name) => Err(s3_error!(
+            InvalidArgument,
+            "invalid canned ACL {name:?}: use private, authenticated-read, public-read or public-read-write"
+        )),
     }
 }
 
-fn parse_required(name: Option<&str>) -> S3Result<Acl> {
-    parse(Some(name.ok_or_else(|| s3_error!(NotImplemented, "only canned ACLs are implemented"))?))
+/// The ACL in the header, or the one that has exactly the grants in the body.
+async fn requested(cx: &Context) -> S3Result<Acl> {
+    let policy = match (cx.member("x-amz-acl"), &cx.document) {
+        (name @ Some(_), None) => return parse(name),
+        (None, Some(policy)) => policy,
+        // Some SDKs always send the root element.
+        (name @ Some(_), Some(policy)) if policy.children.is_empty() => return parse(name),
+        _ => {
+            return Err(s3_error!(
+                InvalidRequest,
+                "give an ACL either in x-amz-acl or in the body"
+            ));
+        }
+    };
+    let owner = buckets::find(cx.store(), &cx.head.bucket).await?.owner;
+    let sent = grants_in(policy).map_err(malformed)?;
+    let keeps_owner =
+        policy.child("Owner").and_then(|it| it.text_of("ID")).is_none_or(|id| id == owner);
+    let is_sent = |acl: &Acl| {
+        let pair = |grant: Grant| {
+            Some((
+                grant.grantee.and_then(|it| it.uri.or(it.id))?,
+                grant.permission?.as_str().to_owned(),
+            ))
+        };
+        keeps_owner
+            && grants(*acl, &owner).into_iter().filter_map(pair).collect::<BTreeSet<_>>() == sent
+    };
+    let canned = [Acl::Private, Acl::AuthenticatedRead, Acl::PublicRead, Acl::PublicReadWrite];
+    canned.into_iter().find(is_sent).ok_or_else(|| {
+        s3_error!(NotImplemented, "only ACLs that equal a canned ACL are implemented")
+    })
 }
 
-pub(super) async fn put_bucket_acl(store: &Store, input: PutBucketAclInput) -> S3Result<()> {
-    let acl = parse_required(input.acl.as_ref().map(BucketCannedACL::as_str))?;
+/// Each grantee's identifier with its permission.
+fn grants_in(policy: &Element) -> Result<BTreeSet<(String, String)>, String> {
+    policy.check_children(&["Owner", "AccessControlList"])?;
+    let pair = |grant: &Element| {
+        grant.check_children(&["Grantee", "Permission"])?;
+        let fields = grant.child("Grantee").into_iter().flat_map(|grantee| &grantee.children);
+        let identifier = fields.filter(|it| it.name != "DisplayName").map(|it| &*it.text).collect();
+        Ok((identifier, grant.text_of("Permission").unwrap_or_default().to_owned()))
+    };
+    policy
+        .child("AccessControlList")
+        .into_iter()
+        .flat_map(|list| &list.children)
+        .map(pair)
+        .collect()
+}
+
+pub(super) async fn put_bucket_acl(cx: &Context, input: PutBucketAclInput) -> S3Result<()> {
+    let (store, acl) = (cx.store(), requested(cx).await?);
     let change = |bucket: &mut rows::Bucket| {
         bucket.acl = acl;
         Ok(())
@@ -51,8 +108,8 @@ pub(super) async fn policy_status(
     Ok(GetBucketPolicyStatusOutput { policy_status: Some(PolicyStatus { is_public }) })
 }
 
-pub(super) async fn put_object_acl(store: &Store, input: PutObjectAclInput) -> S3Result<()> {
-    let acl = parse_required(input.acl.as_ref().map(ObjectCannedACL::as_str))?;
+pub(super) async fn put_object_acl(cx: &Context, input: PutObjectAclInput) -> S3Result<()> {
+    let (store, acl) = (cx.store(), requested(cx).await?);
     let change = |metadata: &mut ObjectMetadata| {
         metadata.acl = acl;
         Ok(())

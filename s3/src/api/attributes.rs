@@ -1,34 +1,42 @@
 //! GetObjectAttributes: what is known of an object, its parts among it.
 
 use s3s::{
-    S3Request, S3Result,
+    S3Result,
     dto::{
         self, ETag, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
         ObjectAttributes, ObjectPart,
     },
+    s3_error,
 };
 
 use super::{
     access::find_readable,
     checksums::{set_checksums, type_of},
-    fields::{access_key, limit, path_of, time_of},
+    context::Context,
+    fields::{limit, time_of},
     multipart::{PartsPage, parts_page},
 };
-use crate::gateway::Gateway;
 use crate::metadata::{rows::CompletedUpload, store::Store};
 
+const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
+
 pub(super) async fn attributes(
-    gateway: &Gateway,
-    request: S3Request<GetObjectAttributesInput>,
+    cx: &Context,
+    input: GetObjectAttributesInput,
 ) -> S3Result<GetObjectAttributesOutput> {
-    let input = &request.input;
-    let store = gateway.store();
-    let object =
-        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
-            .await?;
+    let object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
     let requested =
         input.object_attributes.iter().flat_map(|requested| requested.as_str().split(','));
     let requested: Vec<&str> = requested.map(str::trim).collect();
+    if let Some(name) = requested.iter().find(|name| !ATTRIBUTES.contains(name)) {
+        return Err(s3_error!(
+            InvalidArgument,
+            "invalid object attribute {name:?}: use {}",
+            ATTRIBUTES.join(", ")
+        ));
+    }
+    // Here alone, S3 gives an ETag without quotes.
+    cx.additions.edit_xml(|xml| xml.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>"));
     let is_requested = |name: &str| requested.contains(&name);
     let checksum =
         (is_requested(ObjectAttributes::CHECKSUM) && !object.checksums.is_empty()).then(|| {
@@ -39,7 +47,7 @@ pub(super) async fn attributes(
         });
     let object_parts = match &object.upload {
         Some(parts) if is_requested(ObjectAttributes::OBJECT_PARTS) => {
-            Some(object_parts(store, parts, input).await?)
+            Some(object_parts(cx.store(), parts, &input).await?)
         }
         _ => None,
     };

@@ -1,6 +1,6 @@
 //! Checksums in requests and responses, where each algorithm has a field of its own.
 
-use s3s::dto::ChecksumType;
+use s3s::{S3Result, dto::ChecksumType, s3_error};
 
 use crate::{data::checksums::ALGORITHMS, metadata::rows::Checksums};
 
@@ -43,8 +43,13 @@ pub(super) fn type_of(checksums: &Checksums) -> Option<ChecksumType> {
     checksums.values().next().map(|checksum| checksum_type(checksum.contains('-')))
 }
 
-/// The algorithm of a header such as `x-amz-checksum-crc32`.
-pub(super) fn algorithm_of(header: &str) -> Option<String> {
-    let name = header.trim().to_ascii_uppercase();
-    name.strip_prefix("X-AMZ-CHECKSUM-").filter(|name| ALGORITHMS.contains(name)).map(str::to_owned)
+/// The name of an algorithm, as rows spell it.
+pub(super) fn parse_algorithm(name: &str) -> S3Result<String> {
+    Some(name.to_ascii_uppercase()).filter(|name| ALGORITHMS.contains(&&**name)).ok_or_else(|| {
+        s3_error!(
+            NotImplemented,
+            "the checksum algorithm {name:?} is not implemented: use one of {}",
+            ALGORITHMS.join(", ")
+        )
+    })
 }

@@ -1,111 +1,85 @@
-//! The conditional headers of reads and writes. Pure.
+//! The conditional headers of reads and writes, by RFC 9110. S3 clients may omit an ETag's quotes. Pure.
 
-use http::{HeaderMap, HeaderValue};
-use s3s::{
-    S3Error, S3ErrorCode, S3Result,
-    dto::{ETagCondition, Timestamp},
-    s3_error,
-};
+use dulse_shared::net::conditional::{Conditions, Validators, Verdict, http_date, parse_http_date};
+use s3s::{S3Result, s3_error};
 
-use super::fields::time_of;
+use super::{errors::with_headers, request::head::Head};
 use crate::metadata::{
     history::{EtagPattern, Preconditions},
     rows::Object,
 };
 
-pub(super) fn preconditions(
-    if_match: &Option<ETagCondition>,
-    if_none_match: &Option<ETagCondition>,
-) -> Preconditions {
+/// Those of a write or a delete, which its commit depends on.
+pub(super) fn preconditions(head: &Head) -> Preconditions {
+    let pattern = |list: &str| match list {
+        "*" | "\"*\"" => EtagPattern::Any,
+        _ => EtagPattern::OneOf(
+            list.split(',').map(|tag| tag.trim().trim_matches('"').to_owned()).collect(),
+        ),
+    };
     Preconditions {
-        if_match: if_match.as_ref().map(pattern),
-        if_none_match: if_none_match.as_ref().map(pattern),
+        if_match: head.header("if-match").map(pattern),
+        // Only this comparison is weak.
+        if_none_match: head.header("if-none-match").map(|list| pattern(&list.replace("W/", ""))),
     }
 }
 
-/// Those of CopyObject, which `s3s` leaves in the headers.
-pub(super) fn preconditions_in_headers(headers: &HeaderMap) -> S3Result<Preconditions> {
-    let parse = |name| {
-        let value = headers.get(name).map(HeaderValue::as_bytes);
-        let condition = value.map(ETagCondition::parse_http_header).transpose();
-        condition.map_err(|error| s3_error!(error, InvalidArgument, "{name} must be an ETag or *"))
-    };
-    Ok(preconditions(&parse("if-match")?, &parse("if-none-match")?))
-}
-
-#[derive(Clone, Debug, Default)]
-pub(super) struct ReadConditions {
-    pub(super) if_match: Option<ETagCondition>,
-    pub(super) if_none_match: Option<ETagCondition>,
-    pub(super) if_modified_since: Option<Timestamp>,
-    pub(super) if_unmodified_since: Option<Timestamp>,
-}
-
-/// Those of a read, or of a copy's source.
-macro_rules! read_conditions {
-    ($input:expr,) => {
-        $crate::api::conditions::ReadConditions {
-            if_match: $input.if_match.clone(),
-            if_none_match: $input.if_none_match.clone(),
-            if_modified_since: $input.if_modified_since.clone(),
-            if_unmodified_since: $input.if_unmodified_since.clone(),
+pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
+    match evaluate(head, "", object) {
+        Verdict::Proceed => Ok(()),
+        Verdict::Failed => Err(s3_error!(
+            PreconditionFailed,
+            "the If-Match or If-Unmodified-Since condition does not hold"
+        )),
+        Verdict::NotModified => {
+            let stored = |name| (name, object.metadata.headers.get(name).cloned());
+            let headers = [
+                ("etag", Some(quoted(&object.etag))),
+                ("last-modified", http_date(object.stored_ms() / 1_000)),
+                stored("cache-control"),
+                stored("expires"),
+            ];
+            let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?)));
+            Err(with_headers(s3_error!(NotModified), headers))
         }
-    };
-    ($input:expr, copy_source_) => {
-        $crate::api::conditions::ReadConditions {
-            if_match: $input.copy_source_if_match.clone(),
-            if_none_match: $input.copy_source_if_none_match.clone(),
-            if_modified_since: $input.copy_source_if_modified_since.clone(),
-            if_unmodified_since: $input.copy_source_if_unmodified_since.clone(),
+    }
+}
+
+/// A read ignores an invalid date, but a copy would overwrite its target unconditionally.
+pub(super) fn check_source(head: &Head, source: &Object) -> S3Result<()> {
+    for name in ["x-amz-copy-source-if-modified-since", "x-amz-copy-source-if-unmodified-since"] {
+        if head.header(name).is_some_and(|date| parse_http_date(date).is_none()) {
+            return Err(s3_error!(InvalidArgument, "{name} must be an HTTP date"));
         }
-    };
-}
-
-pub(super) use read_conditions;
-
-impl ReadConditions {
-    /// In the order of RFC 9110, where tags count before times.
-    pub(super) fn check(&self, object: &Object) -> S3Result<()> {
-        let stored = time_of(object.stored_ms());
-        let is_same = match (&self.if_match, &self.if_unmodified_since) {
-            (Some(condition), _) => pattern(condition).matches(object),
-            (None, Some(since)) => stored <= *since,
-            (None, None) => true,
-        };
-        if !is_same {
-            return Err(s3_error!(
-                PreconditionFailed,
-                "If-Match or If-Unmodified-Since does not hold"
-            ));
-        }
-        let is_modified = match (&self.if_none_match, &self.if_modified_since) {
-            (Some(condition), _) => !pattern(condition).matches(object),
-            (None, Some(since)) => stored > *since,
-            (None, None) => true,
-        };
-        if is_modified { Ok(()) } else { Err(not_modified(object)) }
     }
-
-    /// For the source of a copy, where every failed condition is a 412.
-    pub(super) fn check_source(&self, object: &Object) -> S3Result<()> {
-        let refused =
-            |_| s3_error!(PreconditionFailed, "a condition on the copy source does not hold");
-        self.check(object).map_err(refused)
+    match evaluate(head, "x-amz-copy-source-", source) {
+        Verdict::Proceed => Ok(()),
+        _ => Err(s3_error!(PreconditionFailed, "a condition on the copy source does not hold")),
     }
 }
 
-fn not_modified(object: &Object) -> S3Error {
-    let mut error = S3Error::new(S3ErrorCode::NotModified);
-    let mut headers = HeaderMap::new();
-    if let Ok(etag) = HeaderValue::try_from(format!("\"{}\"", object.etag)) {
-        headers.insert(http::header::ETAG, etag);
-    }
-    error.set_headers(headers);
-    error
+/// Whether If-Range holds, or is absent.
+pub(super) fn range_applies(head: &Head, object: &Object) -> bool {
+    head.header("if-range").is_none_or(|tag| tag == object.etag)
+        || validators(&quoted(&object.etag), object).range_counts(&head.headers)
 }
 
-fn pattern(condition: &ETagCondition) -> EtagPattern {
-    condition
-        .as_etag()
-        .map_or(EtagPattern::Any, |etag| EtagPattern::Exactly(etag.value().to_owned()))
+fn evaluate(head: &Head, prefix: &str, object: &Object) -> Verdict {
+    let header = |name| head.header(&[prefix, name].concat());
+    let tags =
+        |list: &str| list.split(',').map(str::trim).map(quoted).collect::<Vec<_>>().join(",");
+    validators(&quoted(&object.etag), object).evaluate(&Conditions {
+        if_match: header("if-match").map(tags),
+        if_none_match: header("if-none-match").map(tags),
+        if_modified_since: header("if-modified-since").and_then(parse_http_date),
+        if_unmodified_since: header("if-unmodified-since").and_then(parse_http_date),
+    })
+}
+
+fn validators<'a>(etag: &'a str, object: &Object) -> Validators<'a> {
+    Validators { etag, last_modified_secs: Some(object.stored_ms() / 1_000) }
+}
+
+fn quoted(tag: &str) -> String {
+    if tag == "*" || tag.ends_with('"') { tag.to_owned() } else { format!("\"{tag}\"") }
 }

@@ -2,19 +2,47 @@
 //!
 //! A presigned URL works without a browser too, so any page may use one, as the masters' file browser does.
 
-use axum::{
-    body::Body,
-    extract::Request,
-    response::{IntoResponse, Response},
+use axum::response::{IntoResponse, Response};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use s3s::{
+    S3Result,
+    dto::{CORSConfiguration, CORSRule},
+    s3_error,
 };
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
-use s3s::dto::{CORSConfiguration, CORSRule};
 
-use super::{query::parameter, settings};
+use super::{request::head::Head, settings};
 use crate::gateway::Gateway;
 
-/// What a link has that is signed, with version 4 or 2. What has one is never taken for a request without a key.
-const SIGNATURES: [&str; 2] = ["X-Amz-Signature", "Signature"];
+const MAX_RULES: usize = 100;
+const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
+
+/// Refuses rules that could never match as they are written.
+pub(super) fn validate(configuration: &CORSConfiguration) -> S3Result<()> {
+    if configuration.cors_rules.len() > MAX_RULES {
+        return Err(s3_error!(InvalidRequest, "a bucket can have at most {MAX_RULES} CORS rules"));
+    }
+    for rule in &configuration.cors_rules {
+        if let Some(method) = rule
+            .allowed_methods
+            .iter()
+            .find(|it| !METHODS.contains(&it.as_str()) && *it != "OPTIONS")
+        {
+            return Err(s3_error!(
+                InvalidRequest,
+                "invalid AllowedMethod {method:?}: use {}",
+                METHODS.join(", ")
+            ));
+        }
+        let mut patterns = rule.allowed_origins.iter().chain(rule.allowed_headers.iter().flatten());
+        if let Some(pattern) = patterns.find(|pattern| pattern.matches('*').count() > 1) {
+            return Err(s3_error!(
+                InvalidRequest,
+                "the CORS pattern {pattern:?} has more than one wildcard"
+            ));
+        }
+    }
+    Ok(())
+}
 
 /// What a page asks for.
 pub(super) struct CorsRequest {
@@ -27,24 +55,20 @@ pub(super) struct CorsRequest {
 
 impl CorsRequest {
     /// Of a request that comes from a page, or asks whether another may.
-    pub(super) fn of(request: &Request) -> Option<Self> {
-        let text = |name: HeaderName| {
-            request.headers().get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
-        };
-        let method = match *request.method() {
+    pub(super) fn of(head: &Head) -> Option<Self> {
+        let text = |name: HeaderName| head.header(name.as_str()).map(str::to_owned);
+        let method = match head.method {
             Method::OPTIONS => text(header::ACCESS_CONTROL_REQUEST_METHOD)?,
             ref method => method.to_string(),
         };
         let headers = text(header::ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
         let headers = headers.split(',').map(|name| name.trim().to_ascii_lowercase());
         Some(Self {
-            bucket: request.uri().path().split('/').nth(1)?.to_owned(),
+            bucket: head.bucket.clone(),
             origin: text(header::ORIGIN)?,
             method,
             headers: headers.filter(|name| !name.is_empty()).collect(),
-            is_presigned: request.uri().query().is_some_and(|query| {
-                SIGNATURES.iter().any(|name| parameter(query, name).is_some())
-            }),
+            is_presigned: head.is_presigned(),
         })
     }
 
@@ -70,22 +94,24 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 /// The answer to a browser that asks whether it may send a request.
-pub(super) async fn preflight(gateway: &Gateway, asked: &CorsRequest) -> Response {
+pub(super) async fn preflight(gateway: &Gateway, head: &Head) -> S3Result<Response> {
+    let asked = CorsRequest::of(head).ok_or_else(|| {
+        s3_error!(
+            InvalidRequest,
+            "a preflight request requires Origin and Access-Control-Request-Method"
+        )
+    })?;
     let mut headers = HeaderMap::new();
-    let is_allowed = allow(gateway, asked, &mut headers).await;
-    let status = if is_allowed { StatusCode::OK } else { StatusCode::FORBIDDEN };
-    (status, headers, Body::empty()).into_response()
+    match allow(gateway, &asked, &mut headers).await {
+        true => Ok(headers.into_response()),
+        false => Err(s3_error!(
+            AccessDenied,
+            "no CORS rule of the bucket allows this origin, method and headers"
+        )),
+    }
 }
 
-async fn rule(gateway: &Gateway, asked: &CorsRequest) -> Option<CORSRule> {
-    if asked.is_presigned {
-        return Some(CORSRule {
-            allowed_methods: vec![asked.method.clone()],
-            allowed_origins: vec![asked.origin.clone()],
-            expose_headers: Some(vec!["*".to_owned()]),
-            ..CORSRule::default()
-        });
-    }
+async fn bucket_rule(gateway: &Gateway, asked: &CorsRequest) -> Option<CORSRule> {
     let CORSConfiguration { cors_rules } =
         settings::get(gateway.store(), &asked.bucket).await.ok()?;
     cors_rules.into_iter().find(|rule| asked.is_allowed_by(rule))
@@ -93,8 +119,19 @@ async fn rule(gateway: &Gateway, asked: &CorsRequest) -> Option<CORSRule> {
 
 /// Says in the headers of an answer what a page may do with it; whether it may have sent the request.
 pub(super) async fn allow(gateway: &Gateway, asked: &CorsRequest, headers: &mut HeaderMap) -> bool {
-    let Some(rule) = rule(gateway, asked).await else { return false };
-    let is_any = rule.allowed_origins.iter().any(|origin| origin == "*");
+    let mut rule = match bucket_rule(gateway, asked).await {
+        Some(rule) => rule,
+        None if asked.is_presigned => {
+            CORSRule { allowed_methods: vec![asked.method.clone()], ..CORSRule::default() }
+        }
+        None => return false,
+    };
+    if asked.is_presigned {
+        rule.expose_headers.get_or_insert_default().push("*".to_owned());
+    }
+    let is_named =
+        rule.allowed_origins.iter().any(|origin| origin != "*" && matches(origin, &asked.origin));
+    let is_any = !is_named && !asked.is_presigned;
     let origin = if is_any { "*" } else { &asked.origin };
     let methods: Vec<&str> = rule.allowed_methods.iter().map(|method| method.as_str()).collect();
     let mut set = |name: HeaderName, text: String| {
@@ -105,6 +142,9 @@ pub(super) async fn allow(gateway: &Gateway, asked: &CorsRequest, headers: &mut 
     set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.to_owned());
     set(header::ACCESS_CONTROL_ALLOW_METHODS, methods.join(", "));
     set(header::VARY, "Origin".to_owned());
+    if is_named {
+        set(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, "true".to_owned());
+    }
     if !asked.headers.is_empty() {
         set(header::ACCESS_CONTROL_ALLOW_HEADERS, asked.headers.join(", "));
     }

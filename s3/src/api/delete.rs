@@ -1,14 +1,21 @@
 //! The operations DeleteObject and DeleteObjects.
 
 use futures_util::{StreamExt, stream};
-use s3s::{S3Request, S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
-    conditions::preconditions,
+    access::{Need, require},
+    context::Context,
     fields::{governance, path_of},
+    request::head::check_key,
     xml_body::document,
 };
-use crate::metadata::{buckets, objects, store::Store};
+use crate::metadata::{
+    buckets,
+    history::{EtagPattern, Preconditions},
+    objects,
+    store::Store,
+};
 
 const MAX_KEYS: usize = 1_000;
 const CONCURRENT_KEYS: usize = 64;
@@ -17,11 +24,12 @@ const CONCURRENT_KEYS: usize = 64;
 pub(super) async fn delete_object(
     store: &Store,
     input: &DeleteObjectInput,
+    preconditions: Preconditions,
 ) -> S3Result<DeleteObjectOutput> {
     if input.if_match_last_modified_time.is_some() || input.if_match_size.is_some() {
         return Err(s3_error!(NotImplemented, "a delete can be conditional only on the ETag"));
     }
-    let (path, preconditions) = (path_of!(input), preconditions(&input.if_match, &None));
+    let path = path_of!(input);
     let version = match &input.version_id {
         Some(id) => {
             objects::delete_version(
@@ -44,11 +52,11 @@ pub(super) async fn delete_object(
 }
 
 pub(super) async fn delete_objects(
-    store: &Store,
-    request: S3Request<DeleteObjectsInput>,
+    cx: &Context,
+    input: DeleteObjectsInput,
 ) -> S3Result<DeleteObjectsOutput> {
-    let (input, Delete { objects, quiet }) = (&request.input, document(&request)?);
-    buckets::find(store, &input.bucket).await?;
+    let Delete { objects, quiet } = document(cx, Some(input.delete))?;
+    buckets::find(cx.store(), &input.bucket).await?;
     if objects.len() > MAX_KEYS {
         return Err(s3_error!(MalformedXML, "one request can delete at most 1000 objects"));
     }
@@ -57,13 +65,16 @@ pub(super) async fn delete_objects(
             bucket: input.bucket.clone(),
             key: object.key,
             version_id: object.version_id,
-            if_match: object.e_tag.map(ETagCondition::ETag),
             if_match_last_modified_time: object.last_modified_time,
             if_match_size: object.size,
             bypass_governance_retention: input.bypass_governance_retention,
             ..DeleteObjectInput::default()
         };
-        let outcome = delete_object(store, &one).await;
+        let if_match = object.e_tag.map(|etag| match etag.value() {
+            "*" => EtagPattern::Any,
+            etag => EtagPattern::OneOf(vec![etag.to_owned()]),
+        });
+        let outcome = delete_listed(cx, &one, if_match).await;
         (Some(one.key), one.version_id, outcome)
     };
     let mut outcomes = stream::iter(objects).map(delete).buffered(CONCURRENT_KEYS);
@@ -87,4 +98,26 @@ pub(super) async fn delete_objects(
     }
     let deleted = Some(deleted).filter(|_| quiet != Some(true));
     Ok(DeleteObjectsOutput { deleted, errors: Some(errors), request_charged: None })
+}
+
+/// Each key is validated and authorized as in DeleteObject.
+async fn delete_listed(
+    cx: &Context,
+    input: &DeleteObjectInput,
+    if_match: Option<EtagPattern>,
+) -> S3Result<DeleteObjectOutput> {
+    if input.key.is_empty() && input.version_id.is_none() {
+        return Err(s3_error!(InvalidArgument, "a key to delete must not be empty"));
+    }
+    // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.
+    if let Err(error) = check_key(&input.key)
+        && input.version_id.is_none()
+        && objects::find(cx.store(), path_of!(input), None).await.is_err()
+    {
+        return Err(error);
+    }
+    if input.version_id.is_some() {
+        require(cx, &input.bucket, Need::DELETE_VERSION).await?;
+    }
+    delete_object(cx.store(), input, Preconditions { if_match, if_none_match: None }).await
 }

@@ -1,29 +1,87 @@
-//! The one mapping from the gateway's errors to S3's error codes.
+//! Error responses, and the one mapping from the gateway's errors to S3's error codes.
 
+use axum::response::{IntoResponse, Response};
 use dulse_shared::wire::Code;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderValue, StatusCode, header};
+use quick_xml::escape::partial_escape;
 use s3s::{S3Error, S3ErrorCode};
 
-use crate::error::Error;
+use super::{
+    request::head::header_of,
+    response::{access_log::Entry, additions::XML_DECLARATION},
+};
+use crate::{error::Error, metadata::xml::Element};
 
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
-        let code = code_of(&error);
-        if code == S3ErrorCode::InternalError {
-            tracing::error!("S3: {error}");
+        let mapped = Self::with_message(code_of(&error), error.to_string());
+        match error {
+            Error::NoSuchKey { delete_marker: Some(id) } | Error::DeleteMarker(id) => with_headers(
+                mapped,
+                [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", id)],
+            ),
+            _ => mapped,
         }
-        let mut mapped = Self::with_message(code, error.to_string());
-        if let Error::NoSuchKey { delete_marker: Some(id) } | Error::DeleteMarker(id) = &error
-            && let Ok(id) = HeaderValue::try_from(id)
-        {
-            let mut headers = HeaderMap::new();
-            headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-            headers.insert("x-amz-delete-marker", HeaderValue::from_static("true"));
-            headers.insert("x-amz-version-id", id);
-            mapped.set_headers(headers);
-        }
-        mapped
     }
+}
+
+pub(super) fn with_headers(
+    mut error: S3Error,
+    headers: impl IntoIterator<Item = (&'static str, String)>,
+) -> S3Error {
+    error.set_headers(
+        headers.into_iter().flat_map(|(name, value)| header_of(name, &value)).collect(),
+    );
+    error
+}
+
+/// A 400 with a code that `s3s` does not know.
+pub(super) fn bad_request(code: &'static str, message: String) -> S3Error {
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
+    error.set_status_code(StatusCode::BAD_REQUEST);
+    error
+}
+
+/// `s3s` returns errors only as responses, and some of its own without a message.
+pub(super) fn from_response(response: s3s::HttpResponse, operation: &str) -> S3Error {
+    let (parts, body) = response.into_parts();
+    let xml = Element::parse(&body.bytes().unwrap_or_default()).unwrap_or_default();
+    let code = xml.text_of("Code").unwrap_or("InternalError");
+    let message = match (xml.text_of("Message"), code) {
+        (Some(message), _) => message.to_owned(),
+        (None, "MissingRequestBodyError") => format!("{operation} requires an XML body"),
+        (None, "MalformedXML") => format!(
+            "invalid XML body for {operation}: an element is missing, repeated, misplaced or has an invalid value"
+        ),
+        (None, _) => format!("{operation} failed with {code}"),
+    };
+    let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
+    error.set_status_code(parts.status);
+    error.set_headers(parts.headers);
+    error
+}
+
+pub(super) fn to_response(error: &S3Error, request: &Entry) -> Response {
+    let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    let mut headers = error.headers().cloned().unwrap_or_default();
+    if status == StatusCode::NOT_MODIFIED {
+        return (status, headers).into_response();
+    }
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    let fields = [
+        ("Code", error.code().as_str()),
+        ("Message", error.message().unwrap_or_default()),
+        ("BucketName", &request.bucket),
+        ("Key", &request.key),
+        ("RequestId", &request.request_id),
+    ];
+    // Parsers refuse these characters even as references, and the client would miss the code.
+    let is_unreadable = |char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}');
+    let fields = fields.iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| {
+        format!("<{name}>{}</{name}>", partial_escape(text.replace(is_unreadable, "\u{fffd}")))
+    });
+    (status, headers, format!("{XML_DECLARATION}<Error>{}</Error>", fields.collect::<String>()))
+        .into_response()
 }
 
 /// Transient failures are 503, which clients retry.
@@ -47,7 +105,8 @@ fn code_of(error: &Error) -> S3ErrorCode {
         Error::PartTooSmall => S3ErrorCode::EntityTooSmall,
         Error::BadDigest { .. } => S3ErrorCode::BadDigest,
         Error::IncompleteBody(_) => S3ErrorCode::IncompleteBody,
-        Error::Contention | Error::CompletionSuperseded => S3ErrorCode::OperationAborted,
+        Error::Contention => S3ErrorCode::SlowDown,
+        Error::CompletionSuperseded => S3ErrorCode::OperationAborted,
         Error::BatchSealed | Error::OutcomeUnknown(_) => S3ErrorCode::ServiceUnavailable,
         Error::Corrupt(_) | Error::NewerFormat { .. } => S3ErrorCode::InternalError,
         Error::Cluster(problem) => match problem.code {

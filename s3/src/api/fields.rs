@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use s3s::{
-    S3Request, S3Result,
+    S3Result,
     dto::{self, Timestamp},
     s3_error,
 };
@@ -12,6 +12,7 @@ use crate::metadata::object_lock::Governance;
 
 /// The longest page of a listing.
 const MAX_KEYS: i32 = 1_000;
+pub(super) const MAX_PARTS: i32 = 10_000;
 
 /// The bucket and key of any input that has them.
 macro_rules! path_of {
@@ -22,9 +23,11 @@ macro_rules! path_of {
 
 pub(super) use path_of;
 
-/// The access key that signed a request.
-pub(super) fn access_key<T>(request: &S3Request<T>) -> Option<&str> {
-    request.credentials.as_ref().map(|credentials| credentials.access_key.as_str())
+pub(super) fn part_number(number: i32) -> S3Result<u32> {
+    match number {
+        1..=MAX_PARTS => Ok(number.unsigned_abs()),
+        _ => Err(s3_error!(InvalidArgument, "partNumber must be between 1 and 10000")),
+    }
 }
 
 /// The length of a page.

@@ -5,113 +5,79 @@ use std::collections::BTreeMap;
 use http::HeaderValue;
 use s3s::{
     S3Result,
-    dto::{self, Timestamp, TimestampFormat},
+    dto::{self, Timestamp},
     s3_error,
 };
 
 use super::{
     acl,
     object_lock::{parse_legal_hold, parse_retention},
+    request::head::Head,
     tagging,
 };
 use crate::metadata::rows::ObjectMetadata;
 
 const MAX_METADATA_BYTES: usize = 2 << 10;
-/// Describes the transfer, not the object.
-const CHUNKED: &str = "aws-chunked";
+const MAX_STORED_HEADER_BYTES: usize = 8 << 10;
+pub(super) const REDIRECT: &str = "x-amz-website-redirect-location";
+/// Returned as they were sent.
+const STORED_HEADERS: [&str; 7] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-type",
+    "expires",
+    REDIRECT,
+];
 
-/// The fields that PutObject, CopyObject and CreateMultipartUpload share.
-pub(super) struct MetadataFields {
-    pub(super) headers: [(&'static str, Option<String>); 5],
-    pub(super) expires: Option<Timestamp>,
-    pub(super) metadata: Option<dto::Metadata>,
-    pub(super) tagging: Option<String>,
-    pub(super) lock: Option<dto::ObjectLockMode>,
-    pub(super) until: Option<Timestamp>,
-    pub(super) hold: Option<dto::ObjectLockLegalHoldStatus>,
-    pub(super) acl: Option<dto::ObjectCannedACL>,
-    pub(super) requests_encryption: bool,
-}
-
-macro_rules! take_metadata {
-    ($input:expr) => {
-        $crate::api::headers::MetadataFields {
-            headers: [
-                ("content-type", $input.content_type.take()),
-                ("cache-control", $input.cache_control.take()),
-                ("content-disposition", $input.content_disposition.take()),
-                ("content-encoding", $input.content_encoding.take()),
-                ("content-language", $input.content_language.take()),
-            ],
-            expires: $input.expires.take(),
-            metadata: $input.metadata.take(),
-            tagging: $input.tagging.take(),
-            lock: $input.object_lock_mode.take(),
-            until: $input.object_lock_retain_until_date.take(),
-            hold: $input.object_lock_legal_hold_status.take(),
-            acl: $input.acl.take(),
-            requests_encryption: $input.server_side_encryption.is_some()
-                || $input.sse_customer_algorithm.is_some()
-                || $input.sse_customer_key.is_some()
-                || $input.sse_customer_key_md5.is_some(),
-        }
-    };
-}
-
-pub(super) use take_metadata;
-
-impl MetadataFields {
-    pub(super) fn validate(self) -> S3Result<ObjectMetadata> {
-        if self.requests_encryption {
-            let text = "server-side encryption is not implemented: omit its headers";
-            return Err(s3_error!(NotImplemented, "{text}"));
-        }
-        let metadata: BTreeMap<_, _> = self.metadata.unwrap_or_default().into_iter().collect();
-        if metadata.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
-            > MAX_METADATA_BYTES
-        {
-            return Err(s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB"));
-        }
-        let mut headers: BTreeMap<String, String> = BTreeMap::new();
-        for (name, value) in self.headers {
-            headers.extend(value.map(|value| (name.to_owned(), value)));
-        }
-        if let Some(encoding) = headers.remove("content-encoding") {
-            let encodings = encoding.split(',').map(str::trim).filter(|one| *one != CHUNKED);
-            let encoding = encodings.collect::<Vec<_>>().join(",");
-            headers
-                .extend((!encoding.is_empty()).then(|| ("content-encoding".to_owned(), encoding)));
-        }
-        let texts = headers.iter().chain(&metadata).flat_map(|(name, value)| [name, value]);
-        if texts.map(|text| HeaderValue::from_str(text)).any(|text| text.is_err()) {
-            return Err(s3_error!(
-                InvalidArgument,
-                "headers and metadata must not contain control characters"
-            ));
-        }
-        let expires = self.expires.as_ref().map(http_date).transpose()?;
-        headers.extend(expires.map(|expires| ("expires".to_owned(), expires)));
-        let tags =
-            self.tagging.as_deref().map(tagging::parse_header).transpose()?.unwrap_or_default();
-        let retention = match (self.lock, self.until) {
-            (Some(mode), Some(until)) => Some(parse_retention(mode.as_str(), until)?),
-            (None, None) => None,
-            _ => {
-                return Err(s3_error!(
-                    InvalidRequest,
-                    "a retention requires both a mode and a date"
-                ));
-            }
-        };
-        let has_legal_hold = self.hold.map_or(Ok(false), |hold| parse_legal_hold(hold.as_str()))?;
-        let acl = acl::parse(self.acl.as_ref().map(dto::ObjectCannedACL::as_str))?;
-        Ok(ObjectMetadata { headers, user_defined: metadata, tags, retention, has_legal_hold, acl })
+/// For PutObject, CopyObject and CreateMultipartUpload, with the two fields that `s3s` has decoded.
+pub(super) fn metadata_of(
+    head: &Head,
+    user_defined: Option<dto::Metadata>,
+    retain_until: Option<Timestamp>,
+) -> S3Result<ObjectMetadata> {
+    let user_defined: BTreeMap<_, _> = user_defined.into_iter().flatten().collect();
+    if size_of_entries(&user_defined) > MAX_METADATA_BYTES {
+        return Err(s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB"));
     }
+    if user_defined.values().any(|text| HeaderValue::from_str(text).is_err()) {
+        return Err(s3_error!(InvalidArgument, "metadata must not contain control characters"));
+    }
+    let retention = match (head.header("x-amz-object-lock-mode"), retain_until) {
+        (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
+        (None, None) => None,
+        _ => return Err(s3_error!(InvalidRequest, "a retention requires both a mode and a date")),
+    };
+    Ok(ObjectMetadata {
+        headers: stored_headers(head)?,
+        user_defined,
+        tags: tagging::parse_header(head.header("x-amz-tagging").unwrap_or_default())?,
+        retention,
+        has_legal_hold: head
+            .header("x-amz-object-lock-legal-hold")
+            .map_or(Ok(false), parse_legal_hold)?,
+        acl: acl::parse(head.header("x-amz-acl"))?,
+    })
 }
 
-fn http_date(date: &Timestamp) -> S3Result<String> {
-    let mut text = Vec::new();
-    date.format(TimestampFormat::HttpDate, &mut text)
-        .map_err(|error| s3_error!(error, InvalidArgument))?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+fn stored_headers(head: &Head) -> S3Result<BTreeMap<String, String>> {
+    let stored = |name: &str| {
+        // `aws-chunked` describes the transfer, not the object.
+        let is_kept = |item: &&str| name != "content-encoding" || item.trim() != "aws-chunked";
+        let value = head.header(name)?.split(',').filter(is_kept).collect::<Vec<_>>().join(",");
+        (!value.is_empty()).then(|| (name.to_owned(), value.trim_ascii().to_owned()))
+    };
+    let headers = STORED_HEADERS.into_iter().filter_map(stored).collect();
+    if size_of_entries(&headers) > MAX_STORED_HEADER_BYTES {
+        return Err(s3_error!(
+            MetadataTooLarge,
+            "Content-Type and the other stored headers must not exceed 8 KiB"
+        ));
+    }
+    Ok(headers)
+}
+
+fn size_of_entries(entries: &BTreeMap<String, String>) -> usize {
+    entries.iter().map(|(name, value)| name.len() + value.len()).sum()
 }

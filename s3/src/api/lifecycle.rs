@@ -1,21 +1,40 @@
-//! PutBucketLifecycleConfiguration: a rule is stored only if it is complete and can be honoured.
+//! Lifecycle configurations, and the expiration that responses show.
+//!
+//! A rule is stored only if it is complete and can be honoured.
 
 use std::collections::BTreeSet;
 
-use s3s::{S3Request, S3Result, dto::*, s3_error};
+use dulse_shared::net::conditional::http_date;
+use percent_encoding::utf8_percent_encode;
+use s3s::{S3Result, dto::*, s3_error};
 
-use super::{settings, xml_body::document};
-use crate::metadata::store::Store;
+use super::{
+    context::Context,
+    request::query::COMPONENT,
+    response::additions::Additions,
+    settings,
+    xml_body::{document, from_xml, to_xml},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        buckets, lifecycle,
+        rows::{Bucket, Object},
+    },
+};
 
 const MAX_RULES: usize = 1_000;
 const MAX_ID_CHARS: usize = 255;
 const MAX_NEWER_VERSIONS: i32 = 100;
+/// Has no effect without transitions, but Terraform waits until it reads back what it set.
+const MINIMUM_SIZE: &str = "TransitionDefaultMinimumObjectSize";
+const DEFAULT_MINIMUM_SIZE: &str = TransitionDefaultMinimumObjectSize::ALL_STORAGE_CLASSES_128K;
 
 pub(super) async fn put(
-    store: &Store,
-    request: S3Request<PutBucketLifecycleConfigurationInput>,
-) -> S3Result<()> {
-    let mut configuration: BucketLifecycleConfiguration = document(&request)?;
+    cx: &Context,
+    input: PutBucketLifecycleConfigurationInput,
+) -> S3Result<PutBucketLifecycleConfigurationOutput> {
+    let mut configuration = document(cx, input.lifecycle_configuration)?;
     if configuration.rules.len() > MAX_RULES {
         return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
     }
@@ -23,7 +42,7 @@ pub(super) async fn put(
     for rule in &mut configuration.rules {
         check_actions(rule)?;
         check_filter(rule)?;
-        let id = rule.id.get_or_insert_with(|| format!("{:016x}", store.random()));
+        let id = rule.id.get_or_insert_with(|| format!("{:016x}", cx.store().random()));
         if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
             return Err(s3_error!(
                 InvalidArgument,
@@ -31,7 +50,53 @@ pub(super) async fn put(
             ));
         }
     }
-    settings::put(store, &request.input.bucket, configuration).await
+    let minimum = input.transition_default_minimum_object_size;
+    let minimum = minimum.as_ref().map_or(DEFAULT_MINIMUM_SIZE, |it| it.as_str()).to_owned();
+    let stored = [
+        (lifecycle::SETTING, to_xml(lifecycle::SETTING, &configuration)?),
+        (MINIMUM_SIZE, to_xml(MINIMUM_SIZE, &minimum)?),
+    ];
+    let change = |bucket: &mut Bucket| {
+        bucket.settings.extend(stored.clone().map(|(name, xml)| (name.to_owned(), xml)));
+        Ok(())
+    };
+    buckets::edit(cx.store(), &input.bucket, change).await?;
+    Ok(PutBucketLifecycleConfigurationOutput {
+        transition_default_minimum_object_size: Some(minimum.into()),
+    })
+}
+
+pub(super) async fn get(
+    cx: &Context,
+    bucket: &str,
+) -> S3Result<GetBucketLifecycleConfigurationOutput> {
+    let BucketLifecycleConfiguration { rules } = settings::get(cx.store(), bucket).await?;
+    let minimum = match buckets::find(cx.store(), bucket).await?.settings.get(MINIMUM_SIZE) {
+        Some(xml) => from_xml(MINIMUM_SIZE, xml).map_err(Error::Corrupt)?,
+        None => DEFAULT_MINIMUM_SIZE.to_owned(),
+    };
+    Ok(GetBucketLifecycleConfigurationOutput {
+        rules: Some(rules),
+        transition_default_minimum_object_size: Some(minimum.into()),
+    })
+}
+
+/// Sets `x-amz-expiration` for a current version.
+pub(super) fn add_expiration(
+    additions: &Additions,
+    bucket: &Bucket,
+    key: &str,
+    object: &Object,
+) -> Result<()> {
+    // Unreadable rules expire nothing, and the lifecycle worker reports them.
+    let rules = lifecycle::rules(bucket).unwrap_or_default();
+    let matching = rules.iter().filter(|rule| rule.matches(key, object));
+    let first = matching.filter_map(|rule| Some((rule.expiration_ms(object)?, &rule.id))).min();
+    let value = first.and_then(|(at_ms, id)| {
+        let (date, id) = (http_date(at_ms.div_ceil(1_000))?, utf8_percent_encode(id, COMPONENT));
+        Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
+    });
+    additions.set_header("x-amz-expiration", value.as_deref())
 }
 
 fn check_actions(rule: &LifecycleRule) -> S3Result<()> {

@@ -1,14 +1,17 @@
-//! The S3 protocol: validation, one file per family of operations, and error mapping. Only this uses `s3s`.
+//! The S3 protocol. `pipeline` is the path of a request, and each family of operations has its file.
+//!
+//! Only this module uses `s3s`.
 
 mod access;
 mod acl;
 mod attributes;
 mod buckets;
 mod checksums;
-mod chunked;
 mod conditions;
+mod context;
 mod cors;
 mod delete;
+mod dispatch;
 mod errors;
 mod fields;
 mod headers;
@@ -17,14 +20,19 @@ mod listing;
 mod multipart;
 mod object_lock;
 mod operations;
-mod payload;
+mod pipeline;
 mod port;
+mod post;
+mod probes;
 mod put;
-mod query;
 mod read;
+mod request;
+mod response;
 mod settings;
-mod signature;
+mod signing;
 mod tagging;
 mod xml_body;
 
-pub use port::S3Port;
+pub use port::{PortConfig, S3Port};
+pub use request::head::check_bucket_name;
+pub use response::access_log::AccessLog;

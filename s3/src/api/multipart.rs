@@ -1,54 +1,50 @@
 //! The operations of multipart uploads.
 
-use s3s::{S3Request, S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
-    access,
-    checksums::{checksum_type, checksums_of, set_checksums, type_of},
-    conditions::{preconditions, read_conditions},
-    fields::{access_key, initiator, limit, owner, path_of, time_of},
-    headers::take_metadata,
-    payload::{MAX_BODY_BYTES, take_payload},
-    put::readable_source,
+    checksums::{checksum_type, checksums_of, parse_algorithm, set_checksums, type_of},
+    conditions::preconditions,
+    context::Context,
+    fields::{MAX_PARTS, initiator, limit, owner, part_number, path_of, time_of},
+    headers::metadata_of,
+    lifecycle::add_expiration,
+    put::copy_source,
+    request::payload::MAX_BODY_BYTES,
     xml_body::document,
 };
 use crate::{
     data::{
-        completion::{self, Completion, ListedPart},
+        completion::{self, Completion, Expected, ListedPart},
         ingest::Payload,
         read::read,
-        storage::Storage,
         write::put_part,
     },
-    gateway::Gateway,
     metadata::{
-        keys,
+        buckets, keys,
+        objects::{Purpose, read_history},
         rows::{self, Upload},
         store::Store,
         uploads,
     },
 };
 
-const MAX_PARTS: i32 = 10_000;
-
 pub(super) async fn create(
-    store: &Store,
-    mut request: S3Request<CreateMultipartUploadInput>,
+    cx: &Context,
+    input: CreateMultipartUploadInput,
 ) -> S3Result<CreateMultipartUploadOutput> {
-    let metadata = take_metadata!(request.input).validate()?;
-    let initiator = access_key(&request).unwrap_or_default().to_owned();
-    let input = request.input;
-    let checksum = input.checksum_algorithm.as_ref().map(|algorithm| {
-        let is_composite = match &input.checksum_type {
-            Some(kind) => kind.as_str() != ChecksumType::FULL_OBJECT,
-            None => algorithm.as_str() != "CRC64NVME",
-        };
-        (algorithm.as_str().to_owned(), is_composite)
-    });
+    let metadata = metadata_of(&cx.head, input.metadata, input.object_lock_retain_until_date)?;
+    let initiator = cx.principal.access_key().unwrap_or_default().to_owned();
+    let checksum = requested_checksum(cx)?;
+    // MinIO's clients send their conditions here, for the moment at which the upload begins.
+    if cx.member("if-match").or(cx.member("if-none-match")).is_some() {
+        let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
+        preconditions(&cx.head).check(history.current.as_ref())?;
+    }
     let checksum_type = checksum.as_ref().map(|(_, is_composite)| checksum_type(*is_composite));
     let upload = Upload { initiator, metadata, checksum, ..Upload::default() };
     Ok(CreateMultipartUploadOutput {
-        upload_id: Some(uploads::create(store, path_of!(input), upload).await?),
+        upload_id: Some(uploads::create(cx.store(), path_of!(input), upload).await?),
         bucket: Some(input.bucket),
         key: Some(input.key),
         checksum_algorithm: input.checksum_algorithm,
@@ -57,15 +53,33 @@ pub(super) async fn create(
     })
 }
 
+/// The algorithm, and whether the checksum is composite.
+fn requested_checksum(cx: &Context) -> S3Result<Option<(String, bool)>> {
+    let algorithm = cx.member("x-amz-checksum-algorithm").map(parse_algorithm).transpose()?;
+    let is_composite = match (algorithm.as_deref(), cx.member("x-amz-checksum-type")) {
+        (None, Some(_)) => {
+            return Err(s3_error!(
+                InvalidRequest,
+                "x-amz-checksum-type requires x-amz-checksum-algorithm"
+            ));
+        }
+        (Some("SHA1" | "SHA256"), Some(ChecksumType::FULL_OBJECT)) => {
+            return Err(s3_error!(
+                InvalidRequest,
+                "a FULL_OBJECT checksum requires a CRC algorithm"
+            ));
+        }
+        (_, Some(kind)) => kind == ChecksumType::COMPOSITE,
+        (algorithm, None) => algorithm != Some("CRC64NVME"),
+    };
+    Ok(algorithm.map(|algorithm| (algorithm, is_composite)))
+}
+
 pub(super) async fn upload_part(
-    storage: &Storage,
-    mut request: S3Request<UploadPartInput>,
+    cx: &Context,
+    input: UploadPartInput,
 ) -> S3Result<UploadPartOutput> {
-    let payload = take_payload!(request)?;
-    let input = &request.input;
-    if input.sse_customer_algorithm.is_some() {
-        return Err(s3_error!(NotImplemented, "server-side encryption is not implemented"));
-    }
+    let (storage, payload) = (&cx.gateway.storage, cx.take_payload()?);
     let part = put_part(
         storage,
         path_of!(input),
@@ -81,20 +95,25 @@ pub(super) async fn upload_part(
 }
 
 pub(super) async fn copy_part(
-    gateway: &Gateway,
-    request: S3Request<UploadPartCopyInput>,
+    cx: &Context,
+    input: UploadPartCopyInput,
 ) -> S3Result<UploadPartCopyOutput> {
-    let (storage, input) = (&gateway.storage, &request.input);
-    let (from, version) =
-        readable_source(gateway, access_key(&request), &input.copy_source).await?;
-    let source = access::find_readable(gateway, access_key(&request), from, version).await?;
-    read_conditions!(input, copy_source_).check_source(&source)?;
+    let storage = &cx.gateway.storage;
+    let (from, source) = copy_source(cx, &input.copy_source).await?;
     let range = match input.copy_source_range.as_deref().map(Range::parse) {
         None => 0..source.size,
         Some(Ok(Range::Int { first, last: Some(last) })) if last < source.size => first..last + 1,
-        Some(Ok(_)) => return Err(s3_error!(InvalidRange, "the range exceeds the source")),
+        Some(Ok(_)) => {
+            return Err(s3_error!(
+                InvalidRange,
+                "x-amz-copy-source-range lies outside the source object"
+            ));
+        }
         Some(Err(_)) => {
-            return Err(s3_error!(InvalidArgument, "the range must be bytes=FIRST-LAST"));
+            return Err(s3_error!(
+                InvalidArgument,
+                "x-amz-copy-source-range must be bytes=FIRST-LAST"
+            ));
         }
     };
     let size = range.end - range.start;
@@ -102,6 +121,7 @@ pub(super) async fn copy_part(
         return Err(s3_error!(InvalidRequest, "a part must not exceed 5 GiB"));
     }
     let payload = Payload::new(read(storage, from, &source, range).await?, size);
+    cx.additions.accept(None)?;
     let part = put_part(
         storage,
         path_of!(input),
@@ -116,25 +136,14 @@ pub(super) async fn copy_part(
         ..CopyPartResult::default()
     };
     set_checksums!(part.checksums, result);
-    Ok(UploadPartCopyOutput {
-        copy_part_result: Some(result),
-        copy_source_version_id: source.version_id(),
-        ..UploadPartCopyOutput::default()
-    })
-}
-
-fn part_number(number: i32) -> S3Result<u32> {
-    match number {
-        1..=MAX_PARTS => Ok(number.unsigned_abs()),
-        _ => Err(s3_error!(InvalidArgument, "partNumber must be between 1 and 10000")),
-    }
+    Ok(UploadPartCopyOutput { copy_part_result: Some(result), ..UploadPartCopyOutput::default() })
 }
 
 pub(super) async fn complete(
-    storage: &Storage,
-    request: S3Request<CompleteMultipartUploadInput>,
+    cx: &Context,
+    input: CompleteMultipartUploadInput,
 ) -> S3Result<CompleteMultipartUploadOutput> {
-    let (input, CompletedMultipartUpload { parts }) = (&request.input, document(&request)?);
+    let CompletedMultipartUpload { parts } = document(cx, input.multipart_upload)?;
     let listed = |part: CompletedPart| ListedPart {
         number: part.part_number.unwrap_or(0).cast_unsigned(),
         etag: part.e_tag.as_ref().map(|etag| etag.value().to_owned()),
@@ -144,17 +153,23 @@ pub(super) async fn complete(
         path: path_of!(input),
         upload_id: &input.upload_id,
         parts: parts.into_iter().flatten().map(listed).collect(),
-        preconditions: preconditions(&input.if_match, &input.if_none_match),
-        checksums: checksums_of!(input),
+        preconditions: preconditions(&cx.head),
+        expected: Expected {
+            checksums: checksums_of!(input),
+            is_composite: input.checksum_type.map(|kind| kind.as_str() == ChecksumType::COMPOSITE),
+            size: input.mpu_object_size.map(i64::unsigned_abs),
+        },
     };
     if completion.parts.is_empty() {
         return Err(s3_error!(MalformedXML, "at least one part is required"));
     }
-    let object = completion::complete(storage, &completion).await?;
+    let bucket = buckets::find(cx.store(), &input.bucket).await?;
+    let object = completion::complete(&cx.gateway.storage, &completion).await?;
+    add_expiration(&cx.additions, &bucket, &input.key, &object)?;
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
-        location: Some(format!("/{}/{}", input.bucket, input.key)),
+        location: Some(cx.head.url(cx.is_tls)),
         e_tag: Some(ETag::Strong(object.etag.clone())),
         checksum_type: type_of(&object.checksums),
         version_id: object.version_id(),

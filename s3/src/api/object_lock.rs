@@ -1,15 +1,14 @@
 //! The operations of object lock: bucket configuration, retention and legal hold.
 
-use http::StatusCode;
-use s3s::{S3ErrorCode, S3Request, S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
-    access::find_readable,
-    fields::{access_key, governance, path_of, time_of},
+    context::Context,
+    errors::bad_request,
+    fields::{governance, path_of, time_of},
     settings,
     xml_body::document,
 };
-use crate::gateway::Gateway;
 use crate::metadata::{
     buckets, object_lock, objects,
     rows::{ObjectMetadata, Retention},
@@ -17,10 +16,10 @@ use crate::metadata::{
 };
 
 pub(super) async fn put_configuration(
-    store: &Store,
-    request: S3Request<PutObjectLockConfigurationInput>,
+    cx: &Context,
+    input: PutObjectLockConfigurationInput,
 ) -> S3Result<()> {
-    let configuration: ObjectLockConfiguration = document(&request)?;
+    let configuration = document(cx, input.object_lock_configuration)?;
     let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
     if enabled != Some(ObjectLockEnabled::ENABLED) {
         return Err(s3_error!(MalformedXML, "ObjectLockEnabled must be Enabled"));
@@ -30,7 +29,7 @@ pub(super) async fn put_configuration(
     {
         check_default(default)?;
     }
-    settings::put(store, &request.input.bucket, configuration).await
+    settings::put(cx.store(), &input.bucket, configuration).await
 }
 
 fn check_default(default: &DefaultRetention) -> S3Result<()> {
@@ -38,24 +37,17 @@ fn check_default(default: &DefaultRetention) -> S3Result<()> {
     match (default.days, default.years) {
         (Some(1..=36_500), None) | (None, Some(1..=100)) => Ok(()),
         (Some(_), Some(_)) | (None, None) => {
-            Err(s3_error!(MalformedXML, "give either Days or Years"))
+            Err(s3_error!(MalformedXML, "DefaultRetention requires either Days or Years"))
         }
-        _ => {
-            let mut error =
-                s3_error!(InvalidArgument, "the period must be between 1 day and 100 years");
-            error.set_code(S3ErrorCode::Custom("InvalidRetentionPeriod".into()));
-            error.set_status_code(StatusCode::BAD_REQUEST);
-            Err(error)
-        }
+        _ => Err(bad_request(
+            "InvalidRetentionPeriod",
+            "the retention period must be between 1 day and 100 years".to_owned(),
+        )),
     }
 }
 
-pub(super) async fn put_retention(
-    store: &Store,
-    request: S3Request<PutObjectRetentionInput>,
-) -> S3Result<()> {
-    let input = &request.input;
-    let requested = input.retention.as_ref().map(|_| document(&request)).transpose()?;
+pub(super) async fn put_retention(cx: &Context, input: PutObjectRetentionInput) -> S3Result<()> {
+    let requested = input.retention.map(|parsed| document(cx, Some(parsed))).transpose()?;
     let retention = match requested.unwrap_or_default() {
         ObjectLockRetention { mode: Some(mode), retain_until_date: Some(until) } => {
             Some(parse_retention(mode.as_str(), until)?)
@@ -63,27 +55,27 @@ pub(super) async fn put_retention(
         ObjectLockRetention { mode: None, retain_until_date: None } => None,
         _ => return Err(s3_error!(MalformedXML, "a retention requires both a mode and a date")),
     };
-    require_enabled(store, &input.bucket).await?;
-    let (now, governance) = (store.now().await?, governance(input.bypass_governance_retention));
+    require_enabled(cx.store(), &input.bucket).await?;
+    let (now, governance) =
+        (cx.store().now().await?, governance(input.bypass_governance_retention));
     object_lock::require_future(retention, now)?;
     let change =
         |metadata: &mut _| object_lock::set_retention(metadata, retention, governance, now);
-    objects::edit(store, path_of!(input), input.version_id.as_deref(), change).await?;
+    objects::edit(cx.store(), path_of!(input), input.version_id.as_deref(), change).await?;
     Ok(())
 }
 
 pub(super) async fn retention(
-    gateway: &Gateway,
-    request: S3Request<GetObjectRetentionInput>,
+    cx: &Context,
+    input: GetObjectRetentionInput,
 ) -> S3Result<GetObjectRetentionOutput> {
-    let input = &request.input;
-    let store = gateway.store();
-    require_enabled(store, &input.bucket).await?;
+    require_enabled(cx.store(), &input.bucket).await?;
     let object =
-        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
-            .await?;
-    let retention =
-        object.metadata.retention.ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration))?;
+        objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
+    let retention = object
+        .metadata
+        .retention
+        .ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration, "the version has no retention"))?;
     let retention = ObjectLockRetention {
         mode: Some(mode_of(retention).into()),
         retain_until_date: Some(time_of(retention.until_ms)),
@@ -91,31 +83,25 @@ pub(super) async fn retention(
     Ok(GetObjectRetentionOutput { retention: Some(retention) })
 }
 
-pub(super) async fn put_legal_hold(
-    store: &Store,
-    request: S3Request<PutObjectLegalHoldInput>,
-) -> S3Result<()> {
-    let (input, ObjectLockLegalHold { status }) = (&request.input, document(&request)?);
+pub(super) async fn put_legal_hold(cx: &Context, input: PutObjectLegalHoldInput) -> S3Result<()> {
+    let ObjectLockLegalHold { status } = document(cx, input.legal_hold)?;
     let is_on = parse_legal_hold(status.as_ref().map_or("", ObjectLockLegalHoldStatus::as_str))?;
-    require_enabled(store, &input.bucket).await?;
+    require_enabled(cx.store(), &input.bucket).await?;
     let change = |metadata: &mut ObjectMetadata| {
         metadata.has_legal_hold = is_on;
         Ok(())
     };
-    objects::edit(store, path_of!(input), input.version_id.as_deref(), change).await?;
+    objects::edit(cx.store(), path_of!(input), input.version_id.as_deref(), change).await?;
     Ok(())
 }
 
 pub(super) async fn legal_hold(
-    gateway: &Gateway,
-    request: S3Request<GetObjectLegalHoldInput>,
+    cx: &Context,
+    input: GetObjectLegalHoldInput,
 ) -> S3Result<GetObjectLegalHoldOutput> {
-    let input = &request.input;
-    let store = gateway.store();
-    require_enabled(store, &input.bucket).await?;
+    require_enabled(cx.store(), &input.bucket).await?;
     let object =
-        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
-            .await?;
+        objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
     let status = Some(ObjectLockLegalHoldStatus::from_static(if object.metadata.has_legal_hold {
         "ON"
     } else {
@@ -133,8 +119,9 @@ async fn require_enabled(store: &Store, bucket: &str) -> S3Result<()> {
 pub(super) fn parse_retention(mode: &str, until: Timestamp) -> S3Result<Retention> {
     let is_compliance = is_compliance(mode)?;
     let until = u64::try_from(time::OffsetDateTime::from(until).unix_timestamp());
-    let until =
-        until.map_err(|error| s3_error!(error, InvalidArgument, "the date is before 1970"))?;
+    let until = until.map_err(|error| {
+        s3_error!(error, InvalidArgument, "the retain-until date is before 1970")
+    })?;
     Ok(Retention { until_ms: until * 1_000, is_compliance })
 }
 
@@ -154,6 +141,6 @@ fn is_compliance(mode: &str) -> S3Result<bool> {
     match mode {
         "COMPLIANCE" => Ok(true),
         "GOVERNANCE" => Ok(false),
-        _ => Err(s3_error!(MalformedXML, "the mode must be GOVERNANCE or COMPLIANCE")),
+        _ => Err(s3_error!(MalformedXML, "the retention mode must be GOVERNANCE or COMPLIANCE")),
     }
 }

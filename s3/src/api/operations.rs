@@ -1,24 +1,29 @@
-//! The S3 operations that are implemented. All others return `NotImplemented`.
+//! The handler of each operation in `request::routes`.
+
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use s3s::{S3, S3Request, S3Response, S3Result, dto::*};
+use s3s::{S3, S3Request, S3Response, S3Result, dto::*, s3_error};
 
 use super::{
-    acl, attributes, buckets, delete, fields::path_of, lifecycle, listing, multipart, object_lock,
-    put, read, settings, tagging, xml_body::document,
+    acl, attributes, buckets, conditions::preconditions, context::Context, cors, delete,
+    fields::path_of, lifecycle, listing, multipart, object_lock, put, read, settings, tagging,
+    xml_body::document,
 };
-use crate::{gateway::Gateway, metadata};
+use crate::metadata;
+
+pub(super) struct Handlers;
 
 macro_rules! operations {
-    ($gateway:ident, $request:ident:
-     $($name:ident($input:ident) -> $output:ident $body:block)*) => {
+    ($cx:ident, $input:ident:
+     $($name:ident($input_type:ident) -> $output:ident $body:block)*) => {
         #[async_trait]
-        impl S3 for Gateway {
+        impl S3 for Handlers {
             $(async fn $name(
                 &self,
-                $request: S3Request<$input>,
+                request: S3Request<$input_type>,
             ) -> S3Result<S3Response<$output>> {
-                let $gateway = self;
+                let ($cx, $input) = (context_of(&request.extensions)?, request.input);
                 let output: $output = $body;
                 Ok(S3Response::new(output))
             })*
@@ -26,183 +31,192 @@ macro_rules! operations {
     };
 }
 
-operations! { gateway, request:
+fn context_of(extensions: &http::Extensions) -> S3Result<&Context> {
+    let context = extensions.get::<Arc<Context>>().map(Arc::as_ref);
+    context.ok_or_else(|| {
+        s3_error!(InternalError, "the request reached its handler without authorization")
+    })
+}
+
+operations! { cx, input:
     create_bucket(CreateBucketInput) -> CreateBucketOutput {
-        buckets::create(gateway.store(), request).await?
+        buckets::create(cx, input).await?
     }
     head_bucket(HeadBucketInput) -> HeadBucketOutput {
-        metadata::buckets::find(gateway.store(), &request.input.bucket).await?;
-        HeadBucketOutput::default()
+        metadata::buckets::find(cx.store(), &input.bucket).await?;
+        HeadBucketOutput { bucket_region: Some(buckets::REGION.to_owned()), ..Default::default() }
     }
     delete_bucket(DeleteBucketInput) -> DeleteBucketOutput {
-        metadata::buckets::delete(gateway.store(), &request.input.bucket).await?;
+        metadata::buckets::delete(cx.store(), &input.bucket).await?;
         DeleteBucketOutput::default()
     }
     list_buckets(ListBucketsInput) -> ListBucketsOutput {
-        buckets::list(gateway, request).await?
+        buckets::list(cx, input).await?
     }
     get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput {
-        metadata::buckets::find(gateway.store(), &request.input.bucket).await?;
+        metadata::buckets::find(cx.store(), &input.bucket).await?;
         GetBucketLocationOutput::default()
     }
     put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput {
-        buckets::put_versioning(gateway.store(), request).await?;
+        buckets::put_versioning(cx, input).await?;
         PutBucketVersioningOutput::default()
     }
     get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput {
-        buckets::versioning(gateway.store(), &request.input.bucket).await?
+        buckets::versioning(cx.store(), &input.bucket).await?
     }
 
     list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output {
-        listing::list_v2(gateway.store(), request.input).await?
+        listing::list_v2(cx, input).await?
     }
     list_objects(ListObjectsInput) -> ListObjectsOutput {
-        listing::list_v1(gateway.store(), request.input).await?
+        listing::list_v1(cx, input).await?
     }
     list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput {
-        listing::list_versions(gateway.store(), request.input).await?
+        listing::list_versions(cx, input).await?
     }
     list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput {
-        listing::list_uploads(gateway.store(), request.input).await?
+        listing::list_uploads(cx.store(), input).await?
     }
 
     put_object(PutObjectInput) -> PutObjectOutput {
-        put::put_object(gateway, request).await?
+        put::put_object(cx, input).await?
     }
     copy_object(CopyObjectInput) -> CopyObjectOutput {
-        put::copy_object(gateway, request).await?
+        put::copy_object(cx, input).await?
     }
     get_object(GetObjectInput) -> GetObjectOutput {
-        read::get(gateway, request).await?
+        read::get(cx, input).await?
     }
     head_object(HeadObjectInput) -> HeadObjectOutput {
-        read::head(gateway, request).await?
+        read::head(cx, input).await?
     }
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput {
-        attributes::attributes(gateway, request).await?
+        attributes::attributes(cx, input).await?
     }
     delete_object(DeleteObjectInput) -> DeleteObjectOutput {
-        delete::delete_object(gateway.store(), &request.input).await?
+        delete::delete_object(cx.store(), &input, preconditions(&cx.head)).await?
     }
     delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput {
-        delete::delete_objects(gateway.store(), request).await?
+        delete::delete_objects(cx, input).await?
     }
 
     create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput {
-        multipart::create(gateway.store(), request).await?
+        multipart::create(cx, input).await?
     }
     upload_part(UploadPartInput) -> UploadPartOutput {
-        multipart::upload_part(&gateway.storage, request).await?
+        multipart::upload_part(cx, input).await?
     }
     upload_part_copy(UploadPartCopyInput) -> UploadPartCopyOutput {
-        multipart::copy_part(gateway, request).await?
+        multipart::copy_part(cx, input).await?
     }
     complete_multipart_upload(CompleteMultipartUploadInput) -> CompleteMultipartUploadOutput {
-        multipart::complete(&gateway.storage, request).await?
+        multipart::complete(cx, input).await?
     }
     abort_multipart_upload(AbortMultipartUploadInput) -> AbortMultipartUploadOutput {
-        let input = request.input;
-        metadata::uploads::abort(gateway.store(), path_of!(input), &input.upload_id).await?;
+        metadata::uploads::abort(cx.store(), path_of!(input), &input.upload_id).await?;
         AbortMultipartUploadOutput::default()
     }
     list_parts(ListPartsInput) -> ListPartsOutput {
-        multipart::list_parts(gateway.store(), request.input).await?
+        multipart::list_parts(cx.store(), input).await?
     }
 
     get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput {
-        tagging::get(gateway, request).await?
+        tagging::get(cx, input).await?
     }
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput {
-        tagging::put(gateway.store(), request).await?
+        tagging::put(cx, input).await?
     }
     delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput {
-        tagging::delete(gateway.store(), request.input).await?
+        tagging::delete(cx.store(), input).await?
     }
     put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput {
-        let tagging: Tagging = document(&request)?;
-        settings::put(gateway.store(), &request.input.bucket, tagging).await?;
+        let tagging = document(cx, Some(input.tagging))?;
+        tagging::check_bucket_tags(&tagging)?;
+        settings::put(cx.store(), &input.bucket, tagging).await?;
         PutBucketTaggingOutput::default()
     }
     get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput {
-        let Tagging { tag_set } = settings::get(gateway.store(), &request.input.bucket).await?;
+        let Tagging { tag_set } = settings::get(cx.store(), &input.bucket).await?;
         GetBucketTaggingOutput { tag_set }
     }
     delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput {
-        settings::delete::<Tagging>(gateway.store(), &request.input.bucket).await?;
+        settings::delete::<Tagging>(cx.store(), &input.bucket).await?;
         DeleteBucketTaggingOutput::default()
     }
 
     put_bucket_cors(PutBucketCorsInput) -> PutBucketCorsOutput {
-        let cors: CORSConfiguration = document(&request)?;
-        settings::put(gateway.store(), &request.input.bucket, cors).await?;
+        let cors = document(cx, Some(input.cors_configuration))?;
+        cors::validate(&cors)?;
+        settings::put(cx.store(), &input.bucket, cors).await?;
         PutBucketCorsOutput::default()
     }
     get_bucket_cors(GetBucketCorsInput) -> GetBucketCorsOutput {
-        let cors: CORSConfiguration = settings::get(gateway.store(), &request.input.bucket).await?;
+        let cors: CORSConfiguration = settings::get(cx.store(), &input.bucket).await?;
         GetBucketCorsOutput { cors_rules: Some(cors.cors_rules) }
     }
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput {
-        settings::delete::<CORSConfiguration>(gateway.store(), &request.input.bucket).await?;
+        settings::delete::<CORSConfiguration>(cx.store(), &input.bucket).await?;
         DeleteBucketCorsOutput::default()
     }
 
     put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput)
         -> PutBucketLifecycleConfigurationOutput {
-        lifecycle::put(gateway.store(), request).await?;
-        PutBucketLifecycleConfigurationOutput::default()
+        lifecycle::put(cx, input).await?
     }
     get_bucket_lifecycle_configuration(GetBucketLifecycleConfigurationInput)
         -> GetBucketLifecycleConfigurationOutput {
-        let BucketLifecycleConfiguration { rules } =
-            settings::get(gateway.store(), &request.input.bucket).await?;
-        GetBucketLifecycleConfigurationOutput { rules: Some(rules), ..Default::default() }
+        lifecycle::get(cx, &input.bucket).await?
     }
     delete_bucket_lifecycle(DeleteBucketLifecycleInput) -> DeleteBucketLifecycleOutput {
-        let bucket = &request.input.bucket;
-        settings::delete::<BucketLifecycleConfiguration>(gateway.store(), bucket).await?;
+        let bucket = &input.bucket;
+        settings::delete::<BucketLifecycleConfiguration>(cx.store(), bucket).await?;
         DeleteBucketLifecycleOutput::default()
     }
 
     put_object_lock_configuration(PutObjectLockConfigurationInput)
         -> PutObjectLockConfigurationOutput {
-        object_lock::put_configuration(gateway.store(), request).await?;
+        object_lock::put_configuration(cx, input).await?;
         PutObjectLockConfigurationOutput::default()
     }
     get_object_lock_configuration(GetObjectLockConfigurationInput)
         -> GetObjectLockConfigurationOutput {
-        let configuration = settings::get(gateway.store(), &request.input.bucket).await?;
+        let configuration = settings::get(cx.store(), &input.bucket).await?;
         GetObjectLockConfigurationOutput { object_lock_configuration: Some(configuration) }
     }
     put_object_retention(PutObjectRetentionInput) -> PutObjectRetentionOutput {
-        object_lock::put_retention(gateway.store(), request).await?;
+        object_lock::put_retention(cx, input).await?;
         PutObjectRetentionOutput::default()
     }
     get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput {
-        object_lock::retention(gateway, request).await?
+        object_lock::retention(cx, input).await?
     }
     put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput {
-        object_lock::put_legal_hold(gateway.store(), request).await?;
+        object_lock::put_legal_hold(cx, input).await?;
         PutObjectLegalHoldOutput::default()
     }
     get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput {
-        object_lock::legal_hold(gateway, request).await?
+        object_lock::legal_hold(cx, input).await?
     }
 
     put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput {
-        acl::put_bucket_acl(gateway.store(), request.input).await?;
+        acl::put_bucket_acl(cx, input).await?;
         PutBucketAclOutput::default()
     }
     get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput {
-        acl::bucket_acl(gateway.store(), &request.input.bucket).await?
+        acl::bucket_acl(cx.store(), &input.bucket).await?
+    }
+    get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput {
+        metadata::buckets::find(cx.store(), &input.bucket).await?;
+        Err(s3_error!(NoSuchBucketPolicy, "the bucket has no policy"))?
     }
     get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput {
-        acl::policy_status(gateway.store(), &request.input.bucket).await?
+        acl::policy_status(cx.store(), &input.bucket).await?
     }
     put_object_acl(PutObjectAclInput) -> PutObjectAclOutput {
-        acl::put_object_acl(gateway.store(), request.input).await?;
+        acl::put_object_acl(cx, input).await?;
         PutObjectAclOutput::default()
     }
     get_object_acl(GetObjectAclInput) -> GetObjectAclOutput {
-        acl::object_acl(gateway.store(), request.input).await?
+        acl::object_acl(cx.store(), input).await?
     }
 }

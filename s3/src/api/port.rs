@@ -1,138 +1,149 @@
-//! The port on which S3 is answered.
+//! The S3 port: its settings, and what surrounds every request there.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
-use axum::{
-    body::{Body, HttpBody},
-    extract::Request,
-    response::{IntoResponse, Response},
-};
+use axum::{extract::Request, response::Response};
 use dulse_shared::net::{metrics::Metrics, server::Answer};
-use http::{HeaderValue, Method, StatusCode, header};
-use s3s::{
-    config::{S3Config, StaticConfigProvider},
-    service::{S3Service, S3ServiceBuilder},
-};
-use tokio::sync::Semaphore;
+use http::{HeaderValue, Method, header};
+use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
-    chunked::limit_chunks,
-    cors,
-    xml_body::{self, MAX_XML_BYTES},
+    cors::{self, CorsRequest},
+    errors,
+    pipeline::Pipeline,
+    probes,
+    request::{body::RequestBody, head::Head},
+    response::{
+        access_log::{AccessLog, Entry},
+        observation::{Observation, Observer},
+    },
 };
 use crate::gateway::Gateway;
 
-/// A form's file is taken into memory as well,
-const MAX_FORM_BYTES: u64 = 64 << 20;
-/// before anybody knows who sends it: so many at a time,
-const MAX_FORMS: usize = 8;
-/// each for so long.
-const FORM_LIMIT: Duration = Duration::from_secs(300);
+/// The settings of an [`S3Port`].
+#[non_exhaustive]
+pub struct PortConfig {
+    /// Lowercase host names under which `BUCKET.DOMAIN` addresses a bucket.
+    pub domains: Vec<String>,
+    /// Gets a line for each request.
+    pub access_log: Option<AccessLog>,
+    /// Whether URLs in responses begin with `https`.
+    pub is_tls: bool,
+    /// Where the port registers its metrics.
+    pub metrics: Metrics,
+    /// Whether the port itself serves them, at `/metrics`.
+    pub serves_metrics: bool,
+}
 
-/// Where load balancers ask whether this gateway can answer, and Prometheus what it does.
-const READY: &str = "/readyz";
-const ALIVE: &str = "/healthz";
-const METRICS: &str = "/metrics";
+impl Default for PortConfig {
+    fn default() -> Self {
+        Self {
+            domains: vec!["localhost".to_owned()],
+            access_log: None,
+            is_tls: false,
+            metrics: Metrics::default(),
+            serves_metrics: false,
+        }
+    }
+}
 
-/// What answers there.
+/// Serves a gateway over HTTP.
 pub struct S3Port {
-    service: S3Service,
-    gateway: Gateway,
-    metrics: Option<Metrics>,
-    forms: Semaphore,
+    pipeline: Pipeline,
+    domains: Vec<String>,
+    observer: Arc<Observer>,
+    served_metrics: Option<Metrics>,
 }
 
 impl S3Port {
-    /// A port for a gateway; `metrics` are those of the process, unless it shows them elsewhere.
+    /// A port with default settings, which serves `metrics` if there are any.
     pub fn new(gateway: Gateway, metrics: Option<Metrics>) -> Self {
-        let mut config = S3Config::default();
-        config.xml_max_body_size = MAX_XML_BYTES;
-        config.post_object_max_file_size = MAX_FORM_BYTES;
-        let mut service = S3ServiceBuilder::new(gateway.clone());
-        service.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-        service.set_auth(gateway.clone());
-        service.set_access(gateway.clone());
-        Self { service: service.build(), gateway, metrics, forms: Semaphore::new(MAX_FORMS) }
+        let (serves_metrics, metrics) = (metrics.is_some(), metrics.unwrap_or_default());
+        Self::with_config(gateway, PortConfig { metrics, serves_metrics, ..PortConfig::default() })
     }
 
-    async fn serve(&self, request: Request) -> Response {
-        let answer = self.service.call(request.map(s3s::Body::http_body_unsync)).await;
-        answer.map_or_else(
-            |error| {
-                tracing::error!("S3: {error:?}");
-                StatusCode::INTERNAL_SERVER_ERROR.into_response()
-            },
-            |answer| answer.map(Body::new),
-        )
+    /// A port with these settings.
+    pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
+        let PortConfig { domains, access_log, is_tls, metrics, serves_metrics } = config;
+        Self {
+            observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
+            pipeline: Pipeline::new(gateway, is_tls),
+            domains,
+            served_metrics: serves_metrics.then_some(metrics),
+        }
     }
 
-    async fn serve_form(&self, request: Request) -> Response {
-        let Ok(_place) = self.forms.try_acquire() else {
-            let again = [(header::RETRY_AFTER, "5")];
-            return (StatusCode::SERVICE_UNAVAILABLE, again).into_response();
-        };
-        let answer = tokio::time::timeout(FORM_LIMIT, self.serve(request)).await;
-        answer.unwrap_or_else(|_| StatusCode::REQUEST_TIMEOUT.into_response())
+    async fn serve(
+        &self,
+        head: S3Result<Head>,
+        body: &RequestBody,
+        entry: &mut Entry,
+    ) -> S3Result<Response> {
+        let head = head?;
+        (entry.bucket, entry.key) = (head.bucket.clone(), head.key.clone());
+        if head.headers.contains_key("service-worker") {
+            return Err(s3_error!(
+                AccessDenied,
+                "an object cannot be a service worker: it would see other users' requests"
+            ));
+        }
+        if head.method == Method::OPTIONS {
+            entry.operation = "Preflight";
+            return cors::preflight(&self.pipeline.gateway, &head).await;
+        }
+        self.pipeline.serve(head, body, entry).await
     }
-}
-
-fn is_form(request: &Request) -> bool {
-    let kind = request.headers().get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
-    let form = b"multipart/form-data";
-    request.method() == Method::POST
-        && kind
-            .and_then(|kind| kind.get(..form.len()))
-            .is_some_and(|kind| kind.eq_ignore_ascii_case(form))
-}
-
-/// Whether a request asks if it may send a body that it has not. It is answered at once, and botocore then takes
-/// what comes next on the connection for a part of that answer.
-fn is_empty_but_asks(request: &Request) -> bool {
-    request.headers().contains_key(header::EXPECT) && request.body().is_end_stream()
 }
 
 impl Answer for S3Port {
     /// Clients take the names of metadata as they come.
     const HAS_TITLES: bool = false;
+    /// 2 KiB of metadata in the shortest possible entries, and the usual headers.
+    const MAX_HEADERS: Option<usize> = Some(1_200);
+    const MAX_HEAD_BYTES: usize = 64 << 10;
+    const NEEDS_REQUEST_INFO: bool = true;
 
     async fn answer(&self, request: Request) -> Response {
-        if request.headers().contains_key("service-worker") {
-            // It would see what everybody else asks for.
-            return StatusCode::FORBIDDEN.into_response();
+        let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
+        let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
+        let expects_continue = parts.headers.contains_key(header::EXPECT);
+        let head = Head::parse(parts, &self.domains);
+        if let Ok(head) = &head
+            && let Some(response) =
+                probes::respond(gateway, self.served_metrics.as_ref(), head).await
+        {
+            return response;
         }
-        let origin = cors::CorsRequest::of(&request);
-        if request.method() == Method::OPTIONS {
-            return match &origin {
-                Some(asked) => cors::preflight(&self.gateway, asked).await,
-                None => StatusCode::BAD_REQUEST.into_response(),
-            };
+        let origin = head
+            .as_ref()
+            .ok()
+            .filter(|head| head.method != Method::OPTIONS)
+            .and_then(CorsRequest::of);
+        let mut observation = Observation::begin(self.observer.clone(), &connection, body.clone());
+        let result = self.serve(head, &body, &mut observation.entry).await;
+
+        // Without a 100 Continue, botocore takes the next response on the connection for part of this one.
+        let must_close = (expects_continue && body.received_bytes() == 0)
+            || (result.is_err() && !body.discard().await);
+        let mut response = result.unwrap_or_else(|error| {
+            refuse(&body.take_failure().unwrap_or(error), &mut observation)
+        });
+        if must_close {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        let is_plain = request.method().is_safe()
-            && request.uri().query().is_none()
-            && !request.headers().contains_key(header::AUTHORIZATION);
-        match request.uri().path() {
-            READY if is_plain => {
-                return match self.gateway.store().catalog().get(&[]).await {
-                    Ok(_) => StatusCode::OK.into_response(),
-                    Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
-                };
-            }
-            ALIVE if is_plain => return StatusCode::OK.into_response(),
-            METRICS if is_plain && let Some(metrics) = &self.metrics => return metrics.response(),
-            _ => {}
+        if let Some(origin) = origin {
+            cors::allow(gateway, &origin, response.headers_mut()).await;
         }
-        let is_misread = is_empty_but_asks(&request);
-        let request = xml_body::record(limit_chunks(request));
-        let mut answer = match is_form(&request) {
-            true => self.serve_form(request).await,
-            false => self.serve(request).await,
-        };
-        if is_misread {
-            answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        if let Some(asked) = origin {
-            cors::allow(&self.gateway, &asked, answer.headers_mut()).await;
-        }
-        answer
+        observation.attach(response)
     }
+}
+
+fn refuse(error: &S3Error, observation: &mut Observation) -> Response {
+    let response = errors::to_response(error, &observation.entry);
+    observation.entry.status = response.status().as_u16();
+    observation.entry.error = Some(error.code().as_str().to_owned());
+    if response.status().is_server_error() {
+        observation.log_failure(error.message().unwrap_or_default());
+    }
+    response
 }

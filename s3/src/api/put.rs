@@ -1,37 +1,30 @@
 //! The operations PutObject and CopyObject.
 
-use s3s::{S3Request, S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
-    access::{self, Target},
-    checksums::{set_checksums, type_of},
-    conditions::{preconditions, preconditions_in_headers, read_conditions},
-    fields::{access_key, path_of, time_of},
-    headers::take_metadata,
-    payload::{MAX_BODY_BYTES, take_payload},
+    access::{self, Need},
+    checksums::{parse_algorithm, set_checksums, type_of},
+    conditions::{check_source, preconditions},
+    context::Context,
+    fields::time_of,
+    headers::{REDIRECT, metadata_of},
+    lifecycle::add_expiration,
+    request::payload::MAX_BODY_BYTES,
 };
 use crate::{
     data::{ingest::Payload, read::read, write},
-    gateway::Gateway,
-    metadata::{access_keys::Permission, keys::ObjectPath},
+    metadata::{
+        access_keys::Permission,
+        keys::ObjectPath,
+        rows::{Object, ObjectMetadata},
+    },
 };
 
-pub(super) async fn put_object(
-    gateway: &Gateway,
-    mut request: S3Request<PutObjectInput>,
-) -> S3Result<PutObjectOutput> {
-    let payload = take_payload!(request)?;
-    let input = &mut request.input;
-    if input.write_offset_bytes.is_some() {
-        return Err(s3_error!(NotImplemented, "appending to an object is not implemented"));
-    }
-    let metadata = take_metadata!(input).validate()?;
-    let preconditions = preconditions(&input.if_match, &input.if_none_match);
-    let object =
-        write::put_object(&gateway.storage, path_of!(input), payload, &metadata, &preconditions)
-            .await?;
+pub(super) async fn put_object(cx: &Context, input: PutObjectInput) -> S3Result<PutObjectOutput> {
+    let metadata = metadata_of(&cx.head, input.metadata, input.object_lock_retain_until_date)?;
+    let object = store(cx, cx.take_payload()?, &metadata).await?;
     let mut output = PutObjectOutput {
-        version_id: object.version_id(),
         e_tag: Some(ETag::Strong(object.etag)),
         checksum_type: type_of(&object.checksums),
         ..PutObjectOutput::default()
@@ -41,44 +34,53 @@ pub(super) async fn put_object(
 }
 
 pub(super) async fn copy_object(
-    gateway: &Gateway,
-    mut request: S3Request<CopyObjectInput>,
+    cx: &Context,
+    input: CopyObjectInput,
 ) -> S3Result<CopyObjectOutput> {
-    let mut metadata = take_metadata!(request.input).validate()?;
-    let input = &request.input;
-    let (from, version) =
-        readable_source(gateway, access_key(&request), &input.copy_source).await?;
-    let preconditions = preconditions_in_headers(&request.headers)?;
-    let replaces_metadata =
-        input.metadata_directive.as_ref().is_some_and(|it| it.as_str() == "REPLACE");
-    let replaces_tags = input.tagging_directive.as_ref().is_some_and(|it| it.as_str() == "REPLACE");
-    if from == path_of!(input) && version.is_none() && !replaces_metadata && !replaces_tags {
+    let mut metadata = metadata_of(&cx.head, input.metadata, input.object_lock_retain_until_date)?;
+    let (from, source) = copy_source(cx, &input.copy_source).await?;
+    let replaces_metadata = cx.member("x-amz-metadata-directive") == Some("REPLACE");
+    let replaces_tags = cx.member("x-amz-tagging-directive") == Some("REPLACE");
+    let has_effect = from != cx.path()
+        || matches!(input.copy_source, CopySource::Bucket { version_id: Some(_), .. })
+        || replaces_metadata
+        || replaces_tags
+        || [REDIRECT, "x-amz-checksum-algorithm", "x-amz-storage-class"]
+            .iter()
+            .any(|name| cx.head.header(name).is_some());
+    if !has_effect {
         return Err(s3_error!(
             InvalidRequest,
             "a copy of an object onto itself must replace its metadata or tags"
         ));
     }
-    let source = access::find_readable(gateway, access_key(&request), from, version).await?;
-    read_conditions!(input, copy_source_).check_source(&source)?;
     if source.size > MAX_BODY_BYTES {
-        return Err(s3_error!(InvalidRequest, "use a multipart upload to copy more than 5 GiB"));
+        return Err(s3_error!(
+            InvalidRequest,
+            "the source exceeds 5 GiB: copy it by a multipart upload"
+        ));
     }
     if !replaces_tags {
+        if !source.metadata.tags.is_empty() {
+            access::require(cx, from.bucket, Need::key("copying tags", Permission::Read)).await?;
+        }
         metadata.tags.clone_from(&source.metadata.tags);
     }
     if !replaces_metadata {
-        metadata.headers.clone_from(&source.metadata.headers);
+        // S3 never copies a redirect.
+        metadata.headers.retain(|name, _| name == REDIRECT);
+        metadata.headers.extend(
+            source.metadata.headers.clone().into_iter().filter(|(name, _)| name != REDIRECT),
+        );
         metadata.user_defined.clone_from(&source.metadata.user_defined);
     }
     let mut payload =
-        Payload::new(read(&gateway.storage, from, &source, 0..source.size).await?, source.size);
-    payload.algorithms = match &input.checksum_algorithm {
-        Some(algorithm) => vec![algorithm.as_str().to_owned()],
+        Payload::new(read(&cx.gateway.storage, from, &source, 0..source.size).await?, source.size);
+    payload.algorithms = match cx.member("x-amz-checksum-algorithm") {
+        Some(algorithm) => vec![parse_algorithm(algorithm)?],
         None => source.checksums.keys().cloned().collect(),
     };
-    let object =
-        write::put_object(&gateway.storage, path_of!(input), payload, &metadata, &preconditions)
-            .await?;
+    let object = store(cx, payload, &metadata).await?;
     let mut result = CopyObjectResult {
         e_tag: Some(ETag::Strong(object.etag.clone())),
         last_modified: Some(time_of(object.stored_ms())),
@@ -86,24 +88,38 @@ pub(super) async fn copy_object(
         ..CopyObjectResult::default()
     };
     set_checksums!(object.checksums, result);
-    Ok(CopyObjectOutput {
-        copy_object_result: Some(result),
-        copy_source_version_id: source.version_id(),
-        version_id: object.version_id(),
-        ..CopyObjectOutput::default()
-    })
+    Ok(CopyObjectOutput { copy_object_result: Some(result), ..CopyObjectOutput::default() })
 }
 
-/// The source of a copy and its version id, if the caller may read it.
-pub(super) async fn readable_source<'a>(
-    gateway: &Gateway,
-    access_key: Option<&str>,
+/// Also sets the response's version id and expiration.
+async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
+    let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
+    payload.on_version = Some(Box::new(move |bucket, version| {
+        add_expiration(&additions, bucket, &key, version)?;
+        additions.accept(version.version_id().as_deref())
+    }));
+    Ok(write::put_object(
+        &cx.gateway.storage,
+        cx.path(),
+        payload,
+        metadata,
+        &preconditions(&cx.head),
+    )
+    .await?)
+}
+
+/// The source of a copy, if the caller may read it and its conditions hold.
+pub(super) async fn copy_source<'a>(
+    cx: &Context,
     source: &'a CopySource,
-) -> S3Result<(ObjectPath<'a>, Option<&'a str>)> {
+) -> S3Result<(ObjectPath<'a>, Object)> {
     let CopySource::Bucket { bucket, key, version_id } = source else {
         return Err(s3_error!(NotImplemented, "the copy source must be BUCKET/KEY"));
     };
-    let (path, version) = (ObjectPath { bucket, key }, version_id.as_deref());
-    access::require(gateway, access_key, Permission::Read, Target::Object(path, version)).await?;
-    Ok((path, version))
+    let path = ObjectPath { bucket, key };
+    let object = access::find_readable(cx, path, version_id.as_deref()).await?.version.value;
+    access::check_owner(cx, bucket, "x-amz-source-expected-bucket-owner").await?;
+    check_source(&cx.head, &object)?;
+    cx.additions.set_header("x-amz-copy-source-version-id", object.version_id().as_deref())?;
+    Ok((path, object))
 }

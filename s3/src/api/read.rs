@@ -2,27 +2,30 @@
 
 use std::ops::Range;
 
-use http::{HeaderMap, HeaderValue};
+use dulse_shared::net::range::{self, content_range};
 use s3s::{
-    S3Error, S3ErrorCode, S3Request, S3Result,
-    dto::{self, ETag, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput},
+    S3Result,
+    dto::{ETag, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput},
     s3_error,
 };
 
 use super::{
     access::find_readable,
     checksums::{set_checksums, type_of},
-    conditions::read_conditions,
-    fields::{access_key, path_of, time_of},
+    conditions,
+    context::Context,
+    errors::with_headers,
+    fields::{part_number, time_of},
+    lifecycle::add_expiration,
     object_lock::mode_of,
+    request::head::header_of,
 };
-use crate::gateway::Gateway;
 use crate::{
-    data::{
-        read::{locate_part, read},
-        storage::Storage,
+    data::read::{locate_part, read},
+    metadata::{
+        objects::Found,
+        rows::{Checksums, Object},
     },
-    metadata::rows::{Checksums, Object},
 };
 
 /// The requested bytes of an object.
@@ -37,15 +40,6 @@ macro_rules! describe {
     ($object:expr, $selection:expr, $input:expr, $output:expr) => {
         let (object, metadata) = (&$object, &$object.metadata);
         let Selection { range, has_content_range, checksums } = &$selection;
-        let header = |name: &str| metadata.headers.get(name).cloned();
-        $output.content_type =
-            header("content-type").or_else(|| Some("binary/octet-stream".to_owned()));
-        $output.cache_control = header("cache-control");
-        $output.content_disposition = header("content-disposition");
-        $output.content_encoding = header("content-encoding");
-        $output.content_language = header("content-language");
-        $output.expires = header("expires")
-            .and_then(|date| dto::Timestamp::parse(dto::TimestampFormat::HttpDate, &date).ok());
         $output.metadata = Some(metadata.user_defined.clone().into_iter().collect());
         $output.object_lock_mode = metadata.retention.map(|retention| mode_of(retention).into());
         $output.object_lock_retain_until_date =
@@ -54,8 +48,7 @@ macro_rules! describe {
             metadata.has_legal_hold.then(|| "ON".to_owned().into());
         $output.accept_ranges = Some("bytes".to_owned());
         $output.content_length = Some((range.end - range.start).cast_signed());
-        $output.content_range = has_content_range
-            .then(|| format!("bytes {}-{}/{}", range.start, range.end - 1, object.size));
+        $output.content_range = has_content_range.then(|| content_range(range, object.size));
         $output.e_tag = Some(ETag::Strong(object.etag.clone()));
         $output.last_modified = Some(time_of(object.stored_ms()));
         $output.version_id = object.version_id();
@@ -67,79 +60,86 @@ macro_rules! describe {
     };
 }
 
-pub(super) async fn get(
-    gateway: &Gateway,
-    request: S3Request<GetObjectInput>,
-) -> S3Result<GetObjectOutput> {
-    let input = &request.input;
-    let storage = &gateway.storage;
-    let object =
-        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
-            .await?;
-    read_conditions!(input,).check(&object)?;
-    let selection = select(storage, &object, input.range, input.part_number).await?;
-    let body = read(storage, path_of!(input), &object, selection.range.clone()).await?;
+pub(super) async fn get(cx: &Context, input: GetObjectInput) -> S3Result<GetObjectOutput> {
+    let (object, selection) = prepare(cx, input.part_number).await?;
+    let body = read(&cx.gateway.storage, cx.path(), &object, selection.range.clone()).await?;
     let body = Some(s3s::Body::http_body_unsync(body).into());
     let mut output = GetObjectOutput { body, ..GetObjectOutput::default() };
     describe!(object, selection, input, output);
-    output.tag_count = i32::try_from(object.metadata.tags.len()).ok().filter(|count| *count > 0);
     Ok(output)
 }
 
-pub(super) async fn head(
-    gateway: &Gateway,
-    request: S3Request<HeadObjectInput>,
-) -> S3Result<HeadObjectOutput> {
-    let input = &request.input;
-    let storage = &gateway.storage;
-    let object =
-        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
-            .await?;
-    read_conditions!(input,).check(&object)?;
-    let selection = select(storage, &object, input.range, input.part_number).await?;
+pub(super) async fn head(cx: &Context, input: HeadObjectInput) -> S3Result<HeadObjectOutput> {
+    let (object, selection) = prepare(cx, input.part_number).await?;
     let mut output = HeadObjectOutput::default();
     describe!(object, selection, input, output);
     Ok(output)
 }
 
-async fn select(
-    storage: &Storage,
-    object: &Object,
-    range: Option<dto::Range>,
-    part: Option<i32>,
-) -> S3Result<Selection> {
-    match (range, part) {
-        (Some(_), Some(_)) => {
-            Err(s3_error!(InvalidRequest, "Range and partNumber cannot be combined"))
+async fn prepare(cx: &Context, part: Option<i32>) -> S3Result<(Object, Selection)> {
+    let Found { bucket, version } = find_readable(cx, cx.path(), cx.version_id()).await?;
+    let object = version.value;
+    add_headers(cx, &object)?;
+    conditions::check_read(&cx.head, &object)?;
+    if cx.version_id().is_none() {
+        add_expiration(&cx.additions, &bucket, &cx.head.key, &object)?;
+    }
+    let selection = select(cx, &object, part).await?;
+    Ok((object, selection))
+}
+
+/// Stored headers are opaque text, and so are the `response-*` parameters that override them.
+fn add_headers(cx: &Context, object: &Object) -> S3Result<()> {
+    cx.additions.set_header("content-type", Some("binary/octet-stream"))?;
+    for (name, value) in &object.metadata.headers {
+        cx.additions.set_header(name, Some(value))?;
+    }
+    if !object.metadata.tags.is_empty() {
+        cx.additions
+            .set_header("x-amz-tagging-count", Some(&object.metadata.tags.len().to_string()))?;
+    }
+    for (parameter, value) in
+        cx.head.query.pairs().filter(|(name, _)| cx.operation.takes_parameter(name))
+    {
+        let Some(name) = parameter.strip_prefix("response-") else { continue };
+        if cx.principal.access_key().is_none() {
+            return Err(s3_error!(InvalidRequest, "{parameter} requires a signed request"));
         }
-        (None, Some(number)) => {
-            let (range, checksums) = locate_part(storage, object, number.cast_unsigned()).await?;
-            Ok(Selection {
-                has_content_range: object.upload.is_some() && !range.is_empty(),
-                range,
-                checksums,
-            })
+        header_of(parameter, value)?;
+        cx.additions.set_header(name, Some(value.trim_ascii()))?;
+    }
+    Ok(())
+}
+
+async fn select(cx: &Context, object: &Object, part: Option<i32>) -> S3Result<Selection> {
+    let header = cx.head.header("range");
+    if let Some(number) = part {
+        if header.is_some() {
+            return Err(s3_error!(InvalidRequest, "Range and partNumber cannot be combined"));
         }
-        (Some(range), None) => {
-            let range = range.check(object.size).ok().filter(|range| !range.is_empty());
-            let range = range.ok_or_else(|| unsatisfiable(object.size))?;
-            Ok(Selection { range, has_content_range: true, checksums: Checksums::new() })
+        let (range, checksums) =
+            locate_part(&cx.gateway.storage, object, part_number(number)?).await?;
+        return Ok(Selection { has_content_range: !range.is_empty(), range, checksums });
+    }
+    let (header, size) =
+        (header.filter(|_| conditions::range_applies(&cx.head, object)), object.size);
+    match header.map(|header| range::select(header, size)) {
+        Some(range::Selection::Unsatisfiable) => {
+            let error = s3_error!(
+                InvalidRange,
+                "the range lies outside the object, which has {size} bytes"
+            );
+            Err(with_headers(error, [("content-range", format!("bytes */{size}"))]))
         }
-        (None, None) => Ok(Selection {
-            range: 0..object.size,
+        Some(range::Selection::Parts(parts)) if parts.len() == 1 => Ok(Selection {
+            range: parts[0].clone(),
+            has_content_range: true,
+            checksums: Checksums::new(),
+        }),
+        _ => Ok(Selection {
+            range: 0..size,
             has_content_range: false,
             checksums: object.checksums.clone(),
         }),
     }
-}
-
-fn unsatisfiable(size: u64) -> S3Error {
-    let mut error = S3Error::new(S3ErrorCode::InvalidRange);
-    let mut headers = HeaderMap::new();
-    headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-    if let Ok(range) = HeaderValue::try_from(format!("bytes */{size}")) {
-        headers.insert(http::header::CONTENT_RANGE, range);
-    }
-    error.set_headers(headers);
-    error
 }

@@ -1,7 +1,7 @@
 //! Bucket configurations that are stored as S3's own XML, whose schema is stable.
 
 use s3s::{
-    S3ErrorCode, S3Result,
+    S3Error, S3ErrorCode, S3Result,
     dto::{BucketLifecycleConfiguration, CORSConfiguration, ObjectLockConfiguration, Tagging},
     xml::{DeserializeContent, SerializeContent},
 };
@@ -40,7 +40,10 @@ impl Setting for Tagging {
 }
 
 pub(super) async fn get<S: Setting>(store: &Store, bucket: &str) -> S3Result<S> {
-    let xml = buckets::find(store, bucket).await?.settings.remove(S::NAME).ok_or(S::ABSENT)?;
+    let xml = buckets::find(store, bucket).await?.settings.remove(S::NAME);
+    let xml = xml.ok_or_else(|| {
+        S3Error::with_message(S::ABSENT, format!("bucket {bucket} has no {}", S::NAME))
+    })?;
     let invalid =
         |cause| Error::Corrupt(format!("invalid {} of bucket {bucket}: {cause}", S::NAME));
     Ok(from_xml(S::NAME, &xml).map_err(invalid)?)

@@ -1,14 +1,8 @@
-//! Object tags: their limits, and the operations on them.
+//! The limits of tags, and the operations on those of objects.
 
-use s3s::{S3Request, S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*, s3_error};
 
-use super::{
-    access::find_readable,
-    fields::{access_key, path_of},
-    query,
-    xml_body::document,
-};
-use crate::gateway::Gateway;
+use super::{context::Context, fields::path_of, request::query::Query, xml_body::document};
 use crate::metadata::{
     keys::ObjectPath,
     objects,
@@ -16,19 +10,17 @@ use crate::metadata::{
     store::Store,
 };
 
-const MAX_TAGS: usize = 10;
+const MAX_OBJECT_TAGS: usize = 10;
+const MAX_BUCKET_TAGS: usize = 50;
 const MAX_KEY_CHARS: usize = 128;
 const MAX_VALUE_CHARS: usize = 256;
 
 pub(super) async fn get(
-    gateway: &Gateway,
-    request: S3Request<GetObjectTaggingInput>,
+    cx: &Context,
+    input: GetObjectTaggingInput,
 ) -> S3Result<GetObjectTaggingOutput> {
-    let input = &request.input;
-
     let object =
-        find_readable(gateway, access_key(&request), path_of!(input), input.version_id.as_deref())
-            .await?;
+        objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
     let version_id = object.version_id();
     let tags = object
         .metadata
@@ -39,14 +31,12 @@ pub(super) async fn get(
 }
 
 pub(super) async fn put(
-    store: &Store,
-    request: S3Request<PutObjectTaggingInput>,
+    cx: &Context,
+    input: PutObjectTaggingInput,
 ) -> S3Result<PutObjectTaggingOutput> {
-    let (input, Tagging { tag_set }) = (&request.input, document(&request)?);
-    let tags = validate(
-        tag_set.into_iter().map(|tag| (tag.key.unwrap_or_default(), tag.value.unwrap_or_default())),
-    )?;
-    let version_id = replace(store, path_of!(input), input.version_id.as_deref(), tags).await?;
+    let tags = validate_set(&document(cx, Some(input.tagging))?, MAX_OBJECT_TAGS)?;
+    let version_id =
+        replace(cx.store(), path_of!(input), input.version_id.as_deref(), tags).await?;
     Ok(PutObjectTaggingOutput { version_id })
 }
 
@@ -74,25 +64,41 @@ async fn replace(
 
 /// The tags of an `x-amz-tagging` header.
 pub(super) fn parse_header(text: &str) -> S3Result<Tags> {
-    if percent_encoding::percent_decode_str(text).decode_utf8().is_err() {
-        return Err(s3_error!(InvalidTag, "x-amz-tagging must be URL-encoded UTF-8"));
-    }
-    validate(
-        query::parameters(&text.replace('+', " ")).map(|(key, value)| (key.into(), value.into())),
-    )
+    let pairs = Query::parse(text)
+        .ok_or_else(|| s3_error!(InvalidTag, "x-amz-tagging must be URL-encoded UTF-8"))?;
+    validate(pairs.pairs(), MAX_OBJECT_TAGS)
 }
 
-fn validate(pairs: impl Iterator<Item = (String, String)>) -> S3Result<Tags> {
+pub(super) fn check_bucket_tags(tagging: &Tagging) -> S3Result<()> {
+    validate_set(tagging, MAX_BUCKET_TAGS).map(drop)
+}
+
+fn validate_set(tagging: &Tagging, max_tags: usize) -> S3Result<Tags> {
+    let pairs = tagging.tag_set.iter().map(|tag| {
+        (tag.key.as_deref().unwrap_or_default(), tag.value.as_deref().unwrap_or_default())
+    });
+    validate(pairs, max_tags)
+}
+
+fn validate<'a>(
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+    max_tags: usize,
+) -> S3Result<Tags> {
     let mut tags = Tags::new();
     for (key, value) in pairs {
-        let fits = (1..=MAX_KEY_CHARS).contains(&key.chars().count())
-            && value.chars().count() <= MAX_VALUE_CHARS;
-        if !fits || tags.len() == MAX_TAGS {
-            let text = "at most 10 tags, with keys of 1 to 128 and values of up to 256 characters";
-            return Err(s3_error!(InvalidTag, "{text}"));
+        if tags.len() == max_tags {
+            return Err(s3_error!(InvalidTag, "too many tags: the limit is {max_tags}"));
         }
-        if tags.insert(key, value).is_some() {
-            return Err(s3_error!(InvalidTag, "tag keys must be unique"));
+        if !(1..=MAX_KEY_CHARS).contains(&key.chars().count())
+            || value.chars().count() > MAX_VALUE_CHARS
+        {
+            return Err(s3_error!(
+                InvalidTag,
+                "a tag's key must have 1 to 128 characters, and its value at most 256"
+            ));
+        }
+        if tags.insert(key.to_owned(), value.to_owned()).is_some() {
+            return Err(s3_error!(InvalidTag, "the tag key {key:?} is given twice"));
         }
     }
     Ok(tags)

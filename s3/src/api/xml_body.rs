@@ -1,72 +1,81 @@
 //! XML request bodies, read without loss.
 //!
 //! `s3s` drops CDATA sections, stray text and some unknown elements, which can turn a narrow filter into
-//! one that matches a whole bucket. A body cannot be rewritten before its signature is verified, so it is
-//! recorded as `s3s` reads it and parsed again afterwards.
+//! one that matches a whole bucket. So it gets a normalized document, and what it kept is compared with that.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
-use axum::{body::Body, extract::Request};
-use http::Method;
-use http_body_util::BodyExt;
-use parking_lot::Mutex;
 use s3s::{
-    S3Request, S3Result, s3_error,
+    S3Error, S3Result, s3_error,
     xml::{DeserializeContent, Deserializer, SerializeContent, Serializer},
 };
 
-use super::{chunked, query};
+use super::{context::Context, request::payload::Content};
 use crate::metadata::xml::Element;
 
 /// The longest XML body: a thousand keys to delete, or ten thousand parts.
-pub(super) const MAX_XML_BYTES: usize = 8 << 20;
+const MAX_XML_BYTES: u64 = 8 << 20;
 
-/// The body so far. Recording stops once it is longer than [`MAX_XML_BYTES`].
-#[derive(Clone, Default)]
-struct Recording(Arc<Mutex<Vec<u8>>>);
+/// Elements of S3 and MinIO that `s3s` does not know, and would call malformed.
+const UNIMPLEMENTED: &[&str] = &[
+    "AllVersionsExpiration",
+    "ChecksumMD5",
+    "ChecksumSHA512",
+    "ChecksumXXHASH128",
+    "ChecksumXXHASH3",
+    "ChecksumXXHASH64",
+    "DefaultEventHold",
+    "DelMarkerExpiration",
+    "EventHold",
+    "EventHoldDuration",
+    "ExcludeFolders",
+    "ExcludedPrefixes",
+    "ExpiredObjectAllVersions",
+];
 
-/// Records the body of a request to a subresource that takes XML.
-pub(super) fn record(mut request: Request) -> Request {
-    let subresources: &[&str] = match *request.method() {
-        Method::POST => &["delete", "uploadId"],
-        Method::PUT => &[
-            "cors",
-            "legal-hold",
-            "lifecycle",
-            "object-lock",
-            "retention",
-            "tagging",
-            "versioning",
-        ],
-        _ => return request,
-    };
-    let query = request.uri().query().unwrap_or_default();
-    if !query::parameters(query).any(|(name, _)| subresources.contains(&&*name)) {
-        return request;
-    }
-    let recording = Recording::default();
-    request.extensions_mut().insert(recording.clone());
-    request.map(|body| {
-        Body::new(body.map_frame(move |frame| {
-            let mut recorded = recording.0.lock();
-            if let Some(data) = frame.data_ref().filter(|_| recorded.len() <= MAX_XML_BYTES) {
-                recorded.extend_from_slice(data);
-            }
-            frame
-        }))
-    })
+/// The most that reading the body can take.
+pub(super) fn expected_size(content: &Content) -> S3Result<u64> {
+    Some(content.size.unwrap_or(MAX_XML_BYTES))
+        .filter(|size| *size <= MAX_XML_BYTES)
+        .ok_or_else(too_long)
 }
 
-/// The request's document. Refused if it has content that `T` cannot hold.
-pub(super) fn document<T, I>(request: &S3Request<I>) -> S3Result<T>
-where
-    T: SerializeContent + for<'xml> DeserializeContent<'xml>,
-{
-    let malformed = |cause: String| s3_error!(MalformedXML, "invalid XML body: {cause}");
-    let sent = Element::parse(&recorded(request)?).map_err(malformed)?;
-    let document = from_xml(&sent.name, &sent.to_xml()).map_err(malformed)?;
+/// None for an empty body.
+pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<Element>> {
+    let text = content.read(max_bytes).await?.ok_or_else(too_long)?;
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let root = Element::parse(&text).map_err(malformed)?;
+    check_implemented(&root)?;
+    Ok(Some(root))
+}
+
+fn check_implemented(element: &Element) -> S3Result<()> {
+    if UNIMPLEMENTED.contains(&&*element.name) {
+        return Err(s3_error!(
+            NotImplemented,
+            "the XML element {} is not implemented",
+            element.name
+        ));
+    }
+    element.children.iter().try_for_each(check_implemented)
+}
+
+fn too_long() -> S3Error {
+    s3_error!(MaxMessageLengthExceeded, "an XML body must not exceed 8 MiB, or its declared length")
+}
+
+pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
+    s3_error!(MalformedXML, "invalid XML body: {cause}")
+}
+
+/// The document that `s3s` has parsed. Refused if the request had content that it lacks.
+pub(super) fn document<T: SerializeContent>(cx: &Context, parsed: Option<T>) -> S3Result<T> {
+    let (sent, document) =
+        cx.document.as_ref().zip(parsed).ok_or_else(|| malformed("it is empty"))?;
     let kept = Element::parse(to_xml(&sent.name, &document)?.as_bytes()).map_err(malformed)?;
-    match paths_with_text(&sent).difference(&paths_with_text(&kept)).next() {
+    match paths_with_text(sent).difference(&paths_with_text(&kept)).next() {
         Some(path) => Err(malformed(format!("unexpected content in {path}"))),
         None => Ok(document),
     }
@@ -83,20 +92,9 @@ where
 pub(super) fn to_xml(root: &str, content: &impl SerializeContent) -> S3Result<String> {
     let mut xml = Vec::new();
     let written = Serializer::new(&mut xml).content(root, content);
-    written.map_err(|error| s3_error!(error, InternalError))?;
-    String::from_utf8(xml).map_err(|error| s3_error!(error, InternalError))
-}
-
-fn recorded<I>(request: &S3Request<I>) -> S3Result<Vec<u8>> {
-    let recording = request.extensions.get::<Recording>();
-    let body = recording.map(|body| std::mem::take(&mut *body.0.lock())).unwrap_or_default();
-    if body.len() > MAX_XML_BYTES {
-        return Err(s3_error!(MaxMessageLengthExceeded, "an XML body must not exceed 8 MiB"));
-    }
-    if !chunked::is_chunked(&request.headers) {
-        return Ok(body);
-    }
-    chunked::payload(&body).ok_or_else(|| s3_error!(IncompleteBody, "invalid aws-chunked body"))
+    written.map_err(|error| s3_error!(InternalError, "cannot serialize {root}: {error}"))?;
+    String::from_utf8(xml)
+        .map_err(|error| s3_error!(InternalError, "cannot serialize {root}: {error}"))
 }
 
 fn paths_with_text(element: &Element) -> BTreeSet<String> {

@@ -24,7 +24,7 @@ pub(crate) struct Resource<'a> {
 
 pub(crate) fn authorize(principal: &Principal, action: Action, resource: Resource<'_>) -> bool {
     let Principal::Key { access_key, identity } = principal else {
-        return matches!(action, Action::Use(needed) if is_public(resource.acl, needed));
+        return matches!(action, Action::Use(needed) if is_granted_by(resource.acl, principal, needed));
     };
     let is_granted = |bucket: &str, needed| {
         let mut grants = identity.rights.iter();
@@ -37,15 +37,15 @@ pub(crate) fn authorize(principal: &Principal, action: Action, resource: Resourc
         Action::Use(needed) => {
             is_granted(resource.bucket, needed)
                 || resource.owner == Some(access_key)
-                || is_public(resource.acl, needed)
-                || (resource.acl == Acl::AuthenticatedRead && needed == Permission::Read)
+                || is_granted_by(resource.acl, principal, needed)
         }
     }
 }
 
-fn is_public(acl: Acl, needed: Permission) -> bool {
+pub(crate) fn is_granted_by(acl: Acl, principal: &Principal, needed: Permission) -> bool {
     match acl {
-        Acl::Private | Acl::AuthenticatedRead => false,
+        Acl::Private => false,
+        Acl::AuthenticatedRead => needed == Permission::Read && principal.access_key().is_some(),
         Acl::PublicRead => needed == Permission::Read,
         Acl::PublicReadWrite => needed <= Permission::Write,
     }

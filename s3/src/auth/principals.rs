@@ -6,9 +6,9 @@ use dulse_shared::clock::BootTime;
 use parking_lot::Mutex;
 
 use crate::{
-    error::Result,
+    error::{Error, Result},
     metadata::{
-        access_keys::{self, Identity, Keys},
+        access_keys::{self, ALL_BUCKETS, Identity, Keys, Permission},
         store::Store,
     },
 };
@@ -23,6 +23,15 @@ pub(crate) enum Principal {
     Key { access_key: String, identity: Arc<Identity> },
 }
 
+impl Principal {
+    pub(crate) fn access_key(&self) -> Option<&str> {
+        match self {
+            Self::Anonymous => None,
+            Self::Key { access_key, .. } => Some(access_key),
+        }
+    }
+}
+
 pub(crate) struct Identities {
     /// A key with every permission from this gateway's own configuration.
     configured: Option<Keys>,
@@ -32,6 +41,20 @@ pub(crate) struct Identities {
 impl Identities {
     pub(crate) fn new(configured: Option<Keys>) -> Self {
         Self { configured, cache: Mutex::default() }
+    }
+
+    /// The configured key, or else the first stored one with every permission.
+    pub(crate) async fn administrator(&self, store: &Store) -> Result<String> {
+        if let Some(keys) = &self.configured {
+            return Ok(keys.access_key.clone());
+        }
+        access_keys::ensure_first(store.catalog()).await?;
+        let everything = (ALL_BUCKETS.to_owned(), Permission::All);
+        let mut stored = access_keys::list_access_keys(store.catalog()).await?.into_iter();
+        let found = stored.find(|(_, identity)| identity.rights.contains(&everything));
+        found
+            .map(|(access_key, _)| access_key)
+            .ok_or(Error::InvalidRequest("no access key has the permission `all` on every bucket"))
     }
 
     /// A key with an empty secret authenticates nobody, so it counts as unknown.

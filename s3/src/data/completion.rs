@@ -40,8 +40,38 @@ pub(crate) struct Completion<'a> {
     pub(crate) upload_id: &'a str,
     pub(crate) parts: Vec<ListedPart>,
     pub(crate) preconditions: Preconditions,
-    /// What the object's checksums must be.
+    pub(crate) expected: Expected,
+}
+
+/// What the client says about the whole object.
+#[derive(Default)]
+pub(crate) struct Expected {
     pub(crate) checksums: Checksums,
+    pub(crate) is_composite: Option<bool>,
+    pub(crate) size: Option<u64>,
+}
+
+impl Expected {
+    fn verify(&self, object: &Object) -> Result<()> {
+        if self.size.is_some_and(|size| size != object.size) {
+            return Err(Error::InvalidRequest(
+                "x-amz-mp-object-size differs from the total size of the listed parts",
+            ));
+        }
+        let mut computed = object.checksums.clone();
+        for (algorithm, checksum) in &mut computed {
+            let name = |is_composite| if is_composite { "COMPOSITE" } else { "FULL_OBJECT" };
+            let count_at = checksum.find('-');
+            if let Some(expected) = self.is_composite {
+                checksums::verify_one("checksum type", name(expected), name(count_at.is_some()))?;
+            }
+            // Clients may leave out a composite checksum's number of parts.
+            if self.checksums.get(algorithm).is_some_and(|expected| !expected.contains('-')) {
+                checksum.truncate(count_at.unwrap_or(usize::MAX));
+            }
+        }
+        checksums::verify(&self.checksums, &computed)
+    }
 }
 
 /// A part as the client names it.
@@ -92,11 +122,12 @@ async fn assemble(
         metadata,
         ..describe(upload_id, &closed.value, &parts)
     };
-    checksums::verify(&request.checksums, &object.checksums)?;
+    request.expected.verify(&object)?;
 
     let (data, mut needles) = store_manifests(storage, *path, &object, &parts).await?;
     let mut object = Object { id: store.object_id(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
+    let mut turn = None;
     loop {
         let now = store.now().await?;
         object.metadata = admit(&history, &closed.value.metadata, preconditions, now)?;
@@ -106,6 +137,7 @@ async fn assemble(
         if storage.fids.commit(store, &mut txn, &mut needles).await? {
             return Ok(version);
         }
+        store.turns.wait(*path, &mut turn).await;
         if uploads::find(store, *path, upload_id).await?.revision != closed.revision {
             return Err(Error::CompletionSuperseded);
         }

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    metadata::rows::{Checksums, Piece},
+    metadata::rows::{Bucket, Checksums, Object, Piece},
 };
 
 /// Needles in flight: one receives bytes while the others are synced.
@@ -48,7 +48,12 @@ pub(crate) struct Payload {
     pub(crate) algorithms: Vec<String>,
     /// Returns the checksums that follow the body, once it was read.
     pub(crate) trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
+    /// Sees the version that the body is to become: before it is read, and before each attempt to commit.
+    pub(crate) on_version: Option<VersionHook>,
 }
+
+/// An error cancels the upload.
+pub(crate) type VersionHook = Box<dyn Fn(&Bucket, &Object) -> Result<()> + Send + Sync>;
 
 impl Payload {
     pub(crate) fn new(body: Body, size: u64) -> Self {
@@ -60,6 +65,7 @@ impl Payload {
             checksums: Checksums::new(),
             algorithms: Vec::new(),
             trailer: None,
+            on_version: None,
         }
     }
 }
@@ -146,7 +152,7 @@ pub(crate) async fn ingest(
     payload: Payload,
     record: &Record,
 ) -> Result<Ingested> {
-    let Payload { body, size, md5: expected_md5, checksums: expected, algorithms, trailer } =
+    let Payload { body, size, md5: expected_md5, checksums: expected, algorithms, trailer, .. } =
         payload;
     let hasher = Hasher::new(|name| {
         expected.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)

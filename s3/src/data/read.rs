@@ -53,7 +53,6 @@ pub(crate) async fn read(
     // The closure owns the registration for as long as the body lives.
     Ok(Body::new(body.map_err(move |error| {
         let _registered = &download;
-        tracing::warn!("S3: a download failed: {error}");
         error
     })))
 }

@@ -23,7 +23,7 @@ use crate::{
 pub(crate) async fn put_object(
     storage: &Storage,
     path: ObjectPath<'_>,
-    payload: Payload,
+    mut payload: Payload,
     requested: &ObjectMetadata,
     preconditions: &Preconditions,
 ) -> Result<Object> {
@@ -39,19 +39,24 @@ pub(crate) async fn put_object(
         metadata: admit(&history, requested, preconditions, now)?,
         ..Object::default()
     };
+    let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
+    on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object);
     let stored = async {
         let Ingested { data, mut needles, etag, checksums } =
             ingest(storage, payload, &record).await?;
         let id = store.object_id(record.object.stamp);
         let mut object = Object { id, data, etag, checksums, ..record.object };
+        let mut turn = None;
         loop {
             let now = store.now().await?;
             object.metadata = admit(&history, requested, preconditions, now)?;
             let version = history.put(&mut txn.writes, object.clone(), now)?;
+            on_version(&history.bucket, &version)?;
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
                 return Ok(version);
             }
+            store.turns.wait(path, &mut turn).await;
             let Bucket { created_ms, owner, .. } = history.bucket;
             history = read_history(&mut txn, path, Purpose::Put).await?;
             // The request was not authorized for a later bucket of the same name.

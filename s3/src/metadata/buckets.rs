@@ -17,8 +17,8 @@ pub(crate) async fn find(store: &Store, name: &str) -> Result<Bucket> {
     Ok(codec::get(store.catalog(), keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?.value)
 }
 
-/// Succeeds too if the owner already has the bucket as requested.
-pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result<()> {
+/// Returns whether the bucket is new. Succeeds too if the owner already has the bucket as requested.
+pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result<bool> {
     let mut txn = store.begin();
     let existing = loop {
         if let Some(existing) = txn.get::<Bucket>(keys::bucket(name)).await? {
@@ -37,17 +37,20 @@ pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result
         }
         txn.writes.put(keys::bucket(name), bucket)?;
         if txn.commit().await? {
-            return Ok(());
+            return Ok(true);
         }
     };
     if existing.owner != bucket.owner {
         return Err(Error::BucketAlreadyExists);
     }
     let lacks_lock = object_lock::is_enabled(bucket) && !object_lock::is_enabled(&existing);
-    if existing.acl != bucket.acl || lacks_lock {
+    let lacks_setting = bucket.settings.iter().any(|(name, xml)| {
+        name != object_lock::SETTING && existing.settings.get(name) != Some(xml)
+    });
+    if existing.acl != bucket.acl || lacks_lock || lacks_setting {
         return Err(Error::BucketAlreadyOwned);
     }
-    Ok(())
+    Ok(false)
 }
 
 /// Deletes an empty bucket and aborts its multipart uploads, so that no later bucket inherits them.

@@ -30,7 +30,7 @@ pub(crate) struct History<'a> {
 #[derive(Clone, Debug)]
 pub(crate) enum EtagPattern {
     Any,
-    Exactly(String),
+    OneOf(Vec<String>),
 }
 
 /// The conditions of a write or a delete.
@@ -44,7 +44,7 @@ impl EtagPattern {
     pub(crate) fn matches(&self, object: &Object) -> bool {
         match self {
             Self::Any => true,
-            Self::Exactly(etag) => *etag == object.etag,
+            Self::OneOf(etags) => etags.contains(&object.etag),
         }
     }
 }
@@ -75,14 +75,19 @@ impl History<'_> {
         self.bucket.versioning == Some(Versioning::Enabled)
     }
 
-    /// Makes `object` the newest version, and returns it with its final stamp.
-    pub(crate) fn put(&self, writes: &mut Writes, object: Object, now: Time) -> Result<Object> {
+    /// `object` as [`Self::put`] would store it.
+    pub(crate) fn next_version(&self, object: Object) -> Object {
         let stamp = match self.newest().map(|newest| newest.value.stamp) {
             // Adding just 1 would reuse the id of a version that was deleted from this position.
             Some(newest) if newest >= object.stamp => newest + 1 + object.stamp % 1_000_003,
             _ => object.stamp,
         };
-        let object = Object { stamp, is_versioned: self.is_versioning_enabled(), ..object };
+        Object { stamp, is_versioned: self.is_versioning_enabled(), ..object }
+    }
+
+    /// Makes `object` the newest version, and returns it with its final stamp.
+    pub(crate) fn put(&self, writes: &mut Writes, object: Object, now: Time) -> Result<Object> {
+        let object = self.next_version(object);
         if let Some(replaced) = self.insert(writes, &object)? {
             Garbage::of_object(replaced).enqueue(writes, now.garbage_due_ms)?;
         }

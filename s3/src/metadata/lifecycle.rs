@@ -17,6 +17,7 @@ pub(crate) const SETTING: &str = "LifecycleConfiguration";
 /// An enabled rule.
 #[derive(Debug, Default)]
 pub(crate) struct Rule {
+    pub(crate) id: String,
     prefixes: Vec<String>,
     tags: Vec<(String, String)>,
     larger_than: Vec<i64>,
@@ -41,7 +42,8 @@ pub(crate) fn rules(bucket: &Bucket) -> Result<Vec<Rule>> {
 
 impl Rule {
     fn parse(element: &Element) -> Result<Self, String> {
-        let mut rule = Self::default();
+        let mut rule =
+            Self { id: element.text_of("ID").unwrap_or_default().to_owned(), ..Self::default() };
         rule.add_conditions(element)?;
         if let Some(action) = element.child("Expiration") {
             rule.expiration_days = action.value("Days")?;
@@ -107,8 +109,15 @@ impl Rule {
     }
 
     pub(crate) fn expires_current(&self, object: &Object, now_ms: u64) -> bool {
-        self.expiration_date_ms.is_some_and(|date_ms| date_ms <= now_ms)
-            || has_elapsed(self.expiration_days, object.stored_ms(), now_ms)
+        self.expiration_ms(object).is_some_and(|at_ms| at_ms <= now_ms)
+    }
+
+    /// When a current version that the rule matches expires.
+    pub(crate) fn expiration_ms(&self, object: &Object) -> Option<u64> {
+        self.expiration_date_ms
+            .into_iter()
+            .chain(end_ms(self.expiration_days, object.stored_ms()))
+            .min()
     }
 
     pub(crate) fn expires_noncurrent(
@@ -138,8 +147,11 @@ fn has_tag(object: &Object, name: &str, value: &str) -> bool {
 }
 
 fn has_elapsed(days: Option<i32>, since_ms: u64, now_ms: u64) -> bool {
-    let days = days.and_then(|days| u64::try_from(days).ok());
-    days.is_some_and(|days| since_ms.saturating_add(days * DAY_MS) <= now_ms)
+    end_ms(days, since_ms).is_some_and(|end_ms| end_ms <= now_ms)
+}
+
+fn end_ms(days: Option<i32>, since_ms: u64) -> Option<u64> {
+    Some(since_ms.saturating_add(u64::try_from(days?).ok()? * DAY_MS))
 }
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ pub(crate) mod restore;
 pub(crate) mod rows;
 pub(crate) mod store;
 pub(crate) mod transaction;
+pub(crate) mod turns;
 pub(crate) mod uploads;
 pub(crate) mod walk;
 pub(crate) mod xml;

@@ -122,18 +122,30 @@ pub(crate) async fn find_version(
     path: ObjectPath<'_>,
     id: &str,
 ) -> Result<Option<StoredVersion>> {
+    Ok(lookup_version(store, path, id).await?.1)
+}
+
+async fn lookup_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+) -> Result<(Bucket, Option<StoredVersion>)> {
     path.validate()?;
-    let is_stamp = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if !is_stamp && id != NULL_VERSION {
-        return Err(Error::InvalidArgument("invalid version id"));
+    // A UUID may be the id that a version had in MinIO: it is well-formed, and does not exist.
+    let is_valid = [16, 36].contains(&id.len())
+        && id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    if !is_valid && id != NULL_VERSION {
+        return Err(Error::InvalidArgument(
+            "invalid version id: expected 16 hexadecimal digits or null",
+        ));
     }
     let keys = [keys::bucket(path.bucket), keys::object(path), keys::versions(path) + id];
     let [bucket, current, noncurrent] = codec::lookup(store.catalog(), keys).await?;
-    bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?;
+    let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     let mut candidates = current.decode::<Object>()?.into_iter().chain(noncurrent.decode()?);
     match candidates.find(|version| version.value.version() == id) {
-        None if id == NULL_VERSION => search(store, path, 0, &is_null).await,
-        found => Ok(found),
+        None if id == NULL_VERSION => Ok((bucket, search(store, path, 0, &is_null).await?)),
+        found => Ok((bucket, found)),
     }
 }
 
@@ -143,17 +155,33 @@ pub(crate) async fn find(
     path: ObjectPath<'_>,
     id: Option<&str>,
 ) -> Result<StoredVersion> {
+    Ok(find_with_bucket(store, path, id).await?.version)
+}
+
+/// A version and its bucket, from one read.
+pub(crate) struct Found {
+    pub(crate) bucket: Bucket,
+    pub(crate) version: StoredVersion,
+}
+
+pub(crate) async fn find_with_bucket(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+) -> Result<Found> {
     let Some(id) = id else {
-        let History { current, noncurrent, .. } = read_newest(&mut store.begin(), path, 1).await?;
+        let History { bucket, current, noncurrent, .. } =
+            read_newest(&mut store.begin(), path, 1).await?;
         let marker = noncurrent.first().filter(|newest| newest.value.is_marker);
-        return current.ok_or_else(|| Error::NoSuchKey {
+        return current.map(|version| Found { bucket, version }).ok_or_else(|| Error::NoSuchKey {
             delete_marker: marker.map(|marker| marker.value.version()),
         });
     };
-    match find_version(store, path, id).await? {
+    let (bucket, version) = lookup_version(store, path, id).await?;
+    match version {
         None => Err(Error::NoSuchVersion),
         Some(version) if version.value.is_marker => Err(Error::DeleteMarker(id.to_owned())),
-        Some(version) => Ok(version),
+        Some(version) => Ok(Found { bucket, version }),
     }
 }
 
@@ -163,7 +191,7 @@ pub(crate) async fn delete(
     path: ObjectPath<'_>,
     preconditions: &Preconditions,
 ) -> Result<Option<Object>> {
-    let mut txn = store.begin();
+    let (mut txn, mut turn) = (store.begin(), None);
     loop {
         let history = read_history(&mut txn, path, Purpose::Put).await?;
         preconditions.check(history.current.as_ref())?;
@@ -171,6 +199,7 @@ pub(crate) async fn delete(
         if txn.writes.is_empty() || txn.commit().await? {
             return Ok(marker);
         }
+        store.turns.wait(path, &mut turn).await;
     }
 }
 
@@ -182,7 +211,7 @@ pub(crate) async fn delete_version(
     preconditions: &Preconditions,
     governance: Governance,
 ) -> Result<Option<Object>> {
-    let mut txn = store.begin();
+    let (mut txn, mut turn) = (store.begin(), None);
     loop {
         let Some(version) = find_version(store, path, id).await? else { return Ok(None) };
         preconditions.check(Some(&version))?;
@@ -190,6 +219,7 @@ pub(crate) async fn delete_version(
         if txn.commit().await? {
             return Ok(Some(version.value));
         }
+        store.turns.wait(path, &mut turn).await;
     }
 }
 
@@ -213,7 +243,7 @@ pub(crate) async fn edit(
     id: Option<&str>,
     change: impl Fn(&mut ObjectMetadata) -> Result<()>,
 ) -> Result<Object> {
-    let mut txn = store.begin();
+    let (mut txn, mut turn) = (store.begin(), None);
     loop {
         let version = find(store, path, id).await?;
         let mut object = version.value.clone();
@@ -223,5 +253,6 @@ pub(crate) async fn edit(
         if object == version.value || txn.commit().await? {
             return Ok(object);
         }
+        store.turns.wait(path, &mut turn).await;
     }
 }

@@ -17,6 +17,7 @@ use super::{
     clock::{ClockRow, Time, TrustedClock},
     keys::Table,
     transaction::Transaction,
+    turns::Turns,
     walk::Walk,
 };
 use crate::error::{Error, Result};
@@ -31,6 +32,7 @@ pub(crate) struct Store {
     trusted: Mutex<Option<TrustedClock>>,
     feature_level: AtomicU32,
     random: Mutex<StdRng>,
+    pub(crate) turns: Turns,
 }
 
 impl Store {
@@ -50,6 +52,7 @@ impl Store {
             trusted: Mutex::default(),
             feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
             random: Mutex::new(random),
+            turns: Turns::default(),
         }
     }
 

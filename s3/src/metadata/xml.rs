@@ -42,14 +42,18 @@ impl Element {
                 Event::End(_) => {
                     let parent = ancestors.pop().ok_or("unexpected end tag")?;
                     let child = std::mem::replace(&mut current, parent);
-                    if ancestors.is_empty() {
-                        return Ok(child);
-                    }
                     current.children.push(child);
                 }
                 Event::Text(text) => current.text += utf8(&text)?,
                 Event::CData(text) => current.text += utf8(&text)?,
                 Event::GeneralRef(reference) => current.text += &resolve(&reference)?,
+                Event::Eof if ancestors.is_empty() => {
+                    let has_text = !current.text.trim().is_empty();
+                    let root =
+                        current.children.pop().filter(|_| current.children.is_empty() && !has_text);
+                    return root
+                        .ok_or_else(|| "a document must have exactly one root element".to_owned());
+                }
                 Event::Eof => return Err("the document is incomplete".to_owned()),
                 _ => {}
             }
@@ -69,6 +73,24 @@ impl Element {
         self.text_of(name)
             .map(|text| text.parse().map_err(|_| format!("invalid {name}")))
             .transpose()
+    }
+
+    /// Refuses text, and children that are repeated or not among `names`.
+    pub(crate) fn check_children(&self, names: &[&str]) -> Result<(), String> {
+        let known = names.iter().filter(|name| self.child(name).is_some()).count();
+        match known == self.children.len() && self.text.trim().is_empty() {
+            true => Ok(()),
+            false => Err(format!("{} can only contain {}, once each", self.name, names.join(", "))),
+        }
+    }
+
+    /// The keys and values in a list of `Tag` elements.
+    pub(crate) fn tags(&self) -> Result<Vec<(&str, &str)>, String> {
+        let pairs = self.children.iter().map(|tag| {
+            tag.check_children(&["Key", "Value"])?;
+            Ok((tag.text_of("Key").unwrap_or_default(), tag.text_of("Value").unwrap_or_default()))
+        });
+        pairs.collect()
     }
 
     /// The element as a document with nothing but tags and escaped text.
@@ -104,7 +126,7 @@ mod tests {
     #[test]
     fn invalid_and_oversized_documents_are_refused() {
         let deep = "<A>".repeat(17) + &"</A>".repeat(17);
-        for document in ["", "<A>", "<A></B>", "<A>&x;</A>", &deep] {
+        for document in ["", "<A>", "<A></B>", "<A/><A/>", "<A/>b", "<A>&x;</A>", &deep] {
             assert!(Element::parse(document.as_bytes()).is_err(), "{document}");
         }
     }

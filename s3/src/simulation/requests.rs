@@ -169,8 +169,8 @@ pub(super) async fn change(
             write::put_part(storage, path, &upload, number, payload(body)).await.map(drop)
         }
         Operation::Complete { upload, parts } => {
-            let (parts, checksums) = (parts.into_iter().map(listed).collect(), Checksums::new());
-            let request = Completion { path, upload_id: &upload, parts, preconditions, checksums };
+            let (parts, expected) = (parts.into_iter().map(listed).collect(), Default::default());
+            let request = Completion { path, upload_id: &upload, parts, preconditions, expected };
             completion::complete(storage, &request).await.map(drop)
         }
         Operation::Abort(upload) => uploads::abort(store, path, &upload).await,

@@ -1,0 +1,69 @@
+//! Hands an authorized request to `s3s`, which parses its typed fields and serializes the handler's result.
+//!
+//! The request is rebuilt from the operation's own inputs, so `s3s` cannot route it anywhere else.
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use percent_encoding::{CONTROLS, percent_encode, utf8_percent_encode};
+use s3s::{
+    S3Result, s3_error,
+    service::{S3Service, S3ServiceBuilder},
+};
+
+use super::{
+    context::Context,
+    errors,
+    operations::Handlers,
+    request::{
+        head::METADATA_PREFIX,
+        query::{PATH, canonical},
+        routes::BodyKind,
+    },
+};
+
+#[derive(Clone)]
+pub(super) struct Dispatcher(S3Service);
+
+impl Dispatcher {
+    pub(super) fn new() -> Self {
+        Self(S3ServiceBuilder::new(Handlers).build())
+    }
+
+    pub(super) async fn call(&self, context: Context) -> S3Result<Response> {
+        let (additions, operation) = (context.additions.clone(), context.operation.name);
+        let request =
+            rebuild(context).map_err(|cause| s3_error!(InvalidURI, "invalid request: {cause}"))?;
+        let response = self.0.call(request).await;
+        let response = response
+            .map_err(|cause| s3_error!(InternalError, "cannot build the response: {cause:?}"))?;
+        match response.status().is_success() {
+            true => Ok(additions.apply(response)),
+            false => Err(errors::from_response(response, operation)),
+        }
+    }
+}
+
+/// Conditions and `response-*` parameters are left to the handlers: `s3s` refuses valid spellings of them.
+fn rebuild(context: Context) -> http::Result<s3s::HttpRequest> {
+    let Context { head, operation, document, .. } = &context;
+    let is_parsed = |name: &str| operation.takes_parameter(name) && !name.starts_with("response-");
+    let query = canonical(head.query.pairs().filter(|(name, _)| is_parsed(name)));
+    let uri = match &*head.bucket {
+        "" => format!("/?{query}"),
+        bucket => format!("/{bucket}/{}?{query}", utf8_percent_encode(&head.key, PATH)),
+    };
+    let mut request = http::Request::builder().method(&head.method).uri(uri);
+    for (name, value) in
+        head.headers.iter().filter(|(name, _)| operation.takes_header(name.as_str()))
+    {
+        request = match name.as_str() {
+            text if text.starts_with(METADATA_PREFIX) => request.header(name, value),
+            text if text.contains("if-") => request,
+            _ => request.header(name, percent_encode(value.as_bytes(), CONTROLS).to_string()),
+        };
+    }
+    let document = document.as_ref().filter(|_| operation.body == BodyKind::Xml);
+    let body = document.map(|document| document.to_xml()).unwrap_or_default();
+    request.extension(Arc::new(context)).body(body.into())
+}

@@ -1,0 +1,71 @@
+//! MinIO's extension `metadata=true`, which adds tags and metadata to a listing. `mc find` relies on it.
+
+use quick_xml::escape::escape;
+
+use crate::{
+    api::{access::may_read, context::Context, request::query::canonical},
+    metadata::rows::{Bucket, ObjectMetadata},
+};
+
+/// The additional XML of each listed object, in order.
+pub(super) struct ListedMetadata(Vec<String>);
+
+impl ListedMetadata {
+    pub(super) fn if_requested(cx: &Context) -> Option<Self> {
+        let is_requested = cx.operation.takes_parameter("metadata")
+            && cx.head.query.get("metadata") == Some("true");
+        is_requested.then(|| Self(Vec::new()))
+    }
+
+    /// Shows only what HeadObject and GetObjectTagging would show to the caller.
+    pub(super) fn push(&mut self, cx: &Context, bucket: &Bucket, metadata: &ObjectMetadata) {
+        let mut xml = String::new();
+        if may_read(cx, &cx.head.bucket, bucket, metadata.acl) {
+            let user_defined =
+                metadata.user_defined.iter().map(|(name, value)| entry(&capitalized(name), value));
+            let entries: String = metadata
+                .headers
+                .iter()
+                .map(|(name, value)| entry(name, value))
+                .chain(user_defined)
+                .collect();
+            xml += &format!("<UserMetadata>{entries}</UserMetadata>");
+        }
+        if !metadata.tags.is_empty() && may_read(cx, &cx.head.bucket, bucket, Default::default()) {
+            xml += &entry(
+                "UserTags",
+                &canonical(metadata.tags.iter().map(|(key, value)| (&**key, &**value))),
+            );
+        }
+        self.0.push(xml);
+    }
+
+    /// Text is escaped, so `end_tag` occurs exactly once per object.
+    pub(super) fn insert_before(self, end_tag: &'static str, cx: &Context) {
+        cx.additions.edit_xml(move |xml| {
+            let mut additions = self.0.into_iter();
+            let pieces = xml
+                .split(end_tag)
+                .map(|piece| piece.to_owned() + &additions.next().unwrap_or_default());
+            pieces.collect::<Vec<_>>().join(end_tag)
+        });
+    }
+}
+
+fn entry(name: &str, value: &str) -> String {
+    match name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)) {
+        true => format!("<{name}>{}</{name}>", escape(value)),
+        // Not every header name is an XML name.
+        false => {
+            format!("<Items><Key>{}</Key><Value>{}</Value></Items>", escape(name), escape(value))
+        }
+    }
+}
+
+/// As Go spells header names.
+fn capitalized(name: &str) -> String {
+    name.chars().fold("X-Amz-Meta-".to_owned(), |mut text, char| {
+        text.push(if text.ends_with('-') { char.to_ascii_uppercase() } else { char });
+        text
+    })
+}

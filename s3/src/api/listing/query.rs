@@ -1,0 +1,83 @@
+//! The parameters that all listings share, and the rows that they select.
+
+use dulse_shared::wire::{Fold, behind_all};
+use percent_encoding::{AsciiSet, utf8_percent_encode};
+use s3s::dto::CommonPrefix;
+
+use crate::{
+    api::request::query::PATH,
+    metadata::{
+        keys::{ObjectPath, Table},
+        store::Store,
+        walk::Walk,
+    },
+};
+
+/// The characters that `encoding-type=url` encodes.
+const NAMES: &AsciiSet = &PATH.remove(b'*');
+
+pub(super) struct ListQuery<'a> {
+    pub(super) bucket: &'a str,
+    pub(super) prefix: &'a str,
+    pub(super) delimiter: Option<&'a str>,
+    /// The marker: only later keys are listed.
+    pub(super) after: &'a str,
+    pub(super) limit: i32,
+    pub(super) is_encoded: bool,
+}
+
+macro_rules! query {
+    ($input:expr, $after:expr, $limit:expr) => {
+        ListQuery {
+            bucket: &$input.bucket,
+            prefix: $input.prefix.as_deref().unwrap_or_default(),
+            delimiter: $input.delimiter.as_deref().filter(|text| !text.is_empty()),
+            after: $after,
+            limit: $limit,
+            is_encoded: $input.encoding_type.as_ref().is_some_and(|kind| kind.as_str() == "url"),
+        }
+    };
+}
+
+pub(super) use query;
+
+impl ListQuery<'_> {
+    /// A name as the response has it.
+    pub(super) fn encode(&self, name: &str) -> String {
+        match self.is_encoded {
+            true => utf8_percent_encode(name, NAMES).to_string(),
+            false => name.to_owned(),
+        }
+    }
+
+    /// The rows of a table after the marker. Of the marker's own key, only those after the id `last`,
+    /// and the current version, whose row has no id.
+    pub(super) fn walk<'a>(&self, store: &'a Store, table: Table, last: Option<&str>) -> Walk<'a> {
+        let all = table.in_bucket(self.bucket);
+        let whole = format!("{all}{}", self.prefix);
+        let fold =
+            self.delimiter.map(|text| Fold { behind: whole.len(), delimiter: text.to_owned() });
+        let after = format!("{all}{}", self.after);
+        let from = match fold.as_ref().and_then(|fold| fold.prefix_of(&after)) {
+            _ if self.after.is_empty() => String::new(),
+            // The marker is a common prefix, which stood for all keys under it.
+            Some(prefix) if prefix == after => behind_all(prefix).unwrap_or_default(),
+            _ if table == Table::Objects && last.is_some() => after,
+            _ => format!("{after}\0{}\0", last.unwrap_or("\u{10ffff}")),
+        };
+        store
+            .walk(whole)
+            .starting_at(from)
+            .folded(fold)
+            .page_size(self.limit.unsigned_abs() as usize + 1)
+    }
+
+    /// The object key or common prefix in a row's key.
+    pub(super) fn name<'a>(&self, key: &'a str) -> &'a str {
+        ObjectPath::of_row(key).key
+    }
+
+    pub(super) fn common(&self, key: &str) -> CommonPrefix {
+        CommonPrefix { prefix: Some(self.encode(self.name(key))) }
+    }
+}

@@ -1,0 +1,159 @@
+//! The one path of every S3 request: route, authenticate, normalize, validate, authorize, read, dispatch.
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use s3s::{S3Result, s3_error};
+
+use super::{
+    access,
+    context::Context,
+    dispatch::Dispatcher,
+    post::Success,
+    request::{
+        body::{Budget, RequestBody, in_time},
+        form::{Form, is_form},
+        head::Head,
+        members,
+        payload::Content,
+        post_policy,
+        routes::{BodyKind, Operation},
+    },
+    response::{access_log::Entry, keep_alive},
+    signing::{
+        authenticate::{authenticate, authenticate_form},
+        sigv4::ChunkVerifier,
+    },
+    xml_body,
+};
+use crate::{auth::principals::Principal, gateway::Gateway};
+
+const FORM_BUDGET_BYTES: usize = 512 << 20;
+/// A parsed document takes several times the size of its text.
+const XML_BUDGET_BYTES: usize = 32 << 20;
+
+pub(super) struct Pipeline {
+    pub(super) gateway: Gateway,
+    is_tls: bool,
+    dispatcher: Dispatcher,
+    forms: Budget,
+    documents: Budget,
+}
+
+impl Pipeline {
+    pub(super) fn new(gateway: Gateway, is_tls: bool) -> Self {
+        let (forms, documents) = (Budget::new(FORM_BUDGET_BYTES), Budget::new(XML_BUDGET_BYTES));
+        Self { dispatcher: Dispatcher::new(), gateway, is_tls, forms, documents }
+    }
+
+    pub(super) async fn serve(
+        &self,
+        head: Head,
+        body: &RequestBody,
+        entry: &mut Entry,
+    ) -> S3Result<Response> {
+        if is_form(&head) {
+            entry.operation = "PostObject";
+            return Box::pin(self.serve_form(head, body, entry)).await;
+        }
+        let operation = Operation::of(&head)?;
+        entry.operation = operation.name;
+        let (principal, verifier) = authenticate(&self.gateway, &head, operation).await?;
+        let context = self.admit(head, operation, principal, entry).await?;
+        self.execute(context, body.clone(), verifier).await
+    }
+
+    async fn serve_form(
+        &self,
+        post: Head,
+        body: &RequestBody,
+        entry: &mut Entry,
+    ) -> S3Result<Response> {
+        let form =
+            in_time(Form::read(post.header("content-type").unwrap_or_default(), body)).await?;
+        let put = form.to_put(&post)?;
+        entry.key.clone_from(&put.key);
+        let principal = authenticate_form(&self.gateway, &form).await?;
+        let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
+        let (success, operation) = (Success::of(&form, &put, self.is_tls)?, Operation::of(&put)?);
+        let context = self.admit(put, operation, principal, entry).await?;
+
+        let (min_bytes, max_bytes) = sizes.into_inner();
+        let _reserved = self.forms.reserve(body.length.unwrap_or(max_bytes).min(max_bytes)).await?;
+        let file = in_time(form.read_file(body, max_bytes)).await?;
+        if (file.len() as u64) < min_bytes {
+            return Err(s3_error!(
+                EntityTooSmall,
+                "the POST policy requires a file of at least {min_bytes} bytes"
+            ));
+        }
+        success.respond(self.execute(context, RequestBody::new(file.into()), None).await?)
+    }
+
+    async fn admit(
+        &self,
+        mut head: Head,
+        operation: &'static Operation,
+        principal: Principal,
+        entry: &mut Entry,
+    ) -> S3Result<Context> {
+        entry.principal = principal.access_key().map(str::to_owned);
+        head.normalize()?;
+        // An unknown subresource is not a call of the plain verb, in logs and metrics either.
+        members::check_parameters(&head, operation, entry.principal.is_none())
+            .inspect_err(|_| entry.operation = "Unknown")?;
+        members::check_headers(&head, operation)?;
+        let context = Context {
+            gateway: self.gateway.clone(),
+            head,
+            operation,
+            principal,
+            is_tls: self.is_tls,
+            document: None,
+            payload: None.into(),
+            additions: Arc::default(),
+        };
+        access::check(&context).await?;
+        Ok(context)
+    }
+
+    async fn execute(
+        &self,
+        mut context: Context,
+        body: RequestBody,
+        verifier: Option<ChunkVerifier>,
+    ) -> S3Result<Response> {
+        let Context { head, operation, .. } = &context;
+        if head.method.is_safe() {
+            return self.dispatcher.call(context).await;
+        }
+        let content = Content::new(head, operation, body, verifier)?;
+        match operation.body {
+            BodyKind::Data => {
+                context.payload = Some(content.into_payload()?).into();
+                self.dispatcher.call(context).await
+            }
+            BodyKind::Xml | BodyKind::XmlTree => {
+                let size = xml_body::expected_size(&content)?;
+                let _reserved = self.documents.reserve(size).await?;
+                context.document = in_time(xml_body::read(content, size)).await?;
+                self.dispatcher.call(context).await
+            }
+            BodyKind::None | BodyKind::Copied => {
+                if !in_time(content.is_empty()).await? {
+                    return Err(s3_error!(
+                        UnexpectedContent,
+                        "{} takes no request body",
+                        operation.name
+                    ));
+                }
+                let (dispatcher, additions) = (self.dispatcher.clone(), context.additions.clone());
+                keep_alive::respond(
+                    Box::pin(async move { dispatcher.call(context).await }),
+                    &additions,
+                )
+                .await
+            }
+        }
+    }
+}

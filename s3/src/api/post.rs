@@ -1,0 +1,76 @@
+//! The response to a POST upload, which its form chooses.
+
+use axum::response::Response;
+use http::{HeaderValue, StatusCode, header};
+use quick_xml::escape::partial_escape;
+use s3s::{S3Result, s3_error};
+use url::Url;
+
+use super::{
+    request::{
+        form::Form,
+        head::{Head, header_of},
+    },
+    response::additions::{XML_DECLARATION, escape_controls},
+};
+
+pub(super) struct Success {
+    bucket: String,
+    key: String,
+    location: String,
+    redirect: Option<Url>,
+    status: StatusCode,
+}
+
+impl Success {
+    /// Validates the choice before anything is stored.
+    pub(super) fn of(form: &Form, put: &Head, is_tls: bool) -> S3Result<Self> {
+        let redirect =
+            form.field("success_action_redirect").or(form.field("redirect")).map(Url::parse);
+        let redirect = redirect.transpose().map_err(|cause| {
+            s3_error!(InvalidArgument, "invalid success_action_redirect: {cause}")
+        })?;
+        let status = match form.field("success_action_status") {
+            _ if redirect.is_some() => StatusCode::SEE_OTHER,
+            Some("200") => StatusCode::OK,
+            Some("201") => StatusCode::CREATED,
+            _ => StatusCode::NO_CONTENT,
+        };
+        Ok(Self {
+            bucket: put.bucket.clone(),
+            key: put.key.clone(),
+            location: put.url(is_tls),
+            redirect,
+            status,
+        })
+    }
+
+    /// `response` is that of PutObject.
+    pub(super) fn respond(self, mut response: Response) -> S3Result<Response> {
+        let Self { bucket, key, mut location, redirect, status } = self;
+        let etag = response.headers().get(header::ETAG).and_then(|etag| etag.to_str().ok());
+        let etag = etag.unwrap_or_default().to_owned();
+        if let Some(mut url) = redirect {
+            url.query_pairs_mut().extend_pairs([
+                ("bucket", &bucket),
+                ("key", &key),
+                ("etag", &etag),
+            ]);
+            location = url.into();
+        }
+        if status == StatusCode::CREATED {
+            let fields =
+                [("Location", &location), ("Bucket", &bucket), ("Key", &key), ("ETag", &etag)];
+            let fields =
+                fields.map(|(name, text)| format!("<{name}>{}</{name}>", partial_escape(text)));
+            let xml = format!("{XML_DECLARATION}<PostResponse>{}</PostResponse>", fields.concat());
+            *response.body_mut() = escape_controls(xml.into()).into();
+            response
+                .headers_mut()
+                .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+        }
+        response.headers_mut().extend([header_of("location", &location)?]);
+        *response.status_mut() = status;
+        Ok(response)
+    }
+}

@@ -1,0 +1,67 @@
+//! The routes of the S3 port that are not S3: health checks, metrics, and those that MinIO's tools call.
+//!
+//! Buckets with these names stay usable: a signed request is never a health check.
+
+use axum::{
+    Json,
+    response::{IntoResponse, Response},
+};
+use dulse_shared::net::metrics::Metrics;
+use http::StatusCode;
+
+use super::request::head::Head;
+use crate::{error::Error, gateway::Gateway, metadata::buckets};
+
+const MINIO_APIS: [&str; 4] =
+    ["/minio/admin/", "/minio/kms/", "/minio/metrics/", "/minio/v2/metrics/"];
+
+/// None if the request is for S3.
+pub(super) async fn respond(
+    gateway: &Gateway,
+    metrics: Option<&Metrics>,
+    head: &Head,
+) -> Option<Response> {
+    let path = Some(head.uri.path()).filter(|_| !head.is_virtual_hosted)?;
+    if MINIO_APIS.iter().any(|prefix| path.starts_with(prefix))
+        && buckets::find(gateway.store(), "minio").await == Err(Error::NoSuchBucket)
+    {
+        return Some(not_implemented(
+            "this server is dulse, which does not implement MinIO's admin API: use `dulse status`, \
+             `dulse s3 keys` or /metrics",
+        ));
+    }
+    if !head.method.is_safe() || head.is_presigned() || head.headers.contains_key("authorization") {
+        return None;
+    }
+    let has_query = head.uri.query().is_some();
+    match path {
+        "/healthz" | "/readyz" | "/metrics" if has_query => None,
+        "/minio/health/cluster" if head.query.get("maintenance") == Some("true") => Some(
+            not_implemented("the maintenance check is not implemented: use `dulse wait --healthy`"),
+        ),
+        "/healthz" | "/minio/health/live" => Some(StatusCode::OK.into_response()),
+        "/readyz"
+        | "/minio/health/ready"
+        | "/minio/health/cluster"
+        | "/minio/health/cluster/read" => Some(readiness(gateway).await),
+        "/metrics" => metrics.map(Metrics::response),
+        _ => None,
+    }
+}
+
+async fn readiness(gateway: &Gateway) -> Response {
+    match gateway.store().catalog().get(&[]).await {
+        Ok(_) => StatusCode::OK.into_response(),
+        Err(cause) => {
+            tracing::warn!("the S3 readiness check failed: {cause}");
+            StatusCode::SERVICE_UNAVAILABLE.into_response()
+        }
+    }
+}
+
+/// In the JSON that `mc admin` prints.
+fn not_implemented(message: &str) -> Response {
+    tracing::info!("refused a MinIO request: {message}");
+    let body = serde_json::json!({ "Code": "NotImplemented", "Message": message });
+    (StatusCode::NOT_IMPLEMENTED, Json(body)).into_response()
+}

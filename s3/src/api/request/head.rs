@@ -1,0 +1,200 @@
+//! The head of a request: its target in either addressing style, its query and its headers.
+
+use std::borrow::Cow;
+
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use percent_encoding::{percent_decode_str, utf8_percent_encode};
+use s3s::{S3Result, s3_error};
+
+use super::query::{PATH, Query};
+
+const MAX_KEY_BYTES: usize = 1_024;
+const MAX_PARAMETERS: usize = 1_200;
+pub(crate) const METADATA_PREFIX: &str = "x-amz-meta-";
+
+/// Query parameters and form fields that only carry a signature, in lower case.
+pub(crate) const SIGNATURE_FIELDS: [&str; 8] = [
+    "awsaccesskeyid",
+    "signature",
+    "x-amz-algorithm",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-expires",
+    "x-amz-signature",
+    "x-amz-signedheaders",
+];
+
+#[derive(Clone, Debug)]
+pub(crate) struct Head {
+    pub(crate) method: Method,
+    /// As it was sent.
+    pub(crate) uri: Uri,
+    /// Empty if the target is the service.
+    pub(crate) bucket: String,
+    /// Empty unless the target is an object.
+    pub(crate) key: String,
+    pub(crate) is_virtual_hosted: bool,
+    pub(crate) query: Query,
+    pub(crate) headers: HeaderMap,
+}
+
+impl Head {
+    pub(crate) fn parse(parts: http::request::Parts, domains: &[String]) -> S3Result<Self> {
+        let http::request::Parts { method, uri, headers, .. } = parts;
+        let invalid = || s3_error!(InvalidURI, "the path and query must be percent-encoded UTF-8");
+        let path = percent_decode_str(uri.path()).decode_utf8().map_err(|_| invalid())?;
+        let path = path.strip_prefix('/').ok_or_else(invalid)?;
+        let query = Query::parse(uri.query().unwrap_or_default()).ok_or_else(invalid)?;
+        if query.0.len() > MAX_PARAMETERS {
+            return Err(s3_error!(
+                InvalidURI,
+                "a query can have at most {MAX_PARAMETERS} parameters"
+            ));
+        }
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let hosted = host.and_then(|host| bucket_in_host(host, domains));
+        let (bucket, key) = match &hosted {
+            Some(bucket) => (&**bucket, path),
+            None => path.split_once('/').unwrap_or((path, "")),
+        };
+        if hosted.is_some() || !path.is_empty() {
+            check_bucket_name(bucket).map_err(|cause| s3_error!(InvalidBucketName, "{cause}"))?;
+        }
+        check_key(key)?;
+        let (bucket, key) = (bucket.to_owned(), key.to_owned());
+        Ok(Self { method, uri, bucket, key, is_virtual_hosted: hosted.is_some(), query, headers })
+    }
+
+    /// The first value of a header. An empty one counts as absent.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        let value = self.headers.get(name).filter(|value| !value.is_empty())?;
+        std::str::from_utf8(value.as_bytes()).ok()
+    }
+
+    pub(crate) fn is_presigned(&self) -> bool {
+        self.query.has("X-Amz-Signature") || self.query.has("Signature")
+    }
+
+    /// The URL of the target, as the client addresses it.
+    pub(crate) fn url(&self, is_tls: bool) -> String {
+        let is_tls = is_tls || self.header("x-forwarded-proto") == Some("https");
+        let scheme = if is_tls { "https" } else { "http" };
+        let host = self.header("host").unwrap_or_default();
+        let key = utf8_percent_encode(&self.key, PATH);
+        match self.is_virtual_hosted {
+            true => format!("{scheme}://{host}/{key}"),
+            false => format!("{scheme}://{host}/{}/{key}", self.bucket),
+        }
+    }
+
+    /// Gives every header one UTF-8 value, and moves the headers in the query among them.
+    pub(crate) fn normalize(&mut self) -> S3Result<()> {
+        let is_utf8 = |value: &HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
+        if self.headers.len() != self.headers.keys_len() || !self.headers.values().all(is_utf8) {
+            self.headers = combined(&self.headers)?;
+        }
+        for (name, value) in combined(&self.headers_in_query()?)?.iter() {
+            // The JavaScript SDK presigns the checksum of an empty body, whatever will be uploaded.
+            if is_checksum(name.as_str()) {
+                continue;
+            }
+            if self.headers.insert(name, value.clone()).is_some_and(|other| other != value) {
+                return Err(s3_error!(
+                    InvalidRequest,
+                    "{name} differs in the query and the headers"
+                ));
+            }
+        }
+        let is_v2 = self.query.has("Signature");
+        self.query.0.retain(|(name, _)| {
+            let name = name.to_ascii_lowercase();
+            let is_signature = SIGNATURE_FIELDS.contains(&&*name) || (is_v2 && name == "expires");
+            !is_signature && !is_header(&name, is_v2)
+        });
+        Ok(())
+    }
+
+    /// The headers that presigning has moved into the query.
+    pub(crate) fn headers_in_query(&self) -> S3Result<HeaderMap> {
+        let (mut headers, is_v2) = (HeaderMap::new(), self.query.has("Signature"));
+        for (name, value) in self.query.pairs() {
+            if is_header(&name.to_ascii_lowercase(), is_v2) {
+                let (name, value) = header_of(name, value)?;
+                headers.append(name, value);
+            }
+        }
+        Ok(headers)
+    }
+}
+
+fn is_header(parameter: &str, is_v2: bool) -> bool {
+    match parameter {
+        "content-type" | "content-md5" => is_v2,
+        _ => parameter.starts_with("x-amz-") && !SIGNATURE_FIELDS.contains(&parameter),
+    }
+}
+
+fn is_checksum(name: &str) -> bool {
+    let suffix = name.strip_prefix("x-amz-checksum-");
+    name == "x-amz-sdk-checksum-algorithm"
+        || suffix.is_some_and(|suffix| !["algorithm", "mode", "type"].contains(&suffix))
+}
+
+pub(crate) fn header_of(name: &str, value: &str) -> S3Result<(HeaderName, HeaderValue)> {
+    let header =
+        HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value.trim_ascii()).ok());
+    header.ok_or_else(|| {
+        s3_error!(
+            InvalidArgument,
+            "{name:?} or its value has a character that a header cannot hold"
+        )
+    })
+}
+
+fn combined(headers: &HeaderMap) -> S3Result<HeaderMap> {
+    let combine = |name: &HeaderName| {
+        let mut values: Vec<_> =
+            headers.get_all(name).iter().map(|it| text_of(it.as_bytes())).collect();
+        if !name.as_str().starts_with(METADATA_PREFIX) {
+            values.dedup();
+        }
+        header_of(name.as_str(), &values.join(","))
+    };
+    headers.keys().map(combine).collect()
+}
+
+/// UTF-8, or else Latin-1, in which Node.js and browsers send headers.
+pub(crate) fn text_of(bytes: &[u8]) -> Cow<'_, str> {
+    std::str::from_utf8(bytes)
+        .map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed)
+}
+
+/// What precedes the longest matching domain. `s3.DOMAIN` is an endpoint: no bucket name is that short.
+fn bucket_in_host(host: &str, domains: &[String]) -> Option<String> {
+    let host = host.split(':').next()?.trim_end_matches('.').to_ascii_lowercase();
+    if domains.contains(&host) {
+        return None;
+    }
+    let buckets = domains.iter().filter_map(|domain| host.strip_suffix(domain)?.strip_suffix('.'));
+    buckets.min_by_key(|bucket| bucket.len()).filter(|bucket| bucket.len() > 2).map(str::to_owned)
+}
+
+/// Checks S3's rules for the name of a bucket.
+pub fn check_bucket_name(name: &str) -> Result<(), String> {
+    match s3s::path::check_bucket_name(name) {
+        true => Ok(()),
+        false => Err(format!(
+            "invalid bucket name {name:?}: use 3 to 63 lowercase letters, digits, dots and hyphens, \
+             as in a host name"
+        )),
+    }
+}
+
+pub(crate) fn check_key(key: &str) -> S3Result<()> {
+    match key.len() {
+        0..=MAX_KEY_BYTES => Ok(()),
+        len => {
+            Err(s3_error!(KeyTooLongError, "the key has {len} bytes; the limit is {MAX_KEY_BYTES}"))
+        }
+    }
+}

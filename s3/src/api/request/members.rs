@@ -1,0 +1,221 @@
+//! Refuses every header and query parameter that an operation would ignore, unless it is harmless.
+//!
+//! `docs/s3.md` lists the harmless ones.
+
+use s3s::{S3Error, S3Result, s3_error};
+
+use super::{
+    head::{Head, METADATA_PREFIX},
+    routes::{Access, BodyKind, CHECKSUMS, Operation},
+};
+
+/// Honoured for every operation.
+const COMMON_HEADERS: &[&str] = &[
+    "x-amz-content-sha256",
+    "x-amz-date",
+    "x-amz-decoded-content-length",
+    "x-amz-expected-bucket-owner",
+    "x-amz-sdk-checksum-algorithm",
+    "x-amz-trailer",
+];
+
+const HARMLESS_HEADERS: &[&str] = &[
+    "x-amz-api-version",
+    "x-amz-bucket-object-lock-token",
+    "x-amz-cf-id",
+    "x-amz-object-annotation-directive",
+    "x-amz-optional-object-attributes",
+    "x-amz-request-payer",
+    "x-amz-security-token",
+    "x-amz-storage-class",
+    "x-amz-te",
+    "x-amz-user-agent",
+];
+
+/// Clients repeat these, and metadata, with requests for which S3 does not define them.
+const REPEATED_HEADERS: &[&str] = &[
+    "x-amz-acl",
+    "x-amz-checksum-algorithm",
+    "x-amz-checksum-mode",
+    "x-amz-checksum-type",
+    "x-amz-metadata-directive",
+    "x-amz-tagging",
+    "x-amz-tagging-directive",
+    "x-amz-website-redirect-location",
+];
+const REPEATED_PARAMETERS: &[&str] =
+    &["delimiter", "encoding-type", "fetch-owner", "max-keys", "metadata", "prefix"];
+
+/// Standard headers that change the meaning of a write.
+const WRITE_MODIFIERS: &[&str] =
+    &["content-range", "if-match", "if-none-match", "if-unmodified-since"];
+
+/// Of S3, MinIO and Ceph. Others are recognized by having no value.
+const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
+    "abac",
+    "accelerate",
+    "analytics",
+    "annotation",
+    "append",
+    "default-storage-class",
+    "encryption",
+    "events",
+    "intelligent-tiering",
+    "inventory",
+    "lambdaArn",
+    "logging",
+    "max-directory-buckets",
+    "metadataConfiguration",
+    "metadataTable",
+    "metrics",
+    "notification",
+    "ownershipControls",
+    "part",
+    "publicAccessBlock",
+    "renameObject",
+    "replication",
+    "requestPayment",
+    "restore",
+    "select",
+    "torrent",
+    "website",
+];
+
+const STORAGE_CLASSES: &[&str] = &[
+    "STANDARD",
+    "REDUCED_REDUNDANCY",
+    "STANDARD_IA",
+    "ONEZONE_IA",
+    "INTELLIGENT_TIERING",
+    "GLACIER",
+    "GLACIER_IR",
+    "DEEP_ARCHIVE",
+];
+
+pub(crate) fn check_parameters(
+    head: &Head,
+    operation: &Operation,
+    is_anonymous: bool,
+) -> S3Result<()> {
+    for (index, (name, value)) in head.query.pairs().enumerate() {
+        if !operation.takes_parameter(name) {
+            let is_public_link = is_anonymous && operation.access == Access::ObjectAcl;
+            if !is_harmless_parameter(head, name, value, is_public_link) {
+                let method = &head.method;
+                return Err(s3_error!(
+                    NotImplemented,
+                    "{method} with the parameter {name:?} is not implemented"
+                ));
+            }
+        } else if head.query.pairs().take(index).any(|(earlier, _)| earlier == name) {
+            return Err(s3_error!(InvalidRequest, "the parameter {name} is given twice"));
+        } else if !value.is_empty() {
+            check_value(name, value)?;
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn check_headers(head: &Head, operation: &Operation) -> S3Result<()> {
+    for name in head.headers.keys().map(http::HeaderName::as_str) {
+        let is_relevant = name.starts_with("x-amz-")
+            || name.starts_with("x-minio-")
+            || (!head.method.is_safe() && WRITE_MODIFIERS.contains(&name));
+        if is_relevant && let Some(value) = head.header(name) {
+            check_header(operation, name, value)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_harmless_parameter(head: &Head, name: &str, value: &str, is_public_link: bool) -> bool {
+    if name.starts_with("x-") || name.starts_with("X-") {
+        return value != "ListDirectoryBuckets";
+    }
+    // A misspelled `versionid` must not select the current version.
+    let is_meant = |known: &&str| known.eq_ignore_ascii_case(name);
+    if !head.method.is_safe()
+        || UNIMPLEMENTED_SUBRESOURCES.iter().any(is_meant)
+        || Operation::all().any(|operation| is_meant(&operation.subresource))
+    {
+        return (name, value) == ("list-type", "1") && head.method.is_safe();
+    }
+    if Operation::all().flat_map(|operation| operation.parameters).any(is_meant) {
+        return value.is_empty() || REPEATED_PARAMETERS.contains(&name);
+    }
+    // What remains defeats caches or tracks visitors, unless it looks like a subresource.
+    is_public_link || !value.is_empty() || !name.starts_with(char::is_alphabetic)
+}
+
+fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> {
+    // A switch that is off asks for nothing.
+    let is_off = value.eq_ignore_ascii_case("false");
+    let is_accepted = match name {
+        METADATA_PREFIX => {
+            return Err(s3_error!(InvalidArgument, "a metadata name must not be empty"));
+        }
+        "x-amz-meta-snowball-auto-extract" | "x-amz-server-side-encryption-bucket-key-enabled" => {
+            is_off
+        }
+        "x-amz-bucket-namespace" => value == "global",
+        "x-amz-object-ownership" => value == "BucketOwnerPreferred",
+        _ if name.starts_with("x-minio-") => is_off,
+        _ => {
+            operation.takes_header(name)
+                || name.starts_with(METADATA_PREFIX)
+                || (!matches!(operation.body, BodyKind::None | BodyKind::Copied)
+                    && CHECKSUMS.contains(&name))
+                || [COMMON_HEADERS, HARMLESS_HEADERS, REPEATED_HEADERS]
+                    .iter()
+                    .any(|names| names.contains(&name))
+        }
+    };
+    if is_accepted { check_value(name, value) } else { Err(unimplemented_header(operation, name)) }
+}
+
+/// The value is left out: it may be an encryption key.
+fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
+    let advice = match name {
+        "x-amz-meta-snowball-auto-extract" => "upload the archive's files one by one",
+        "x-amz-object-ownership" => "only BucketOwnerPreferred is available",
+        _ if name.contains("server-side-encryption") => "server-side encryption is not available",
+        _ if name.starts_with("x-amz-grant-") => "use a canned ACL",
+        _ if name.starts_with("x-amz-checksum-") => "use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256",
+        _ => "omit it",
+    };
+    s3_error!(NotImplemented, "{} with {name} is not implemented: {advice}", operation.name)
+}
+
+/// `s3s` accepts any text for an enumeration, and ignores what follows a number.
+fn check_value(name: &str, value: &str) -> S3Result<()> {
+    let allowed: &[&str] = match name {
+        "encoding-type" => &["url"],
+        "metadata" => &["true", "false"],
+        "x-amz-checksum-mode" if !value.eq_ignore_ascii_case("enabled") => &["ENABLED"],
+        "x-amz-checksum-type" => &["COMPOSITE", "FULL_OBJECT"],
+        "x-amz-metadata-directive" | "x-amz-tagging-directive" => &["COPY", "REPLACE"],
+        "x-amz-transition-default-minimum-object-size" => {
+            &["all_storage_classes_128K", "varies_by_storage_class"]
+        }
+        "x-amz-storage-class" if !STORAGE_CLASSES.contains(&value) => {
+            return Err(s3_error!(
+                InvalidStorageClass,
+                "invalid storage class {value:?}: use STANDARD"
+            ));
+        }
+        "x-amz-max-parts" | "x-amz-mp-object-size" | "x-amz-part-number-marker"
+            if value.parse::<u64>().is_err() =>
+        {
+            &["a non-negative integer"]
+        }
+        _ => return Ok(()),
+    };
+    match allowed.contains(&value) {
+        true => Ok(()),
+        false => Err(s3_error!(
+            InvalidArgument,
+            "{name} must be {}, not {value:?}",
+            allowed.join(" or ")
+        )),
+    }
+}

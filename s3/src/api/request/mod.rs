@@ -1,0 +1,11 @@
+//! Turns what a client sent into one normalized request, whether it used headers, a query or a form.
+
+pub(super) mod body;
+pub(super) mod chunked;
+pub(super) mod form;
+pub(super) mod head;
+pub(super) mod members;
+pub(super) mod payload;
+pub(super) mod post_policy;
+pub(super) mod query;
+pub(super) mod routes;

@@ -1,0 +1,238 @@
+//! The content of a body: without framing, and with everything that the request declares about it.
+
+use std::sync::Arc;
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use s3s::{S3Result, s3_error};
+use sha2::{Digest, Sha256};
+
+use super::{
+    body::RequestBody,
+    chunked::{Decoder, Trailer},
+    head::Head,
+    routes::Operation,
+};
+use crate::{
+    api::{
+        checksums::parse_algorithm,
+        errors::bad_request,
+        signing::sigv4::{CONTENT_SHA256, ChunkVerifier, UNSIGNED_PAYLOAD},
+    },
+    data::{
+        checksums::{self, ALGORITHMS, Hasher},
+        ingest::Payload,
+    },
+    metadata::rows::Checksums,
+};
+
+/// The most that one request uploads or copies.
+pub(crate) const MAX_BODY_BYTES: u64 = 5 << 30;
+const CHECKSUM_PREFIX: &str = "x-amz-checksum-";
+
+pub(crate) struct Content {
+    pub(crate) size: Option<u64>,
+    md5: Option<String>,
+    checksums: Checksums,
+    /// Further checksums to compute.
+    algorithms: Vec<String>,
+    reader: Reader,
+}
+
+struct Reader {
+    body: RequestBody,
+    pending: Bytes,
+    decoder: Option<Decoder>,
+    /// With the expected digest.
+    sha256: Option<(Sha256, String)>,
+    /// The algorithms of `x-amz-trailer`, and their values once the body was read.
+    announced: Vec<String>,
+    trailing: Arc<Mutex<Checksums>>,
+}
+
+impl Content {
+    pub(crate) fn new(
+        head: &Head,
+        operation: &Operation,
+        body: RequestBody,
+        verifier: Option<ChunkVerifier>,
+    ) -> S3Result<Self> {
+        let md5 = head.header("content-md5").map(str::to_owned);
+        if md5.as_ref().is_some_and(|md5| !BASE64.decode(md5).is_ok_and(|md5| md5.len() == 16)) {
+            return Err(s3_error!(
+                InvalidDigest,
+                "Content-MD5 must be a base64-encoded 16-byte digest"
+            ));
+        }
+        let of_body = |name: &str| head.header(name).filter(|_| !operation.takes_header(name));
+        let checksum = |algorithm: &str| {
+            let value = of_body(&format!("{CHECKSUM_PREFIX}{}", algorithm.to_ascii_lowercase()))?;
+            Some((algorithm.to_owned(), value.to_owned()))
+        };
+        let checksums: Checksums = ALGORITHMS.into_iter().filter_map(checksum).collect();
+        let reader = Reader::new(head, body, verifier)?;
+        let named = ["x-amz-sdk-checksum-algorithm", "x-amz-checksum-algorithm"];
+        let mut algorithms = named
+            .into_iter()
+            .filter_map(of_body)
+            .map(parse_algorithm)
+            .collect::<S3Result<Vec<_>>>()?;
+        algorithms.extend(reader.announced.iter().cloned());
+        let size = match reader.decoder {
+            Some(_) => {
+                head.header("x-amz-decoded-content-length").and_then(|size| size.parse().ok())
+            }
+            None => reader.body.length,
+        };
+        Ok(Self { size, md5, checksums, algorithms, reader })
+    }
+
+    /// For an upload, which verifies the length and checksums as it stores the data.
+    pub(crate) fn into_payload(self) -> S3Result<Payload> {
+        let Self { size, md5, checksums, algorithms, reader } = self;
+        let size = size.ok_or_else(|| {
+            s3_error!(
+                MissingContentLength,
+                "an upload requires Content-Length, or x-amz-decoded-content-length if it is \
+                 aws-chunked: use a multipart upload for a stream of unknown length"
+            )
+        })?;
+        if size > MAX_BODY_BYTES {
+            return Err(s3_error!(
+                EntityTooLarge,
+                "the body exceeds 5 GiB: use a multipart upload"
+            ));
+        }
+        let trailing = reader.trailing.clone();
+        let body = stream::try_unfold(reader, |mut reader| async move {
+            let next = reader.next().await.map_err(|error| reader.body.fail(error))?;
+            Ok(next.map(|data| (data, reader)))
+        });
+        Ok(Payload {
+            body: body.boxed(),
+            size,
+            md5,
+            checksums,
+            algorithms,
+            trailer: Some(Box::new(move || Ok(trailing.lock().clone()))),
+            on_version: None,
+        })
+    }
+
+    pub(crate) async fn is_empty(mut self) -> S3Result<bool> {
+        Ok(self.reader.body.length == Some(0) || self.reader.next().await?.is_none())
+    }
+
+    /// The verified content; none if it is longer than `limit`.
+    pub(crate) async fn read(mut self, limit: u64) -> S3Result<Option<Vec<u8>>> {
+        let mut content = Vec::new();
+        while let Some(data) = self.reader.next().await? {
+            if (content.len() + data.len()) as u64 > limit {
+                return Ok(None);
+            }
+            content.extend_from_slice(&data);
+        }
+        if self.size.is_some_and(|size| size != content.len() as u64) {
+            return Err(s3_error!(IncompleteBody, "the body is shorter than its declared length"));
+        }
+        if let Some(md5) = &self.md5 {
+            checksums::verify_one("Content-MD5", md5, &BASE64.encode(md5::Md5::digest(&content)))?;
+        }
+        for expected in [&self.checksums, &*self.reader.trailing.lock()] {
+            let mut hasher = Hasher::new(|name| expected.contains_key(name));
+            hasher.update(&content);
+            checksums::verify(expected, &hasher.finish())?;
+        }
+        Ok(Some(content))
+    }
+}
+
+impl Reader {
+    fn new(head: &Head, body: RequestBody, verifier: Option<ChunkVerifier>) -> S3Result<Self> {
+        // Alone, the encoding may just be copied from another store's metadata.
+        let is_framed =
+            head.header("content-encoding").is_some_and(|it| it.contains("aws-chunked"))
+                && head
+                    .header("x-amz-decoded-content-length")
+                    .or(head.header("x-amz-trailer"))
+                    .is_some();
+        let (mut decoder, mut sha256) = (is_framed.then(|| Decoder::new(None)), None);
+        match head.header(CONTENT_SHA256).unwrap_or(UNSIGNED_PAYLOAD) {
+            UNSIGNED_PAYLOAD => {}
+            "STREAMING-UNSIGNED-PAYLOAD-TRAILER" => decoder = Some(Decoder::new(None)),
+            "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" | "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER" => {
+                decoder = Some(Decoder::new(verifier));
+            }
+            hash if hash.len() == 64 => sha256 = Some((Sha256::new(), hash.to_ascii_lowercase())),
+            other => {
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "{CONTENT_SHA256} must be a hexadecimal SHA-256 digest, {UNSIGNED_PAYLOAD} or a \
+                     SigV4 streaming mode, not {other:?}"
+                ));
+            }
+        }
+        let announced = head.header("x-amz-trailer").into_iter().flat_map(|names| names.split(','));
+        let announced = announced.map(trailer_algorithm).collect::<S3Result<_>>()?;
+        Ok(Self {
+            body,
+            pending: Bytes::new(),
+            decoder,
+            sha256,
+            announced,
+            trailing: Arc::default(),
+        })
+    }
+
+    async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        loop {
+            if let Some(decoder) = &mut self.decoder
+                && let Some(data) = decoder.next(&mut self.pending)?
+            {
+                return Ok(Some(data));
+            }
+            let Some(received) = self.body.next().await? else {
+                return self.finish().map(|()| None);
+            };
+            if let Some((digest, _)) = &mut self.sha256 {
+                digest.update(&received);
+            }
+            if self.decoder.is_none() {
+                return Ok(Some(received));
+            }
+            self.pending = received;
+        }
+    }
+
+    fn finish(&mut self) -> S3Result<()> {
+        if let Some((digest, expected)) = self.sha256.take() {
+            let computed = format!("{:x}", digest.finalize());
+            if computed != expected {
+                let message =
+                    format!("{CONTENT_SHA256} mismatch: expected {expected}, computed {computed}");
+                return Err(bad_request("XAmzContentSHA256Mismatch", message));
+            }
+        }
+        let mut trailing = self.trailing.lock();
+        for (name, value) in self.decoder.take().map_or(Ok(Trailer::new()), Decoder::finish)? {
+            trailing.insert(trailer_algorithm(&name)?, value);
+        }
+        match self.announced.iter().find(|algorithm| !trailing.contains_key(*algorithm)) {
+            Some(algorithm) => {
+                Err(s3_error!(IncompleteBody, "the trailing {algorithm} checksum is missing"))
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+fn trailer_algorithm(name: &str) -> S3Result<String> {
+    match name.trim().to_ascii_lowercase().strip_prefix(CHECKSUM_PREFIX) {
+        Some(algorithm) => parse_algorithm(algorithm),
+        None => {
+            Err(s3_error!(InvalidRequest, "a trailing header must be a checksum, not {name:?}"))
+        }
+    }
+}

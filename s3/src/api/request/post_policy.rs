@@ -1,0 +1,139 @@
+//! Checks a POST upload's fields against its policy. Pure.
+
+use std::{collections::BTreeSet, ops::RangeInclusive};
+
+use s3s::{
+    S3Result,
+    post_policy::{PostPolicy, PostPolicyCondition},
+    s3_error,
+};
+
+use super::form::{Form, MAX_FILE_BYTES};
+
+/// Fields that need no condition.
+const EXEMPT: [&str; 5] = ["awsaccesskeyid", "policy", "signature", "submit", "x-amz-signature"];
+
+/// Returns the sizes that the file may have.
+pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeInclusive<u64>> {
+    let mut sizes = 0..=MAX_FILE_BYTES;
+    let Some(policy) = form.field("policy") else { return Ok(sizes) };
+    let policy = PostPolicy::from_base64(&policy.replace(['\r', '\n'], ""));
+    let policy =
+        policy.map_err(|cause| s3_error!(InvalidPolicyDocument, "invalid POST policy: {cause}"))?;
+    if time::OffsetDateTime::from(policy.expiration).unix_timestamp() <= now_secs.cast_signed() {
+        return Err(s3_error!(AccessDenied, "the POST policy has expired"));
+    }
+    let value_of = |name: &str| match name {
+        "bucket" => Ok(bucket.to_owned()),
+        _ => form.expand(form.field(name).unwrap_or_default()),
+    };
+    let mut covered = BTreeSet::from(EXEMPT);
+    for condition in &policy.conditions {
+        let (field, holds, relation, operand) = match condition {
+            // Some SDKs put `${filename}` into the condition too.
+            PostPolicyCondition::Eq { field, value } => {
+                (field, value_of(field)? == form.expand(value)?, "eq", value)
+            }
+            PostPolicyCondition::StartsWith { field, prefix } => {
+                let value = value_of(field)?;
+                // Browsers take the last of several content types.
+                let holds = match &**field {
+                    "content-type" => value.split(',').all(|it| it.trim().starts_with(prefix)),
+                    _ => value.starts_with(prefix),
+                };
+                (field, holds, "starts-with", prefix)
+            }
+            PostPolicyCondition::ContentLengthRange { min, max } => {
+                sizes = *min.max(sizes.start())..=*max.min(sizes.end());
+                continue;
+            }
+        };
+        if !holds {
+            // In AWS's words, which clients look for.
+            let condition = [relation, &format!("${field}"), operand];
+            return Err(s3_error!(AccessDenied, "Policy Condition failed: {condition:?}"));
+        }
+        covered.insert(field);
+    }
+    match form
+        .fields
+        .keys()
+        .find(|name| !covered.contains(&***name) && !name.starts_with("x-ignore-"))
+    {
+        Some(name) => {
+            Err(s3_error!(AccessDenied, "the POST policy has no condition for the field {name:?}"))
+        }
+        None => Ok(sizes),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+    use bytes::Bytes;
+    use futures_util::FutureExt;
+    use proptest::{collection::vec, prelude::*, sample::Index};
+
+    use super::*;
+    use crate::api::request::{body::RequestBody, head::Head};
+
+    const POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[
+        ["starts-with","$key","up/"],{"acl":"private"},["starts-with","$tagging",""],["content-length-range",0,30]]}"#;
+
+    fn body(policy: &[u8], name: &str, file: &[u8]) -> Vec<u8> {
+        let part = |name: &str| {
+            format!("--boundary\r\nContent-Disposition: form-data; name={name}\r\n\r\n")
+        };
+        let tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+        let fields = [
+            ("key", "up/${filename}"),
+            ("\"acl\"", "private"),
+            ("tagging", tags),
+            ("policy", &BASE64.encode(policy)),
+        ];
+        let fields = fields.map(|(name, value)| part(name) + value + "\r\n").concat();
+        let start = fields + &part(&format!("file; filename=\"{name}\""));
+        [start.as_bytes(), file, b"\r\n--boundary--\r\n"].concat()
+    }
+
+    fn accept(body: Vec<u8>) -> S3Result<(Form, Head, Bytes)> {
+        let post = http::Request::post("/bucket").body(()).unwrap().into_parts().0;
+        let body = RequestBody::new(body.into());
+        let form =
+            Form::read("multipart/form-data; boundary=boundary", &body).now_or_never().unwrap()?;
+        let put = form.to_put(&Head::parse(post, &[])?)?;
+        let file =
+            form.read_file(&body, *check(&form, "bucket", 0)?.end()).now_or_never().unwrap()?;
+        Ok((form, put, file))
+    }
+
+    proptest! {
+        #[test]
+        fn fuzz_post_forms(
+            name in "[a-zé .%+]{1,8}",
+            file in vec(any::<u8>(), 0..30),
+            edits in vec((any::<Index>(), 0..9_usize, prop_oneof![vec(any::<u8>(), 0..4), "[-\r\n\";=a9<>${}]{0,9}".prop_map(String::into_bytes)]), 1..3),
+        ) {
+            let valid = body(POLICY.as_bytes(), &name, &file);
+            let (_, put, read) = accept(valid.clone()).unwrap();
+            prop_assert_eq!((put.key, &read[..]), (format!("up/{name}"), &file[..]));
+            let mutate = |mut bytes: Vec<u8>| {
+                for (at, len, junk) in edits.clone() {
+                    let at = at.index(bytes.len());
+                    bytes.splice(at..bytes.len().min(at + len), junk);
+                }
+                bytes
+            };
+            for body in [mutate(valid), body(&mutate(POLICY.into()), &name, &file)] {
+                match accept(body) {
+                    Ok((form, put, read)) if form.field("policy") == Some(&BASE64.encode(POLICY)) => {
+                        prop_assert!(put.key.starts_with("up/") && read.len() <= 30);
+                        prop_assert_eq!(put.header("x-amz-acl"), Some("private"));
+                    }
+                    Ok(_) => {}
+                    Err(error) => prop_assert!(error.status_code().unwrap().is_client_error()),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The access log: one JSON line per request. A thread writes it, so that a slow disk delays no request.
+
+use std::{
+    fs::OpenOptions,
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::Path,
+    sync::mpsc::{Receiver, SyncSender, sync_channel},
+};
+
+use prometheus_client::metrics::counter::Counter;
+use serde::Serialize;
+
+/// Lines that may wait; more are dropped and counted.
+const QUEUE_LINES: usize = 16_384;
+const LINES_PER_WRITE: usize = 256;
+
+/// Nothing here comes from a query or a header, where signatures and keys are.
+#[derive(Default, Serialize)]
+pub(crate) struct Entry {
+    pub(crate) time: String,
+    pub(crate) request_id: String,
+    pub(crate) remote: Option<std::net::IpAddr>,
+    /// The authenticated access key.
+    pub(crate) principal: Option<String>,
+    pub(crate) operation: &'static str,
+    pub(crate) bucket: String,
+    pub(crate) key: String,
+    pub(crate) status: u16,
+    pub(crate) error: Option<String>,
+    pub(crate) bytes_received: u64,
+    pub(crate) bytes_sent: u64,
+    pub(crate) latency_ms: f64,
+}
+
+/// Where a port logs its requests.
+pub struct AccessLog {
+    lines: SyncSender<String>,
+    pub(crate) dropped: Counter,
+}
+
+impl AccessLog {
+    /// Appends to a file, or for `-` to standard output.
+    pub fn open(path: &Path) -> io::Result<Self> {
+        let output: Box<dyn Write + Send> = match path.to_str() {
+            Some("-") => Box::new(io::stdout()),
+            _ => Box::new(OpenOptions::new().create(true).append(true).mode(0o640).open(path)?),
+        };
+        let ((lines, queue), dropped) = (sync_channel(QUEUE_LINES), Counter::default());
+        let log = Self { lines, dropped: dropped.clone() };
+        let thread = std::thread::Builder::new().name("access-log".to_owned());
+        thread.spawn(move || write_lines(&queue, output, &dropped))?;
+        Ok(log)
+    }
+
+    pub(crate) fn write(&self, entry: &Entry) {
+        let is_queued =
+            serde_json::to_string(entry).is_ok_and(|line| self.lines.try_send(line + "\n").is_ok());
+        if !is_queued && self.dropped.inc() == 0 {
+            tracing::warn!("the S3 access log is dropping lines: its output is too slow");
+        }
+    }
+}
+
+fn write_lines(queue: &Receiver<String>, mut output: impl Write, dropped: &Counter) {
+    let mut is_failing = false;
+    for first in queue {
+        let lines: Vec<String> =
+            [first].into_iter().chain(queue.try_iter()).take(LINES_PER_WRITE).collect();
+        let written = output.write_all(lines.concat().as_bytes());
+        if let Err(error) = &written {
+            dropped.inc_by(lines.len() as u64);
+            if !is_failing {
+                tracing::error!("cannot write the S3 access log: {error}");
+            }
+        }
+        is_failing = written.is_err();
+    }
+}

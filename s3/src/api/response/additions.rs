@@ -1,0 +1,112 @@
+//! What a handler adds to its response beyond the fields that `s3s` knows.
+
+use axum::{body::Body, response::Response};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use parking_lot::Mutex;
+
+use crate::error::{Error, Result};
+
+pub(crate) const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+
+type XmlEdit = Box<dyn FnOnce(&str) -> String + Send>;
+
+#[derive(Default)]
+pub(crate) struct Additions(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    headers: HeaderMap,
+    xml_edit: Option<XmlEdit>,
+    progress: Progress,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Undecided,
+    /// The request is valid, and the headers are those that it will succeed with.
+    Accepted,
+    HeadersSent,
+}
+
+impl Additions {
+    /// Sets a header, or removes an earlier addition.
+    pub(crate) fn set_header(&self, name: &str, value: Option<&str>) -> Result<()> {
+        self.0.lock().set_header(name, value)
+    }
+
+    pub(crate) fn edit_xml(&self, edit: impl FnOnce(&str) -> String + Send + 'static) {
+        self.0.lock().xml_edit = Some(Box::new(edit));
+    }
+
+    /// Allows the headers to be sent ahead of the result. Fails if they were, with another version id.
+    pub(crate) fn accept(&self, version_id: Option<&str>) -> Result<()> {
+        const NAME: &str = "x-amz-version-id";
+        let mut state = self.0.lock();
+        if state.progress == Progress::HeadersSent {
+            let sent = state.headers.get(NAME).map(HeaderValue::as_bytes);
+            return if sent == version_id.map(str::as_bytes) {
+                Ok(())
+            } else {
+                Err(Error::Contention)
+            };
+        }
+        state.progress = Progress::Accepted;
+        state.set_header(NAME, version_id)
+    }
+
+    /// The headers for an early response, if the request was accepted.
+    pub(crate) fn send_headers(&self) -> Option<HeaderMap> {
+        let mut state = self.0.lock();
+        (state.progress == Progress::Accepted).then(|| {
+            state.progress = Progress::HeadersSent;
+            state.headers.clone()
+        })
+    }
+
+    pub(crate) fn apply(&self, response: s3s::HttpResponse) -> Response {
+        let State { headers, xml_edit, .. } = std::mem::take(&mut *self.0.lock());
+        let (mut parts, body) = response.into_parts();
+        // The type of an object is among the additions, so that its bytes are never taken for a document.
+        let xml = body.bytes().filter(|_| parts.headers.contains_key(header::CONTENT_TYPE));
+        parts.headers.extend(headers);
+        if parts.headers.contains_key(header::CONTENT_RANGE) {
+            parts.status = StatusCode::PARTIAL_CONTENT;
+        }
+        let body = match (xml, xml_edit) {
+            (Some(xml), Some(edit)) => {
+                escape_controls(edit(&String::from_utf8_lossy(&xml)).into()).into()
+            }
+            (Some(xml), None) => escape_controls(xml).into(),
+            (None, _) => Body::new(body),
+        };
+        Response::from_parts(parts, body)
+    }
+}
+
+impl State {
+    fn set_header(&mut self, name: &str, value: Option<&str>) -> Result<()> {
+        let name = HeaderName::try_from(name).map_err(Error::internal)?;
+        match value {
+            Some(value) => self.headers.insert(name, value.try_into().map_err(Error::internal)?),
+            None => self.headers.remove(name),
+        };
+        Ok(())
+    }
+}
+
+/// An XML parser reads a literal carriage return as a line feed.
+pub(crate) fn escape_controls(xml: Bytes) -> Bytes {
+    if xml.iter().all(|byte| *byte >= b' ') {
+        return xml;
+    }
+    let mut escaped = Vec::with_capacity(xml.len());
+    for byte in xml {
+        match byte {
+            ..b' ' => escaped.extend(format!("&#{byte};").bytes()),
+            _ => escaped.push(byte),
+        }
+    }
+    escaped.into()
+}

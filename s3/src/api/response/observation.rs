@@ -1,0 +1,188 @@
+//! Counts and logs each request exactly once, when its response has ended or its client has gone.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use axum::{
+    body::{Body, HttpBody},
+    response::Response,
+};
+use bytes::Bytes;
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    net::{metrics::Metrics, server::RequestInfo},
+};
+use hyper::body::{Frame, SizeHint};
+use prometheus_client::metrics::{
+    counter::Counter,
+    family::Family,
+    histogram::{Histogram, exponential_buckets},
+};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::access_log::{AccessLog, Entry};
+use crate::api::request::body::RequestBody;
+
+/// As nginx logs a client that left before the response.
+const CLIENT_CLOSED: u16 = 499;
+
+type ByOperation = [(&'static str, &'static str); 1];
+type ByStatus = [(&'static str, u16); 1];
+
+pub(crate) struct Observer {
+    clock: Clock,
+    log: Option<AccessLog>,
+    requests: Family<(ByOperation, ByStatus), Counter>,
+    latency: Family<ByOperation, Histogram>,
+    received_bytes: Family<ByOperation, Counter>,
+    sent_bytes: Family<ByOperation, Counter>,
+}
+
+impl Observer {
+    pub(crate) fn new(metrics: &Metrics, log: Option<AccessLog>, clock: Clock) -> Self {
+        let dropped = log.as_ref().map(|log| log.dropped.clone()).unwrap_or_default();
+        metrics.add(
+            "s3_access_log_dropped_lines",
+            "Access log lines that could not be written",
+            dropped,
+        );
+        let latency: Family<ByOperation, Histogram> =
+            Family::new_with_constructor(|| Histogram::new(exponential_buckets(0.000_25, 4.0, 10)));
+        let observer = Self {
+            clock,
+            log,
+            requests: metrics.add(
+                "s3_requests",
+                "S3 requests by operation and status",
+                Family::default(),
+            ),
+            latency: metrics.add(
+                "s3_request_duration_seconds",
+                "Latency of S3 requests, to the end of the response",
+                latency,
+            ),
+            received_bytes: metrics.add(
+                "s3_received_bytes",
+                "Bytes of S3 request bodies",
+                Family::default(),
+            ),
+            sent_bytes: metrics.add(
+                "s3_sent_bytes",
+                "Bytes of S3 response bodies",
+                Family::default(),
+            ),
+        };
+        // A family without a series is not exported.
+        let operation = [("operation", "GetObject")];
+        drop(observer.requests.get_or_create(&(operation, [("status", 200)])));
+        drop(observer.latency.get_or_create(&operation));
+        drop(observer.received_bytes.get_or_create(&operation));
+        drop(observer.sent_bytes.get_or_create(&operation));
+        observer
+    }
+}
+
+/// One request, which is recorded when this is dropped.
+pub(crate) struct Observation {
+    pub(crate) entry: Entry,
+    observer: Arc<Observer>,
+    started: BootTime,
+    request: RequestBody,
+    response: Body,
+}
+
+impl Observation {
+    pub(crate) fn begin(
+        observer: Arc<Observer>,
+        connection: &http::Extensions,
+        request: RequestBody,
+    ) -> Self {
+        let info = connection.get::<RequestInfo>();
+        let entry = Entry {
+            request_id: info.map(|info| info.id.to_string()).unwrap_or_default(),
+            remote: info.and_then(|info| info.peer).map(|peer| peer.ip()),
+            operation: "Unknown",
+            status: CLIENT_CLOSED,
+            ..Entry::default()
+        };
+        Self { entry, started: observer.clock.boot(), observer, request, response: Body::empty() }
+    }
+
+    /// Logs a failure on the server's side.
+    pub(crate) fn log_failure(&self, cause: &str) {
+        let Entry { request_id, operation, bucket, key, status, .. } = &self.entry;
+        let target = format!("{bucket}/{key}");
+        let message = format!(
+            "S3 {operation} of {target:?} failed: {}",
+            cause.replace(char::is_control, " ")
+        );
+        match status {
+            // Clients probe for features.
+            501 => tracing::info!(%request_id, status, "{message}"),
+            503 => tracing::warn!(%request_id, status, "{message}"),
+            _ => tracing::error!(%request_id, status, "{message}"),
+        }
+    }
+
+    pub(crate) fn attach(mut self, response: Response) -> Response {
+        self.entry.status = response.status().as_u16();
+        response.map(|body| {
+            self.response = body;
+            Body::new(self)
+        })
+    }
+}
+
+impl HttpBody for Observation {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let frame = ready!(Pin::new(&mut self.response).poll_frame(context));
+        match &frame {
+            Some(Ok(frame)) => {
+                self.entry.bytes_sent += frame.data_ref().map_or(0, |data| data.len() as u64)
+            }
+            Some(Err(cause)) => {
+                (self.entry.status, self.entry.error) = (500, Some("ResponseAborted".to_owned()));
+                self.log_failure(&cause.to_string());
+            }
+            None => {}
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.response.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.response.size_hint()
+    }
+}
+
+impl Drop for Observation {
+    fn drop(&mut self) {
+        let Self { entry, observer, .. } = self;
+        let (latency, operation) =
+            (observer.clock.since(self.started), [("operation", entry.operation)]);
+        entry.bytes_received = self.request.received_bytes();
+        observer.requests.get_or_create(&(operation, [("status", entry.status)])).inc();
+        observer.latency.get_or_create(&operation).observe(latency.as_secs_f64());
+        observer.received_bytes.get_or_create(&operation).inc_by(entry.bytes_received);
+        observer.sent_bytes.get_or_create(&operation).inc_by(entry.bytes_sent);
+        if let Some(log) = &observer.log {
+            let now = OffsetDateTime::UNIX_EPOCH
+                + std::time::Duration::from_millis(observer.clock.wall_ns() / 1_000_000);
+            entry.time = now.format(&Rfc3339).unwrap_or_default();
+            entry.latency_ms = latency.as_micros() as f64 / 1_000.0;
+            log.write(entry);
+        }
+    }
+}

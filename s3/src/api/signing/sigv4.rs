@@ -1,0 +1,242 @@
+//! Signature Version 4 of requests, chunks and POST policies. Pure.
+
+use dulse_shared::net::conditional::parse_http_date;
+use percent_encoding::{percent_decode_str, percent_encode};
+use ring::hmac;
+use s3s::{S3Error, S3Result, s3_error};
+use sha2::{Digest, Sha256};
+use time::{OffsetDateTime, format_description::well_known::Iso8601};
+
+use super::validity::{check_period, check_skew};
+use crate::api::request::{
+    head::{Head, text_of},
+    query::{PATH, canonical},
+};
+
+pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
+pub(crate) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+
+pub(super) struct Credential<'a> {
+    pub(super) access_key: &'a str,
+    /// `DATE/REGION/SERVICE/aws4_request`, with any region.
+    scope: &'a str,
+}
+
+impl<'a> Credential<'a> {
+    pub(super) fn parse(text: &'a str, timestamp: &str) -> S3Result<Self> {
+        let fields: Vec<&str> = text.rsplitn(5, '/').collect();
+        let ["aws4_request", "s3" | "sts", _, date, access_key] = fields[..] else {
+            return Err(malformed("the credential must be KEY/DATE/REGION/s3/aws4_request"));
+        };
+        if timestamp.get(..8) != Some(date) {
+            return Err(s3_error!(
+                SignatureDoesNotMatch,
+                "the credential's date differs from x-amz-date"
+            ));
+        }
+        Ok(Self { access_key, scope: &text[access_key.len() + 1..] })
+    }
+
+    pub(super) fn signing_key(&self, secret_key: &str) -> hmac::Key {
+        let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
+        let first = key(format!("AWS4{secret_key}").as_bytes());
+        self.scope
+            .split('/')
+            .fold(first, |last, field| key(hmac::sign(&last, field.as_bytes()).as_ref()))
+    }
+}
+
+/// The signature of a request, not yet verified.
+pub(super) struct Signature<'a> {
+    pub(super) credential: Credential<'a>,
+    timestamp: String,
+    signed_headers: Vec<&'a str>,
+    /// What the client may have signed for the body.
+    payload_hashes: Vec<&'a str>,
+    value: &'a str,
+}
+
+impl<'a> Signature<'a> {
+    /// `fields` follow the algorithm in the Authorization header.
+    pub(super) fn in_header(head: &'a Head, fields: &'a str, now_secs: u64) -> S3Result<Self> {
+        let field = |name: &str| {
+            let found =
+                fields.split(',').find_map(|it| it.trim().strip_prefix(name)?.strip_prefix('='));
+            found.ok_or_else(|| malformed(&format!("the Authorization header lacks {name}")))
+        };
+        let date = head.header("x-amz-date").or(head.header("date"));
+        let (timestamp, signed_at) = parse_date(date.unwrap_or_default())?;
+        check_skew(signed_at, now_secs)?;
+        let has_body = head.headers.contains_key("transfer-encoding")
+            || head.header("content-length").is_some_and(|length| length != "0");
+        let payload_hash = head.header(CONTENT_SHA256).or((!has_body).then_some(EMPTY_SHA256));
+        let payload_hash = payload_hash
+            .ok_or_else(|| malformed("a request with a body requires x-amz-content-sha256"))?;
+        Ok(Self {
+            credential: Credential::parse(field("Credential")?, &timestamp)?,
+            timestamp,
+            signed_headers: sorted(field("SignedHeaders")?),
+            payload_hashes: vec![payload_hash],
+            value: field("Signature")?,
+        })
+    }
+
+    pub(super) fn in_query(head: &'a Head, now_secs: u64) -> S3Result<Self> {
+        let field = |name: &str| {
+            head.query
+                .get(name)
+                .ok_or_else(|| malformed(&format!("the presigned URL lacks {name}")))
+        };
+        check_algorithm(field("X-Amz-Algorithm")?)?;
+        let (timestamp, signed_at) = parse_date(field("X-Amz-Date")?)?;
+        let expires = field("X-Amz-Expires")?.parse::<i64>();
+        let expires =
+            expires.map_err(|_| malformed("X-Amz-Expires must be a number of seconds"))?;
+        check_period(signed_at, signed_at.saturating_add_signed(expires), now_secs)?;
+        let declared = head.query.get("X-Amz-Content-Sha256").or(head.header(CONTENT_SHA256));
+        Ok(Self {
+            credential: Credential::parse(field("X-Amz-Credential")?, &timestamp)?,
+            timestamp,
+            signed_headers: sorted(field("X-Amz-SignedHeaders")?),
+            payload_hashes: [UNSIGNED_PAYLOAD].into_iter().chain(declared).collect(),
+            value: field("X-Amz-Signature")?,
+        })
+    }
+
+    /// None if the signature does not match.
+    pub(super) fn verify(&self, head: &Head, secret_key: &str) -> Option<ChunkVerifier> {
+        let key = self.credential.signing_key(secret_key);
+        let context = format!("{}\n{}", self.timestamp, self.credential.scope);
+        let query = canonical(head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature"));
+        let (headers, names) = (self.canonical_headers(head), self.signed_headers.join(";"));
+        let matches = |path: &str, headers: &[u8]| {
+            self.payload_hashes.iter().any(|payload| {
+                let request = Sha256::new()
+                    .chain_update(format!("{}\n{path}\n{query}\n", head.method))
+                    .chain_update(headers)
+                    .chain_update(format!("\n{names}\n{payload}"));
+                is_signed(
+                    &key,
+                    &format!("{ALGORITHM}\n{context}\n{:x}", request.finalize()),
+                    self.value,
+                )
+            })
+        };
+        let decoded: Vec<u8> = percent_decode_str(head.uri.path()).collect();
+        let path = percent_encode(&decoded, PATH).to_string();
+        // Some clients sign the path as they send it. Some sign headers in UTF-8 and send them in Latin-1.
+        let is_valid = matches(&path, &headers)
+            || matches(head.uri.path(), &headers)
+            || matches(&path, text_of(&headers).as_bytes());
+        is_valid.then(|| ChunkVerifier { key, context, previous: self.value.to_owned() })
+    }
+
+    /// Refuses headers that anyone could have added or changed.
+    pub(super) fn check_coverage(&self, head: &Head) -> S3Result<()> {
+        let in_query = |name: &str| head.query.pairs().any(|(it, _)| it.eq_ignore_ascii_case(name));
+        let must_be_signed = |name: &str| match name {
+            "host" => head.is_virtual_hosted,
+            CONTENT_SHA256 | "x-amz-cf-id" => false,
+            // Normalization refuses a header that differs from the signed query.
+            _ => name.starts_with("x-amz-") && !in_query(name),
+        };
+        let mut names = head.headers.keys().map(http::HeaderName::as_str);
+        match names
+            .find(|name| self.signed_headers.binary_search(name).is_err() && must_be_signed(name))
+        {
+            Some(name) => Err(s3_error!(AccessDenied, "the header {name} is not signed")),
+            None => Ok(()),
+        }
+    }
+
+    fn canonical_headers(&self, head: &Head) -> Vec<u8> {
+        let mut lines = Vec::with_capacity(256);
+        for name in &self.signed_headers {
+            lines.extend(name.bytes().chain([b':']));
+            for (index, value) in head.headers.get_all(*name).iter().enumerate() {
+                lines.extend((index > 0).then_some(b','));
+                let words =
+                    value.as_bytes().split(u8::is_ascii_whitespace).filter(|it| !it.is_empty());
+                lines.extend(words.collect::<Vec<_>>().join(&b' '));
+            }
+            // Proxies consume these two.
+            match *name {
+                _ if head.headers.contains_key(*name) => {}
+                "expect" => lines.extend(b"100-continue"),
+                "transfer-encoding" => lines.extend(b"chunked"),
+                _ => {}
+            }
+            lines.push(b'\n');
+        }
+        lines
+    }
+}
+
+/// Verifies the signatures in an `aws-chunked` body, each of which covers the one before.
+pub(crate) struct ChunkVerifier {
+    key: hmac::Key,
+    context: String,
+    previous: String,
+}
+
+impl ChunkVerifier {
+    pub(crate) fn verify_chunk(&mut self, data: Sha256, signature: &str) -> S3Result<()> {
+        self.verify("PAYLOAD", &format!("{EMPTY_SHA256}\n{:x}", data.finalize()), signature)
+    }
+
+    pub(crate) fn verify_trailer(&mut self, lines: &str, signature: &str) -> S3Result<()> {
+        self.verify("TRAILER", &format!("{:x}", Sha256::digest(lines)), signature)
+    }
+
+    fn verify(&mut self, kind: &str, hashes: &str, signature: &str) -> S3Result<()> {
+        let text = format!("{ALGORITHM}-{kind}\n{}\n{}\n{hashes}", self.context, self.previous);
+        if !is_signed(&self.key, &text, signature) {
+            return Err(s3_error!(
+                SignatureDoesNotMatch,
+                "a signature in the aws-chunked body does not match its data"
+            ));
+        }
+        signature.clone_into(&mut self.previous);
+        Ok(())
+    }
+}
+
+/// Compares in constant time.
+pub(super) fn is_signed(key: &hmac::Key, text: &str, signature: &str) -> bool {
+    hex_simd::decode_to_vec(signature)
+        .is_ok_and(|tag| hmac::verify(key, text.as_bytes(), &tag).is_ok())
+}
+
+pub(super) fn check_algorithm(name: &str) -> S3Result<()> {
+    match name {
+        ALGORITHM => Ok(()),
+        _ => Err(s3_error!(NotImplemented, "the signature algorithm must be {ALGORITHM}")),
+    }
+}
+
+fn sorted(names: &str) -> Vec<&str> {
+    let mut names: Vec<&str> = names.split(';').collect();
+    names.sort_unstable();
+    names.dedup();
+    names
+}
+
+/// The date as it is signed, and in seconds since 1970.
+fn parse_date(text: &str) -> S3Result<(String, u64)> {
+    let as_http_date =
+        || OffsetDateTime::from_unix_timestamp(parse_http_date(text)?.cast_signed()).ok();
+    let date = OffsetDateTime::parse(text, &Iso8601::DEFAULT).ok().or_else(as_http_date);
+    let date = date.filter(|date| date.offset().is_utc() && date.year() >= 1970);
+    let date =
+        date.ok_or_else(|| malformed("x-amz-date must be a time such as 20300131T120000Z"))?;
+    let ((year, month, day), (hour, minute, second)) = (date.to_calendar_date(), date.to_hms());
+    let timestamp =
+        format!("{year}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month));
+    Ok((timestamp, date.unix_timestamp().cast_unsigned()))
+}
+
+fn malformed(cause: &str) -> S3Error {
+    s3_error!(InvalidRequest, "invalid SigV4 request: {cause}")
+}
