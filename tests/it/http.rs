@@ -115,7 +115,7 @@ pub(crate) fn raw(url: &str, pieces: impl IntoIterator<Item = Vec<u8>>) -> Strin
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-fn client() -> &'static Client {
+pub(crate) fn client() -> &'static Client {
     static CLIENT: OnceLock<Client> = OnceLock::new();
     CLIENT.get_or_init(|| {
         // A pooled connection would outlive the server that a test kills.

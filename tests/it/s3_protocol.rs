@@ -1,0 +1,19 @@
+//! The S3 protocol as clients speak it, one file per feature.
+
+mod access_log;
+mod acls;
+mod addressing;
+mod bucket_settings;
+mod checksums;
+mod chunked;
+mod contention;
+mod copies;
+mod limits;
+mod listings;
+mod minio;
+mod post_uploads;
+mod presigned;
+mod ranges;
+mod store;
+mod stored_headers;
+mod unimplemented;

@@ -1,0 +1,56 @@
+//! Any key and any version survives any page boundary.
+
+use super::store::{Store, encode};
+use crate::s3_client::{element, elements};
+
+#[test]
+fn deleting_each_page_of_versions_leaves_none() {
+    let store = Store::start();
+    store.enable_versioning();
+    for page_size in [1, 2, 4] {
+        for key in "aaabbbccc".chars() {
+            store.ok(&format!("PUT /bucket/{key}"), &[], "");
+        }
+        let (mut markers, mut count) = (Some(String::new()), 0);
+        while let Some(query) = markers {
+            let page = store.text(&format!("/bucket?versions&max-keys={page_size}{query}"));
+            assert_eq!(element(&page, "IsLatest"), "true");
+            for (key, id) in elements(&page, "Key").into_iter().zip(elements(&page, "VersionId")) {
+                store.ok(&format!("DELETE /bucket/{key}?versionId={id}"), &[], "");
+                count += 1;
+            }
+            let next = elements(&page, "NextKeyMarker").pop();
+            markers = next.map(|key| {
+                format!(
+                    "&key-marker={key}&version-id-marker={}",
+                    element(&page, "NextVersionIdMarker")
+                )
+            });
+        }
+        assert_eq!(count, 9);
+    }
+    store.ok("DELETE /bucket", &[], "");
+}
+
+#[test]
+fn keys_with_control_characters_are_listed_exactly() {
+    let store = Store::start();
+    let keys = ["!encoded:z", "a\u{1}", "a\n", "a\r", "a ", "a%0D", "a+"].map(encode);
+    for key in &keys {
+        store.ok(&format!("PUT /bucket/{key}"), &[], "");
+    }
+    for query in ["", "list-type=2", "versions"] {
+        assert!(store.text(&format!("/bucket?{query}")).contains("<Key>a&#13;</Key>"));
+    }
+    let (mut listed, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(token) = next {
+        assert!(token.chars().all(|char| char.is_ascii_graphic() && char != '&'), "{token:?}");
+        let page = store.text(&format!(
+            "/bucket?list-type=2&encoding-type=url&max-keys=1&continuation-token={}",
+            encode(&token)
+        ));
+        listed.extend(elements(&page, "Key"));
+        next = elements(&page, "NextContinuationToken").pop();
+    }
+    assert_eq!(listed, keys);
+}

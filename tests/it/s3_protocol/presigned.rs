@@ -1,0 +1,81 @@
+//! Presigned URLs: headers in the query are signed, applied and authorized.
+
+use super::store::{Store, encode, refused};
+use crate::s3_client::{Caller, element, s3};
+
+#[test]
+fn headers_in_the_query_are_applied_and_authorized() {
+    let mut store = Store::start();
+    store.ok("PUT /locked", &[("x-amz-bucket-object-lock-enabled", "true")], "");
+    let query = [
+        ("x-amz-object-lock-legal-hold", "ON"),
+        ("x-amz-meta-a", "1 2"),
+        ("x-amz-checksum-crc32", "AAAAAA=="),
+    ];
+    let request = store.presign("PUT /locked/a", &query);
+    assert_eq!(store.unsigned(&request, &[], "text").status, 200);
+    let headers = store.ok("HEAD /locked/a", &[], "").headers;
+    assert!(query[..2].iter().all(|(name, value)| headers[*name] == value));
+    refused(store.unsigned(&request, &[("x-amz-meta-a", "3")], ""), 400, "InvalidRequest");
+
+    let (_, key) =
+        s3(&store.server, &["add-key", "--bucket", "locked", "--right", "write", "--json"]);
+    store.caller = Caller::new(&store.server, &serde_json::from_str(&key).unwrap());
+    let message = refused(
+        store.unsigned(&store.presign("PUT /locked/b", &query), &[], ""),
+        403,
+        "AccessDenied",
+    );
+    assert!(message.contains("permission `all` on bucket locked"), "{message}");
+}
+
+#[test]
+fn sigv2_presigns_parts_and_covers_what_it_applies() {
+    let store = Store::start();
+    let expires = time::OffsetDateTime::now_utc().unix_timestamp() + 600;
+    let signature = |signed: &str| {
+        let signature = encode(&store.sign_v2(&format!("PUT\n\n\n{expires}\n{signed}")));
+        format!(
+            "AWSAccessKeyId={}&Expires={expires}&Signature={signature}",
+            store.caller.access_key
+        )
+    };
+    let upload = store.begin_upload("/bucket/a", &[]);
+    let part = upload.replace('?', "?partNumber=1&");
+    assert_eq!(
+        store.unsigned(&format!("PUT {part}&{}", signature(&part)), &[], "text").status,
+        200
+    );
+    assert_eq!(element(&store.text(&upload), "Size"), "4");
+
+    let put = format!("PUT /bucket/b?x-amz-meta-a=1&{}", signature("x-amz-meta-a:1\n/bucket/b"));
+    assert_eq!(store.unsigned(&put, &[], "").status, 200);
+    assert_eq!(store.ok("HEAD /bucket/b", &[], "").headers["x-amz-meta-a"], "1");
+    for (added, status) in [
+        ("x-amz-acl=public-read", 403),
+        ("X-Amz-Copy-Source=bucket/b", 403),
+        ("tagging", 403),
+        ("legal-hold", 400),
+    ] {
+        assert_eq!(store.unsigned(&format!("{put}&{added}"), &[], "").status, status, "{added}");
+    }
+}
+
+#[test]
+fn a_sigv2_header_is_valid_only_around_its_date() {
+    let store = Store::start();
+    let now = store.ok("HEAD /bucket", &[], "").header("date").unwrap();
+    for (date, status) in [(&*now, 200), ("Tue, 01 Jan 2019 00:00:00 GMT", 403)] {
+        let signature = format!(
+            "AWS {}:{}",
+            store.caller.access_key,
+            store.sign_v2(&format!("GET\n\n\n{date}\n/bucket"))
+        );
+        assert_eq!(
+            store
+                .unsigned("GET /bucket", &[("date", date), ("authorization", &signature)], "")
+                .status,
+            status
+        );
+    }
+}

@@ -1,0 +1,41 @@
+//! Inputs that would have no effect are refused, and change nothing.
+
+use super::store::{Store, refused};
+
+#[test]
+fn an_upload_with_an_unimplemented_header_is_refused() {
+    let store = Store::start();
+    store.ok("PUT /bucket/a", &[], "kept");
+    for header @ (name, _) in [
+        ("x-amz-checksum-sha512", "AAAA"),
+        ("x-amz-grant-read", "id=other"),
+        ("x-amz-meta-snowball-auto-extract", "true"),
+        ("x-amz-server-side-encryption-aws-kms-key-id", "key"),
+        ("x-amz-write-offset-bytes", "4"),
+        ("x-amz-not-invented-yet", "1"),
+        ("content-range", "bytes 0-2/4"),
+        ("if-unmodified-since", "Tue, 01 Jan 2019 00:00:00 GMT"),
+    ] {
+        let message =
+            refused(store.signed("PUT /bucket/a", &[header], "new"), 501, "NotImplemented");
+        assert!(message.contains(name), "{message}");
+    }
+    refused(
+        store.signed("PUT /bucket/a", &[("x-amz-storage-class", "FAST")], ""),
+        400,
+        "InvalidStorageClass",
+    );
+    refused(store.signed("PUT /bucket/a?position=4", &[], ""), 501, "NotImplemented");
+    refused(store.signed("GET /bucket/a?not-invented-yet", &[], ""), 501, "NotImplemented");
+    assert_eq!(store.text("/bucket/a"), "kept");
+}
+
+#[test]
+fn protection_that_a_bucket_would_not_get_is_refused() {
+    let store = Store::start();
+    let mfa = "<VersioningConfiguration><MfaDelete>Enabled</MfaDelete><Status>Enabled</Status></VersioningConfiguration>";
+    refused(store.signed("PUT /bucket?versioning", &[], mfa), 501, "NotImplemented");
+    let lock = [("x-amz-bucket-object-lock-enabled", "true")];
+    refused(store.signed("PUT /bucket", &lock, ""), 409, "BucketAlreadyOwnedByYou");
+    assert!(!store.text("/bucket?versioning").contains("Enabled"));
+}
