@@ -78,7 +78,7 @@ fn who_may_not_is_refused() {
     caller.put("/shared/private", b"a".to_vec());
     assert_eq!(caller.send(Method::PUT, "/shared/a", &shared, b"a".to_vec()).status, 200);
     for (target, status) in
-        [("a", 200), ("a?tagging", 200), ("private", 403), ("private?tagging", 403)]
+        [("a", 200), ("a?tagging", 403), ("private", 403), ("private?tagging", 403)]
     {
         let url = format!("http://{}/shared/{target}", caller.host);
         assert_eq!(send(Method::GET, &url, &[], Vec::new()).status, status, "{target}");
