@@ -21,10 +21,14 @@ pub async fn masters(
         let mut text = String::new();
         add_masters(&mut text, &masters);
         say::data(text.trim())?;
+        let leader = masters.iter().find(|master| master.role == MasterRole::Leader);
+        if let (Some(ChangeMasters::Transfer(_)), Some(leader)) = (change, leader) {
+            eprintln!("{} is now the leader", leader.address);
+        }
     }
     if masters.len() > 1 && masters.len().is_multiple_of(2) {
         eprintln!(
-            "{} masters stand the loss of as many as {} do: three or five are best",
+            "warning: {} masters tolerate no more failures than {}: use three or five",
             masters.len(),
             masters.len() - 1
         );
@@ -41,7 +45,7 @@ fn row(master: &MasterReport) -> [String; 5] {
     let role = match master.role {
         MasterRole::Leader => "leader",
         MasterRole::Follower => "follower",
-        MasterRole::Learner => "being taken in",
+        MasterRole::Learner => "learner",
     };
     // Only the leader knows how the others are doing.
     let or_dash = |value: Option<u64>, unit: &str| {

@@ -54,7 +54,7 @@ impl Members {
         self.teach(node, address).await?;
         let voters = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
         self.change(voters).await?;
-        tracing::info!("{address} is a master of this cluster now");
+        tracing::info!("added master {address} to the cluster");
         Ok(())
     }
 
@@ -69,8 +69,8 @@ impl Members {
         if node == self.status.id {
             if !self.hand_over(None).await {
                 let message = format!(
-                    "{address} is the leader, and no other master can take over: a cluster needs at \
-                     least one"
+                    "cannot remove master {address}: it is the leader, and no other master can \
+                     take over; add or start another master first"
                 );
                 return Err(Problem::new(Code::Conflict, message));
             }
@@ -84,7 +84,7 @@ impl Members {
             false => ChangeMembers::RemoveNodes(nodes),
         })
         .await?;
-        tracing::info!("{address} is no master of this cluster any more");
+        tracing::info!("removed master {address} from the cluster");
         Ok(())
     }
 
@@ -100,7 +100,9 @@ impl Members {
             return Ok(());
         }
         let to = address.map_or_else(|| "another master".to_owned(), ToString::to_string);
-        let message = format!("{to} did not take over in time: is it running?");
+        let message = format!(
+            "cannot transfer leadership: {to} did not take over in time; check that it is running"
+        );
         Err(Problem::new(Code::NotReady, message))
     }
 
@@ -135,8 +137,8 @@ impl Members {
         .await?;
         if let Some(old) = old.first() {
             tracing::warn!(
-                "the master at {address} came back without its directory, as node {node}: it has the \
-                 place of node {old} now and everything that was agreed on"
+                "the master at {address} rejoined with an empty data directory: node {node} \
+                 replaces node {old} and has received the cluster state"
             );
         }
         Ok(())
@@ -151,7 +153,7 @@ impl Members {
         let _change = self.begin_change()?;
         let peer = Peer { address: address.clone() };
         self.change(ChangeMembers::SetNodes([(node, peer)].into())).await?;
-        tracing::info!("the master {node} is at {address} now");
+        tracing::info!("master {node} moved to {address}");
         Ok(())
     }
 
@@ -173,7 +175,13 @@ impl Members {
         let leads = |status: &Status| status.last_leader() == Some(successor);
         let limit = self.status.timing.election_timeout;
         let taken_over = tokio::time::timeout(limit, self.status.wait_until(leads)).await;
-        taken_over.unwrap_or(false)
+        let taken_over = taken_over.unwrap_or(false);
+        if taken_over {
+            // The successor's first append may still be in progress, and would note this too late
+            // for a caller that reports the new leader.
+            self.status.hear_leader();
+        }
+        taken_over
     }
 
     /// The other voter that has most of the log, or `wanted`, if this node leads.
@@ -204,8 +212,8 @@ impl Members {
         let me = self.peers.introduction().await?;
         let there = self.peers.ask(address, &me).await.map_err(|_| {
             let message = format!(
-                "no master answers at {address}: start it there first, with --peers that name it \
-                 and the present masters"
+                "cannot add master {address}: it is unreachable; start it first, with --peers \
+                 listing itself and the current masters"
             );
             Problem::new(Code::NotReady, message)
         })?;
@@ -222,8 +230,8 @@ impl Members {
                     || is_voter() =>
             {
                 let message = format!(
-                    "the master at {address} has the state of a cluster already: stop it, give it \
-                     an empty directory, and start it again"
+                    "cannot add master {address}: it already has cluster state; restart it with \
+                     an empty directory"
                 );
                 Err(Problem::new(Code::Conflict, message))
             }
@@ -246,8 +254,9 @@ impl Members {
         let needed = masters / 2 + 1;
         if heard < needed {
             let message = format!(
-                "not now: with that change {needed} of {masters} masters have to answer, and only \
-                 {heard} do; start the others first, or take out those that are lost"
+                "the membership change would lose quorum: {needed} of {masters} masters must be \
+                 reachable, but only {heard} responded; start the others, or remove the lost ones \
+                 first"
             );
             return Err(Problem::new(Code::NotReady, message));
         }
@@ -277,8 +286,8 @@ impl Members {
             Ok(Err(error)) => not_changed(error),
             Err(_) => {
                 let message = format!(
-                    "the master at {address} is still catching up, and becomes a voter by itself \
-                     afterwards: wait with `dulse cluster wait --healthy`"
+                    "the master at {address} is still catching up and will then become a voter \
+                     automatically: wait with `dulse cluster wait --healthy`"
                 );
                 return Err(Problem::new(Code::NotReady, message));
             }
@@ -322,19 +331,20 @@ fn not_a_member(membership: &Membership, address: &ServerAddress) -> Problem {
     let members: Vec<String> =
         membership.nodes().map(|(_, peer)| peer.address.to_string()).collect();
     let members = members.join(", ");
-    let message = format!("{address} is no master of this cluster, which has {members}");
+    let message = format!("{address} is not a master of this cluster; the masters are {members}");
     Problem::new(Code::NotFound, message)
 }
 
 fn busy() -> Problem {
-    let message = "another change of the masters is under way: try again in a moment";
+    let message = "another master membership change is in progress: try again shortly";
     Problem::new(Code::Overloaded, message)
 }
 
 /// Who answers there says it is somewhere else, or is not the one that asked.
 fn another_there(address: &ServerAddress) -> Problem {
     let message = format!(
-        "another master than expected answers at {address}: does each have its own address?"
+        "the master at {address} has an unexpected node ID: check that each master has a unique \
+         address"
     );
     Problem::new(Code::Conflict, message)
 }
@@ -345,7 +355,7 @@ fn not_changed(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Pr
             ChangeMembershipError::InProgress(_),
         )) => busy(),
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {
-            Problem::new(Code::Conflict, format!("the masters cannot be changed so: {error}"))
+            Problem::new(Code::Conflict, format!("invalid master membership change: {error}"))
         }
         other => ProposeError::from(other).into(),
     }

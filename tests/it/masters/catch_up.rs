@@ -28,7 +28,11 @@ fn a_slow_transfer_under_load_is_needed_only_once() {
     quorum.wipe(2);
     eventually("the join", LIMIT, || {
         (0..5).for_each(|n| quorum.store("load", &n.to_string()));
-        quorum.masters.iter().any(|master| master.stderr().contains("came back")).then_some(())
+        quorum
+            .masters
+            .iter()
+            .any(|master| master.stderr().contains("rejoined with an empty data directory"))
+            .then_some(())
     });
     quorum.links.iter().for_each(|link| link.lock().bytes_per_second = None);
     quorum.masters[2].await_ready();

@@ -260,9 +260,9 @@ async fn a_lone_master_grows_to_three_and_shrinks_again() {
         masters[2].raft.members.remove(&place.addresses[n]).await.unwrap();
     }
     let gone = masters[2].raft.members.remove(&place.addresses[0]).await.unwrap_err();
-    assert!(gone.message.contains("is no master of this"), "{gone}");
+    assert!(gone.message.contains("is not a master of this"), "{gone}");
     let last = masters[2].raft.members.remove(&place.addresses[2]).await.unwrap_err();
-    assert!(last.message.contains("needs at least one"), "{last}");
+    assert!(last.message.contains("no other master can take over"), "{last}");
     let alone = vec![masters.pop().unwrap()];
     stop_all(masters).await;
     assert!(draw(&alone, 10).await.start >= next);
@@ -275,8 +275,8 @@ async fn a_master_with_a_past_is_not_taken_in() {
     let one = place.start(0, &[]).await;
     let other = place.start(1, &[]).await;
     let error = one.raft.members.add(&place.addresses[1]).await.unwrap_err();
-    assert!(error.message.contains("has the state of a cluster"), "{error}");
+    assert!(error.message.contains("already has cluster state"), "{error}");
     let error = one.raft.members.add(&place.addresses[2]).await.unwrap_err();
-    assert!(error.message.contains("no master answers"), "{error}");
+    assert!(error.message.contains("it is unreachable"), "{error}");
     stop_all(vec![one, other]).await;
 }
