@@ -122,7 +122,8 @@ impl RowReader {
         if line.starts_with(b"{") {
             let (sent, received): (Digest, _) = (serde_json::from_slice(&line)?, self.digest);
             if sent != received {
-                let message = format!("digest mismatch: sent {sent:?}, received {received:?}");
+                let message =
+                    format!("catalog stream digest mismatch: sent {sent:?}, received {received:?}");
                 return Err(io::Error::other(message));
             }
             return Ok(None);
@@ -158,7 +159,9 @@ impl Lines {
                 return Ok(Some(self.buffer.split_to(length)));
             }
             if length > MAX_LINE_BYTES {
-                return Err(io::Error::other(format!("a row exceeds {MAX_LINE_BYTES} bytes")));
+                return Err(io::Error::other(format!(
+                    "a row in the catalog stream exceeds the limit of {MAX_LINE_BYTES} bytes"
+                )));
             }
             match tokio::time::timeout(IDLE_LIMIT, self.chunks.next()).await? {
                 Some(chunk) => self.buffer.extend_from_slice(&chunk?),
@@ -170,5 +173,5 @@ impl Lines {
 }
 
 fn truncated() -> io::Error {
-    io::Error::other("the stream ended before its end marker")
+    io::Error::other("the catalog stream is truncated: the end marker is missing")
 }

@@ -137,7 +137,8 @@ impl Client {
             let error = match fetched.await {
                 Ok(data) if data.len() as u64 == chunk.size => return Ok(data),
                 Ok(_) => {
-                    let reason = "it is shorter than the list says".to_owned();
+                    let reason =
+                        "the chunk is shorter than its size in the chunk manifest".to_owned();
                     return Err(ClientError::unreadable(&chunk.fid.to_string(), reason));
                 }
                 Err(error) => error,

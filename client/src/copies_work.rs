@@ -76,7 +76,7 @@ impl Client {
             found.compare(&mut readings);
             for reading in readings.iter_mut().filter(|reading| reading.read.is_empty()) {
                 if !self.read_on(volume, reading).await? {
-                    let what = format!("the comparison of the copies of volume {volume}");
+                    let what = format!("the replica comparison of volume {volume}");
                     return Err(ClientError::Interrupted { what });
                 }
             }

@@ -49,7 +49,7 @@ impl Source {
             File::open(path).map_err(failed)?
         } else {
             let reason = if metadata.is_dir() {
-                "it is a directory: `dulse put -r` stores what is in it"
+                "it is a directory; use `dulse put -r` to upload its contents"
             } else {
                 "it is not a regular file"
             };
@@ -178,7 +178,7 @@ impl Tally {
     fn fail(&self, error: &io::Error) {
         // A stream ends with its first error.
         let _ = self.failure.set(match error.kind() {
-            io::ErrorKind::UnexpectedEof => "it became shorter while it was read".to_owned(),
+            io::ErrorKind::UnexpectedEof => "the file was truncated during the upload".to_owned(),
             _ => error.to_string(),
         });
     }
@@ -230,7 +230,7 @@ mod tests {
         file.as_file().set_len(5).unwrap();
         let tally = Arc::new(Tally::default());
         assert!(read_all(&source, tally.clone()).await.is_err());
-        assert!(tally.failure().unwrap().contains("shorter"));
+        assert!(tally.failure().unwrap().contains("was truncated"));
     }
 
     #[test]

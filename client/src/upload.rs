@@ -149,7 +149,7 @@ impl Client {
         }
         let url = self.url_of(server, *fid);
         let Some((etag, arrived)) = checksum(response?.headers()) else {
-            return Err(ClientError::unreadable(&url, "no checksum in it".to_owned()));
+            return Err(ClientError::unreadable(&url, "no checksum in the ETag header".to_owned()));
         };
         // Of what was stored: equal to ours, or something changed on the way.
         if arrived != tally.crc() {

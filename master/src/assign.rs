@@ -79,7 +79,7 @@ impl Assigner {
         self.cluster.log.require_leadership()?;
         if !(1..=MAX_GRANT).contains(&request.count) {
             let message = format!(
-                "count is {}: at most {MAX_GRANT} fids are assigned at once",
+                "invalid count {}: a request can assign 1 to {MAX_GRANT} fids",
                 request.count
             );
             return Err(Problem::new(Code::BadRequest, message));
@@ -89,7 +89,11 @@ impl Assigner {
             None => self.wait_for_writable(request, avoid).await?,
         };
         let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
-            Problem::new(Code::Internal, "needle key 0 was granted, which no needle may have")
+            Problem::new(
+                Code::Internal,
+                "internal error: cannot assign a fid because the invalid needle key 0 was \
+                 allocated",
+            )
         })?;
         let fid = Fid { volume, key, cookie: Cookie::random() };
         Ok(Assignment { fid, count: request.count, place })
@@ -165,8 +169,8 @@ impl Assigner {
         let grown = tokio::time::timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid));
         grown.await.unwrap_or_else(|_| {
             let message = format!(
-                "no writable volumes: new ones were not ready within {GROWTH_LIMIT:?}; try again, \
-                 and see the log of the volume servers if it persists"
+                "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try \
+                 again, and check the volume server logs if this persists"
             );
             Err(Problem::new(Code::NoWritableVolume, message))
         })
@@ -213,14 +217,15 @@ async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<(), Problem>
     match progress.wait_for(is_over).await.as_deref() {
         Ok(Progress::Ended(result)) => result.clone(),
         Ok(Progress::Running) | Err(_) => {
-            let message = "the master is stopping: ask another one, or try again in a moment";
+            let message = "cannot assign a fid: the master is shutting down; use another master, \
+                           or try again";
             Err(Problem::new(Code::NotReady, message))
         }
     }
 }
 
 fn all_refuse() -> Problem {
-    let message = "no writable volumes: those that should be refuse writes; the master's page \
-                   says why";
+    let message = "no writable volumes: all eligible volumes reject writes; run `dulse status` \
+                   for the cause";
     Problem::new(Code::NoWritableVolume, message)
 }

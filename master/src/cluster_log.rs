@@ -165,17 +165,18 @@ impl dyn ClusterLog {
         let has_leader = leadership.is_leader || leadership.leader.is_some();
         let why = match self.obstacle() {
             None if has_leader => return None,
-            None => "nothing can be assigned; are enough masters running?".to_owned(),
+            None => "fids cannot be assigned; check that a majority of the masters is running"
+                .to_owned(),
             Some(obstacle) => obstacle,
         };
-        Some(format!("no master leads: {why}"))
+        Some(format!("the cluster has no leader: {why}"))
     }
 
     /// Says that this master does not lead but, perhaps, `leader`; or why nobody does.
     pub(crate) fn not_leading(&self, leader: Option<ServerAddress>) -> Problem {
         match self.obstacle() {
             Some(why) if leader.is_none() => {
-                Problem::new(Code::NoLeader, format!("no master leads: {why}"))
+                Problem::new(Code::NoLeader, format!("the cluster has no leader: {why}"))
             }
             _ => ProposeError::NotLeader { leader }.into(),
         }

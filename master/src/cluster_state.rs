@@ -208,22 +208,22 @@ pub enum Outcome {
 #[serde(tag = "because", rename_all = "snake_case")]
 pub enum Refusal {
     /// All 64-bit needle keys are granted.
-    #[error("needle keys have run out")]
+    #[error("cannot assign a fid: all 64-bit needle keys are in use")]
     OutOfKeys,
     /// All 32-bit volume ids are used.
-    #[error("volume ids have run out: the highest is 4294967295")]
+    #[error("cannot create a volume: all volume IDs up to 4294967295 have been used")]
     OutOfVolumeIds,
     /// A volume needs a member.
-    #[error("a volume needs at least one member")]
+    #[error("invalid volume configuration: at least one replica is required")]
     NoMembers,
     /// Another volume has the id.
-    #[error("volume id {id} is already used in this cluster")]
+    #[error("volume ID {id} is already in use in this cluster")]
     VolumeIdTaken { id: VolumeId },
     /// A volume of this id was deleted.
-    #[error("volume {id} was deleted, and its id is never used again")]
+    #[error("volume {id} was deleted, and its ID cannot be reused")]
     VolumeIdDeleted { id: VolumeId },
     /// Another cluster has volumes here.
-    #[error("the masters are of the cluster {ours}, which has volumes")]
+    #[error("the masters already belong to cluster {ours}, which has volumes")]
     OtherCluster { ours: ClusterId },
 }
 

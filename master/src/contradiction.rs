@@ -51,23 +51,25 @@ impl fmt::Display for Contradiction {
         match self.what {
             Disagreement::UnknownVolume => write!(
                 f,
-                "{url} reports volume {volume}, which this cluster does not have: it is not used; \
-                 did the masters lose their data directory?"
+                "{url} reports volume {volume}, which this cluster does not have, so it is \
+                 ignored: if the masters lost their state, run `dulse cluster recover --from \
+                 HOST:PORT,...` with all volume servers"
             ),
             Disagreement::NotAMember => write!(
                 f,
-                "{url} reports volume {volume}, which other servers hold: this copy is not used"
+                "{url} reports volume {volume}, which is assigned to other servers: this replica \
+                 is ignored"
             ),
             Disagreement::EpochAhead { reported, agreed } => write!(
                 f,
-                "{url} reports volume {volume} at epoch {}, the masters agreed on {}: was a \
-                 master's data directory restored from an older copy?",
+                "{url} reports volume {volume} at epoch {}, but the masters have epoch {}: check \
+                 whether a master was restored from an outdated backup",
                 reported.0, agreed.0
             ),
             Disagreement::OtherKind => write!(
                 f,
-                "{url} reports volume {volume} with another collection or ttl than the \
-                 masters agreed on: it is not used"
+                "{url} reports volume {volume} with a collection or TTL that differs from the \
+                 cluster state: this replica is ignored"
             ),
         }
     }

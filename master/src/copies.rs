@@ -95,10 +95,10 @@ async fn go_on_with(
     let volume = layouts.volumes.get(&id);
     if volume.is_some_and(|volume| volume.is_whole && volume.standing != Standing::Diverged) {
         let message =
-            format!("volume {id} has all its copies, and they are equal: nothing is done");
+            format!("volume {id} needs no repair: all replicas are present and identical");
         return Err(Problem::new(Code::Conflict, message));
     }
-    let mut obstacle = "the masters are changing it: try again".to_owned();
+    let mut obstacle = "its configuration is being changed; try again".to_owned();
     'attempts: for _ in 0..ATTEMPTS {
         tokio::time::sleep(PAUSE).await;
         let choice =
@@ -108,7 +108,7 @@ async fn go_on_with(
         }
         let Choice { epoch, good, others, .. } = choice;
         if !has_copy(cluster, peers, own, id, good.server).await {
-            obstacle = format!("{server} does not answer for its copy: try again");
+            obstacle = format!("{server} did not confirm that it has a replica; try again");
             continue;
         }
         // Agreed on before others go.
@@ -122,7 +122,8 @@ async fn go_on_with(
             let answer = peers.post(address, "/replica/discard", &copy, DISCARD_LIMIT).await;
             if let Err::<(), _>(error) = answer {
                 obstacle = format!(
-                    "the copy at {address} may come back ({error}): stop that server, then try again"
+                    "the replica on {address} could not be discarded ({error}); stop that server, \
+                     then try again"
                 );
                 continue 'attempts;
             }
@@ -134,11 +135,11 @@ async fn go_on_with(
             continue;
         }
         return Ok(format!(
-            "volume {id} goes on with the copy on {server}; the others are in the trash of their servers \
-             for a day, new ones are made"
+            "volume {id} now uses the replica on {server}; the other replicas are rebuilt from \
+             it, and their old files stay in the trash for one day"
         ));
     }
-    Err(Problem::new(Code::Conflict, format!("volume {id}: {obstacle}")))
+    Err(Problem::new(Code::Conflict, format!("cannot repair volume {id}: {obstacle}")))
 }
 
 /// Whether a server still has its copy: what heartbeats said may be half a second old.
@@ -170,7 +171,9 @@ fn choose(
     address: &str,
     may_lose: bool,
 ) -> Result<Choice, Problem> {
-    let no_volume = || Problem::new(Code::VolumeNotFound, format!("there is no volume {id}"));
+    let no_volume = || {
+        Problem::new(Code::VolumeNotFound, format!("volume {id} does not exist in this cluster"))
+    };
     let config = state.volume(id).ok_or_else(no_volume)?;
     let is_sound = |server: &VolumeServer| {
         let is_given = config.state == VolumeState::Repairing { target: server.id };
@@ -181,7 +184,7 @@ fn choose(
         let with_one = topology.servers().filter(|server| is_sound(server));
         let urls: Vec<&str> = with_one.map(|server| &*server.url).collect();
         let message = format!(
-            "{address} has no sound copy of volume {id}; those that have one: {}",
+            "{address} has no healthy replica of volume {id}; servers with a healthy replica: {}",
             if urls.is_empty() { "none".to_owned() } else { urls.join(", ") }
         );
         return Err(Problem::new(Code::BadRequest, message));
@@ -192,7 +195,8 @@ fn choose(
             _ => member.server.to_string(),
         });
         let message = format!(
-            "the copy on {address} is an older one: start {} instead, or pass --may-lose if nobody can",
+            "the replica on {address} is out of date: start {} instead, or pass --may-lose to \
+             accept the loss of newer writes",
             holders.collect::<Vec<_>>().join(" or ")
         );
         return Err(Problem::new(Code::Conflict, message));
@@ -226,7 +230,7 @@ pub(crate) fn find_server<'a>(
         || {
             let known: Vec<&str> = topology.alive().map(|server| &*server.url).collect();
             let message =
-                format!("no volume server is at {address}; there are {}", known.join(", "));
+                format!("unknown volume server {address}; connected servers: {}", known.join(", "));
             Problem::new(Code::BadRequest, message)
         },
     )
@@ -234,8 +238,8 @@ pub(crate) fn find_server<'a>(
 
 async fn wait_for(cluster: &Cluster, address: &str, secs: u64) -> Result<String, Problem> {
     if secs > LONGEST_WAIT_SECS {
-        let message =
-            "a server is waited for a day at most: stop it without this, and others get copies";
+        let message = "the maintenance period must not exceed one day: for a longer outage, stop \
+                       the server and let its volumes be re-replicated";
         return Err(Problem::new(Code::BadRequest, message));
     }
     let server =
@@ -243,10 +247,10 @@ async fn wait_for(cluster: &Cluster, address: &str, secs: u64) -> Result<String,
     let until_secs = cluster.clock.wall_secs() + secs;
     cluster.log.propose(Command::AwaitServer { server, until_secs }).await?;
     Ok(match secs {
-        0 => format!("{address} is not waited for any more"),
+        0 => format!("{address} is no longer in maintenance"),
         _ => format!(
-            "for {secs} s no copies are made of what {address} has; while it is away its volumes are \
-             read-only"
+            "{address} is in maintenance for {secs} s: while it is down, its volumes are \
+             read-only and are not re-replicated"
         ),
     })
 }
@@ -274,7 +278,8 @@ async fn replicate(
             None => placed.map(drop),
             Some(config) => {
                 let message = format!(
-                    "volume {} of the collection has {} copies, and copies are not taken away",
+                    "reducing replication is not supported: volume {} of the collection already \
+                     has {} replicas",
                     config.id,
                     config.placement.copies()
                 );
@@ -289,8 +294,8 @@ async fn replicate(
     };
     cluster.refresh();
     Ok(format!(
-        "new volumes have {} copies; {changed} that are there get theirs one after the other and are \
-         read-only meanwhile: `dulse status` shows how far that is",
+        "new volumes will have {} replicas; {changed} existing volumes are replicated in turn and \
+         are read-only during the copy: see `dulse status` for progress",
         placement.copies()
     ))
 }

@@ -11,17 +11,15 @@ pub enum MasterStartError {
     #[error(transparent)]
     Bind(#[from] BindError),
     /// The address that others are told does not work as one.
-    #[error(
-        "{address:?} cannot be told to others as an address: pass --advertise with a host name"
-    )]
+    #[error("invalid advertised address {address:?}: pass --advertise with a host name")]
     Advertise {
         /// What was passed.
         address: String,
     },
     /// The list of masters does not have this one.
     #[error(
-        "this master is {here} to others, which is not among --peers {peers}: pass --ip (or \
-         --advertise) and the port as they stand there"
+        "this master's address {here} is not in --peers {peers}: set --ip (or --advertise) and \
+         the port to match its entry"
     )]
     NotAmongPeers {
         /// What it advertises.

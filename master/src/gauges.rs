@@ -48,7 +48,7 @@ impl Gauges {
         let labels = [("role", "master"), ("version", env!("CARGO_PKG_VERSION"))];
         build.get_or_create(&labels).set(1);
         metrics.register(|registry| {
-            registry.register("master_build_info", "The program's version", build);
+            registry.register("master_build_info", "Version of the running dulse binary", build);
         });
         let gauge = |name: &'static str, help: &'static str| {
             let gauge = Count::default();
@@ -58,16 +58,22 @@ impl Gauges {
         let findings = Findings { cluster, found: Mutex::default() };
         metrics.register(|registry| registry.register_collector(Box::new(findings)));
         Self {
-            is_leader: gauge("raft_is_leader", "1 if this master leads"),
-            servers_live: gauge("volume_servers_live", "Volume servers heard lately"),
-            writable: gauge("volumes_writable", "Volumes that assign picks from"),
-            read_only: gauge("volumes_read_only", "Volumes that take no writes, for any reason"),
+            is_leader: gauge("raft_is_leader", "1 if this master is the leader"),
+            servers_live: gauge("volume_servers_live", "Volume servers with a recent heartbeat"),
+            writable: gauge("volumes_writable", "Volumes available for new assignments"),
+            read_only: gauge("volumes_read_only", "Volumes that are read-only for any reason"),
             full: gauge("volumes_full", "Volumes at the size limit"),
-            closed: gauge("volumes_closed", "Volumes admitted from elsewhere"),
-            unavailable: gauge("volumes_unavailable", "Volumes that nobody can read"),
-            under_replicated: gauge("volumes_under_replicated", "Volumes that lack a copy"),
-            free_slots: gauge("volume_slots_free", "Volumes that still can be created"),
-            writable_bytes: gauge("volumes_writable_bytes", "Bytes that fit into writable volumes"),
+            closed: gauge("volumes_closed", "Imported volumes, which accept no new needles"),
+            unavailable: gauge("volumes_unavailable", "Volumes with no readable replica"),
+            under_replicated: gauge(
+                "volumes_under_replicated",
+                "Volumes with at least one missing replica",
+            ),
+            free_slots: gauge("volume_slots_free", "Free volume slots"),
+            writable_bytes: gauge(
+                "volumes_writable_bytes",
+                "Remaining capacity of writable volumes, in bytes",
+            ),
         }
     }
 
@@ -125,7 +131,7 @@ impl Collector for Findings {
         for finding in health.findings {
             *found.entry(finding.code.into_owned()).or_default() += 1;
         }
-        let help = "What is not as it should be, by the code that the pages show";
+        let help = "Active health findings, by code";
         encode_family(&mut encoder, "health_findings", help, "code", found.clone())
     }
 }

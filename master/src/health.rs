@@ -24,6 +24,8 @@ const MASTER_SILENCE_MS: u64 = 3_000;
 const MAX_BEHIND: u64 = 1_000;
 /// Volume ids named in one sentence; the table lists all.
 const MAX_NAMED: usize = 10;
+/// Contradictions quoted in their finding; the status page lists the rest.
+const MAX_CONTRADICTIONS: usize = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -48,9 +50,9 @@ impl Verdict {
     /// What it means for those who use the cluster.
     pub(crate) const fn meaning(self) -> &'static str {
         match self {
-            Self::Healthy => "Everything can be read and written, and has all its copies.",
-            Self::AtRisk => "Everything can be read. Something needs attention before more fails.",
-            Self::Unavailable => "Something cannot be read or written now.",
+            Self::Healthy => "All data is readable and fully replicated, and writes are accepted.",
+            Self::AtRisk => "All data is readable, but the findings below need attention.",
+            Self::Unavailable => "Some data cannot currently be read or written.",
         }
     }
 
@@ -106,7 +108,7 @@ pub(crate) fn judge(
     }
     if topology.alive().next().is_none() {
         let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
-                        --master HOST:PORT` and this master's address";
+                        --master HOST:PORT`, using this master's address";
         findings.push(Finding::new(Verdict::Unavailable, "NO_VOLUME_SERVER", sentence));
     }
     findings.extend(by_standing(layouts));
@@ -116,8 +118,10 @@ pub(crate) fn judge(
     findings.extend(gone_servers(state, topology));
     findings.extend(nothing_writable(topology, layouts));
     if !layouts.contradictions.is_empty() {
+        let first = layouts.contradictions.iter().take(MAX_CONTRADICTIONS);
+        let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
         let sentence = format!(
-            "{} reports of volume servers contradict what the masters agreed on: listed below",
+            "{} volume reports conflict with the cluster state (full list at /ui): {first}",
             layouts.contradictions.len()
         );
         findings.push(Finding::new(Verdict::AtRisk, "CONTRADICTION", sentence));
@@ -166,7 +170,7 @@ fn repairs_in_words(Repairs { copies, done_bytes, total_bytes }: Repairs) -> Str
     match copies {
         0 => String::new(),
         _ => format!(
-            "; {copies} being copied, {} of {} there",
+            "; {copies} being copied, {} of {} done",
             ByteSize(done_bytes),
             ByteSize(total_bytes)
         ),
@@ -213,19 +217,22 @@ fn troubled_masters(masters: &[MasterReport]) -> Vec<Finding> {
         let MasterReport { address, heard_ms, entries_behind, .. } = master;
         if heard_ms.is_none_or(|ms| ms > MASTER_SILENCE_MS) {
             let sentence = format!(
-                "master {address} does not answer: start it again, or replace it with `dulse cluster \
-                 masters add` another one, then `remove {address}`; stop no other one before"
+                "master {address} is unreachable: restart it, or replace it with `dulse cluster \
+                 masters add` followed by `remove {address}`; do not stop another master until \
+                 then"
             );
             return Some(Finding::new(Verdict::AtRisk, "MASTER_GONE", sentence));
         }
         if master.role == MasterRole::Learner {
-            let message =
-                format!("master {address} is joining and has no vote yet: stop no other master");
+            let message = format!(
+                "master {address} is joining and cannot vote yet: do not stop another master"
+            );
             return Some(Finding::new(Verdict::AtRisk, "MASTER_JOINING", message));
         }
         let behind = entries_behind.filter(|behind| *behind > MAX_BEHIND)?;
         let sentence = format!(
-            "master {address} has not got {behind} of the last changes yet: stop no other one before"
+            "master {address} is {behind} log entries behind the leader: do not stop another \
+             master until it catches up"
         );
         Some(Finding::new(Verdict::AtRisk, "MASTER_BEHIND", sentence))
     };
@@ -241,11 +248,12 @@ fn gone_servers(state: &ClusterState, topology: &Topology) -> Vec<Finding> {
         let url = &server.url;
         let sentence = match topology.alive().any(|other| other.url == *url) {
             true => format!(
-                "another volume server runs at {url} now: `dulse cluster forget {url}` gives up the old one"
+                "a new volume server has replaced the one at {url}: remove the old one with \
+                 `dulse cluster forget {url}`"
             ),
             false => format!(
-                "volume server {url} is not heard: start it again, or `dulse cluster forget {url}` if it \
-                 never comes back"
+                "volume server {url} is unreachable: restart it, or run `dulse cluster forget \
+                 {url}` if it is permanently lost"
             ),
         };
         Finding::new(Verdict::AtRisk, "SERVER_GONE", sentence)
@@ -261,8 +269,8 @@ fn nothing_writable(topology: &Topology, layouts: &Layouts) -> Option<Finding> {
         return None;
     }
     let sentence = format!(
-        "nothing can be written: none of {} volumes takes new needles, and of {} volume slots none \
-         is free on a disk with room; add a volume server or free space",
+        "the cluster is full: none of the {} volumes is writable, and none of the {} volume slots \
+         is free on a disk with enough space; add a volume server or free disk space",
         layouts.volumes.len(),
         capacity.max_volumes
     );
@@ -302,8 +310,9 @@ mod tests {
     fn a_cluster_in_which_nothing_is_writable_says_so_and_why() {
         assert!(findings(LIMIT - 1, 1).is_empty(), "the volume is");
         assert!(findings(LIMIT, 2).is_empty(), "another can be made");
-        let full = "nothing can be written: none of 1 volumes takes new needles, and of 1 volume \
-                    slots none is free on a disk with room; add a volume server or free space";
+        let full = "the cluster is full: none of the 1 volumes is writable, and none of the 1 \
+                    volume slots is free on a disk with enough space; add a volume server or free \
+                    disk space";
         assert_eq!(findings(LIMIT, 1), [full]);
     }
 

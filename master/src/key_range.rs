@@ -69,7 +69,8 @@ impl KeyRange {
         }
         let asking = timeout(LIMIT, self.asking.lock()).await;
         let _asking = asking.map_err(|_| {
-            let message = "the masters do not agree on needle keys in time: try again";
+            let message =
+                "cannot assign a fid: the masters timed out allocating needle keys; try again";
             Problem::new(Code::NoLeader, message)
         })?;
         // Somebody may have got a range while this waited for its turn.
@@ -90,7 +91,12 @@ impl KeyRange {
             Outcome::Refused { refusal } => {
                 Err(Problem::new(Code::NoWritableVolume, refusal.to_string()))
             }
-            other => Err(Problem::new(Code::Internal, format!("granting keys gave {other:?}"))),
+            other => Err(Problem::new(
+                Code::Internal,
+                format!(
+                    "internal error: needle key allocation returned the unexpected result {other:?}"
+                ),
+            )),
         }
     }
 

@@ -181,7 +181,8 @@ pub(crate) fn not_answered(leader: &ServerAddress, error: PeerError) -> Problem 
         }
         PeerError::Refused { code: Some(code), message, .. } => Problem::new(code, message),
         error => {
-            let message = format!("the leader {} does not answer: {error}", leader.public());
+            let message =
+                format!("cannot forward the request to the leader {}: {error}", leader.public());
             Problem::new(Code::NoLeader, message)
         }
     }

@@ -37,9 +37,10 @@ pub(crate) async fn move_copy(
         begin(cluster, vec![(id, moved)]).await?;
     }
     if moved.is_none() {
-        return Ok(said(format!("{to} has a copy of volume {id}")));
+        return Ok(said(format!("{to} has a replica of volume {id}")));
     }
-    let done = format!("a copy of volume {id} is on its way to {to}; it is read-only meanwhile");
+    let done =
+        format!("moving a replica of volume {id} to {to}; the volume is read-only during the move");
     Ok(CopiesChanged { left: 1, ..said(done) })
 }
 
@@ -53,7 +54,10 @@ fn choose(
 ) -> Result<Option<Move>, Problem> {
     let refused = |message| Err(Problem::new(Code::BadRequest, message));
     let Some(config) = state.volume(id) else {
-        return Err(Problem::new(Code::VolumeNotFound, format!("there is no volume {id}")));
+        return Err(Problem::new(
+            Code::VolumeNotFound,
+            format!("volume {id} does not exist in this cluster"),
+        ));
     };
     let target = find_server(topology, to)?.id;
     let has_copy = |server| topology.live_report(server, id).is_some();
@@ -65,29 +69,34 @@ fn choose(
     if config.has_member(target) {
         return match from.filter(|from| *from != target && config.has_member(*from)) {
             None => Ok(None),
-            Some(_) => refused(format!("volume {id} has a copy on each of the two")),
+            Some(_) => refused(format!("cannot move volume {id}: {to} already has a replica")),
         };
     }
     let from = match (from, config.members.as_slice()) {
         (Some(from), _) => from,
         (None, [only]) => only.server,
         (None, _) => {
-            let message = format!("volume {id} has several copies: say which one with --from");
+            let message =
+                format!("volume {id} has several replicas: select the one to move with --from");
             return refused(message);
         }
     };
     if !config.has_member(from) || !has_copy(from) {
-        return refused(format!("volume {id} has no copy there that could be moved"));
+        return refused(format!(
+            "cannot move volume {id}: the source server has no usable replica"
+        ));
     }
     if config.state != VolumeState::Writable {
-        return refused(format!("volume {id} lacks copies: wait until it is written again"));
+        return refused(format!(
+            "cannot move volume {id} while it is under-replicated: wait until it is writable again"
+        ));
     }
     let is_left_over =
         |old: &&Move| !config.has_member(old.from) && !is_moved(old, config, topology);
     if let Some(old) = state.moves.get(&id).filter(is_left_over) {
         return refused(format!(
-            "volume {id} was moved before, and {} has yet to remove its old copy: start that server, or \
-             `dulse cluster forget` it",
+            "cannot move volume {id}: {} has not yet deleted its replica from an earlier move; \
+             start that server, or remove it with `dulse cluster forget`",
             topology.name_of(old.from)
         ));
     }
@@ -95,8 +104,8 @@ fn choose(
     let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
     if rooms.find(config, Some(&moved), |_| false) == Room::Nowhere {
         return refused(format!(
-            "{to} cannot take that copy now: it has no room, still has an old copy, is to be emptied \
-             itself, or stands where the replica placement {} allows no other copy",
+            "cannot move volume {id} to {to}: the server lacks free space, still has an old \
+             replica, is draining, or would violate replica placement {}",
             config.placement
         ));
     }
@@ -112,13 +121,12 @@ pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<Copie
         (under_way, if under_way == 0 { plan_moves(state, topology) } else { Vec::new() })
     });
     if under_way > 0 {
-        let done = format!(
-            "{under_way} copies are on their way; their volumes are read-only while they are copied"
-        );
+        let done =
+            format!("moving {under_way} replicas; each volume is read-only while it is copied");
         return Ok(CopiesChanged { left: if is_dry_run { 0 } else { under_way }, ..said(done) });
     }
     if planned.is_empty() {
-        return Ok(said("the volume servers are evenly full".to_owned()));
+        return Ok(said("the volume servers are balanced".to_owned()));
     }
     let names = cluster.look(|_, topology| {
         let url = |id| topology.server(id).map_or("?", |server| &*server.url).to_owned();

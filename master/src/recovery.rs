@@ -85,8 +85,8 @@ fn absent(cluster: &Cluster, report: &RecoveryReport) -> Vec<AbsentServer> {
 fn tell(report: &RecoveryReport) {
     let RecoveryReport { cluster, restored, servers, next_key, next_volume_id, .. } = report;
     tracing::warn!(
-        "cluster {cluster} was recovered from {} volume servers: {restored} volumes were taken over; \
-         needle keys go on at {next_key}, volume ids at {next_volume_id}",
+        "recovered {restored} volumes of cluster {cluster} from {} volume servers; the next \
+         needle key is {next_key} and the next volume ID is {next_volume_id}",
         servers.len()
     );
     for what in &report.left_out {
@@ -119,8 +119,8 @@ async fn held_by(peers: &PeerClient, given: &str) -> Result<(HeldVolumes, Server
     let held = peers.fetch(&address, "/admin/volumes", HELD_LIMIT);
     try_join(held, fetch_levels(peers, &address)).await.map_err(|error: PeerError| {
         let message = format!(
-            "nothing was recovered, because volume server {given} did not say what it holds: {error}. \
-             Start it, or leave it out and repeat the recovery once it is back"
+            "nothing was recovered: cannot list the volumes of server {given}: {error}. Start it, \
+             or omit it and repeat the recovery when it is available"
         );
         Problem::new(Code::NotReady, message)
     })

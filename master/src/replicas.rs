@@ -129,7 +129,7 @@ impl Replicas {
         self.note_stuck(&due, now);
         let (volumes, ended) = self.plan(&due);
         if !ended.is_empty() {
-            tracing::info!("no copy of {} is moved any more", named(ended.clone()));
+            tracing::info!("the replica move of {} has ended", named(ended.clone()));
             let volumes = ended.into_iter().map(|id| (id, None)).collect();
             drop(self.cluster.log.propose(Command::MoveCopies { volumes }).await);
         }
@@ -140,7 +140,9 @@ impl Replicas {
         volumes.iter().for_each(log_change);
         match self.cluster.log.propose(Command::ChangeVolumes { volumes }).await {
             Ok(_) => self.cluster.refresh(),
-            Err(error) => tracing::warn!("cannot begin new epochs now: {error}"),
+            Err(error) => {
+                tracing::warn!("cannot update the replica sets of volumes, will retry: {error}");
+            }
         }
         Duration::ZERO
     }
@@ -224,7 +226,7 @@ impl Replicas {
         let reports = match answer {
             Ok(reports) => reports,
             Err(error) => {
-                tracing::debug!("server {server} does not say how far its logs go: {error}");
+                tracing::debug!("cannot get the replication positions of server {server}: {error}");
                 return;
             }
         };
@@ -442,11 +444,11 @@ fn log_change(change: &VolumeChange) {
     let VolumeChange { id, members, to, .. } = change;
     let copies = members.len();
     match to {
-        NextEpoch::Seal => tracing::info!("volume {id} is read-only: {copies} copies are left"),
+        NextEpoch::Seal => tracing::info!("volume {id} is read-only: {copies} replicas remain"),
         NextEpoch::Repair { target } => {
-            tracing::info!("volume {id} is brought up to date on server {target}");
+            tracing::info!("resynchronizing volume {id} on server {target}");
         }
-        NextEpoch::Open => tracing::info!("volume {id} has {copies} equal copies"),
+        NextEpoch::Open => tracing::info!("volume {id} has {copies} replicas in sync"),
     }
 }
 

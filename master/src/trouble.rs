@@ -37,14 +37,14 @@ pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<St
     servers.find_map(|server| {
         let reported = server.volumes.get(&config.id).and_then(|report| report.trouble.as_deref());
         let reason = reported.or_else(|| server.unserved_reason(config.id))?;
-        Some(format!("{} says: {reason}", server.url))
+        Some(format!("{} reports: {reason}", server.url))
     })
 }
 
 fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
     troubled.take(MAX_NAMED).map(|(dir, trouble)| {
-        let sentence = format!("the directory {} of {}: {trouble}", dir.dir, server.url);
+        let sentence = format!("data directory {} on {} failed: {trouble}", dir.dir, server.url);
         Finding::new(Verdict::Unavailable, "DIRECTORY_FAILED", sentence)
     })
 }
@@ -66,9 +66,10 @@ fn of_unserved_volumes(
 ) -> impl Iterator<Item = Finding> {
     server.unserved.iter().take(MAX_NAMED).map(move |volume| {
         let (verdict, hint) = match is_read(volume.id) {
-            true => {
-                (Verdict::AtRisk, "; other servers have it: what is left of it can be moved away")
-            }
+            true => (
+                Verdict::AtRisk,
+                "; other servers have replicas, so its remaining files can be moved away",
+            ),
             false => (Verdict::Unavailable, ""),
         };
         let UnservedVolume { id, reason, .. } = volume;
@@ -108,7 +109,7 @@ mod tests {
         let found = findings(&topology, |_| false).into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
-            ("DIRECTORY_FAILED", "the directory /data of 127.0.0.1:8081: it was unmounted"),
+            ("DIRECTORY_FAILED", "data directory /data on 127.0.0.1:8081 failed: it was unmounted"),
             ("SLOW_SYNCS", "127.0.0.1:8081: they take 1 s"),
             ("VOLUME_FAILED", "volume 3 on 127.0.0.1:8081: a sync failed"),
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),

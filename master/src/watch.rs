@@ -66,7 +66,10 @@ impl Watches {
     /// Answers once something concerns the server, after [`HOLD`], or when this master stops.
     pub(crate) async fn hold(&self, watch: Watch) -> Result<WatchAnswer, Problem> {
         let _place = self.places.try_acquire().map_err(|_| {
-            let message = format!("{MAX_WATCHES} volume servers are watching already");
+            let message = format!(
+                "cannot accept the volume server's watch connection: the limit of {MAX_WATCHES} \
+                 is reached"
+            );
             Problem::new(Code::Overloaded, message)
         })?;
         let Watch { server, incarnation, since } = watch;
@@ -111,7 +114,7 @@ impl Watches {
         });
         let Some(address) = address else { return };
         let verdict = self.ask_until_clear(&address, ServerIdentity { server, incarnation }).await;
-        tracing::debug!("the request held by volume server {server} broke off: {verdict:?}");
+        tracing::debug!("lost the watch connection of volume server {server}: {verdict:?}");
         if verdict == Verdict::Dead {
             self.cluster.update_topology(|topology, _| {
                 let change = topology.declare_dead(server, incarnation);

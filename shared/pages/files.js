@@ -89,30 +89,30 @@ function link(method, path, query = {}, seconds = 900) {
 const PATIENCE_MS = 20_000;
 
 async function ask(method, path, query) {
-  if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new Error(`Browsers cannot ask for ${path}: they take . and .. for folders.`);
+  if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new Error(`Cannot access ${path}: browsers remove . and .. from paths. Use an S3 client.`);
   let answer, text;
   try {
     answer = await fetch(link(method, path, query), { method, cache: 'no-store', signal: AbortSignal.timeout(PATIENCE_MS) });
     text = await answer.text();
   } catch {
-    throw new Error(`S3 does not answer at ${server.host}.`);
+    throw new Error(`Cannot reach the S3 endpoint ${server.host}.`);
   }
   const xml = new DOMParser().parseFromString(text || '<none/>', 'text/xml');
   if (!answer.ok) throw new Error(reason(xml, answer.status));
-  if (xml.querySelector('parsererror')) throw new Error(`What ${server.host} answers is not S3.`);
+  if (xml.querySelector('parsererror')) throw new Error(`${server.host} did not return an S3 response. Check the endpoint.`);
   return xml;
 }
 
 const said = (xml, name) => xml?.querySelector(name)?.textContent ?? '';
 
 const REASONS = {
-  InvalidAccessKeyId: 'There is no such access key.',
-  SignatureDoesNotMatch: 'The secret key is wrong.',
-  BucketNotEmpty: 'The bucket is not empty. Earlier versions of files count too: `rclone purge` deletes them.',
-  RequestTimeTooSkewed: 'The clock of this computer is wrong.',
-  InvalidBucketName: 'The name of a bucket has 3 to 63 small letters, digits, dots and hyphens.',
+  InvalidAccessKeyId: 'The access key does not exist.',
+  SignatureDoesNotMatch: 'The secret key is incorrect.',
+  BucketNotEmpty: 'The bucket is not empty. Delete all objects and their earlier versions, for example with `rclone purge`.',
+  RequestTimeTooSkewed: 'The clocks of this computer and the server differ too much. Synchronize them.',
+  InvalidBucketName: 'A bucket name must be 3 to 63 lowercase letters, digits, dots or hyphens.',
 };
-const reason = (xml, status) => REASONS[said(xml, 'Code')] ?? (said(xml, 'Message') || said(xml, 'Code') || `Answer ${status}.`);
+const reason = (xml, status) => REASONS[said(xml, 'Code')] ?? (said(xml, 'Message') || said(xml, 'Code') || `The request failed with HTTP status ${status}.`);
 
 /// A list in which names may hold any character.
 const askForList = (bucket, query) => ask('GET', bucket, { 'list-type': 2, 'encoding-type': 'url', ...query });
@@ -218,7 +218,7 @@ async function buckets(number) {
   if (number !== shown) return;
   const sizes = [...xml.querySelectorAll('Bucket')].map(bucket => {
     const name = said(bucket, 'Name'), size = element('span', { textContent: '…' });
-    const remove = deletion(`Delete the bucket ${name}? It has to be empty.`, () => ask('DELETE', name));
+    const remove = deletion(`Delete the bucket ${name}? It must be empty.`, () => ask('DELETE', name));
     row(element('a', { href: address(name + '/'), textContent: name }), size, when(said(bucket, 'CreationDate')), remove);
     return [name, size];
   });
@@ -252,7 +252,7 @@ async function list(bucket, folder, number, next = '') {
   if (number !== shown) return;
   for (const prefix of xml.querySelectorAll('CommonPrefixes')) {
     const path = nameIn(prefix, 'Prefix');
-    const remove = deletion(`Delete the folder ${path} and all that is in it?`, pressed => removeAll(bucket, path, pressed));
+    const remove = deletion(`Delete the folder ${path} and all its contents?`, pressed => removeAll(bucket, path, pressed));
     row(element('a', { href: address(`${bucket}/${path}`), textContent: path.slice(folder.length) }), '', '', remove);
   }
   for (const object of xml.querySelectorAll('Contents')) file(bucket, folder, object);
@@ -290,16 +290,16 @@ function file(bucket, folder, object) {
     $('picture').querySelector('img').replaceWith(element('img', { src: open.href, alt: name }));
     $('picture').showModal();
   });
-  const save = button('Save', () => {
+  const save = button('Download', () => {
     const saved = `attachment; filename*=UTF-8''${escape(name)}`;
     element('a', { href: link('GET', path, { 'response-content-disposition': saved }), ...inTab }).click();
   });
   const copy = button('Copy link', async pressed => {
     const text = link('GET', path, {}, WEEK);
     // Only pages of https and localhost may use the clipboard.
-    if (!navigator.clipboard) return void prompt('This link is good for a week:', text);
+    if (!navigator.clipboard) return void prompt('This presigned URL is valid for 7 days:', text);
     await navigator.clipboard.writeText(text);
-    pressed.textContent = 'Copied, good for a week';
+    pressed.textContent = 'Copied, valid for 7 days';
   });
   const remove = deletion(`Delete ${key}?`, () => ask('DELETE', path));
   row(open, bytes(+said(object, 'Size')), when(said(object, 'LastModified')), save, ' ', copy, ' ', remove);
@@ -313,7 +313,7 @@ function send(path, file, told) {
     request.open('PUT', link('PUT', path));
     request.upload.onprogress = ({ loaded, total }) => told(`${Math.floor(100 * loaded / (total || 1))} %`);
     request.onload = () => request.status === 200 ? done() : failed(new Error(reason(request.responseXML, request.status)));
-    request.onerror = () => failed(new Error(`${server.host} refused it or does not answer, or the file cannot be read.`));
+    request.onerror = () => failed(new Error(`${server.host} rejected the upload or is unreachable, or the file cannot be read.`));
     request.send(file);
   });
 }
@@ -345,12 +345,12 @@ async function store(files) {
         await send(`${bucket}/${folder}${within}${file.name}`, file, text => { told.textContent = text; });
         line.remove();
       } catch (error) {
-        told.textContent = `not stored: ${error.message}`;
+        told.textContent = `upload failed: ${error.message}`;
         told.className = 'bad';
       }
     }
   } catch (error) {
-    $('uploads').append(element('li', { className: 'bad', role: 'alert' }, `A folder cannot be read: ${error.message}`));
+    $('uploads').append(element('li', { className: 'bad', role: 'alert' }, `Cannot read a folder: ${error.message}`));
   }
   underWay--;
   if (location.hash === from) await show();

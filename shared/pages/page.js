@@ -40,7 +40,7 @@ setInterval(() => {
   const silence = document.getElementById('silence');
   const seconds = Math.round((Date.now() - heard) / 1000);
   silence.hidden = seconds < 4;
-  silence.textContent = `No answer for ${seconds} s: what is shown may be over`;
+  silence.textContent = `No response for ${seconds} s: this page may be out of date`;
 }, 1000);
 
 setInterval(() => document.hidden || refresh(), REFRESH_MS);
@@ -161,7 +161,7 @@ const upload = document.getElementById('upload');
 upload?.addEventListener('submit', async event => {
   event.preventDefault();
   const said = document.getElementById('uploaded');
-  said.textContent = 'Sending…';
+  said.textContent = 'Uploading…';
   try {
     const answer = await fetch(upload.action, { method: 'POST', body: new FormData(upload) });
     const { fid, fileUrl, size, error } = await answer.json();
@@ -172,6 +172,6 @@ upload?.addEventListener('submit', async event => {
     command.textContent = `curl -o FILE ${link.href}`;
     said.replaceChildren(`Stored ${bytes(size)} as ${fid}: `, link, document.createElement('br'), command);
   } catch (error) {
-    said.textContent = `Not stored: ${error.message}`;
+    said.textContent = `Upload failed: ${error.message}`;
   }
 });

@@ -62,7 +62,11 @@ fn a_taken_port_is_named_with_the_flag_that_changes_it() {
                 builder.flag(format!("--{name}={port}"))
             });
         let output = builder.run_to_exit();
-        assert_refused(&output, FAILURE, &[&format!("port {port} is taken"), &format!("--{flag}")]);
+        assert_refused(
+            &output,
+            FAILURE,
+            &[&format!("port {port} is already in use"), &format!("--{flag}")],
+        );
     }
     assert_unharmed(server, &needles);
 }

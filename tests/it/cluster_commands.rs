@@ -28,7 +28,7 @@ fn waiting_ends_when_the_servers_are_there_and_fails_with_what_is_missing() {
     let (code, _, words) =
         ended(&mut cluster(&master, &["wait", "--servers", "2", "--timeout", "1s"]));
     assert_eq!(code, Some(1), "{words}");
-    assert!(words.contains("0 of 2 volume servers are there"), "{words}");
+    assert!(words.contains("0 of 2 volume servers are connected"), "{words}");
     let mut waiting =
         cluster(&master, &["wait", "--healthy", "--servers", "2", "--timeout", "30s"])
             .stderr(Stdio::null())

@@ -88,7 +88,8 @@ fn members_of_a_cluster_with_a_secret_work_together() {
     assert!(scrubbed.status.success(), "{scrubbed:?}");
     let by_master = crate::http::get(&format!("{}/vol/vacuum", master.master_url()));
     assert_eq!(by_master.status, 200, "{}", by_master.text());
-    for (secret, part) in [(None, "pass its cluster's"), (Some(&*secrets.other), "another secret")]
+    for (secret, part) in
+        [(None, "pass the cluster's"), (Some(&*secrets.other), "different cluster secret")]
     {
         let refused = client(&master, &vacuum, secret);
         assert_eq!(refused.status.code(), Some(1), "{refused:?}");
@@ -106,11 +107,11 @@ fn a_secret_that_differs_is_named_in_both_logs() {
     let address = master.master_cluster_address();
 
     let other = member(Role::Volume, &secrets.other).master_of(&master).spawn();
-    logged(&other, &[&address, "belongs to a cluster with another secret"]);
-    logged(&master, &["127.0.0.1", "started with another --cluster-secret-file"]);
+    logged(&other, &[&address, "uses a different cluster secret"]);
+    logged(&master, &["127.0.0.1", "has a different --cluster-secret-file"]);
 
     let none = master.volume_server().spawn();
-    logged(&none, &[&address, "pass its cluster's --cluster-secret-file"]);
+    logged(&none, &[&address, "pass the cluster's --cluster-secret-file"]);
 
     let open = Server::builder().role(Role::Master).start();
     let member = member(Role::Volume, &secrets.ours).master_of(&open).spawn();
@@ -192,7 +193,7 @@ fn a_secret_file_that_cannot_be_used_is_named_with_the_remedy() {
             assert!(error.contains(part), "{said}");
         }
     };
-    refusal(&text.as_bytes()[..50], "cut off");
+    refusal(&text.as_bytes()[..50], "truncated");
     refusal(b"", "empty");
     refusal(b"\xff\xfe a key of another program", "UTF-8");
     let output = member(Role::Master, &secrets.dir.path().join("none")).run_to_exit();

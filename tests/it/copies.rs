@@ -146,7 +146,7 @@ fn a_file_in_chunks_that_cannot_be_deleted_keeps_them() {
     let url = chunk.url.replace(&chunk.fid, &list.fid);
     eventually("the refusal", LIMIT, || {
         let refused = send(Method::DELETE, &url, &[], Vec::new());
-        refused.text().contains("wait for copies").then_some(())
+        refused.text().contains("until the missing replicas").then_some(())
     });
     assert_eq!(get(&url).text(), "kept");
 }

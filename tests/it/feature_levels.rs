@@ -228,6 +228,6 @@ fn a_gateway_follows_a_rollback_and_never_takes_it_for_a_missing_needle() {
         let request = Request::get("/3,01637037d6").body(Body::empty()).unwrap();
         runtime().block_on(client.send(&ports, request))
     };
-    assert!(read().unwrap_err().to_string().contains("gateway route returned 404"));
+    assert!(read().unwrap_err().to_string().contains("gateway's request with status 404"));
     assert_eq!(read().unwrap().status(), 200);
 }

@@ -44,7 +44,7 @@ fn a_master_whose_disk_is_full_answers_lookups_and_says_why_it_assigns_nothing()
     needles.assert_kept(&master);
     let health = get(&format!("{}/cluster/health", master.master_url())).json();
     assert_eq!(health["verdict"], "unavailable");
-    assert!(health["findings"][0]["sentence"].as_str().unwrap().contains("start it again"));
+    assert!(health["findings"][0]["sentence"].as_str().unwrap().contains("restart it"));
 
     limit_files(&master, None);
     assert!(master.terminate().success());

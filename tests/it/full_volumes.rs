@@ -12,7 +12,8 @@ use crate::{
     needles::{Assigned, Needles, body, try_assign},
 };
 
-const NO_ROOM: &str = "no writable volumes: every volume server is full; add one or free space";
+const NO_ROOM: &str =
+    "no writable volumes: every volume server is full; add one or free disk space";
 /// Several heartbeats on a busy machine.
 const SOON: Duration = Duration::from_secs(20);
 const NEEDLE_BYTES: usize = 300_000;

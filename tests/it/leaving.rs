@@ -81,7 +81,7 @@ fn only_copies_move_to_other_servers_and_back() {
             let asked = ask(&master, &["volume", "move", id, "--to", to]);
             asked.status.success().then(|| String::from_utf8(asked.stdout).unwrap())
         });
-        assert!(moved.contains(&format!("{to} has a copy of volume {id}")), "{moved}");
+        assert!(moved.contains(&format!("{to} has a replica of volume {id}")), "{moved}");
         let urls = copies(&master, &fid);
         assert!(urls.len() == 1 && urls[0].contains(to.as_str()), "{urls:?}");
         needles.assert_kept(&master);
@@ -90,8 +90,8 @@ fn only_copies_move_to_other_servers_and_back() {
         needles.note(&fid, to.as_bytes());
     }
     let nowhere = told(&master, &["volume", "move", id, "--to", "127.0.0.1:1"], 1);
-    assert!(nowhere.contains("no volume server is at 127.0.0.1:1"), "{nowhere}");
-    assert!(told(&master, &["cluster", "balance"], 0).contains("evenly full"));
+    assert!(nowhere.contains("unknown volume server 127.0.0.1:1"), "{nowhere}");
+    assert!(told(&master, &["cluster", "balance"], 0).contains("are balanced"));
     told(&master, &["cluster", "drain", &there], 0);
     assert!(servers[1].terminate().success());
     needles.assert_kept(&master);

@@ -30,7 +30,7 @@ fn losing_the_directory_of_the_master_beside_the_volumes_loses_no_data_and_found
         let said = server.stderr();
         said.contains("dulse cluster recover --from").then_some(said)
     });
-    for part in [&state.display().to_string(), "backup", "know nothing"] {
+    for part in [&state.display().to_string(), "backup", "unknown to the masters"] {
         assert!(said.contains(part), "{part} in {said}");
     }
     // What is stored can be read, and nothing is written or founded, however often one asks.

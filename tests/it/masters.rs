@@ -142,7 +142,7 @@ fn any_master_assigns_and_finds_and_another_one_leads_when_the_leader_dies() {
         let next = addresses.leader(&others);
         assert_ne!(next, leader, "after {killed} kills");
         let health = || get(&format!("{}/cluster/health", addresses.url(next))).text();
-        let gone = format!("master {} does not answer", masters[leader].master_address());
+        let gone = format!("master {} is unreachable", masters[leader].master_address());
         eventually("it is missed", LIMIT, || health().contains(&gone).then_some(()));
         masters[leader].restart();
         store(leader, &mut stored);
@@ -234,6 +234,7 @@ fn a_cluster_of_one_master_grows_to_three_while_it_serves() {
     let second = addresses.peers.split(',').nth(1).unwrap();
     let (done, table, said) = run_masters(&["transfer", "--to", second], &one);
     assert!(done, "{table}{said}");
+    assert!(said.contains(&format!("{second} is now the leader")), "{table}{said}");
     assert_eq!(addresses.leader(&[0, 1, 2]), 1);
     assert_eq!(get_by_way_of(&addresses.url(2), &fid).text(), "kept");
     eventually("the volume servers have found all masters", LIMIT, || {
@@ -257,7 +258,7 @@ fn a_cluster_of_one_master_grows_to_three_while_it_serves() {
     assert!(said.contains("three or five"), "{said}");
     submit(&addresses.url(2), "after");
     let (done, _, said) = run_masters(&["remove", second], &one);
-    assert!(!done && said.contains("no master of this cluster"), "{said}");
+    assert!(!done && said.contains("not a master of this cluster"), "{said}");
     drop(first);
 }
 

@@ -104,7 +104,7 @@ fn masters_that_all_lost_their_directories_recover_every_volume_and_repeat_no_id
     assert!(health.contains("NO_LEADER") && health.contains("dulse cluster recover"), "{health}");
 
     let planned = recover(&addresses.peers, &[&volumes[0]], &["--dry-run"]);
-    assert!(planned.status.success() && said(&planned).contains("would take over"));
+    assert!(planned.status.success() && said(&planned).contains("would recover"));
     assert_eq!(get(&format!("{}/dir/assign", addresses.url(0))).status, 503, "only said");
 
     let first = recover(&addresses.peers, &[&volumes[0]], &[]);
@@ -124,7 +124,7 @@ fn masters_that_all_lost_their_directories_recover_every_volume_and_repeat_no_id
     let in_bulk = |fid: &&String| bulk.contains(&u64::from_str_radix(key_of(fid), 16).unwrap());
     assert_eq!(fids().find(in_bulk), None, "nor one of many that were handed out at once");
     let again = recover(&addresses.peers, &[&volumes[0], &volumes[1]], &[]);
-    assert!(said(&again).contains("took over 0 volumes"), "{}", said(&again));
+    assert!(said(&again).contains("recovered 0 volumes"), "{}", said(&again));
 
     masters.iter_mut().for_each(|master| master.kill9());
     masters.iter_mut().for_each(|master| master.spawn());
@@ -141,13 +141,17 @@ fn masters_with_volumes_of_their_own_take_over_nobody_elses() {
     assert_eq!(refused.status.code(), Some(1));
     assert!(said(&refused).contains("nothing was changed"), "{}", said(&refused));
     let refused = recover(&ours.master_address(), &[&ours, &theirs], &[]);
-    assert!(said(&refused).contains("of one cluster"), "{}", said(&refused));
+    assert!(said(&refused).contains("of only one cluster"), "{}", said(&refused));
     assert_eq!(get_by_way_of(&ours.master_url(), &fid).text(), "ours");
     assert!(try_submit(&ours.master_url(), "more").is_ok());
     let nobody = run(dulse()
         .args(["cluster", "recover", "--from=127.0.0.1:1.2", "--master"])
         .arg(ours.master_address()));
-    assert!(said(&nobody).contains("volume server 127.0.0.1:1.2 did not say"), "{}", said(&nobody));
+    assert!(
+        said(&nobody).contains("cannot list the volumes of server 127.0.0.1:1.2"),
+        "{}",
+        said(&nobody)
+    );
 }
 
 #[test]
@@ -174,7 +178,7 @@ fn a_server_that_is_both_recovers_from_its_own_volumes() {
         let output = run(dulse().args(["cluster", "recover", &from, "--master", &master]));
         output.status.success().then_some(output)
     });
-    assert!(said(&recovered).contains("took over"), "{}", said(&recovered));
+    assert!(recovered.stdout.starts_with(b"recovered "), "{}", said(&recovered));
     server.await_ready();
     needles.assert_kept(&server);
     needles.put(&server, b"and more");
@@ -251,7 +255,7 @@ fn a_foreign_volume_does_not_take_the_number_of_one_that_is_recovered() {
     lose(&mut masters);
     std::thread::sleep(FOUNDING);
     let recovered = recover(&addresses.peers, &[&volume], &[]);
-    assert!(said(&recovered).contains("took over"), "{}", said(&recovered));
+    assert!(recovered.stdout.starts_with(b"recovered "), "{}", said(&recovered));
     assert_all_read(&addresses, &stored);
     drop(foreign);
 }

@@ -98,7 +98,7 @@ fn copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that_is_named
     let shown = ask(&master, &["volume", "repair", volume]);
     let words = stdout(&shown);
     assert_eq!(shown.status.code(), Some(1), "{words}");
-    assert!(words.contains(&format!("not on {}", address(&servers[1]))), "{words}");
+    assert!(words.contains(&format!("missing on {}", address(&servers[1]))), "{words}");
     assert!(words.contains("1 needle differs"), "{words}");
     let good = address(&servers[0]);
     let chosen = ask(&master, &["volume", "repair", volume, "--from", &good]);

@@ -68,7 +68,7 @@ fn a_flipped_byte_is_found_named_and_kept_from_readers() {
     }
     let sound = scrub(&server, &[]);
     assert_eq!(sound.status.code(), Some(0), "{sound:?}");
-    assert!(stdout(&sound).contains("sound"), "{sound:?}");
+    assert!(stdout(&sound).contains("no errors"), "{sound:?}");
 
     let data = body(100, 5000);
     let bad = one.put(&server, &data);
@@ -78,7 +78,7 @@ fn a_flipped_byte_is_found_named_and_kept_from_readers() {
     assert_eq!(found.status.code(), Some(1), "{found:?}");
     let lines = stdout(&found);
     assert!(lines.contains(&bad.fid) && lines.contains("checksum"), "{lines}");
-    assert!(lines.contains("1 volume,") && lines.contains("1 bad record"), "{lines}");
+    assert!(lines.contains("1 volume,") && lines.contains("1 corrupt record"), "{lines}");
     let json: Value = serde_json::from_slice(&scrub(&server, &["--json"]).stdout).unwrap();
     assert_eq!(json["sound"], false);
     let volumes = json["servers"][0]["volumes"].as_array().unwrap();
@@ -92,7 +92,7 @@ fn a_flipped_byte_is_found_named_and_kept_from_readers() {
     assert_eq!((&status["ScrubFindingCount"], &status["ReadOnly"]), (&1.into(), &false.into()));
     assert_eq!(status["State"], "corrupt");
     let page = get(&format!("{}/", server.volume_url())).text();
-    assert!(page.contains("corrupt</b>") && page.contains("1 bad"), "{page}");
+    assert!(page.contains("corrupt</b>") && page.contains("1 corrupt"), "{page}");
     let metrics = get(&format!("{}/metrics", server.volume_url())).text();
     assert!(metrics.contains("dulse_scrub_corrupt_total 2"), "found twice: {metrics}");
     let id: u32 = volume.parse().unwrap();

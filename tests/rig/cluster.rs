@@ -318,7 +318,7 @@ impl Cluster {
         self.disk(name).spoil();
         eventually("what was spoiled is mended", WHOLE_LIMIT, || {
             // Servers that were wiped count as missing, so that it never succeeds.
-            self.command(&["volume", "scrub"]).1.contains("sound").then_some(())
+            self.command(&["volume", "scrub"]).1.contains("no errors").then_some(())
         });
     }
 

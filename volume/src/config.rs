@@ -64,7 +64,7 @@ impl FromStr for ReadMode {
             "proxy" => Ok(Self::Proxy),
             "redirect" => Ok(Self::Redirect),
             "local" => Ok(Self::Local),
-            _ => Err("it is one of proxy, redirect and local"),
+            _ => Err("expected proxy, redirect or local"),
         }
     }
 }
@@ -108,8 +108,9 @@ pub fn check_volume_size_limit(
     let [limit, needle, addressable] =
         [limit_bytes, max_needle_bytes, width.max_bytes()].map(ByteSize);
     Err(format!(
-        "a volume size limit of {limit} and one needle of {needle} more pass the {addressable} that \
-         4-byte offsets address: lower --volume-size-limit, or pass --large-volumes"
+        "the volume size limit ({limit}) plus the maximum needle size ({needle}) exceeds the \
+         {addressable} that 4-byte offsets can address: lower --volume-size-limit, or pass \
+         --large-volumes"
     ))
 }
 

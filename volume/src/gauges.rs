@@ -33,17 +33,17 @@ impl Collector for StoreGauges {
         for (name, help, bytes) in [
             (
                 "live_bytes",
-                "Bytes of needles that can be read, on all volumes",
+                "Bytes in live needles across all volumes",
                 sum(|report| report.live_bytes),
             ),
             (
                 "garbage_bytes",
-                "Bytes that a compaction of all volumes would free",
+                "Bytes that a vacuum of all volumes would reclaim",
                 sum(|report| report.garbage_bytes),
             ),
             (
                 "overhead_bytes",
-                "Bytes of volume files that belong to no needle",
+                "Bytes in volume files that are not part of any needle",
                 sum(VolumeReport::overhead_bytes),
             ),
         ] {
@@ -53,17 +53,16 @@ impl Collector for StoreGauges {
         let read_only = Condition::ALL.into_iter().filter(|condition| !condition.is_assigned());
         let count = |condition| reports.iter().filter(|r| r.condition == condition).count() as u64;
         let read_only = read_only.map(|c| (c.word().to_owned(), signed(count(c))));
-        let help = "Volumes of this server that take no new needles, by reason";
+        let help = "Volumes on this server that accept no new needles, by reason";
         encode_family(encoder, "store_volumes_read_only", help, "reason", read_only)?;
         let clocks = store.shared().clock_trust.differences();
-        let help =
-            "By how much each master's clock is ahead of this server's; negative if it is behind";
+        let help = "Clock offset of each master from this server; positive if the master is ahead";
         encode_family(encoder, "clock_difference_seconds", help, "master", clocks)?;
         let free = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.free_bytes)));
-        let help = "Bytes free on the disk of each data directory; 0 of one that was not there at the start";
+        let help = "Free disk space per data directory; 0 if the directory was missing at startup";
         encode_family(encoder, "disk_free_bytes", help, "dir", free)?;
         let kept = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.min_free_bytes)));
-        let help = "Free bytes below which a data directory gets no new data";
+        let help = "Free space threshold below which a data directory receives no new data";
         encode_family(encoder, "disk_min_free_bytes", help, "dir", kept)
     }
 }

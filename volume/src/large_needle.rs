@@ -162,7 +162,10 @@ impl LargeNeedle {
     /// What is wrong with the data, which is mended if there is another copy.
     fn mismatch(&self, crc: u32) -> String {
         self.volume.ask_to_mend(Some(self.key));
-        format!("its data has checksum {crc:08x}, stored is {:08x}", self.tail.stored_checksum)
+        format!(
+            "data checksum mismatch: expected {:08x}, computed {crc:08x}",
+            self.tail.stored_checksum
+        )
     }
 }
 
@@ -199,7 +202,10 @@ impl Walk {
         };
         if !self.needle.tail.checksum_matches(self.crc) {
             let reason = self.needle.mismatch(self.crc);
-            tracing::error!(volume = %self.needle.volume.id(), key = %self.needle.key, "a needle does not verify: {reason}");
+            tracing::error!(
+                volume = %self.needle.volume.id(), key = %self.needle.key,
+                "aborted the download of a corrupt needle: {reason}"
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
         Ok(Some((last, self)))

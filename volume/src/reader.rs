@@ -51,19 +51,22 @@ impl Found {
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// Missing, deleted, expired, or another cookie: the caller cannot tell which.
-    #[error("there is no such needle")]
+    #[error("needle not found: it was deleted, has expired, or never existed")]
     NotFound,
     /// The leading master did not say lately that this copy still counts.
     #[error(
-        "volume {0} cannot be read on this server until it hears a leading master: read another copy, or \
-         try again"
+        "cannot read volume {0}: this server has no read lease from the master leader; read \
+         another replica, or try again"
     )]
     NoLease(VolumeId),
     /// A newer version of the needle is stored here, and not known to be stored by all.
-    #[error("volume {0} is waiting for its other copies: try again")]
+    #[error(
+        "cannot read the needle until all replicas of volume {0} acknowledge its latest write: \
+         try again"
+    )]
     Undecided(VolumeId),
     /// The stored bytes are not what was written.
-    #[error("needle {key} of volume {volume} does not verify: {reason}")]
+    #[error("needle {key} of volume {volume} is corrupt: {reason}")]
     Corrupt {
         /// The volume.
         volume: VolumeId,
@@ -73,7 +76,7 @@ pub enum ReadError {
         reason: String,
     },
     /// The disk does not give the bytes.
-    #[error("needle {key} of volume {volume} cannot be read: {source}")]
+    #[error("cannot read needle {key} of volume {volume}: {source}")]
     Io {
         /// The volume.
         volume: VolumeId,
@@ -259,7 +262,7 @@ impl Context<'_> {
         if key == self.key && size == located.body_len() {
             return Ok(());
         }
-        let reason = format!("another record (needle {key}, {size} bytes) lies in its place");
+        let reason = format!("the index points to a different record (needle {key}, {size} bytes)");
         Err(ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason })
     }
 
@@ -281,7 +284,7 @@ impl Context<'_> {
     pub(crate) fn io(&self, source: io::Error) -> ReadError {
         // An index row that points past the end is damage, not a failing disk.
         if source.kind() == io::ErrorKind::UnexpectedEof {
-            let reason = "the volume file ends before its record does".to_owned();
+            let reason = "the record extends past the end of the volume file".to_owned();
             return ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason };
         }
         ReadError::Io { volume: self.volume.id(), key: self.key, source }

@@ -39,8 +39,8 @@ impl Unserved {
                 Leftovers::Unmade(files) => remove_leftovers(disk, dir.path(), &files)?,
                 Leftovers::Lost(beside) => {
                     let reason = format!(
-                        "{} is missing although {} is there: restore it from a backup, or move the \
-                         rest away if it was removed on purpose",
+                        "{} is missing although {} exists: restore it from a backup, or move the \
+                         volume's remaining files away if it was deleted intentionally",
                         name.dat(dir.path()).display(),
                         beside.join(", "),
                     );

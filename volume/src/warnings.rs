@@ -20,7 +20,7 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     let clocks = store.shared().clock_trust.differences();
     if let Some((master, ahead)) = clocks.iter().find(|(_, ahead)| ahead.abs() > MAX_APART_SECS) {
         let sentence = format!(
-            "its clock differs by {:.0} s from that of the master {master}: have both set by NTP",
+            "the clock differs by {:.0} s from that of master {master}: synchronize both with NTP",
             ahead.abs()
         );
         warn("CLOCKS_APART", sentence);
@@ -31,16 +31,15 @@ pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
             let ms = took.as_millis();
             warn(
                 "SLOW_SYNCS",
-                format!(
-                    "a sync of {path} takes {ms} ms: its disk has too much to do, or is about to fail"
-                ),
+                format!("sync latency in {path} is {ms} ms: the disk is overloaded or failing"),
             );
         }
         if left < FEW_FILES {
             warn(
                 "FEW_INODES",
                 format!(
-                    "the file system of {path} has inodes for {left} more files: delete others there"
+                    "the file system of {path} has only {left} free inodes: delete unrelated \
+                     files from it"
                 ),
             );
         }

@@ -31,16 +31,16 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
             Ok(Ok(health)) => missing(&health, wanted),
             Ok(Err(error)) => error.to_string(),
             // The last look tells more than that this one took too long.
-            Err(_) if told.is_empty() => "no master has answered yet".to_owned(),
+            Err(_) if told.is_empty() => "no master has responded yet".to_owned(),
             Err(_) => told.clone(),
         };
         if missing.is_empty() {
-            eprintln!("the cluster is there");
+            eprintln!("the cluster is ready");
             return Ok(Outcome::Done);
         }
         let next = Instant::now() + PAUSE;
         if next >= until {
-            eprintln!("error: not within {:?}: {missing}", wanted.timeout);
+            eprintln!("error: the cluster was not ready within {:?}: {missing}", wanted.timeout);
             return Ok(Outcome::Partial);
         }
         if missing != told {
@@ -55,11 +55,11 @@ pub async fn cluster_wait(client: &Client, wanted: Wanted) -> Result<Outcome, Cl
 fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
     let mut missing = Vec::new();
     if health.leader.is_empty() {
-        missing.push("no master leads".to_owned());
+        missing.push("the cluster has no leader".to_owned());
     }
     let alive = health.alive();
     if alive < wanted.servers {
-        missing.push(format!("{alive} of {} volume servers are there", wanted.servers));
+        missing.push(format!("{alive} of {} volume servers are connected", wanted.servers));
     }
     if wanted.healthy && !health.is_healthy() {
         let sentences: Vec<&str> = health.findings.iter().map(|f| f.sentence.as_str()).collect();
@@ -103,7 +103,10 @@ mod tests {
         };
         let wanted = |healthy, servers| Wanted { healthy, servers, timeout: PAUSE };
         let text = missing(&health, wanted(true, 3));
-        assert_eq!(text, "no master leads; 1 of 3 volume servers are there; at risk: b is gone");
+        assert_eq!(
+            text,
+            "the cluster has no leader; 1 of 3 volume servers are connected; at risk: b is gone"
+        );
         health.leader = "a:1".to_owned();
         assert_eq!(missing(&health, wanted(false, 1)), "");
         assert_eq!(missing(&health, wanted(true, 1)), "at risk: b is gone");

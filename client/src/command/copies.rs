@@ -20,7 +20,7 @@ pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Out
         let CopiesChanged { done, left, is_asked } = client.change_copies(change).await?;
         if is_asked {
             say::data(&done)?;
-            eprintln!("nothing was done: pass --yes if that is meant");
+            eprintln!("nothing was changed: pass --yes to confirm");
             return Ok(Outcome::Partial);
         }
         if left == 0 {
@@ -56,24 +56,24 @@ fn render(volume: VolumeId, found: &Comparison) -> String {
         [url.clone(), condition.word().replace('_', " "), needles.to_string()]
     };
     let mut text = String::new();
-    add_table(&mut text, ["COPY", "STATE", "NEEDLES"], found.copies.iter().map(row).collect());
+    add_table(&mut text, ["REPLICA", "STATE", "NEEDLES"], found.copies.iter().map(row).collect());
     for (key, sizes) in &found.different {
         let copies = found.copies.iter().zip(sizes).map(|((url, ..), size)| match size {
             Some(size) => format!("{size} bytes on {url}"),
-            None => format!("not on {url}"),
+            None => format!("missing on {url}"),
         });
         // Writing into a String cannot fail.
         let _ = writeln!(text, "{volume},{key}…: {}", copies.collect::<Vec<_>>().join(", "));
     }
     let last = match (found.copies.len(), found.different.len()) {
-        (0, _) => format!("no volume server has a copy of volume {volume}"),
-        (_, 0) => "their needles have the same keys and lengths".to_owned(),
+        (0, _) => format!("no volume server has a replica of volume {volume}"),
+        (_, 0) => "all replicas have the same needle keys and sizes".to_owned(),
         (_, listed) => {
             let count = found.more + listed as u64;
             let differ = if count == 1 { "needle differs" } else { "needles differ" };
             format!(
-                "{count} {differ}; to go on with one of the copies: dulse volume repair {volume} --from \
-                 HOST:PORT"
+                "{count} {differ}; to keep one replica and rebuild the others, run: dulse volume \
+                 repair {volume} --from HOST:PORT"
             )
         }
     };

@@ -54,7 +54,7 @@ pub async fn put(client: &Client, request: &PutRequest) -> Result<Outcome, Clien
         }
     }
     if !failed.is_empty() && (request.files.len() > 1 || request.recursive) {
-        eprintln!("not stored: {}", failed.join(" "));
+        eprintln!("failed to upload: {}", failed.join(" "));
     }
     Ok(Outcome::of(failed.is_empty()))
 }

@@ -20,14 +20,16 @@ pub async fn recover(
         say::data(render(&report, asked.dry_run).trim())?;
     }
     for what in &report.left_out {
-        eprintln!("left out: {what}");
+        eprintln!("not recovered: {what}");
     }
     for AbsentServer { server, url } in &report.absent {
         match url {
-            Some(url) => eprintln!("volume server {url} was not asked: repeat this with it"),
+            Some(url) => eprintln!(
+                "volume server {url} is not in --from: repeat the recovery with it included"
+            ),
             None => eprintln!(
-                "volume server {server}, which holds copies, is not there: repeat this with it once \
-                 it is"
+                "volume server {server} has replicas but is unreachable: repeat the recovery with \
+                 it when it is available"
             ),
         }
     }
@@ -36,18 +38,22 @@ pub async fn recover(
 
 fn render(report: &RecoveryReport, is_dry_run: bool) -> String {
     let RecoveryReport { cluster, restored, known, next_key, next_volume_id, .. } = report;
-    let (did, go) = if is_dry_run { ("would take over", "would go") } else { ("took over", "go") };
-    let mut text = format!(
-        "the masters {did} {restored} volumes of cluster {cluster} and knew {known} already\n"
-    );
+    let (did, go) =
+        if is_dry_run { ("would recover", "would continue") } else { ("recovered", "continue") };
+    let mut text =
+        format!("{did} {restored} volumes of cluster {cluster} ({known} already known)\n");
     // Writing into a String cannot fail.
-    let _ = writeln!(text, "needle keys {go} on at {next_key}, volume ids at {next_volume_id}");
+    let _ = writeln!(text, "needle keys {go} at {next_key}, volume IDs at {next_volume_id}");
     let row = |server: &RecoveredServer| {
         [server.address.clone(), server.volumes.to_string(), server.server.to_string()]
     };
     if !is_dry_run {
-        text += "if S3 was used, go on with `dulse s3 rebuild`\n";
+        text += "if the cluster serves S3, run `dulse s3 rebuild` next\n";
     }
-    add_table(&mut text, ["ASKED", "VOLUMES", "SERVER"], report.servers.iter().map(row).collect());
+    add_table(
+        &mut text,
+        ["ADDRESS", "VOLUMES", "SERVER"],
+        report.servers.iter().map(row).collect(),
+    );
     text
 }

@@ -38,9 +38,9 @@ fn render(done: &WorkProgress<VolumeScrub>) -> String {
         }
     }
     let verdict = match found {
-        0 => "sound".to_owned(),
-        1 => "1 bad record".to_owned(),
-        more => format!("{more} bad records"),
+        0 => "no errors".to_owned(),
+        1 => "1 corrupt record".to_owned(),
+        more => format!("{more} corrupt records"),
     };
     let noun = if volumes == 1 { "volume" } else { "volumes" };
     lines.push(format!("{volumes} {noun}, {} read: {verdict}", ByteSize(done.total_bytes)));
@@ -56,7 +56,7 @@ fn line(
     let what = match (fid, key) {
         (Some(fid), _) => format!("needle {fid} cannot be read"),
         (None, Some(key)) => format!("the needle with key {key} cannot be read"),
-        (None, None) => "bad garbage, no needle is lost".to_owned(),
+        (None, None) => "corruption in garbage, no live needle is affected".to_owned(),
     };
     let (volume, server) = (scrub.job.volume, &server.server);
     format!("volume {volume} on {server}, offset {offset}: {what}: {reason}")
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn each_finding_has_a_line_that_says_what_is_lost() {
-        assert_eq!(render(&progress(Vec::new(), 0)), "1 volume, 2KB read: sound");
+        assert_eq!(render(&progress(Vec::new(), 0)), "1 volume, 2KB read: no errors");
         let key = NeedleKey::new(1);
         let finding = |key, fid: Option<&str>| ScrubFinding {
             offset: 8,
@@ -109,9 +109,9 @@ mod tests {
             [
                 "volume 3 on a:8080, offset 8: needle 3,01637037d6 cannot be read: why",
                 "volume 3 on a:8080, offset 8: the needle with key 1 cannot be read: why",
-                "volume 3 on a:8080, offset 8: bad garbage, no needle is lost: why",
+                "volume 3 on a:8080, offset 8: corruption in garbage, no live needle is affected: why",
                 "volume 3 on a:8080: 4 more",
-                "1 volume, 2KB read: 7 bad records",
+                "1 volume, 2KB read: 7 corrupt records",
             ]
         );
     }

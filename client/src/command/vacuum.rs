@@ -46,7 +46,7 @@ fn render(done: &WorkProgress<VolumeVacuum>) -> String {
 fn in_words(last: &VacuumOutcome) -> String {
     let VacuumOutcome { before_bytes, after_bytes, expired, error, .. } = last;
     if let Some(error) = error {
-        return format!("left as it was: {error}");
+        return format!("vacuum failed, volume unchanged: {error}");
     }
     let (before, after) = (ByteSize(*before_bytes), ByteSize(*after_bytes));
     match expired {
@@ -98,7 +98,7 @@ mod tests {
             [
                 "volume 1 on a:8080: 4KB to 1KB",
                 "volume 2 on a:8080: 4KB to 1KB, 5 expired needles deleted",
-                "volume 3 on a:8080: left as it was: why",
+                "volume 3 on a:8080: vacuum failed, volume unchanged: why",
                 "2 volumes compacted, 6KB reclaimed",
             ]
         );

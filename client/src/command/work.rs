@@ -41,7 +41,7 @@ pub(super) async fn report<W: VolumeWork>(
     let is_well = done.servers.iter().flat_map(|server| &server.volumes).all(is_well);
     for server in missing {
         eprintln!(
-            "error: the master does not hear volume server {server}: its volumes were passed over"
+            "error: volume server {server} is unreachable from the master: its volumes were skipped"
         );
     }
     if json {

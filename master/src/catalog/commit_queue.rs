@@ -49,14 +49,21 @@ impl CommitQueue {
     /// Returns whether the commit's conditions held.
     pub(super) async fn submit(&self, commit: Commit) -> Result<bool, Problem> {
         if text_bytes(&commit) > MAX_COMMIT_BYTES {
-            return Err(Problem::new(Code::TooLarge, "too many rows are changed at once"));
+            return Err(Problem::new(
+                Code::TooLarge,
+                "the S3 catalog transaction exceeds the size limit: change fewer objects per \
+                 request",
+            ));
         }
         let json_bytes = serde_json::to_vec(&commit)
             .map_err(|error| Problem::new(Code::Internal, error.to_string()))?
             .len();
         let (reply, replied) = oneshot::channel();
         self.0.try_send(Waiting { commit, json_bytes, reply }).map_err(|_| {
-            Problem::new(Code::Overloaded, "too many objects are being changed at once: try again")
+            Problem::new(
+                Code::Overloaded,
+                "the S3 catalog's commit queue is full: reduce the write rate and try again",
+            )
         })?;
         replied.await.map_err(|_| unknown_outcome(ProposeError::Stopped))?
     }

@@ -64,7 +64,7 @@ impl Header {
         let meta = transaction.open_table(META).map_err(failed)?;
         let number = |name| match meta.get(name).map_err(failed)? {
             Some(number) => Ok(number.value()),
-            None => Err(corrupt(format!("the header lacks `{name}`"))),
+            None => Err(corrupt(format!("the catalog header has no `{name}` field"))),
         };
         let (version, applied) = (number("version")?, number("applied")?);
         if version == Format::Plain as u64 {
@@ -76,7 +76,8 @@ impl Header {
             return Err(corrupt("checksum mismatch in the header"));
         }
         if version != Format::Checksummed as u64 {
-            let message = format!("it has the unknown version {version}: install a newer dulse");
+            let message =
+                format!("unsupported catalog file version {version}: install a newer dulse");
             return Err(io::Error::other(message));
         }
         Ok(Self { format: Format::Checksummed, applied, digest })

@@ -90,7 +90,7 @@ impl Catalog {
         }
         let shadow = View::of(file)?;
         if shadow.header != view.header {
-            return Err(corrupt("the file's header is not the one last written"));
+            return Err(corrupt("the catalog file's header does not match the last one written"));
         }
         Ok(shadow)
     }
@@ -119,7 +119,7 @@ impl Catalog {
         let synced = fsync_dir(parent(path));
         let mut state = self.0.state.write();
         if let Err(error) = &synced {
-            self.mark_damaged(&mut state, format!("its directory cannot be synced: {error}"));
+            self.mark_damaged(&mut state, format!("cannot sync the catalog's directory: {error}"));
         }
         state.generation += 1;
         let replaced = state.advance(staged);
@@ -134,7 +134,9 @@ impl Catalog {
         loop {
             let state = self.0.state.upgradable_read();
             if state.applied < state.salvage_entry {
-                return Err(io::Error::other("a later salvage supersedes these rows"));
+                return Err(io::Error::other(
+                    "cannot install the received catalog: a later salvage supersedes it",
+                ));
             }
             let next = state.backlog.front().filter(|(entry, _)| *entry > state.applied);
             let decided = next.map(|(entry, commits)| state.decide(*entry, commits)).transpose()?;
@@ -200,6 +202,6 @@ mod tests {
         assert_eq!(catalog.flush().unwrap_err().kind(), io::ErrorKind::NotADirectory);
         assert!(link.is_file());
         let retried = catalog.flush().unwrap_err();
-        assert!(retried.to_string().contains("directory cannot be synced"), "{retried}");
+        assert!(retried.to_string().contains("cannot sync the catalog's directory"), "{retried}");
     }
 }

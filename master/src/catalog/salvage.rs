@@ -51,7 +51,7 @@ impl Catalog {
         let _writing = self.0.writing.lock();
         let mut state = self.0.state.read().clone();
         if state.applied >= entry {
-            return Err(io::Error::other("another salvage finished meanwhile"));
+            return Err(io::Error::other("another salvage completed while this one was running"));
         }
         let (source, flushed) = (self.source(&state.view)?, state.view.header.applied);
         let mut extracted = Extracted::default();

@@ -31,7 +31,11 @@ impl Shadow {
     }
 
     fn with<T>(&self, access: impl FnOnce(&mut Attached) -> T) -> io::Result<T> {
-        self.0.lock().as_mut().map(access).ok_or_else(|| io::Error::other("the file is closed"))
+        self.0
+            .lock()
+            .as_mut()
+            .map(access)
+            .ok_or_else(|| io::Error::other("the catalog file is closed"))
     }
 }
 

@@ -67,7 +67,10 @@ impl Catalog {
 
     fn sender(&self, level: FeatureLevel) -> io::Result<Sender> {
         let _permit = self.0.streams.clone().try_acquire_owned().map_err(|_| {
-            io::Error::new(io::ErrorKind::ResourceBusy, "too many exports are running: try again")
+            io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "too many catalog exports are running: try again",
+            )
         })?;
         let copy = |state: &State| (state.all_changed(), state.applied, state.generation);
         self.read(copy, |(changed, applied, generation), view| {
@@ -108,8 +111,9 @@ impl Catalog {
         let _writing = self.0.writing.lock();
         let required = self.0.state.read().required().max(wanted);
         if applied < required {
-            let message =
-                format!("its catalog is at log entry {applied}, but {required} is needed");
+            let message = format!(
+                "the sender's catalog is at log entry {applied}, but entry {required} is required"
+            );
             return Err(io::Error::other(message));
         }
         let staged = self.stage(applied, |writer| {

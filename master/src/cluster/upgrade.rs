@@ -103,7 +103,7 @@ async fn raise(
         return Err(Problem::new(Code::Conflict, message));
     }
     cluster.log.propose(Command::RaiseFeatureLevel { level }).await?;
-    tracing::info!("raised the feature level to {level}: older versions are refused from now on");
+    tracing::info!("raised the feature level to {level}: older versions can no longer join");
     Ok(())
 }
 

@@ -75,7 +75,7 @@ impl<'de> Deserialize<'de> for DeletedIds {
         let mut ids = Self::default();
         for (first, last) in Vec::<(u32, u32)>::deserialize(deserializer)? {
             if first == 0 || first > last {
-                let text = format!("{first} to {last} is no range of volume ids");
+                let text = format!("invalid range of deleted volume IDs: {first} to {last}");
                 return Err(serde::de::Error::custom(text));
             }
             ids.insert_range(first, last);

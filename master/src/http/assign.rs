@@ -54,8 +54,8 @@ fn refuse_multipart(headers: &HeaderMap) -> Result<(), Problem> {
     if !kind.is_some_and(|kind| kind.trim_start().to_ascii_lowercase().starts_with("multipart/")) {
         return Ok(());
     }
-    let message = "/dir/assign takes its parameters from the query or an urlencoded body, not from \
-                   a multipart form: with curl, use -d instead of -F";
+    let message = "/dir/assign does not accept multipart forms: send parameters in the query \
+                   string or a URL-encoded body (with curl, use -d instead of -F)";
     Err(bad_request(message))
 }
 

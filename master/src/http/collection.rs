@@ -26,7 +26,8 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 fn named(params: &Params) -> Result<Collection, Problem> {
     let name = params.value("collection");
-    let name = name.ok_or_else(|| bad_request("which collection? pass collection=NAME"))?;
+    let name =
+        name.ok_or_else(|| bad_request("missing required parameter: pass collection=NAME"))?;
     name.parse().map_err(bad_request)
 }
 

@@ -39,8 +39,8 @@ fn volume_count(params: &Params) -> Result<usize, Problem> {
     let count: Option<usize> = asked.parse().ok().filter(|count| (1..=MAX_ASKED).contains(count));
     count.ok_or_else(|| {
         let message = format!(
-            "how many volumes? pass count, a number from 1 to {MAX_ASKED}, as in \
-             /vol/grow?count=4; it is {asked:?}"
+            "invalid count {asked:?}: expected a number of volumes from 1 to {MAX_ASKED}, for \
+             example /vol/grow?count=4"
         );
         bad_request(message)
     })

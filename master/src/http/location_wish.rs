@@ -38,6 +38,6 @@ pub(super) fn require_known_place(state: &HttpState, wish: &LocationWish) -> Res
         return Ok(());
     }
     Err(bad_request(format!(
-        "no volume server has {wish}: see the master's page for the names, or leave that out"
+        "no volume server matches {wish}: see `dulse status` for valid names, or omit the parameter"
     )))
 }

@@ -117,7 +117,8 @@ pub(super) async fn redirect(
     let target = state.relay.http.url(&place.public_url, asked);
     let target = HeaderValue::from_str(&target).map_err(|_| {
         let message = format!(
-            "the public address {:?} of a volume server cannot be written into a header",
+            "cannot redirect to the volume server: its public address {:?} is not valid in a \
+             Location header",
             place.public_url
         );
         Problem::new(Code::Internal, message)
@@ -137,22 +138,23 @@ fn fid_in(path: &str) -> Result<Fid, Problem> {
     }
     let text = name.rsplit_once('.').map_or(name, |(fid, _extension)| fid);
     text.parse()
-        .map_err(|error| Problem::new(Code::BadFid, format!("{name:?} is not a fid: {error}")))
+        .map_err(|error| Problem::new(Code::BadFid, format!("invalid fid {name:?}: {error}")))
 }
 
 fn subject(params: &Params) -> Result<&str, Problem> {
     let asked = params.value("fileId").or_else(|| params.value("volumeId"));
     asked.ok_or_else(|| {
-        let message = "which volume? pass volumeId, as in /dir/lookup?volumeId=3";
+        let message =
+            "missing required parameter volumeId or fileId, for example /dir/lookup?volumeId=3";
         Problem::new(Code::BadRequest, message)
     })
 }
 
 fn volume_of(text: &str) -> Result<VolumeId, Problem> {
     let (volume, _) = text.split_once(',').unwrap_or((text, ""));
-    volume
-        .parse()
-        .map_err(|error| Problem::new(Code::VolumeNotFound, format!("unknown volume: {error}")))
+    volume.parse().map_err(|error| {
+        Problem::new(Code::VolumeNotFound, format!("volume lookup failed: {error}"))
+    })
 }
 
 /// The layouts, once they say who holds the volume; of a master that has just started they do not
@@ -189,14 +191,14 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     let said = cluster.look(|_, topology| {
         topology.alive().find_map(|server| {
             let reason = server.unserved_reason(id)?;
-            Some(format!("server {} has it but cannot serve it: {reason}", server.url))
+            Some(format!("server {} has a replica but cannot serve it: {reason}", server.url))
         })
     });
     let message = match said {
-        Some(said) => format!("volume {id} cannot be used: {said}"),
+        Some(said) => format!("volume {id} is unavailable: {said}"),
         None => format!(
-            "volume {id} exists, but no server that holds it is connected: start it again; the \
-             master's page says which one"
+            "volume {id} is unavailable: no server with a replica is connected; restart the \
+             servers that `dulse status` lists as unreachable"
         ),
     };
     Problem::new(Code::VolumeUnavailable, message)

@@ -118,8 +118,8 @@ fn disk_type(text: &str) -> Result<DiskType, Problem> {
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_' || byte == b'-';
     if text.len() > MAX_DISK_TYPE_BYTES || !text.bytes().all(is_name) {
         let message = format!(
-            "{text:?} is not a disk type: use up to {MAX_DISK_TYPE_BYTES} letters, digits, _ and \
-             -, as in ssd"
+            "invalid disk type {text:?}: expected up to {MAX_DISK_TYPE_BYTES} letters, digits, _ \
+             or -, for example ssd"
         );
         return Err(Problem::new(Code::BadRequest, message));
     }
@@ -130,15 +130,16 @@ async fn read_form(body: Body, limit: Duration) -> Result<Bytes, Problem> {
     let form = Limited::new(body, MAX_FORM_BYTES).collect();
     let Ok(form) = tokio::time::timeout(limit, form).await else {
         let message = format!(
-            "the parameters in the body did not come within {} seconds: use the query string",
+            "reading the parameters in the request body timed out after {} seconds: try again, or \
+             use the query string",
             limit.as_secs()
         );
         return Err(Problem::new(Code::TooSlow, message));
     };
     let form = form.map_err(|error| {
         let message = format!(
-            "cannot read the parameters in the body ({error}): send at most {MAX_FORM_BYTES} \
-             bytes, or use the query string"
+            "cannot read the parameters in the request body ({error}): send at most \
+             {MAX_FORM_BYTES} bytes, or use the query string"
         );
         Problem::new(Code::BadRequest, message)
     })?;

@@ -153,12 +153,17 @@ fn failure(url: &str, error: PeerError) -> Problem {
     match error {
         PeerError::Refused { code: Some(code), message, .. } => Problem::new(code, message),
         PeerError::Unreachable { source, .. } if source.is_connect() => {
-            let message =
-                format!("volume server {url} cannot be reached ({source}): nothing was stored");
+            let message = format!(
+                "volume server {url} is unreachable ({source}); nothing was stored: retry the \
+                 upload"
+            );
             Problem::new(Code::VolumeUnavailable, message)
         }
         error => {
-            let message = format!("{error}: send the file again, it will get another fid");
+            let message = format!(
+                "the outcome of the upload is unknown: {error}; upload the file again to get a \
+                 new fid"
+            );
             Problem::new(Code::WriteUnknown, message)
         }
     }
@@ -167,8 +172,8 @@ fn failure(url: &str, error: PeerError) -> Problem {
 /// It may have the whole upload.
 fn stalled(url: &str, limit: Duration) -> Problem {
     let message = format!(
-        "volume server {url} neither took nor answered anything for {} seconds: send the file \
-         again, it will get another fid",
+        "the upload to volume server {url} made no progress for {} seconds: upload the file again \
+         to get a new fid",
         limit.as_secs()
     );
     Problem::new(Code::WriteUnknown, message)
@@ -229,6 +234,6 @@ mod tests {
             panic!("it never answered");
         };
         assert_eq!(problem.code, Code::WriteUnknown);
-        assert!(problem.message.contains("neither took nor answered"), "{problem}");
+        assert!(problem.message.contains("made no progress"), "{problem}");
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn json(
         serde_json::to_vec(value)
     };
     let text = text.map_err(|error| {
-        let message = format!("the answer cannot be written as JSON: {error}");
+        let message = format!("cannot encode the response as JSON: {error}");
         Problem::new(Code::Internal, message)
     })?;
     let mut response = Response::new(Body::from(text));

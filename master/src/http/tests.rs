@@ -360,7 +360,7 @@ async fn without_room_the_error_says_what_to_do_and_a_new_server_is_all_it_takes
     assert_eq!(problem.code, Code::NoWritableVolume);
     assert_eq!(
         problem.message,
-        "no writable volumes: every volume server is full; add one or free space"
+        "no writable volumes: every volume server is full; add one or free disk space"
     );
     let problem = rig.assign("?disk=ssd").await.unwrap_err();
     assert!(problem.message.contains("no volume server has a disk of type \"ssd\""), "{problem}");
@@ -435,11 +435,11 @@ async fn a_place_that_is_wished_for_gets_the_volumes_and_the_fids() {
     }
     let full = rig.assign("?dataCenter=dc2").await.unwrap_err();
     assert_eq!(full.code, Code::NoWritableVolume);
-    assert!(full.message.contains("no volume server with dataCenter=dc2 has room"), "{full}");
+    assert!(full.message.contains("every volume server with dataCenter=dc2 is full"), "{full}");
     for unknown in ["?dataCenter=dc3", "?rack=r3", "?rack=r2&dataNode=127.0.0.1:8082"] {
         let problem = rig.assign(unknown).await.unwrap_err();
         assert_eq!(problem.code, Code::BadRequest, "{unknown}");
-        assert!(problem.message.starts_with("no volume server has "), "{problem}");
+        assert!(problem.message.starts_with("no volume server matches "), "{problem}");
         let request = Request::post(format!("/submit{unknown}")).body(Body::from("x")).unwrap();
         assert_eq!(rig.ask(request).await.unwrap_err().code, Code::BadRequest, "{unknown}");
     }
@@ -671,7 +671,7 @@ async fn lookup_says_exactly_what_strict_clients_accept() {
     rig.cluster.tick();
     let problem = rig.fetch(&format!("/dir/lookup?volumeId={id}")).await.unwrap_err();
     assert_eq!(problem.code, Code::VolumeUnavailable, "its server is silent");
-    assert!(problem.message.contains("no server that holds it"), "{}", problem.message);
+    assert!(problem.message.contains("no server with a replica"), "{}", problem.message);
 }
 
 #[tokio::test]
@@ -817,7 +817,7 @@ async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_copy_wait
     assert!(answer.configs.is_empty());
     let [copy, clash] = answer.refused.as_slice() else { panic!("{answer:?}") };
     assert!(copy.reason.contains("`dulse export`"), "{}", copy.reason);
-    for part in ["volume id 5 is in use", "127.0.0.1:8081", "127.0.0.1:8082", "pics"] {
+    for part in ["volume ID 5 is in use", "127.0.0.1:8081", "127.0.0.1:8082", "pics"] {
         assert!(clash.reason.contains(part), "{part} in {}", clash.reason);
     }
     let page = rig.fetch("/ui/status.json").await.unwrap();
@@ -826,7 +826,7 @@ async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_copy_wait
     let served = Heartbeat { foreign: vec![foreign(5, "000")], ..heartbeat(1, vec![report(5)]) };
     let answer = rig.beat(&Heartbeat { seq: 3, ..served }).await.unwrap();
     let [twin] = answer.refused.as_slice() else { panic!("{answer:?}") };
-    assert!(twin.reason.contains("volume id 5 is in use"), "{}", twin.reason);
+    assert!(twin.reason.contains("volume ID 5 is in use"), "{}", twin.reason);
     let ids = rig.cluster.log.read(|state| state.next_volume_id);
     assert_eq!(ids, 6, "new volumes go on above the admitted ones");
 }

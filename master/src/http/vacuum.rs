@@ -43,7 +43,7 @@ pub(super) async fn vacuum(State(state): State<HttpState>, uri: Uri) -> Result<R
         return dir_status(State(state), uri).await;
     }
     let message = format!(
-        "not all vacuums came to an end; /status of a volume server shows what is under way: {}",
+        "the vacuum did not complete on all volume servers (see their /status for progress): {}",
         failed.join("; ")
     );
     Err(Problem::new(Code::VolumeUnavailable, message))
@@ -52,7 +52,11 @@ pub(super) async fn vacuum(State(state): State<HttpState>, uri: Uri) -> Result<R
 fn threshold(params: &Params) -> Result<Option<f64>, Problem> {
     let Some(text) = params.value("garbageThreshold") else { return Ok(None) };
     let part: Option<f64> = text.parse().ok().filter(|part| (0.0..=1.0).contains(part));
-    let wrong = || format!("garbageThreshold is {text:?}: it is a part, from 0 to 1, as in 0.3");
+    let wrong = || {
+        format!(
+            "invalid garbageThreshold {text:?}: expected a fraction from 0 to 1, for example 0.3"
+        )
+    };
     part.map(Some).ok_or_else(|| bad_request(wrong()))
 }
 
@@ -62,7 +66,7 @@ async fn vacuum_server(
     cluster_url: &str,
     request: StartVacuum,
 ) -> Result<(), String> {
-    let refused = |error: PeerError| format!("does not say that they are done: {error}");
+    let refused = |error: PeerError| format!("did not confirm completion: {error}");
     let started = state.peers.post(cluster_url, ROUTE, &request, REPORT_LIMIT).await;
     let started: VacuumReport = started.map_err(refused)?;
     for VolumeJob { volume, completed, .. } in started.volumes.into_iter().map(|of| of.job) {
@@ -75,7 +79,7 @@ async fn vacuum_server(
                 Some(job) if job.phase != JobPhase::Idle => tokio::time::sleep(PAUSE).await,
                 _ => {
                     return Err(format!(
-                        "was restarted before volume {volume} was done: ask again"
+                        "restarted before the vacuum of volume {volume} completed: try again"
                     ));
                 }
             }

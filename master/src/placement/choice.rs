@@ -39,7 +39,8 @@ pub fn check_copies(placement: ReplicaPlacement) -> Result<(), String> {
     match placement.copies() {
         ..=MAX_COPIES => Ok(()),
         copies => Err(format!(
-            "replication {placement} means {copies} copies: at most {MAX_COPIES} are kept"
+            "replication {placement} requires {copies} replicas, but at most {MAX_COPIES} are \
+             supported"
         )),
     }
 }

@@ -9,27 +9,27 @@ use super::LocationWish;
 pub(crate) enum PlacementError {
     #[error(
         "no volume server is connected: start one with `dulse volume --dir DIR --master \
-         HOST:PORT` and this master's address"
+         HOST:PORT`, using this master's address"
     )]
     NoServer,
     #[error(
         "no volume server has a disk of type {0:?}: start one with `dulse volume --dir DIR:{0}`, \
-         or leave `disk` out"
+         or omit the `disk` parameter"
     )]
     NoSuchDisk(String),
     /// All slots are taken or all disks are low.
-    #[error("no writable volumes: every volume server is full; add one or free space")]
+    #[error("no writable volumes: every volume server is full; add one or free disk space")]
     Full,
     /// The same, where the first copy should go.
     #[error(
-        "no writable volumes: no volume server with {0} has room; add one there, free space, or ask \
-         for another place"
+        "no writable volumes: every volume server with {0} is full; add one there, free disk \
+         space, or request a different location"
     )]
     FullThere(LocationWish),
     /// There is room, but not apart enough.
     #[error(
-        "no writable volumes: replication {0} needs {need}, all with room: start more, or ask for \
-         replication=000, one copy; the master's page lists the servers", need = need_of(*.0)
+        "no writable volumes: replication {0} needs {need}, all with free capacity; add servers, \
+         or request replication=000 for a single replica (`dulse status` lists the servers)", need = need_of(*.0)
     )]
     TooClose(ReplicaPlacement),
 }

@@ -179,9 +179,9 @@ fn an_error_says_what_the_replication_needs() {
     let placed = place_volumes("102".parse().unwrap(), &wish, rooms.to_vec(), 1, &mut rng);
     assert_eq!(
         placed.unwrap_err().to_string(),
-        "no writable volumes: replication 102 needs 3 volume servers in one rack, one in each of 1 \
-         other data centers, all with room: start more, or ask for replication=000, one copy; the \
-         master's page lists the servers"
+        "no writable volumes: replication 102 needs 3 volume servers in one rack, one in each of \
+         1 other data centers, all with free capacity; add servers, or request replication=000 \
+         for a single replica (`dulse status` lists the servers)"
     );
 }
 

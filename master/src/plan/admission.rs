@@ -49,8 +49,8 @@ pub(crate) fn plan_admission(
         None => "was deleted".to_owned(),
     };
     let reason = format!(
-        "volume id {} {fate}; the file with this id, of collection {:?} on {}, is left as it is: \
-         move it away if it is a second copy, and else save it with `dulse export`",
+        "volume ID {} {fate}; the file with this ID in collection {:?} on {} was not modified: \
+         move it away if it is a duplicate, or extract its contents with `dulse export`",
         foreign.id, foreign.collection, server.url
     );
     Admission::Refused(RefusedVolume { id: foreign.id, reason })

@@ -44,9 +44,8 @@ pub(crate) fn plan_recovery(
     }
     if let Some(ours) = state.cluster.filter(|ours| *ours != cluster && !state.is_unused()) {
         let message = format!(
-            "nothing was changed: these masters are of cluster {ours}, which has volumes, and the \
-             volume servers of {cluster}: give --master with masters that are new, or lost their \
-             directories"
+            "cannot recover cluster {cluster}: these masters belong to cluster {ours}, which has \
+             volumes; nothing was changed: set --master to masters with empty data directories"
         );
         return Err(Problem::new(Code::OtherCluster, message));
     }
@@ -94,12 +93,13 @@ fn compare(state: &ClusterState, held: &VolumeConfig) -> Comparison {
     let kind = |config: &VolumeConfig| (config.collection.clone(), config.placement, config.ttl);
     if kind(known) != kind(held) || servers(known).is_disjoint(&servers(held)) {
         return Comparison::LeftOut(
-            "the masters know another volume of this number; this one is not used: `dulse export` \
-             reads it",
+            "the cluster has a different volume with this ID; extract this one with `dulse export`",
         );
     }
     if held.epoch > known.epoch {
-        return Comparison::LeftOut("the masters know an older configuration of it, which stays");
+        return Comparison::LeftOut(
+            "the masters have an older configuration of this volume, which was kept",
+        );
     }
     Comparison::Known
 }
@@ -133,8 +133,9 @@ fn refuse_beside_living_masters(held: &[(String, HeldVolumes)]) -> Result<(), Pr
     let living = held.iter().find_map(|(address, held)| Some((address, held.masters.first()?)));
     living.map_or(Ok(()), |(address, master)| {
         let message = format!(
-            "nothing was changed: volume server {address} reports to the master {master}, which is of \
-             that cluster: give --master with it, or stop it if its cluster is to be founded anew"
+            "cannot recover the cluster: volume server {address} still reports to its master \
+             {master}; nothing was changed: set --master to that master, or stop it to recover \
+             onto new masters"
         );
         Err(Problem::new(Code::Conflict, message))
     })
@@ -145,15 +146,15 @@ fn common_cluster(held: &[(String, HeldVolumes)]) -> Result<ClusterId, Problem> 
     for (address, held) in held {
         let Some(cluster) = held.cluster else {
             let message = format!(
-                "volume server {address} has never been in a cluster: leave it out of --from"
+                "volume server {address} has never joined a cluster: remove it from --from"
             );
             return Err(Problem::new(Code::BadRequest, message));
         };
         match common {
             Some((one, cluster_of_one)) if cluster_of_one != cluster => {
                 let message = format!(
-                    "volume server {one} is of cluster {cluster_of_one}, {address} of {cluster}: \
-                     name those of one cluster"
+                    "volume server {one} belongs to cluster {cluster_of_one}, but {address} \
+                     belongs to {cluster}: list servers of only one cluster in --from"
                 );
                 return Err(Problem::new(Code::OtherCluster, message));
             }
@@ -161,7 +162,7 @@ fn common_cluster(held: &[(String, HeldVolumes)]) -> Result<ClusterId, Problem> 
         }
     }
     common.map(|(_, cluster)| cluster).ok_or_else(|| {
-        let message = "name the volume servers that hold the volumes: --from HOST:PORT,HOST:PORT";
+        let message = "recovery requires a list of volume servers: pass --from HOST:PORT,HOST:PORT";
         Problem::new(Code::BadRequest, message)
     })
 }
@@ -205,8 +206,8 @@ fn highest_epochs(
     }
     left_out.extend(disputed.iter().map(|(id, (one, other))| {
         format!(
-            "volume {id}: {one} and {other} each have another volume of this number; move one of \
-             them away, start its server again and repeat the recovery"
+            "volume {id}: {one} and {other} have different volumes with this ID; move one of them \
+             away, restart its server and repeat the recovery"
         )
     }));
     found.retain(|id, _| !disputed.contains_key(id));
@@ -339,8 +340,8 @@ mod tests {
         let held = [holds(2, vec![config(1, &[2])]), holds(1, vec![later])];
         let plan = plan_recovery(&state, &held).unwrap();
         assert_eq!((ids(&plan), plan.report.known), (Vec::new(), 0));
-        assert!(plan.report.left_out[0].contains("volume 1: the masters know another"));
-        assert!(plan.report.left_out[1].contains("volume 2: the masters know an older"));
+        assert!(plan.report.left_out[0].contains("volume 1: the cluster has a different"));
+        assert!(plan.report.left_out[1].contains("volume 2: the masters have an older"));
     }
 
     #[test]
@@ -373,9 +374,9 @@ mod tests {
         let mut homeless = holds(3, Vec::new());
         homeless.1.cluster = None;
         let refusal = |held: &[_]| plan_recovery(&state, held).unwrap_err().message;
-        assert!(refusal(&[ours.clone(), other]).contains("name those of one cluster"));
-        assert!(refusal(&[ours.clone(), homeless]).contains("has never been in a cluster"));
-        assert!(refusal(&[]).starts_with("name the volume servers"));
+        assert!(refusal(&[ours.clone(), other]).contains("servers of only one cluster"));
+        assert!(refusal(&[ours.clone(), homeless]).contains("has never joined a cluster"));
+        assert!(refusal(&[]).starts_with("recovery requires a list of volume servers"));
         let mut used = ClusterState { cluster: Some(ClusterId::from(9)), ..state.clone() };
         assert!(
             plan_recovery(&used, std::slice::from_ref(&ours)).is_ok(),

@@ -104,7 +104,10 @@ pub(super) enum DatabaseError {
     #[error(transparent)]
     Format(#[from] FormatError),
     /// An earlier commit failed.
-    #[error("an earlier write failed")]
+    #[error(
+        "the Raft database rejects writes after an earlier write error: check the disk and \
+         restart the master"
+    )]
     Failed,
 }
 
@@ -258,11 +261,11 @@ fn read_header(redb: &redb::Database) -> Result<Option<HeaderJson>, String> {
         return Ok(None);
     }
     if !names.iter().any(|name| name == META.name()) {
-        return Err(format!("it holds the tables {}", names.join(", ")));
+        return Err(format!("found the unexpected tables {}", names.join(", ")));
     }
     let meta = read.open_table(META).map_err(|error| error.to_string())?;
     let header = read_value::<HeaderJson>(&meta, HEADER).map_err(|error| error.to_string())?;
-    header.map(Some).ok_or_else(|| "it has no header".to_owned())
+    header.map(Some).ok_or_else(|| "the header is missing".to_owned())
 }
 
 fn make_tables(redb: &redb::Database) -> Result<NodeId, DatabaseError> {

@@ -46,13 +46,13 @@ impl Discovery {
     pub(super) async fn run(mut self) -> String {
         loop {
             let Ok(me) = self.raft.peers.introduction().await else {
-                return "the Raft node has ended".to_owned();
+                return "master discovery failed: the Raft node has stopped".to_owned();
             };
             let answers = self.raft.peers.ask_all(&me).await;
             if let Some(at) = same_node(&me, &answers) {
                 return format!(
-                    "the master at {at} has the same node id as this one, {}: one of the two runs on \
-                     a copy of the other's directory; give one of them an empty directory",
+                    "the master at {at} has the same node ID as this one ({}) because one data \
+                     directory is a copy of the other: restart one of them with an empty directory",
                     me.node
                 );
             }
@@ -68,9 +68,9 @@ impl Discovery {
         match next_step(me, answers) {
             Step::Found(members) => {
                 self.raft.note_obstacle(None);
-                tracing::info!("founding a cluster of {} masters", members.len());
+                tracing::info!("initializing a cluster of {} masters", members.len());
                 if let Err(error) = bootstrap::initialize(&self.raft, members).await {
-                    tracing::warn!("the cluster was not founded: {error}");
+                    tracing::warn!("cannot initialize the cluster: {error}");
                 }
             }
             Step::Join { leader } => self.join(me, &leader).await,
@@ -89,17 +89,19 @@ impl Discovery {
             self.raft.peers.client.post(&leader.cluster(), JOIN, &request, JOIN_LIMIT).await;
         let joined: Result<Joined, PeerError> = joined;
         match joined {
-            Ok(_) => tracing::info!("taken in by the masters of the cluster"),
+            Ok(_) => tracing::info!("joined the cluster as a voting master"),
             Err(error) => {
-                tracing::warn!("the leader {leader} has not made it a voter yet: {error}")
+                tracing::warn!(
+                    "the leader {leader} has not promoted this master to voter yet: {error}"
+                )
             }
         }
     }
 
     async fn ask_as_member(&mut self, me: &Introduction, answers: &Answers) -> Duration {
         let expelled = is_expelled(me, answers).then(|| {
-            "this master was taken out of its cluster: stop it; to take it in again, give it an empty \
-             directory first"
+            "this master was removed from its cluster: stop it; to add it again, start it with an \
+             empty directory"
                 .to_owned()
         });
         if let Some(why) = &expelled {
@@ -137,13 +139,13 @@ impl Discovery {
             if membership.get_node(node).is_some_and(|known| known != address)
                 && let Err(error) = self.raft.members.move_to(*node, &address.address).await
             {
-                tracing::warn!("cannot have it agreed on that {node} moved: {error}");
+                tracing::warn!("cannot record the new address of master {node}: {error}");
             }
         }
         if membership.get_joint_config().len() > 1
             && let Err(error) = self.raft.members.finish_change().await
         {
-            tracing::warn!("cannot end a change of the masters: {error}");
+            tracing::warn!("cannot complete a pending master membership change: {error}");
         }
     }
 }

@@ -26,13 +26,12 @@ pub enum RaftStartError {
     InUse { path: PathBuf },
     /// A file of that name which no dulse master wrote, or a newer one, or a damaged one.
     #[error(
-        "{path} is not a master's database that this program can read: {reason}; \
-         if something else put it there, or this master's first start was interrupted, move it away, \
-         otherwise bring it back from a copy"
+        "{path} is not a valid master database: {reason}; move it away if another program created \
+         it or this master's first start was interrupted, otherwise restore it from a backup"
     )]
     NotOurs { path: PathBuf, reason: String },
     /// The database was opened, but the node did not get going.
-    #[error("the master with its state in {path} did not start: {reason}")]
+    #[error("cannot start the master from {path}: {reason}")]
     Failed { path: PathBuf, reason: String },
 }
 
@@ -40,7 +39,7 @@ pub enum RaftStartError {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Another master leads, or none; nothing was changed.
-    #[error("this master does not lead: {}", ask(.leader))]
+    #[error("this master is not the leader: {}", ask(.leader))]
     NotLeader {
         /// Whom to ask instead.
         leader: Option<ServerAddress>,
@@ -50,13 +49,16 @@ pub enum ProposeError {
     #[error("the change may or may not have been made: {reason}")]
     Unknown { reason: String },
     /// Too many changes are under way; nothing was changed.
-    #[error("too many changes are being made at once: try again")]
+    #[error("the leader has too many pending changes to accept another: try again")]
     Overloaded,
     /// The command is larger than a log entry may be; nothing was changed.
-    #[error("a change of {bytes} bytes is too large, {limit} are allowed: make it in parts")]
+    #[error(
+        "a change of {bytes} bytes exceeds the Raft log entry limit of {limit} bytes: split it \
+         into smaller changes"
+    )]
     TooLarge { bytes: usize, limit: usize },
     /// The node is stopping or has failed.
-    #[error("this master is stopping")]
+    #[error("this master is shutting down: use another master, or try again")]
     Stopped,
 }
 
@@ -88,7 +90,7 @@ impl From<RaftError<TypeConfig, LinearizableReadError<TypeConfig>>> for ProposeE
 
 fn ask(leader: &Option<ServerAddress>) -> String {
     match leader {
-        Some(leader) => format!("ask {}", leader.public()),
-        None => "no master leads at present, try again".to_owned(),
+        Some(leader) => format!("send the request to {}", leader.public()),
+        None => "the cluster has no leader; try again".to_owned(),
     }
 }

@@ -22,7 +22,7 @@ const VERSION: u32 = 1;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FormatError {
     /// Not the JSON that belongs there, or of a version that only a newer program knows.
-    #[error("{what} cannot be read: {source}")]
+    #[error("invalid Raft data in {what}: {source}")]
     Json {
         what: &'static str,
         /// What is wrong with it.
@@ -30,7 +30,7 @@ pub(super) enum FormatError {
         source: serde_json::Error,
     },
     /// Voters without an address.
-    #[error("a membership lists a voter without an address")]
+    #[error("invalid Raft membership: a voter has no address")]
     Membership,
 }
 
@@ -63,7 +63,7 @@ impl<'de> Deserialize<'de> for Version {
         match u32::deserialize(deserializer)? {
             VERSION => Ok(Self),
             other => Err(serde::de::Error::custom(format!(
-                "it has version {other}, this program knows {VERSION}: install the newer program"
+                "unsupported format version {other} (expected {VERSION}): install a newer dulse"
             ))),
         }
     }

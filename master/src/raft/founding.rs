@@ -49,8 +49,8 @@ fn obstacle_to_founding(
 ) -> Option<Step> {
     if let Some((at, other)) = said.iter().find(|(_, said)| said.peers != me.peers) {
         return Some(Step::Mend(format!(
-            "no cluster is founded: {at} was started with --peers {}, this master with --peers {}; \
-             start all masters with the same list",
+            "cannot initialize the cluster: {at} was started with --peers {}, but this master \
+             with --peers {}; start all masters with the same list",
             list(&other.peers),
             list(&me.peers)
         )));
@@ -59,8 +59,8 @@ fn obstacle_to_founding(
         answers.iter().filter(|(_, said)| said.is_none()).map(|(at, _)| at.as_str()).collect();
     if !absent.is_empty() {
         return Some(Step::Mend(format!(
-            "waiting for {}: a new cluster is founded once all of --peers answer; start them, or \
-             mend --peers",
+            "waiting for {}: a new cluster is initialized only when all --peers are reachable; \
+             start them, or correct --peers",
             absent.join(" and ")
         )));
     }
@@ -68,20 +68,21 @@ fn obstacle_to_founding(
         |(at, said): &&(&String, &Introduction)| said.address.address.to_string() != **at;
     if let Some((at, said)) = said.iter().find(is_elsewhere) {
         return Some(Step::Mend(format!(
-            "no cluster is founded: the master at {at} says that it is {}; start it with \
-             --advertise, --ip or ports as in --peers",
+            "cannot initialize the cluster: the master at {at} advertises itself as {}; set its \
+             --advertise, --ip and ports to match --peers",
             said.address.address
         )));
     }
     if let Some((one, other)) = same_master(me, said) {
         return Some(Step::Mend(format!(
-            "no cluster is founded: {one} and {other} of --peers are the same master; name each \
-             once, and if one's directory is a copy of the other's, empty it"
+            "cannot initialize the cluster: {one} and {other} in --peers are the same master; \
+             list each master once, and empty any data directory that was copied from another \
+             master"
         )));
     }
     let lowest = me.peers.first()?;
     let waits = *lowest != me.address;
-    waits.then(|| Step::Wait(format!("waiting for {} to found the cluster", lowest.address)))
+    waits.then(|| Step::Wait(format!("waiting for {} to initialize the cluster", lowest.address)))
 }
 
 /// Two addresses that lead to one master.
@@ -114,10 +115,12 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
     }
     if let [one, other, ..] = clusters.values().collect::<Vec<_>>().as_slice() {
         return Step::Mend(format!(
-            "{one} and {other} of --peers are masters of different clusters: name those of one"
+            "{one} and {other} in --peers belong to different clusters: list the masters of only \
+             one cluster"
         ));
     }
-    let joining = || Step::Wait("being taken in by the other masters".to_owned());
+    let joining =
+        || Step::Wait("waiting for the leader to add this master to the cluster".to_owned());
     let Some((ask, members)) = known.filter(|(_, members)| !members.contains_key(&me.node)) else {
         return joining();
     };
@@ -133,9 +136,9 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
         // They are electing one.
         None if left.len() > members.len() / 2 => joining(),
         None => Step::Mend(format!(
-            "no cluster is founded: {} of its {} masters still has a cluster's state ({}), and it \
-             takes {} to let this one in; start those that have it. If the other directories are \
-             lost for good, see \"When masters are lost\" in the operations guide",
+            "cannot join the cluster: its state remains on only {} of {} masters ({}), and a \
+             quorum of {} is required; start the masters that still have their data directories. \
+             If those are permanently lost, see docs/backup.md",
             left.len(),
             members.len(),
             left.into_iter().collect::<Vec<_>>().join(", "),
@@ -203,7 +206,7 @@ mod tests {
         let members = members.map(|(node, name)| (node.into(), peer(name).address));
         assert_eq!(next_step(&new(1, "a"), &all), Step::Found(members.into()));
         let others = answers([("a", Some(new(1, "a"))), ("c", Some(new(3, "c")))]);
-        assert!(obstacle(&new(2, "b"), &others).contains("a:9333 to found"));
+        assert!(obstacle(&new(2, "b"), &others).contains("a:9333 to initialize"));
     }
 
     #[test]
@@ -225,7 +228,9 @@ mod tests {
     #[test]
     fn one_master_is_not_counted_as_two() {
         let elsewhere = answers([("b", Some(new(2, "b"))), ("c", Some(new(2, "b")))]);
-        assert!(obstacle(&new(1, "a"), &elsewhere).contains("at c:9333 says that it is b:9333"));
+        assert!(
+            obstacle(&new(1, "a"), &elsewhere).contains("at c:9333 advertises itself as b:9333")
+        );
         let twice = answers([("b", Some(new(2, "b"))), ("c", Some(new(2, "c")))]);
         assert!(obstacle(&new(1, "a"), &twice).contains("b:9333 and c:9333"));
         let itself = answers([("b", Some(new(1, "b"))), ("c", Some(new(3, "c")))]);
@@ -248,7 +253,7 @@ mod tests {
         for other in [None, Some(new(8, "b"))] {
             let left = answers([("a", Some(member(1, "a", None))), ("b", other)]);
             let text = obstacle(&new(9, "c"), &left);
-            assert!(text.contains("1 of its 3 masters") && text.contains("it takes 2"), "{text}");
+            assert!(text.contains("1 of 3 masters") && text.contains("a quorum of 2"), "{text}");
         }
     }
 

@@ -73,7 +73,9 @@ impl Contents {
             |pair| matches!(pair, [a, b] if a.log_id.index.checked_add(1) != Some(b.log_id.index)),
         );
         if has_hole {
-            return Err(io::Error::other("the log has a hole"));
+            return Err(io::Error::other(
+                "the Raft log is corrupt: its entries are not consecutive",
+            ));
         }
         Ok(entries)
     }

@@ -24,11 +24,11 @@ impl Raft {
         let Counters { repairs, scrubs, transfer_failures, maintenance_failures } =
             self.counters.clone();
         metrics.register(|registry| {
-            registry.register("catalog_repairs", "Repairs from another master", repairs);
-            registry.register("catalog_scrubs", "Scrubs that found no damage", scrubs);
+            registry.register("catalog_repairs", "Catalog repairs from another master", repairs);
+            registry.register("catalog_scrubs", "Catalog scrubs that found no damage", scrubs);
             let help = "Failed attempts to fetch the catalog";
             registry.register("catalog_transfer_failures", help, transfer_failures);
-            let help = "Failed flushes, scrubs and migrations";
+            let help = "Failed catalog flushes, scrubs and migrations";
             registry.register("catalog_maintenance_failures", help, maintenance_failures);
             registry.register_collector(Box::new(LogGauges(self.status.clone())));
         });
@@ -47,9 +47,13 @@ impl Collector for LogGauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         let bounds = self.0.log_bounds();
         for (name, help, index) in [
-            ("raft_purged_index", "The last log entry that was purged", bounds.purged),
-            ("raft_snapshot_index", "The last log entry in the snapshot", bounds.snapshot),
-            ("raft_last_index", "The last log entry", bounds.last),
+            ("raft_purged_index", "Index of the last purged Raft log entry", bounds.purged),
+            (
+                "raft_snapshot_index",
+                "Index of the last Raft log entry in the snapshot",
+                bounds.snapshot,
+            ),
+            ("raft_last_index", "Index of the last Raft log entry", bounds.last),
         ] {
             encoder.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&index)?;
         }

@@ -85,7 +85,7 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
     for (node, report) in reports(raft).await {
         let is_current = raft.status.replicated(node) >= Some(raft.catalog.applied());
         if report.damage.is_none() && is_current && raft.members.hand_over(Some(node)).await {
-            tracing::warn!("gave up leadership, because this master's catalog is damaged");
+            tracing::warn!("transferred leadership because this master's catalog is damaged");
             return;
         }
     }
@@ -116,8 +116,8 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
         }
         if status.replicated(node) < overdue {
             let message = format!(
-                "master {address} responds, but has not caught up with the Raft log: stop no other \
-                 master until it has, and check its log if this persists"
+                "master {address} responds, but has not caught up with the Raft log: do not stop \
+                 another master until it has, and check its log if this persists"
             );
             findings.push(Finding::new(Verdict::AtRisk, "MASTER_LAGGING", message));
         }

@@ -76,11 +76,12 @@ impl Naming {
         let servers: BTreeSet<&str> = of_it.map(|(server, _)| server.as_str()).collect();
         let servers = servers.into_iter().collect::<Vec<_>>().join(",");
         Some(format!(
-            "no cluster is founded: the volume servers {servers} belong to cluster {cluster}, of which \
-             the masters know nothing. What is stored can be read there. If that is another cluster, \
-             mend their --master. If the masters lost their directories (here {}), put those back from \
-             a backup and start again; without a backup run `dulse cluster recover --from {servers}`, \
-             with all volume servers in --from; see \"When masters are lost\" in the operations guide",
+            "cannot initialize the cluster: volume servers {servers} belong to cluster {cluster}, \
+             which is unknown to the masters. Their data can still be read from them directly. If \
+             they belong to a different cluster, correct their --master. If the masters lost \
+             their data directories ({} on this master), restore them from a backup and restart; \
+             without a backup, run `dulse cluster recover --from {servers}`, listing all volume \
+             servers (see docs/backup.md)",
             self.dir.display()
         ))
     }

@@ -113,7 +113,7 @@ impl Connection {
             error,
             PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. }
         ) {
-            tracing::warn!("this master cannot agree with another one: {error}");
+            tracing::warn!("another master rejected a Raft request: {error}");
         }
         match &error {
             PeerError::Unreachable { source, .. } if source.is_timeout() => {

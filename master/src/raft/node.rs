@@ -143,7 +143,7 @@ impl Raft {
         self.stopping.cancel();
         self.leave().await;
         if let Err(error) = self.core.shutdown().await {
-            tracing::warn!("the Raft node did not end in an orderly way: {error}");
+            tracing::warn!("the Raft node did not shut down cleanly: {error}");
         }
         self.storage.close().await;
     }
@@ -213,8 +213,8 @@ impl Raft {
         let path = self.path.display();
         self.storage.lacked_room().then(|| {
             format!(
-                "{path} cannot be written, because its disk is full: this master answers lookups, but \
-                 assigns nothing; free some room and start it again"
+                "cannot write {path}: the disk is full; this master serves lookups but cannot \
+                 assign fids: free disk space and restart it"
             )
         })
     }
@@ -233,11 +233,12 @@ impl Raft {
             if self.status.is_elected()
                 && let Err(error) = bootstrap::name_cluster(self).await
             {
-                tracing::warn!("cannot name the cluster yet: {error}");
+                tracing::warn!("cannot assign the cluster ID, will retry: {error}");
             }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() {
-                    return format!("{path}: the Raft node has ended");
+                    return format!("{path}: the Raft node stopped unexpectedly; see the preceding \
+                                    log messages");
                 },
                 () = tokio::time::sleep(NAMING_PAUSE), if !self.applied.is_named() => {}
             }

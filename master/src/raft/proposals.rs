@@ -32,10 +32,10 @@ impl Proposals {
         let _place = self.places.try_acquire().map_err(|_| ProposeError::Overloaded)?;
         let written = tokio::time::timeout(LIMIT, self.core.client_write(command)).await;
         let written = written.map_err(|_| ProposeError::Unknown {
-            reason: format!("no answer within {} s", LIMIT.as_secs()),
+            reason: format!("the Raft commit timed out after {} s", LIMIT.as_secs()),
         })??;
         written.data.ok_or_else(|| ProposeError::Unknown {
-            reason: "it was applied without an outcome".to_owned(),
+            reason: "the Raft log entry was applied but returned no result".to_owned(),
         })
     }
 }

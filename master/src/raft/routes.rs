@@ -85,8 +85,8 @@ fn request<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem>
         return Ok(addressed.request);
     }
     let message = format!(
-        "this master is node {id}, not {} as {} believes: a master that lost its directory comes back \
-         as another node",
+        "this master is node {id}, but the Raft request is addressed to node {} (from {}): a \
+         master gets a new node ID when it loses its data directory",
         addressed.to, addressed.from
     );
     Err(Problem::new(Code::OtherCluster, message))
@@ -99,7 +99,7 @@ fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
         return Ok(());
     }
     let message =
-        format!("term {term} is far beyond {known}, the last one here: no master says so");
+        format!("invalid Raft request: term {term} is too far ahead of the current term {known}");
     Err(Problem::new(Code::BadRequest, message))
 }
 
@@ -148,7 +148,7 @@ impl Target {
         match self.node.filter(|node| *node != id) {
             Some(node) => Err(Problem::new(
                 Code::OtherCluster,
-                format!("this master is node {id}, not {node}"),
+                format!("the request is addressed to node {node}, but this master is node {id}"),
             )),
             None => Ok(()),
         }
@@ -186,13 +186,13 @@ async fn transfer_leader(
 
 /// For whoever is here: that is what is asked.
 async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introduction>, Problem> {
-    let other: Introduction = decode("an introduction", &body).map_err(unreadable)?;
+    let other: Introduction = decode("a discovery request", &body).map_err(unreadable)?;
     raft.peers.learn(&other);
     Ok(Json(raft.peers.introduction().await?))
 }
 
 async fn join(State(raft): State<Raft>, body: Bytes) -> Result<Json<Joined>, Problem> {
-    let request: JoinRequest = decode("a request to join", &body).map_err(unreadable)?;
+    let request: JoinRequest = decode("a join request", &body).map_err(unreadable)?;
     raft.members.replace(request.node, &request.address.address).await?;
     Ok(Json(Joined { version: Version }))
 }
@@ -206,6 +206,6 @@ fn stopped(error: RaftError<TypeConfig>) -> Problem {
 }
 
 fn fatal(error: Fatal<TypeConfig>) -> Problem {
-    let message = format!("this master is stopping: {error}");
+    let message = format!("this master is shutting down: {error}");
     Problem::new(Code::NotReady, message)
 }

@@ -165,8 +165,8 @@ impl StateMachine {
             EntryPayload::Normal(Command::ChangeCatalog { commits }) => {
                 if log_bytes > MAX_HELD_BYTES && self.catalog.damage().is_some() {
                     return Err(io::Error::other(
-                        "the log outgrew its limit before the damaged catalog was repaired: start this \
-                         master with an empty directory",
+                        "the Raft log exceeded its size limit before the damaged catalog was \
+                         repaired: start this master with an empty directory",
                     ));
                 }
                 if self.catalog.is_crowded() {

@@ -140,7 +140,7 @@ impl Storage {
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the storage thread has ended")
+    io::Error::other("cannot access the Raft database: its storage thread has stopped")
 }
 
 struct Worker {

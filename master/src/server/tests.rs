@@ -183,7 +183,8 @@ async fn a_directory_or_port_in_use_is_named_with_the_remedy() {
     let port = running.master.public_address().port();
     let error = start(MasterConfig { port, ..config(other.path()) }).await;
     assert!(
-        error.contains(&format!("port {port} is taken")) && error.contains("--master-port"),
+        error.contains(&format!("port {port} is already in use"))
+            && error.contains("--master-port"),
         "{error}"
     );
     let listening = Listening { advertise: String::new(), ..Listening::default() };

@@ -50,7 +50,7 @@ pub(crate) enum Rejection {
         url: String,
     },
     /// There is no place for another server.
-    #[error("this master knows {MAX_SERVERS} volume servers already and takes no more")]
+    #[error("cannot register the volume server: the limit of {MAX_SERVERS} servers is reached")]
     TooMany,
 }
 

@@ -48,7 +48,7 @@ impl fmt::Debug for Collection {
 
 /// A text that is not a collection's name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not a collection name: use up to 128 bytes of text without slashes")]
+#[error("invalid collection name {0:?}: expected at most 128 bytes of text without slashes")]
 pub struct ParseCollectionError(pub String);
 
 impl FromStr for Collection {

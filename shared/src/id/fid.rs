@@ -76,25 +76,25 @@ impl fmt::Display for Fid {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseFidError {
     /// There is no comma.
-    #[error("a fid reads VOLUME,KEYCOOKIE, as 3,01637037d6; there is no comma in it")]
+    #[error("the fid has no comma: expected VOLUME,KEYCOOKIE, for example 3,01637037d6")]
     NoComma,
     /// The part before the comma.
     #[error(transparent)]
     Volume(#[from] ParseVolumeIdError),
     /// The part after the comma has the wrong length.
-    #[error("key and cookie are 9 to 24 hex digits, not {0}")]
+    #[error("the key and cookie of a fid must be 9 to 24 hex digits, found {0}")]
     Length(usize),
     /// A character that is no hex digit.
-    #[error("{0:?} is not a hex digit")]
+    #[error("{0:?} in the fid's key and cookie is not a hex digit")]
     Digit(char),
     /// What follows the underscore.
-    #[error("_{0} is not a decimal number to add to the key")]
+    #[error("invalid fid suffix _{0}: expected a decimal number to add to the needle key")]
     Delta(String),
     /// Key + n does not fit.
-    #[error("the number after the underscore takes the key past 64 bits")]
+    #[error("the needle key plus the fid's _N suffix exceeds 64 bits")]
     KeyOverflow,
     /// Key 0.
-    #[error("a needle key is never 0")]
+    #[error("the needle key of a fid must not be 0")]
     KeyZero,
 }
 

@@ -2,7 +2,7 @@
 
 /// A text that is not as many hex digits.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not an id of {1} hex digits")]
+#[error("invalid ID {0:?}: expected {1} hex digits")]
 pub struct ParseRandomIdError(pub String, pub usize);
 
 /// A type whose values are drawn at random and never meet by chance.

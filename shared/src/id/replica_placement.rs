@@ -52,7 +52,9 @@ impl fmt::Debug for ReplicaPlacement {
 
 /// A text that is not a replica placement.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not a replica placement: use up to three digits, at most 255, as in 001")]
+#[error(
+    "invalid replica placement {0:?}: expected up to three digits, at most 255, for example 001"
+)]
 pub struct ParseReplicaPlacementError(pub String);
 
 impl FromStr for ReplicaPlacement {

@@ -101,7 +101,9 @@ impl fmt::Debug for Ttl {
 
 /// A text that is not a ttl.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not a ttl: use a number and m, h, d, w, M or y, at most 255 of a unit, as in 3d")]
+#[error(
+    "invalid TTL {0:?}: expected a number up to 255 followed by m, h, d, w, M or y, for example 3d"
+)]
 pub struct ParseTtlError(pub String);
 
 impl FromStr for Ttl {

@@ -48,7 +48,7 @@ pub struct ClusterIdentity {
 
 /// An identity that cannot be made.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot make a certificate from the cluster secret: {0}")]
+#[error("cannot derive a certificate from the cluster secret: {0}")]
 pub struct IdentityError(String);
 
 fn failed(error: impl fmt::Display) -> IdentityError {

@@ -23,8 +23,8 @@ const FINGERPRINT_BYTES: usize = 6;
 /// What the text begins with. The number is that of the form and of all that is derived.
 const PREFIX: &str = "dulse-cluster-secret-1-";
 /// Where to get one.
-const REMEDY: &str = "copy the file again from another server of the cluster, or make one for a \
-                      new cluster with `dulse cluster new-secret`";
+const REMEDY: &str = "copy the file from another server in the cluster, or run `dulse cluster \
+                      new-secret` for a new cluster";
 
 const SALT: &[u8] = b"dulse cluster secret 1";
 const CHECK_LABEL: &[u8] = b"check of the text";
@@ -79,20 +79,20 @@ impl fmt::Debug for ClusterSecret {
 
 /// The system's generator gives nothing.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the system gives no random bytes")]
+#[error("cannot generate a cluster secret: the system random number generator failed")]
 pub struct GenerateSecretError;
 
 /// A text that is no cluster secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseSecretError {
     /// There is nothing.
-    #[error("it is empty: {REMEDY}")]
+    #[error("the cluster secret is empty: {REMEDY}")]
     Empty,
     /// It is something else.
-    #[error("it is no cluster secret, which begins with {PREFIX}: {REMEDY}")]
+    #[error("invalid cluster secret (expected the prefix {PREFIX}): {REMEDY}")]
     Other,
     /// It was one.
-    #[error("it is a cluster secret that was cut off or changed: {REMEDY}")]
+    #[error("the cluster secret is truncated or corrupt: {REMEDY}")]
     Damaged,
 }
 

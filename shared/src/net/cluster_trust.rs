@@ -12,21 +12,18 @@ use rustls::AlertDescription;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Distrust {
     /// The other has a secret too.
-    #[error(
-        "belongs to a cluster with another secret: give both servers the same \
-         --cluster-secret-file"
-    )]
+    #[error("uses a different cluster secret: use the same --cluster-secret-file on both sides")]
     OtherSecret,
     /// The other has none, and this one does.
     #[error(
-        "speaks no TLS, so it was started without a cluster secret: give it the same \
-         --cluster-secret-file as this one"
+        "does not use TLS because it was started without a cluster secret: restart it with the \
+         same --cluster-secret-file"
     )]
     PeerHasNoSecret,
     /// This one has none, and the other does.
     #[error(
-        "does not speak plain HTTP: pass its cluster's --cluster-secret-file, or name a public port (a \
-         master's is usually 9333)"
+        "does not accept plain HTTP: pass the cluster's --cluster-secret-file, or use a public \
+         port (9333 by default on a master)"
     )]
     NoSecretHere,
 }

@@ -104,7 +104,9 @@ impl ConnectionThreads {
         let running = std::mem::take(&mut *self.all.running.lock());
         for thread in running {
             if thread.join().is_err() {
-                tracing::error!("a connection thread panicked");
+                tracing::error!(
+                    "a connection thread panicked: see the panic message earlier in the log"
+                );
             }
         }
     }

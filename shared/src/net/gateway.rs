@@ -43,7 +43,7 @@ impl Caller {
 
 /// The response of a public fid route under `--s3-only`.
 pub fn fid_api_closed() -> Problem {
-    Problem::new(Code::Forbidden, "the fid API is closed by --s3-only: use the S3 endpoint")
+    Problem::new(Code::Forbidden, "the fid API is disabled by --s3-only: use the S3 endpoint")
 }
 
 /// Cluster port routes that hand the requests of a [`GatewayClient`] to `service`.
@@ -133,7 +133,13 @@ impl GatewayClient {
         let status = response.status();
         // A server that was rolled back answers 404 for the route, which must not pass for a missing needle.
         if status.is_client_error() && !response.headers().contains_key(LEVEL_HEADER) {
-            return Err(not_delivered(address, format!("its gateway route returned {status}")));
+            return Err(not_delivered(
+                address,
+                format!(
+                    "the server rejected the S3 gateway's request with status {status}; check \
+                     that it runs the same dulse version"
+                ),
+            ));
         }
         Ok(response.map(Body::new))
     }

@@ -160,8 +160,8 @@ pub fn max_body_bytes(max_needle_bytes: u64) -> u64 {
 /// The answer to a body that no needle can hold, not even what is in a form.
 pub fn too_large(max_needle_bytes: u64) -> Problem {
     let text = format!(
-        "a needle has at most {}, and no setting raises that: split the file and store its parts; \
-         nothing was stored",
+        "the upload exceeds the fixed needle size limit of {}; nothing was stored: split the file \
+         and upload the parts",
         ByteSize(max_needle_bytes)
     );
     Problem::new(Code::TooLarge, text)
@@ -169,14 +169,14 @@ pub fn too_large(max_needle_bytes: u64) -> Problem {
 
 /// The answer to a body that broke off.
 pub fn broke_off(cause: &dyn std::fmt::Display) -> Problem {
-    let text = format!("the body did not arrive whole: {cause}; nothing was stored: send it again");
+    let text = format!("incomplete request body: {cause}; nothing was stored: retry the upload");
     Problem::new(Code::BadRequest, text)
 }
 
 fn too_slow(patience: Duration) -> Problem {
     let text = format!(
-        "the body came too slowly: it fell {} seconds behind {} KiB a second; nothing was stored: \
-         send it again over a faster line, or in smaller files",
+        "the upload timed out: the body fell {} seconds behind the minimum rate of {} KiB/s; \
+         nothing was stored: retry over a faster connection or with smaller files",
         patience.as_secs(),
         MIN_BYTES_A_SECOND >> 10
     );

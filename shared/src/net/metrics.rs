@@ -94,7 +94,7 @@ impl RequestMetrics {
         metrics.register(|registry| {
             registry.sub_registry_with_prefix(listener).register(
                 "request_seconds",
-                "Time from a request's head to its response's head",
+                "Request latency, from request headers received to response headers sent",
                 family.clone(),
             );
         });

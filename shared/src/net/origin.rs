@@ -14,14 +14,15 @@ pub async fn refuse_pages(request: Request, next: Next) -> Result<Response, Prob
     if !is_of_page(request.headers()) {
         return Ok(next.run(request).await);
     }
-    let text = "a web page may have asked for this: nothing was changed; ask without a browser";
+    let text = "administrative requests from web browsers are forbidden; nothing was changed: use \
+                the dulse command or curl";
     Err(Problem::new(Code::Forbidden, text))
 }
 
 /// Refuses what a page of another server may have asked for.
 pub async fn refuse_other_pages(request: Request, next: Next) -> Result<Response, Problem> {
     if is_of_other_page(request.headers()) {
-        let text = "a page of another server asked for this: nothing was stored";
+        let text = "cross-origin uploads from web pages are forbidden; nothing was stored";
         return Err(Problem::new(Code::Forbidden, text));
     }
     Ok(next.run(request).await)
@@ -52,8 +53,8 @@ pub(super) async fn refuse_browsers(request: Request, next: Next) -> Result<Resp
         return Ok(next.run(request).await);
     }
     let text = format!(
-        "this port has no secret and answers programs of this machine alone, which call it by \
-         127.0.0.1 or localhost and not {host:?}: see `dulse cluster new-secret`"
+        "host {host:?} is not allowed: without a cluster secret, the cluster port accepts only \
+         requests to 127.0.0.1 or localhost; see `dulse cluster new-secret`"
     );
     Err(Problem::new(Code::Forbidden, text))
 }

@@ -99,7 +99,7 @@ pub fn graphs(history: &History, uri: &Uri) -> Response {
 /// A rendered page.
 pub fn page(html: Result<String, impl Display>) -> Result<Response, Problem> {
     let html = html.map_err(|error| {
-        Problem::new(Code::Internal, format!("the page cannot be rendered: {error}"))
+        Problem::new(Code::Internal, format!("cannot render the status page: {error}"))
     })?;
     let headers = [
         (header::CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8")),

@@ -67,7 +67,7 @@ pub enum PeerError {
         distrust: Distrust,
     },
     /// The peer answered with an error.
-    #[error("{url} answered {status}: {message}")]
+    #[error("{url} returned {status}: {message}")]
     Refused {
         /// What was called.
         url: String,
@@ -79,7 +79,9 @@ pub enum PeerError {
         message: String,
     },
     /// The answer is not what this route answers.
-    #[error("{url} sent an answer that cannot be read ({reason}): is it a dulse server?")]
+    #[error(
+        "invalid response from {url} ({reason}): check that the address belongs to a dulse server"
+    )]
     Unreadable {
         /// `host:port` of the peer.
         url: String,
@@ -101,10 +103,10 @@ pub enum CallError {
     #[error("{0}")]
     NobodyListens(String),
     /// The connection ended before the answer did.
-    #[error("the connection broke: {0}")]
+    #[error("connection lost: {0}")]
     Broken(String),
     /// The limit of the call passed.
-    #[error("no answer within {0:?}")]
+    #[error("request timed out after {0:?}")]
     Slow(Duration),
 }
 
@@ -229,7 +231,7 @@ impl PeerClient {
         let body = read_body(address, answer).await.unwrap_or_default();
         let (code, message) = match serde_json::from_slice::<ProblemBody>(&body) {
             Ok(problem) => (Some(problem.code), problem.error),
-            Err(_) if body.is_empty() => (None, "no reason given".to_owned()),
+            Err(_) if body.is_empty() => (None, "the response has no error message".to_owned()),
             // It could not be read as a request of ours.
             Err(_) => (None, bounded_sentence(&String::from_utf8_lossy(&body))),
         };

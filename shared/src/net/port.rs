@@ -30,7 +30,10 @@ const LOOPBACK: &str = "127.0.0.1";
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
     /// Somebody else has it.
-    #[error("port {port} is taken: pass {flag}, or stop the program that uses {address}")]
+    #[error(
+        "port {port} is already in use: choose another with {flag}, or stop the process listening \
+         on {address}"
+    )]
     Taken {
         /// The port.
         port: u16,
@@ -118,7 +121,10 @@ impl Port {
         tasks: &Tasks,
     ) {
         let mut router = routes.fallback(async || {
-            Problem::new(Code::NoRoute, "there is no such route on the cluster port")
+            Problem::new(
+                Code::NoRoute,
+                "unknown route on the cluster port: send client requests to the public port",
+            )
         });
         if self.secure.is_none() {
             router = router.layer(from_fn(refuse_browsers));

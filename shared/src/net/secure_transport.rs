@@ -27,8 +27,8 @@ const MAX_HANDSHAKES: usize = 4096;
 /// How a connection with TLS begins, and what a client is told that begins otherwise.
 const TLS_HANDSHAKE: [u8; 1] = [0x16];
 const PLAIN_HTTP: &[u8] =
-    b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n\
-    this port speaks TLS: call it by https://, or pass --tls-ca-file to dulse\n";
+    b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port \
+      requires TLS: use https://, or pass --tls-ca-file to dulse\n";
 /// Who was refused has this long to read why.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
 /// What is read meanwhile and thrown away: a request of a peer that believes it got through.
@@ -68,7 +68,10 @@ impl SecureTransport {
             let mut stream = WriteLimited::new(stream, write_limit);
             // Whoever does not hear it sees the connection end.
             let _ = stream.write_all(PLAIN_HTTP).await;
-            return Err((io::Error::other("it speaks no TLS"), Some(stream)));
+            return Err((
+                io::Error::other("the client sent plain text to a TLS port"),
+                Some(stream),
+            ));
         }
         let turn = self.turns.acquire().await;
         let _turn = turn.map_err(|error| (io::Error::other(error), None))?;
@@ -79,12 +82,12 @@ impl SecureTransport {
     fn log_refusal(&self, address: IpAddr, error: &io::Error) {
         let Some(fingerprint) = self.fingerprint.as_ref().filter(|_| is_about_secrets(error))
         else {
-            return tracing::debug!("no handshake with {address}: {error}");
+            return tracing::debug!("TLS handshake with {address} failed: {error}");
         };
         tracing::warn!(
-            "refused on the cluster port: {address} was started with another --cluster-secret-file \
-             than this server, or without one, or is no server of the cluster (the secret of this \
-             server has the fingerprint {fingerprint})"
+            "rejected a cluster port connection from {address}: the peer has a different \
+             --cluster-secret-file or none, or is not a dulse server (this server's secret has \
+             the fingerprint {fingerprint})"
         );
     }
 
@@ -105,7 +108,9 @@ impl SecureTransport {
                     let _ = timeout(CLOSE_LIMIT, close(stream)).await;
                 }
             }
-            Err(_) => tracing::debug!("no handshake with {address} within {HANDSHAKE_LIMIT:?}"),
+            Err(_) => {
+                tracing::debug!("TLS handshake with {address} timed out after {HANDSHAKE_LIMIT:?}");
+            }
         }
         None
     }

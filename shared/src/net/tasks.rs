@@ -53,7 +53,9 @@ impl Tasks {
         let tasks = self.clone();
         self.spawn_in_background(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-                tasks.fail(format!("the task {name} panicked"));
+                tasks.fail(format!(
+                    "background task {name} panicked: see the panic message earlier in the log"
+                ));
             }
         });
     }
@@ -146,7 +148,10 @@ mod tests {
         let tasks = Tasks::new();
         tasks.spawn("careless", async { panic!("boom") });
         tasks.stopped().await;
-        assert_eq!(tasks.failure(), Some("the task careless panicked"));
+        assert_eq!(
+            tasks.failure(),
+            Some("background task careless panicked: see the panic message earlier in the log")
+        );
         assert!(tasks.drain(Duration::from_secs(5)).await);
     }
 

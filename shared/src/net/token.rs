@@ -117,8 +117,9 @@ impl TokenKey {
         let Claim { fid, may_list, .. } = wanted;
         let by = if may_list { "/dir/assign?cm=true" } else { "/dir/assign" };
         let text = format!(
-            "wrong jwt: {fid} needs a token that a master signed a moment ago: {by} answers with \
-             one, and for what is stored /dir/lookup?fileId={fid}, to read it with &read=yes"
+            "wrong jwt: the token for {fid} is missing, invalid or expired; get one from {by} for \
+             a new file, or from /dir/lookup?fileId={fid} for an existing file (add &read=yes to \
+             read it)"
         );
         Err(Problem::new(Code::Unauthorized, text))
     }

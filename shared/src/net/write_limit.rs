@@ -48,7 +48,7 @@ impl<I> WriteLimited<I> {
         let limit = self.limit;
         let waiting = self.waiting.get_or_insert_with(|| Box::pin(sleep(limit)));
         waiting.as_mut().poll(context).map(|()| {
-            let reason = format!("the peer has taken nothing for {limit:?}");
+            let reason = format!("write timed out: the peer read no data for {limit:?}");
             Err(io::Error::new(io::ErrorKind::TimedOut, reason))
         })
     }

@@ -98,23 +98,41 @@ impl Condition {
     /// What it is and what to do, to go on after "volume 3 ".
     pub const fn sentence(self) -> &'static str {
         match self {
-            Self::Writable => "takes uploads and deletes",
-            Self::LowSpace => "gets no new files: its disk is short of room",
+            Self::Writable => "accepts uploads and deletes",
+            Self::LowSpace => {
+                "is low on disk space and excluded from new assignments: free disk space or add a \
+                 volume server"
+            }
             Self::Corrupt => {
-                "gets no new files: some of its needles do not verify; upload them again or delete them"
+                "is partly corrupt and excluded from new assignments: list the corrupt needles \
+                 with `dulse volume scrub`, then upload them again or delete them"
             }
             Self::NoRoom => {
-                "takes no uploads: its disk is short of room; free space or ask the master for another fid"
+                "is out of disk space and cannot accept uploads: free disk space, or request a \
+                 new fid from the master"
             }
-            Self::Full => "is full: ask the master for another fid",
-            Self::Starting => "is read-only for a moment: its server was just started; try again",
-            Self::Stuck => "is read-only for a moment: another copy does not answer; try again",
-            Self::Sealed => "is read-only: the masters wait for copies of it",
-            Self::OldFormat => "is read-only: its format is older than the one that is written",
-            Self::Damaged => "is read-only: its file is damaged; see /status",
-            Self::Expired => "has expired: ask the master for another fid",
+            Self::Full => "is full: request a new fid from the master",
+            Self::Starting => {
+                "is temporarily read-only because the volume server has just started: try again"
+            }
+            Self::Stuck => {
+                "is temporarily read-only because another replica is not responding: try again"
+            }
+            Self::Sealed => {
+                "is read-only until the missing replicas are restored: request a new fid from the \
+                 master"
+            }
+            Self::OldFormat => {
+                "is read-only because it uses an older file format: request a new fid from the \
+                 master"
+            }
+            Self::Damaged => {
+                "is read-only because of a damaged volume file: see /status on the volume server"
+            }
+            Self::Expired => "has expired: request a new fid from the master",
             Self::Failed => {
-                "is read-only: its disk failed; see /status for the reason, then restart the server"
+                "is read-only after a disk failure: see /status on the volume server for the \
+                 cause, then restart the server"
             }
             Self::Deleted => "was deleted",
         }

@@ -57,9 +57,7 @@ pub(super) async fn copy(links: Links, id: VolumeId, from: ServerId) {
     let epoch = || links.store.volume(id).map(|volume| volume.config().epoch);
     let before = epoch();
     if let Err(error) = fetch(&links, id, from).await {
-        tracing::warn!(
-            "volume {id} could not be copied from server {from}, will try again: {error}"
-        );
+        tracing::warn!("cannot copy volume {id} from server {from}, will retry: {error}");
         tokio::time::sleep(PAUSE).await;
         if epoch() == before {
             links.store.note_stuck(id, from);
@@ -87,7 +85,7 @@ async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
     let copied = async {
         receive(&mut frames, &volume, &dat, snapshot.dat_len).await?;
         receive(&mut frames, &volume, &idx, snapshot.idx_len).await?;
-        tracing::info!("volume {id} was copied from server {from}: {} bytes", snapshot.dat_len);
+        tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
         let (store, volume) = (links.store.clone(), volume.clone());
         let replace =
             move || store.replace_copy(&volume, epoch, snapshot).map_err(io::Error::other);

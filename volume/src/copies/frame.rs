@@ -83,7 +83,9 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
 
     pub(super) async fn take(&mut self, len: usize) -> io::Result<Bytes> {
         if len > MAX_MESSAGE_BYTES {
-            return Err(io::Error::other(format!("a message of {len} bytes")));
+            return Err(io::Error::other(format!(
+                "a replication message of {len} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"
+            )));
         }
         let mut joined = BytesMut::with_capacity(len);
         let mut missing = len as u64;

@@ -44,7 +44,12 @@ pub(super) async fn send_record(
     let (volume, bad) = (find(&links.store, volume)?, BadRecord { key, len, ts, epoch });
     let sound = on_blocking_pool(move || sound_record(&volume, &bad)).await;
     let sound = sound.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
-    let no_such = || Problem::new(Code::NotFound, "there is no such record here that verifies");
+    let no_such = || {
+        Problem::new(
+            Code::NotFound,
+            "cannot supply the needle for repair: this replica has no intact record of it",
+        )
+    };
     let record = sound.ok_or_else(no_such)?;
     Ok(stream_files(None, vec![(record.dat, record.range)], links.rate))
 }
@@ -85,7 +90,11 @@ async fn mend_one(links: &Links, volume: &Arc<Volume>, key: NeedleKey) {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => {
-                tracing::debug!(volume = %volume.id(), %key, "not mended from {}: {error}", other.url);
+                tracing::debug!(
+                    volume = %volume.id(), %key,
+                    "cannot repair the needle from {}: {error}",
+                    other.url
+                );
             }
         }
     }
@@ -115,7 +124,11 @@ async fn fetch(
     let here = volume.clone();
     let is_mended = on_blocking_pool(move || log::mend(&here, &bad, &record)).await?;
     if is_mended {
-        tracing::info!(volume = %volume.id(), %key, "a bad needle was mended from the copy on {}", from.url);
+        tracing::info!(
+            volume = %volume.id(), %key,
+            "repaired a corrupt needle from the replica on {}",
+            from.url
+        );
     }
     Ok(is_mended)
 }

@@ -85,7 +85,8 @@ struct Which {
 }
 
 pub(super) fn find(store: &Store, id: VolumeId) -> Result<Arc<Volume>, Problem> {
-    let gone = || Problem::new(Code::VolumeNotFound, format!("volume {id} is not here"));
+    let gone =
+        || Problem::new(Code::VolumeNotFound, format!("volume {id} not found on this server"));
     store.volume(id).ok_or_else(gone)
 }
 
@@ -150,7 +151,9 @@ async fn discard(
     match discarded.await {
         Ok(true) => Ok(Json(())),
         Ok(false) => {
-            let message = format!("volume {id} cannot be moved to the trash");
+            let message = format!(
+                "cannot move volume {id} to the trash: see the volume server's log for the cause"
+            );
             Err(Problem::new(Code::Conflict, message))
         }
         Err(error) => Err(Problem::new(Code::Internal, error.to_string())),

@@ -113,7 +113,10 @@ impl Links {
         let Line { volume, to, .. } = line;
         let overflow = line.backlog.overflow.clone();
         let Some(Neighbour { cluster_url: address, .. }) = self.store.neighbours().find(to) else {
-            tracing::warn!("volume {volume}: nobody said where server {to} is reached");
+            tracing::warn!(
+                "cannot replicate volume {volume} to server {to}: no master has reported its \
+                 address"
+            );
             return self.store.note_stuck(volume, to);
         };
         let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
@@ -122,12 +125,14 @@ impl Links {
         let body = Body::from_stream(stream::try_unfold(sending, Sending::next));
         let sent = tokio::select! {
             biased;
-            () = overflow.cancelled() => Err("its send queue is full".to_owned()),
+            () = overflow.cancelled() => Err("the send queue is full".to_owned()),
             sent = self.peers.stream(&address, &path, body) => sent.map_err(|e| e.to_string()),
             () = self.stopped() => return,
         };
         if let Err(error) = sent {
-            tracing::info!("volume {volume}: what was sent to server {to} may be lost: {error}");
+            tracing::info!(
+                "replication of volume {volume} to server {to} was interrupted: {error}"
+            );
             self.store.note_stuck(volume, to);
         }
     }
@@ -194,7 +199,9 @@ impl Sending {
         }
         self.line.parcels.close();
         match self.line.parcels.try_recv() {
-            Ok(_) => Err(io::Error::other("it was closed when it was needed again")),
+            Ok(_) => Err(io::Error::other(
+                "the idle replication stream closed while new writes were being queued",
+            )),
             Err(_) => Ok(None),
         }
     }

@@ -50,7 +50,10 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// The file system says no.
-    #[error("cannot {action} in the data directory {dir}: {source}; check --dir and its owner")]
+    #[error(
+        "data directory {dir}: cannot {action}: {source}; check --dir and the directory's \
+         permissions"
+    )]
     Io {
         action: &'static str,
         dir: PathBuf,
@@ -59,34 +62,38 @@ pub enum DataDirError {
     },
     /// Another process has it.
     #[error(
-        "the data directory {0} is given twice, or in use by another dulse process: stop that one, or \
-         pass another --dir"
+        "data directory {0} is listed twice or in use by another dulse process: stop that \
+         process, or pass a different --dir"
     )]
     InUse(PathBuf),
     /// Its identity cannot be read.
     #[error(
-        "{0} cannot be read as a dulse identity: {1}; restore it, or move it away to have the \
-         directory join as a new server"
+        "invalid identity file {0}: {1}; restore it, or move it away to let the directory join as \
+         a new server"
     )]
     Identity(PathBuf, String),
     /// It was written by a newer program.
     #[error(
-        "the data directory {dir} has format {found}; this program knows {FORMAT_VERSION}: install a newer dulse"
+        "data directory {dir} has format {found}, but this version supports only format \
+         {FORMAT_VERSION}: install a newer dulse"
     )]
     Newer { dir: PathBuf, found: u32 },
     /// Directories that belong to different servers or clusters.
     #[error(
-        "the data directories {first} and {second} belong to different servers or clusters: start \
-         one `dulse volume` for each"
+        "data directories {first} and {second} belong to different servers or clusters: start one \
+         `dulse volume` for each"
     )]
     Mixed { first: PathBuf, second: PathBuf },
     /// Each of them was known and none is there.
-    #[error("none of the data directories can be used; see the lines above: {0:?}")]
+    #[error(
+        "none of the data directories {0:?} is usable: see the preceding errors for the causes"
+    )]
     NoneLeft(Vec<PathBuf>),
     /// It was known and is not there.
     #[error(
-        "it has no dulse.json, which it had at the last start: is its disk mounted? If the disk is gone \
-         for good, start once without this --dir; what is given after that is new"
+        "dulse.json is missing but existed at the last start: check that the disk is mounted. If \
+         the disk is permanently lost, start once without this --dir; it can then be added as a \
+         new directory"
     )]
     Missing,
 }
@@ -230,7 +237,10 @@ impl DataDir {
                 Some(name) => names.push(name),
                 None => {
                     let path = self.path.join(&entry.name);
-                    tracing::warn!("{}: not a volume's name, left alone", path.display());
+                    tracing::warn!(
+                        "ignoring {}: the name is not a valid volume file name",
+                        path.display()
+                    );
                 }
             }
         }
@@ -256,23 +266,26 @@ impl DataDir {
         }
         self.fail(&reason);
         tracing::error!(
-            "{path}: {reason}; its volumes take no more writes until the server is started again"
+            "data directory {path} failed: {reason}; its volumes are read-only until the server \
+             restarts"
         );
     }
 
     fn look(&self) -> Result<(), String> {
         let room = self.room.measure(|| self.files.room(&self.path));
-        let room = room.map_err(|error| format!("the directory cannot be reached: {error}"))?;
+        let room = room.map_err(|error| format!("cannot access the directory: {error}"))?;
         if room.device != self.device {
-            return Err("its disk was unmounted: another file system is in its place".to_owned());
+            return Err(
+                "the disk was unmounted: the path is now on a different file system".to_owned()
+            );
         }
         if room.is_read_only {
-            return Err("its disk is mounted read-only".to_owned());
+            return Err("the disk is mounted read-only".to_owned());
         }
         match self.files.is_there(&self.path.join(IDENTITY_FILE)) {
             Ok(true) => Ok(()),
-            Ok(false) => Err(format!("its {IDENTITY_FILE} is gone")),
-            Err(error) => Err(format!("its {IDENTITY_FILE} cannot be reached: {error}")),
+            Ok(false) => Err(format!("the identity file {IDENTITY_FILE} is missing")),
+            Err(error) => Err(format!("cannot access the identity file {IDENTITY_FILE}: {error}")),
         }
     }
 
@@ -352,7 +365,7 @@ impl DataDir {
 pub(super) fn lock_dir(files: &dyn Disk, path: &Path) -> Result<Box<dyn Lock>, DataDirError> {
     files.lock(path).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => DataDirError::InUse(path.to_owned()),
-        _ => io_error("take the lock", path)(error),
+        _ => io_error("acquire the lock", path)(error),
     })
 }
 

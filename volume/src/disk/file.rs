@@ -237,7 +237,9 @@ pub fn read_small_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8
     };
     let len = file.len()?;
     if len > MAX_SMALL_FILE_BYTES {
-        return Err(io::Error::other(format!("{len} bytes are more than such a file can have")));
+        return Err(io::Error::other(format!(
+            "the metadata file has {len} bytes, which exceeds the limit of {MAX_SMALL_FILE_BYTES}"
+        )));
     }
     let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
     read_exact_at(&*file, &mut bytes, 0)?;

@@ -72,7 +72,7 @@ pub fn open_data_dirs(
             Err(error) if is_known && is_disk_trouble(&error) => {
                 let path = config.path.clone();
                 tracing::error!(
-                    "{}: {error}; the server starts without this directory and its volumes",
+                    "cannot open {}: {error}; starting without this directory and its volumes",
                     path.display()
                 );
                 let identity = IdentityFile { identity, dirs: Vec::new() };
@@ -98,9 +98,9 @@ fn is_disk_trouble(error: &DataDirError) -> bool {
 fn look<'a>(files: &dyn Disk, config: &'a DirConfig) -> FoundDir<'a> {
     let path = &config.path;
     let resolved = match files.is_there(path) {
-        Ok(true) => files.resolve(path).map_err(io_error("look", path)),
+        Ok(true) => files.resolve(path).map_err(io_error("resolve the path", path)),
         Ok(false) => Ok(path.clone()),
-        Err(error) => Err(io_error("look", path)(error)),
+        Err(error) => Err(io_error("resolve the path", path)(error)),
     };
     let found = resolved.and_then(|path| {
         let identity = read_identity(files, &path)?;
@@ -192,8 +192,8 @@ impl FoundDir<'_> {
 }
 
 fn make(files: &dyn Disk, path: &Path) -> Result<(PathBuf, Box<dyn Lock>), DataDirError> {
-    files.create_dir(path).map_err(io_error("create it", path))?;
-    let path = files.resolve(path).map_err(io_error("look", path))?;
+    files.create_dir(path).map_err(io_error("create the directory", path))?;
+    let path = files.resolve(path).map_err(io_error("resolve the path", path))?;
     let lock = lock_dir(files, &path)?;
     Ok((path, lock))
 }
@@ -204,10 +204,10 @@ fn measure(
     path: &Path,
     rooms: &mut Rooms,
 ) -> Result<(Arc<DiskRoom>, u64), DataDirError> {
-    let room = files.room(path).map_err(io_error("measure the room", path))?;
+    let room = files.room(path).map_err(io_error("determine the free space", path))?;
     let known = rooms.iter().find(|(device, _)| *device == room.device);
     let disk = known.map(|(_, disk)| disk.clone()).unwrap_or_default();
-    disk.measure(|| Ok(room)).map_err(io_error("measure the room", path))?;
+    disk.measure(|| Ok(room)).map_err(io_error("determine the free space", path))?;
     rooms.push((room.device, disk.clone()));
     Ok((disk, room.device))
 }

@@ -47,8 +47,8 @@ impl ClockTrust {
         self.masters.lock().insert(master.to_owned(), difference_ns + ahead_ns(now));
         if !is_close(difference_ns) {
             tracing::warn!(
-                "the clock of the master {master} differs from this server's by {} s: set the wrong \
-                 one right; until then what has expired is hidden, but not deleted",
+                "the clock of master {master} differs from this server's by {} s: synchronize the \
+                 clocks; until then, expired needles are hidden but not deleted",
                 difference_ns / 1_000_000_000
             );
         }

@@ -34,10 +34,13 @@ impl Volume {
         }
         log.has_expired = true;
         log.write_sidecar(self).inspect_err(|error| {
-            self.fail("writing down that all needles have expired", error);
+            self.fail("marking the volume as expired", error);
         })?;
         self.obstacle.set(Condition::Expired, None);
-        tracing::info!(volume = %self.id(), "nothing in it is of use any more: it takes no more writes and will be deleted");
+        tracing::info!(
+            volume = %self.id(),
+            "the volume has expired: it is read-only and will be deleted"
+        );
         Ok(true)
     }
 

@@ -22,11 +22,11 @@ impl EngineMetrics {
             commit_batch_size: Histogram::new([1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 256.0]),
         };
         metrics.register(|registry| {
-            let wait = "Time from when a write was queued until its batch was taken";
+            let wait = "Time a write spends in the volume's write queue";
             registry.register("queue_wait_seconds", wait, this.queue_wait_seconds.clone());
-            let seconds = "Time of one sync of a volume file";
+            let seconds = "Latency of volume file syncs";
             registry.register("fsync_seconds", seconds, this.fsync_seconds.clone());
-            let size = "Writes that one sync made durable";
+            let size = "Number of writes committed per sync";
             registry.register("commit_batch_size", size, this.commit_batch_size.clone());
         });
         this

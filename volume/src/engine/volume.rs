@@ -300,7 +300,10 @@ impl Volume {
         let now_secs = self.clock().wall_secs().min(END_OF_DATES_SECS);
         let at = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(now_secs));
         let sentence = format!("{action} failed on {at}: {error}");
-        tracing::error!(volume = %self.id(), "{sentence}; the volume takes no more writes until the server is started again");
+        tracing::error!(
+            volume = %self.id(),
+            "{sentence}; the volume is read-only until the server restarts"
+        );
         self.obstacle.set(Condition::Failed, Some(&sentence));
     }
 
@@ -321,7 +324,7 @@ impl Volume {
 }
 
 fn trouble(volume: &Volume) -> Option<String> {
-    let hangs = || volume.hangs().then_some("its disk hangs");
+    let hangs = || volume.hangs().then_some("the disk is not responding");
     let of_disk = || volume.dir.failure().or_else(hangs).map(str::to_owned);
     volume.obstacle.sentence().or_else(of_disk)
 }

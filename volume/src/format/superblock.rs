@@ -32,14 +32,16 @@ impl Superblock {
         let [version, placement, count, unit, rev_high, rev_low, extra_high, extra_low] = *bytes;
         let extra_len = u16::from_be_bytes([extra_high, extra_low]);
         if !extra_len.is_multiple_of(8) {
-            return Err(DecodeError("the superblock puts the first needle off an 8-byte boundary"));
+            return Err(DecodeError(
+                "invalid superblock: the first needle is not aligned to 8 bytes",
+            ));
         }
         Ok(Self {
             version: Version::from_byte(version)
-                .ok_or(DecodeError("the superblock has another version than 1 to 3"))?,
+                .ok_or(DecodeError("invalid superblock: the version must be 1, 2 or 3"))?,
             placement: ReplicaPlacement::from_byte(placement),
             ttl: Ttl::from_bytes([count, unit])
-                .ok_or(DecodeError("the superblock's ttl has an unknown unit"))?,
+                .ok_or(DecodeError("invalid superblock: the TTL has an unknown unit"))?,
             compaction_revision: u16::from_be_bytes([rev_high, rev_low]),
             extra_len,
         })
@@ -93,8 +95,8 @@ mod tests {
         for (bytes, what) in [
             ([0, 0, 0, 0, 0, 0, 0, 0], "version"),
             ([4, 0, 0, 0, 0, 0, 0, 0], "version"),
-            ([3, 0, 1, 9, 0, 0, 0, 0], "ttl"),
-            ([3, 0, 0, 0, 0, 0, 0, 5], "8-byte"),
+            ([3, 0, 1, 9, 0, 0, 0, 0], "TTL"),
+            ([3, 0, 0, 0, 0, 0, 0, 5], "8 bytes"),
         ] {
             assert!(Superblock::parse(&bytes).unwrap_err().0.contains(what), "{what}");
         }

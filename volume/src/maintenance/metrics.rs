@@ -28,11 +28,12 @@ pub(super) struct ScrubMetrics {
 
 impl ScrubMetrics {
     pub(super) fn register(metrics: &Metrics) -> Self {
-        let last = "When the volume that waits longest was last read to its end, or came here";
+        let last = "Unix time of the oldest last scrub among all volumes; a new volume counts \
+                    from its arrival";
         let add = |name, help| metrics.add(name, help, Counter::default());
         Self {
-            bytes: add("scrub_bytes", "Bytes of volume files that scrubs read again"),
-            corrupt: add("scrub_corrupt", "Records that scrubs found not to verify"),
+            bytes: add("scrub_bytes", "Bytes of volume files read by scrubs"),
+            corrupt: add("scrub_corrupt", "Corrupt records found by scrubs"),
             last_complete_secs: metrics.add(
                 "scrub_last_complete_timestamp_seconds",
                 last,
@@ -63,13 +64,10 @@ impl VacuumMetrics {
     pub(super) fn register(metrics: &Metrics) -> Self {
         let add = |name, help| metrics.add(name, help, Counter::default());
         let (stopped, histogram) =
-            ("Time that writes waited for the end of one vacuum", Histogram::new(LATENCY_BUCKETS));
+            ("Time for which a vacuum blocked writes", Histogram::new(LATENCY_BUCKETS));
         Self {
-            failures: add("vacuum_failures", "Vacuums that did not come about"),
-            reclaimed_bytes: add(
-                "vacuum_reclaimed_bytes",
-                "Bytes by which vacuums made volume files shorter",
-            ),
+            failures: add("vacuum_failures", "Failed vacuums"),
+            reclaimed_bytes: add("vacuum_reclaimed_bytes", "Bytes reclaimed by vacuums"),
             stopped_seconds: metrics.add("vacuum_writes_stopped_seconds", stopped, histogram),
         }
     }

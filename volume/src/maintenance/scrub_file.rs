@@ -45,7 +45,10 @@ impl ScrubFile {
         let file = read_small_file(disk, &path)
             .and_then(|bytes| Ok(bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose()?));
         file.map(Option::unwrap_or_default).unwrap_or_else(|error| {
-            tracing::warn!("{}: {error}: all volumes are scrubbed anew", path.display());
+            tracing::warn!(
+                "cannot read the scrub state in {}: {error}; all volumes will be scrubbed again",
+                path.display()
+            );
             Self::default()
         })
     }

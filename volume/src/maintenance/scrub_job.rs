@@ -82,9 +82,9 @@ impl Worker {
     fn complete(&self, volume: &Volume, findings: &ScrubFindings) {
         self.metrics.corrupt.inc_by(findings.len());
         match findings.len() {
-            0 => tracing::info!(volume = %volume.id(), "a scrub found nothing wrong"),
-            1 => tracing::error!(volume = %volume.id(), "a scrub found 1 bad record"),
-            count => tracing::error!(volume = %volume.id(), "a scrub found {count} bad records"),
+            0 => tracing::info!(volume = %volume.id(), "scrub found no errors"),
+            1 => tracing::error!(volume = %volume.id(), "scrub found 1 corrupt record"),
+            count => tracing::error!(volume = %volume.id(), "scrub found {count} corrupt records"),
         }
         let (completed_at_secs, _) = volume.scrubbed().last();
         self.file.lock().complete(volume.id(), completed_at_secs, findings);
@@ -96,7 +96,7 @@ impl Worker {
         let file = self.file.lock().clone();
         if let Err(error) = file.write(&**self.dir.files(), self.dir.path()) {
             let dir = self.dir.path().display();
-            tracing::warn!("{dir}: cannot keep what scrubs found: {error}");
+            tracing::warn!("cannot save the scrub results in {dir}: {error}");
         }
     }
 }

@@ -156,6 +156,6 @@ async fn live(worker: Arc<Worker>, tasks: Tasks) {
         }
     };
     if let Err(error) = ended {
-        tasks.fail(format!("the background work of a data directory broke off: {error}"));
+        tasks.fail(format!("the scrub and vacuum worker of a data directory failed: {error}"));
     }
 }

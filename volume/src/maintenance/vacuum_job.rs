@@ -86,11 +86,19 @@ impl Worker {
         match result {
             Ok(Compacted { writes_stopped, .. }) => {
                 self.vacuum_metrics.note(before_bytes.saturating_sub(after_bytes), *writes_stopped);
-                tracing::info!(volume = %volume.id(), "compacted from {before_bytes} to {after_bytes} bytes, {expired} expired needles deleted, writes waited {} ms", writes_stopped.as_millis());
+                tracing::info!(
+                    volume = %volume.id(),
+                    "compacted from {before_bytes} to {after_bytes} bytes, {expired} expired \
+                     needles deleted, writes blocked for {} ms",
+                    writes_stopped.as_millis()
+                );
             }
             Err(error) => {
                 self.vacuum_metrics.failures.inc();
-                tracing::warn!(volume = %volume.id(), "cannot be compacted: {error}; it is as it was");
+                tracing::warn!(
+                    volume = %volume.id(),
+                    "vacuum failed: {error}; the volume is unchanged"
+                );
             }
         }
         let ended_at_secs = self.clock.wall_secs();

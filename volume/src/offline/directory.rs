@@ -26,17 +26,19 @@ impl OfflineError {
             Self(match error.kind() {
                 io::ErrorKind::NotFound => {
                     format!(
-                        "{path} does not exist: name the data directory, and mount its disk first"
+                        "{path} does not exist: check the data directory's path and that its disk \
+                         is mounted"
                     )
                 }
                 io::ErrorKind::NotADirectory => format!(
-                    "{path} is not a directory: name the data directory in which the volume files lie"
+                    "{path} is not a directory: specify the data directory that contains the \
+                     volume files"
                 ),
                 io::ErrorKind::WouldBlock => format!(
-                    "{path} is in use by another dulse process: stop it first, or copy the directory \
-                     while it is stopped"
+                    "{path} is in use by another dulse process: stop it first, or use a copy made \
+                     while it was stopped"
                 ),
-                _ => format!("{path}: {error}; check who owns it, and its disk"),
+                _ => format!("cannot access {path}: {error}; check its permissions and the disk"),
             })
         }
     }

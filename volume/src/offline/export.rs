@@ -67,7 +67,7 @@ impl ExportOptions {
 
     /// Which volumes are meant, to go on after the word "volume"; `None` if all are.
     fn in_words(&self) -> Option<String> {
-        let collection = |name: &Collection| format!("of the collection {:?}", name.as_str());
+        let collection = |name: &Collection| format!("in collection {:?}", name.as_str());
         match (self.volume, &self.collection) {
             (None, None) => None,
             (Some(id), None) => Some(id.to_string()),
@@ -94,14 +94,14 @@ pub fn export_dir(
         && let Some(wanted) = options.in_words()
     {
         return Err(OfflineError(format!(
-            "{} holds no volume {wanted}: `dulse check --json` lists what it holds",
+            "{} contains no volume {wanted}: list its volumes with `dulse check --json`",
             dir.display()
         )));
     }
     disk.create_dir(out).map_err(OfflineError::at(out))?;
     if !disk.list(out).map_err(OfflineError::at(out))?.is_empty() {
         return Err(OfflineError(format!(
-            "{} is not empty: name a new directory, so that nothing is written over",
+            "output directory {} is not empty: specify a new or empty directory",
             out.display()
         )));
     }
@@ -161,7 +161,7 @@ impl Export<'_> {
             let is_own = own_from.is_some_and(|own_from| offset >= own_from);
             match read_needle(&files, offset, len, is_own) {
                 Ok(needle) if needle.key == key => self.needle(name, &needle, &into)?,
-                Ok(_) => self.lost(name, key, "another needle's record lies in its place"),
+                Ok(_) => self.lost(name, key, "the index points to a different record"),
                 Err(reason) => self.lost(name, key, &reason),
             }
             progress(len);
@@ -226,9 +226,10 @@ impl Export<'_> {
     }
 
     fn lost(&mut self, name: &VolumeName, key: NeedleKey, reason: &str) {
-        self.report
-            .problems
-            .push(format!("{}: needle {key}: {reason}", name.dat(self.dir).display()));
+        self.report.problems.push(format!(
+            "{}: cannot export needle {key}: {reason}",
+            name.dat(self.dir).display()
+        ));
     }
 
     fn needle(
@@ -264,7 +265,7 @@ impl Export<'_> {
         match gunzip::measure(&data[..], |_| {}) {
             Ok(_) => true,
             Err(error) => {
-                self.report.problems.push(format!("{fid}: cannot be decompressed: {error}"));
+                self.report.problems.push(format!("cannot decompress {fid}: {error}"));
                 false
             }
         }
@@ -292,7 +293,7 @@ impl Export<'_> {
 
 fn read_needle(files: &Files, offset: u64, len: u64, is_own: bool) -> Result<Needle, String> {
     if offset.saturating_add(len) > files.dat_len {
-        return Err("the volume file ends before its record does".to_owned());
+        return Err("the record extends past the end of the volume file".to_owned());
     }
     let capacity = usize::try_from(len).map_err(|error| error.to_string())?;
     let mut record = vec![0; capacity];

@@ -130,7 +130,7 @@ impl Store {
             && self.open_volume(id).is_none()
             && let Err(error) = self.create(cluster, config.clone())
         {
-            tracing::error!("cannot make a copy of volume {id}: {error}");
+            tracing::error!("cannot create a replica of volume {id}: {error}");
             return None;
         }
         self.check_cluster(cluster).ok()?;
@@ -147,7 +147,7 @@ impl Store {
                 Some(CopyReport { id, log: LogReport { run, epoch: Epoch(0), tip: None } })
             }
             Err(error) => {
-                tracing::error!("volume {id} keeps its configuration: {error}");
+                tracing::error!("cannot update the configuration of volume {id}: {error}");
                 None
             }
         }

@@ -99,7 +99,7 @@ impl Store {
                 Ok(removed) => {
                     let path = dir.path().display();
                     tracing::info!(
-                        "removed for good from the trash of {path}: {}",
+                        "permanently deleted from the trash of {path}: {}",
                         removed.join(", ")
                     );
                 }
@@ -118,12 +118,10 @@ fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
     match volume.withdraw() {
         Ok(()) => {
             store.remove(volume);
-            tracing::info!("volume {id} is not needed here any more: its files are in the trash");
+            tracing::info!("moved volume {id} to the trash: this replica is no longer needed");
         }
         Err(error) if is_first_attempt => {
-            tracing::error!(
-                "cannot move the deleted volume {id} to the trash, will try again: {error}"
-            );
+            tracing::error!("cannot move deleted volume {id} to the trash, will retry: {error}");
         }
         Err(_) => {}
     }
@@ -135,7 +133,10 @@ pub(super) fn finish_moves(dir: &DataDir) {
     match dir.trash().finish_moves() {
         Ok(volumes) => {
             for name in volumes {
-                tracing::info!("sent what was left of the deleted volume {} to the trash", name.id);
+                tracing::info!(
+                    "moved the remaining files of deleted volume {} to the trash",
+                    name.id
+                );
             }
         }
         Err(error) => {

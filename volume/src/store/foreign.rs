@@ -53,7 +53,7 @@ impl ForeignVolumes {
         if let Some(foreign) = foreign.get_mut(&id)
             && foreign.refused.as_deref() != Some(reason)
         {
-            tracing::warn!("volume {id} is not admitted: {reason}");
+            tracing::warn!("cannot import volume {id} into the cluster: {reason}");
             foreign.refused = Some(reason.to_owned());
         }
     }

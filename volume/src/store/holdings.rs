@@ -40,9 +40,9 @@ impl Store {
         let highest = found.ids.last();
         let max_volume_id = highest.map_or(0, |id| id.as_u32());
         let unserved = self.unserved();
-        let unread = unserved
-            .iter()
-            .map(|v| format!("volume {}: needle keys in it are not counted: {}", v.id, v.reason));
+        let unread = unserved.iter().map(|v| {
+            format!("cannot determine the highest needle key of volume {}: {}", v.id, v.reason)
+        });
         let mut left_out: Vec<String> = found.left_out.into_iter().chain(unread).collect();
         left_out.truncate(MAX_LEFT_OUT);
         HeldVolumes {
@@ -60,7 +60,7 @@ impl Store {
 fn look_for_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
     let path = dir.path().display();
     if let Some(reason) = dir.failure() {
-        found.left_out.push(format!("{path} cannot be used: {reason}"));
+        found.left_out.push(format!("cannot use data directory {path}: {reason}"));
         return;
     }
     match dir.files().list(dir.path()) {
@@ -71,11 +71,11 @@ fn look_for_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
                 entries.iter().filter_map(|entry| VolumeName::parse(&entry.name, "dulse"));
             sidecars.for_each(|name| look_at_sidecar(store, dir, &name, found));
         }
-        Err(error) => found.left_out.push(format!("{path} cannot be listed: {error}")),
+        Err(error) => found.left_out.push(format!("cannot list data directory {path}: {error}")),
     }
     match dir.trash().deleted_volumes() {
         Ok(ids) => found.ids.extend(ids),
-        Err(error) => found.left_out.push(format!("the trash of {path}: {error}")),
+        Err(error) => found.left_out.push(format!("cannot list the trash of {path}: {error}")),
     }
 }
 
@@ -84,7 +84,7 @@ fn look_at_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut 
     let sidecar = match read_sidecar(&**dir.files(), dir.path(), name) {
         Ok(Some(sidecar)) => sidecar,
         Ok(None) => {
-            found.left_out.push(format!("{} cannot be read", path.display()));
+            found.left_out.push(format!("sidecar file {} is missing or invalid", path.display()));
             return;
         }
         Err(error) => {
@@ -105,8 +105,10 @@ fn look_at_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut 
 
 fn why_not_ours(store: &Store, sidecar: &Sidecar) -> Option<String> {
     if store.cluster() != Some(sidecar.cluster) {
-        return Some(format!("is of the cluster {}", sidecar.cluster));
+        return Some(format!("belongs to a different cluster ({})", sidecar.cluster));
     }
     let is_named = sidecar.config.names(store.server());
-    (!is_named).then(|| "names other servers: it was copied here".to_owned())
+    (!is_named).then(|| {
+        "does not list this server as a replica: it was copied from another server".to_owned()
+    })
 }

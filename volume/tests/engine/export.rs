@@ -134,7 +134,7 @@ fn raw_data_stays_packed_and_filters_leave_the_others_out() {
         ExportOptions { volume: Some("8".parse().unwrap()), ..ExportOptions::default() },
     ] {
         let refused = export(&disk, &options).unwrap_err();
-        assert!(refused.0.contains("holds no volume"), "{refused}");
+        assert!(refused.0.contains("contains no volume"), "{refused}");
         assert!(disk.list(Path::new(OUT)).is_err(), "nothing was made");
     }
     let raw = ExportOptions {

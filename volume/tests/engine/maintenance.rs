@@ -280,6 +280,6 @@ fn a_vacuum_that_is_asked_for_takes_what_is_above_the_threshold_and_says_how_it_
     server.disk.limit_free_bytes(1 << 10);
     assert_eq!(ask(Some(0.1)), [4]);
     let refused = server.vacuumed(4);
-    assert!(refused.error.unwrap().contains("room"));
+    assert!(refused.error.unwrap().contains("free space"));
     server.stop();
 }

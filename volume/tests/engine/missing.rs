@@ -65,7 +65,7 @@ fn a_directory_that_was_known_is_neither_made_nor_written_to_when_it_is_missing(
         let dirs = store.dirs();
         assert!(dirs[0].trouble.is_none() && dirs[2].trouble.is_none(), "{dirs:?}");
         let trouble = dirs[1].trouble.as_deref().unwrap();
-        assert!(trouble.contains("mounted?") && dirs[1].is_low, "{trouble}");
+        assert!(trouble.contains("the disk is mounted") && dirs[1].is_low, "{trouble}");
         assert!(c.join(IDENTITY_FILE).exists(), "a directory never seen is made");
         assert!(!b.exists() || fs::read_dir(&b).unwrap().count() == 0, "nothing is made there");
     }
@@ -127,7 +127,7 @@ fn a_directory_that_goes_away_takes_only_its_volumes_with_it() {
     clock.advance(Duration::from_secs(2));
     store.measure();
     let trouble = store.dirs()[1].trouble.clone().unwrap();
-    assert!(trouble.contains("cannot be reached"), "{trouble}");
+    assert!(trouble.contains("cannot access"), "{trouble}");
     for volume in lost {
         let report = volume.report();
         assert_eq!((report.condition, report.trouble), (Condition::Failed, Some(trouble.clone())));
@@ -159,7 +159,7 @@ fn a_bad_answer_is_forgotten_once_a_good_one_came() {
     clock.advance(Duration::from_secs(2));
     store.measure();
     let trouble = store.dirs()[1].trouble.clone().unwrap();
-    assert!(trouble.contains("dulse.json is gone"), "{trouble}");
+    assert!(trouble.contains("dulse.json is missing"), "{trouble}");
 }
 
 #[test]

@@ -196,7 +196,7 @@ fn a_sector_that_the_disk_does_not_give_is_a_finding_and_not_the_end() {
     let findings = scrub(&rig);
     assert_eq!(keys(&findings), [2]);
     *disk.silent.lock().unwrap() = 0..0;
-    assert!(findings.as_slice()[0].reason.contains("the disk does not give"), "{findings:?}");
+    assert!(findings.as_slice()[0].reason.contains("disk read failed"), "{findings:?}");
     assert_eq!(rig.volume.report().condition, Condition::Corrupt);
     for key in 1..=3 {
         assert!(rig.read(key).is_ok(), "the disk gives it now, and it verifies");
@@ -221,7 +221,7 @@ fn a_disk_that_gives_nothing_any_more_is_not_asked_for_every_record() {
     *disk.silent.lock().unwrap() = 0..u64::MAX;
     let findings = scrub(&rig);
     let last = findings.as_slice().last().unwrap();
-    assert!(last.key.is_none() && last.reason.contains("the scrub ended here"), "{findings:?}");
+    assert!(last.key.is_none() && last.reason.contains("scrub aborted"), "{findings:?}");
     let bad = keys(&findings);
     assert_eq!(bad[..100], (1..=100).collect::<Vec<_>>(), "those that were tried");
     assert_eq!(bad.len(), 101);

@@ -134,7 +134,7 @@ async fn a_file_that_is_no_database_is_refused_and_left_as_it_is() {
     let text = b"these are not the bytes you are looking for".repeat(400);
     std::fs::write(&path, &text).unwrap();
     let refused = refusal(dir.path()).await;
-    assert!(refused.contains("not a master's database"), "{refused}");
+    assert!(refused.contains("not a valid master database"), "{refused}");
     assert_eq!(std::fs::read(&path).unwrap(), text);
 }
 
@@ -150,7 +150,10 @@ async fn a_first_start_that_was_interrupted_is_refused_until_its_file_is_removed
     for left in [unfinished, vec![0; 4096], vec![0; 3]] {
         std::fs::write(&path, left).unwrap();
         let refused = refusal(dir.path()).await;
-        assert!(refused.contains("first start was interrupted, move it away"), "{refused}");
+        assert!(
+            refused.contains("move it away if") && refused.contains("start was interrupted"),
+            "{refused}"
+        );
         std::fs::remove_file(&path).unwrap();
         drop(Database::open(dir.path()).unwrap());
     }
@@ -165,7 +168,7 @@ async fn a_database_that_lost_its_first_sector_is_refused_and_left_as_it_is() {
     damaged[..512].fill(0);
     std::fs::write(&path, &damaged).unwrap();
     let refused = refusal(dir.path()).await;
-    assert!(refused.contains("not a master's database"), "{refused}");
+    assert!(refused.contains("not a valid master database"), "{refused}");
     assert_eq!(std::fs::read(&path).unwrap(), damaged);
 }
 
@@ -180,7 +183,7 @@ async fn a_database_of_another_program_is_refused() {
     write.commit().unwrap();
     drop(other);
     let refused = refusal(dir.path()).await;
-    assert!(refused.contains("it holds the tables recipes"), "{refused}");
+    assert!(refused.contains("unexpected tables recipes"), "{refused}");
 }
 
 #[tokio::test]
@@ -197,7 +200,7 @@ async fn a_database_of_a_newer_program_is_refused() {
     drop(newer);
     let refused = refusal(dir.path()).await;
     assert!(refused.contains("version 2"), "{refused}");
-    assert!(refused.contains("install the newer program"), "{refused}");
+    assert!(refused.contains("install a newer dulse"), "{refused}");
 }
 
 #[tokio::test]
@@ -224,7 +227,7 @@ async fn a_command_too_large_for_a_log_entry_is_refused() {
         members: vec![vec![member]; 20_000],
     };
     let error = raft.proposals.propose(command).await.unwrap_err();
-    assert!(error.to_string().contains("in parts"), "{error}");
+    assert!(error.to_string().contains("split it"), "{error}");
     assert_eq!(raft.applied.read(|state| state.volumes.len()), 0);
     raft.stop().await;
 }

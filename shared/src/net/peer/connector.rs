@@ -136,13 +136,16 @@ fn no_connection(address: &str, error: &(dyn Error + 'static)) -> PeerError {
 }
 
 fn slow(address: &str) -> PeerError {
-    unreachable(address, CallError::Connect(format!("no connection within {CONNECT_LIMIT:?}")))
+    unreachable(
+        address,
+        CallError::Connect(format!("connection timed out after {CONNECT_LIMIT:?}")),
+    )
 }
 
 fn no_handshake(address: &str, error: &io::Error) -> PeerError {
     match Distrust::of_secure(error) {
         Some(distrust) => PeerError::Distrust { address: address.to_owned(), distrust },
-        None => unreachable(address, CallError::Connect(format!("no handshake: {error}"))),
+        None => unreachable(address, CallError::Connect(format!("TLS handshake failed: {error}"))),
     }
 }
 

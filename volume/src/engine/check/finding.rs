@@ -11,35 +11,34 @@ pub enum Finding {
     #[error("{0}")]
     Unreadable(String),
     /// A volume's other files are there without it.
-    #[error("the volume file is missing: restore it; {0} is there")]
+    #[error("the volume file is missing although {0} exists: restore it from a backup")]
     NoVolumeFile(String),
     /// A record that was durable is damaged.
-    #[error("the record of needle {key} at offset {offset} does not verify: {reason}")]
+    #[error("needle {key} at offset {offset} is corrupt: {reason}")]
     Record { key: NeedleKey, offset: u64, reason: DecodeError },
     /// Records that were durable are gone, or nothing says where they are.
     #[error(
-        "the records from offset {offset} on are lost: restore the volume, or have `dulse export` \
-         search for what is left"
+        "the records from offset {offset} onward are lost: restore the volume, or salvage the \
+         remaining needles with `dulse export`"
     )]
     Lost { offset: u64 },
     /// The end of the file was never acknowledged.
-    #[error("{len} bytes from offset {offset} on are a torn tail, for which no write was answered")]
+    #[error(
+        "incomplete write (torn tail) of {len} bytes at offset {offset}; no acknowledged data is \
+         affected"
+    )]
     TornTail { offset: u64, len: u64 },
     /// The index does not say where a needle is.
     #[error(
-        "the index is wrong about needle {key}: without the .idx file the next start of the server \
-         makes a new one"
+        "the index entry for needle {key} does not match the volume file: delete the .idx file, \
+         and the server rebuilds it at the next start"
     )]
     Index { key: NeedleKey },
     /// The checkpoint does not fit the files.
-    #[error(
-        "the index does not match the checkpoint: the next start of the server makes a new one"
-    )]
+    #[error("the index does not match the checkpoint: the server rebuilds it at the next start")]
     Checkpoint,
     /// A leftover of something that was interrupted.
-    #[error(
-        "{0} is left over from something that was interrupted: the next start of the server sees to it"
-    )]
+    #[error("{0} remains from an interrupted operation: the server cleans it up at the next start")]
     Stray(String),
 }
 

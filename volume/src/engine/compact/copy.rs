@@ -197,9 +197,9 @@ impl<'a> Copy<'a> {
         let LiveEntry { offset, key, size } = entry;
         let reason = match scanner.record_at(offset) {
             Ok(Ok(record)) if (record.key, record.size) == (key, size) => return Ok(record),
-            Ok(Ok(_)) => "another record lies in its place".to_owned(),
+            Ok(Ok(_)) => "the index points to a different record".to_owned(),
             Ok(Err(error)) => error.to_string(),
-            Err(error) => format!("the disk does not give its bytes: {error}"),
+            Err(error) => format!("disk read failed: {error}"),
         };
         Err(CompactionError::Damaged { key, offset, reason })
     }
@@ -263,7 +263,9 @@ impl<'a> Copy<'a> {
 
     fn choose(&mut self, record: &Scanned, size: RowSize) -> Result<(), CompactionError> {
         let at = self.len + self.pending.bytes;
-        let offset = Offset::from_bytes(at).ok_or_else(|| io::Error::other("it grows too long"))?;
+        let offset = Offset::from_bytes(at).ok_or_else(|| {
+            io::Error::other("the compacted file exceeds the maximum volume file size")
+        })?;
         if record.offset >= self.source.own_from {
             self.own_from.get_or_insert(at);
         }

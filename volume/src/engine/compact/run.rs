@@ -39,25 +39,28 @@ pub struct Compacted {
 #[derive(Debug, thiserror::Error)]
 pub enum CompactionError {
     /// Another compaction of it is under way.
-    #[error("it is being compacted already")]
+    #[error("a vacuum of this volume is already running")]
     Busy,
     /// It takes no deletes either.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// It would not fit beside the old file.
-    #[error("it needs {needed} bytes of room, its disk has {free}: free space or add a disk")]
+    #[error(
+        "the vacuum needs {needed} bytes of free space, but the disk has {free}: free disk space \
+         or add a disk"
+    )]
     NoRoom {
         /// For the copy and some more.
         needed: u64,
         free: u64,
     },
     /// It was asked to stop.
-    #[error("it was stopped")]
+    #[error("the vacuum was cancelled before it finished")]
     Stopped,
     /// The record of a needle does not verify, or the disk does not give it.
     #[error(
-        "needle {key} at offset {offset} cannot be copied: {reason}; a scrub tells its fid: upload it \
-         again or delete it, and then vacuum the volume"
+        "cannot copy needle {key} at offset {offset}: {reason}; find its fid with `dulse volume \
+         scrub`, upload it again or delete it, then retry the vacuum"
     )]
     Damaged {
         key: NeedleKey,
@@ -66,13 +69,13 @@ pub enum CompactionError {
         reason: String,
     },
     /// Expired needles could not be deleted.
-    #[error("expired needles could not be deleted: {0}")]
+    #[error("cannot delete expired needles: {0}")]
     Expire(#[source] WriteError),
     /// What was written is not what was copied.
-    #[error("the copy is not what was copied: the disk or the program is at fault")]
+    #[error("the compacted file does not match the data written to it: check the disk for errors")]
     Differs,
     /// It never caught up with the writes.
-    #[error("writes come faster than they can be copied: try again later")]
+    #[error("the vacuum cannot keep up with incoming writes: try again under lower load")]
     Outrun,
     /// The disk says no.
     #[error(transparent)]
@@ -96,7 +99,11 @@ impl Volume {
             Err(_) => give_up(self),
             Ok(_) => {
                 if let Err(error) = self.checkpoint() {
-                    tracing::warn!(volume = %self.id(), "cannot write a checkpoint after a compaction: {error}; the next start reads more of the volume");
+                    tracing::warn!(
+                        volume = %self.id(),
+                        "cannot write a checkpoint after a vacuum: {error}; the next start may \
+                         take longer"
+                    );
                 }
             }
         }

@@ -48,7 +48,7 @@ impl Copy<'_> {
         put_marker(disk, dir, &volume.name).inspect_err(|_| take_marker_back(&volume))?;
         if let Err(error) = rename_all(disk, dir, &volume.name) {
             // Which file the next start finds is open, so neither may grow.
-            volume.fail("a swap of compacted files", &error);
+            volume.fail("switching to the compacted files", &error);
             return Err(error.into());
         }
         let replaced = self.take_over(log, facts, end);
@@ -87,7 +87,7 @@ impl Copy<'_> {
 fn take_marker_back(volume: &Volume) {
     let (disk, dir) = (&**volume.dir.files(), volume.dir.path());
     if let Err(error) = remove_marker(disk, dir, &volume.name) {
-        volume.fail("taking back a swap of compacted files", &error);
+        volume.fail("rolling back the switch to the compacted files", &error);
     }
 }
 
@@ -131,6 +131,9 @@ pub fn finish_swap(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> Result<boo
     }
     let finished = disk.sync_dir(dir).and_then(|()| disk.remove(&marker));
     finished.map_err(OpenError::at(&marker))?;
-    tracing::info!(volume = %name.id, "finished the swap of compacted files that a crash interrupted");
+    tracing::info!(
+        volume = %name.id,
+        "completed a switch to compacted files that was interrupted by a crash"
+    );
     Ok(true)
 }

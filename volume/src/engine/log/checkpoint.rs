@@ -56,7 +56,7 @@ impl Volume {
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
         let mut log = self.log_soon()?;
         if self.obstacle.condition() == Some(Condition::Deleted) {
-            return Err(io::Error::other("it was deleted"));
+            return Err(io::Error::other("the volume was deleted"));
         }
         let now = self.clock().boot();
         let is_recent = log.configured_at.is_some_and(|at| now.since(at) < REPEATED);
@@ -78,7 +78,7 @@ impl Volume {
                 return Err(error);
             }
             // The masters go on without this copy, once they hear that it knows of that.
-            self.fail("a write to the sidecar", &error);
+            self.fail("writing the sidecar file", &error);
             log.replica.step(Event::DiskFailed, &mut Vec::new());
         }
         log.settle(self);
@@ -104,7 +104,7 @@ impl Log {
         }
         dat.truncate(end)?;
         self.fill = FillAhead::at_rest(end);
-        dat.sync_data().inspect_err(|error| volume.fail("a sync of the volume file", error))
+        dat.sync_data().inspect_err(|error| volume.fail("syncing the volume file", error))
     }
 
     /// All that is published is durable: commits sync before that, and a start syncs what it found.
@@ -144,7 +144,7 @@ impl Log {
         }
         self.idx.sync().inspect_err(|error| {
             self.idx_is_broken = true;
-            volume.fail("a sync of the index file", error);
+            volume.fail("syncing the index file", error);
         })
     }
 

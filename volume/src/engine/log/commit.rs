@@ -29,18 +29,18 @@ use crate::{
 /// How a step came to nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Failure {
-    #[error("this copy does not order writes now")]
+    #[error("this replica is not currently the volume's primary")]
     Refused,
-    #[error("there is no room")]
+    #[error("the disk is out of space")]
     NoRoom,
     /// The file is as it was before.
-    #[error("the disk did not take it")]
+    #[error("the disk write failed and was rolled back")]
     TakenBack,
     /// The same.
-    #[error("what was received is not what was sent")]
+    #[error("the received data failed verification")]
     Mangled,
     /// Nobody knows what the file holds.
-    #[error("the disk failed")]
+    #[error("a disk error left the volume file in an unknown state")]
     Disk,
 }
 
@@ -119,7 +119,10 @@ impl Log {
             let brought = records.map_or(Brought::Nothing, Brought::Copied);
             let event = Event::Received { from, message };
             if let Err(failure) = self.step(event, volume, &brought) {
-                tracing::error!(volume = %volume.id(), "cannot store what server {from} sent: {failure}");
+                tracing::error!(
+                    volume = %volume.id(),
+                    "cannot store records replicated from server {from}: {failure}"
+                );
                 // Whole files are copied with what is damaged in them; then that can be replaced.
                 match self.config.state {
                     VolumeState::Repairing { .. } => volume.shared.outbox.copy(volume.id(), from),
@@ -191,7 +194,10 @@ impl Log {
 
     fn fence(&mut self, volume: &Volume) -> Result<(), Failure> {
         self.write_sidecar(volume).map_err(|error: io::Error| {
-            tracing::error!(volume = %volume.id(), "cannot write the sidecar: {error}; nothing was stored");
+            tracing::error!(
+                volume = %volume.id(),
+                "cannot write the sidecar file: {error}; nothing was stored"
+            );
             if is_out_of_room(&error) { Failure::NoRoom } else { Failure::TakenBack }
         })
     }

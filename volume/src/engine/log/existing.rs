@@ -44,10 +44,10 @@ pub(super) enum Unread {
     #[error(transparent)]
     Disk(#[from] io::Error),
     /// They have another key.
-    #[error("another record lies there, or nothing is left of it")]
+    #[error("the index points to a different or destroyed record")]
     Other,
     /// This is its head, and not all of it verifies.
-    #[error("it does not verify")]
+    #[error("the stored record is corrupt")]
     Damaged([u8; HEAD_LEN]),
 }
 
@@ -78,7 +78,10 @@ impl Volume {
             Unread::Damaged(head) => cookie_of(self, *head, &record, cookie),
         };
         if stored == cookie {
-            tracing::warn!(volume = %self.id(), %key, offset = record.offset, "a needle that cannot be read is written over or deleted: {unread}");
+            tracing::warn!(
+                volume = %self.id(), %key, offset = record.offset,
+                "overwriting or deleting an unreadable needle: {unread}"
+            );
         }
         Ok(Some(Existing {
             size: record.size,

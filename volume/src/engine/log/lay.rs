@@ -148,7 +148,10 @@ impl End<'_> {
         if sum == checksum {
             return Ok(());
         }
-        let reason = format!("it has checksum {sum:08x}, what was received has {checksum:08x}");
+        let reason = format!(
+            "checksum mismatch in the upload's temporary file: expected {checksum:08x}, computed \
+             {sum:08x}"
+        );
         Err(LayError::Spool(io::Error::new(io::ErrorKind::InvalidData, reason)))
     }
 }

@@ -71,7 +71,7 @@ pub fn mend(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Resul
         log.mended += 1;
         laid.map_err(|(LayError::Volume(error) | LayError::Spool(error))| error)?;
         found.dat.sync_data().inspect_err(|error| {
-            volume.fail("a sync of the volume file", error);
+            volume.fail("syncing the volume file", error);
             log.replica.step(Event::DiskFailed, &mut Vec::new());
         })?;
     }

@@ -157,10 +157,10 @@ impl Sidecar {
 
     pub fn decode(bytes: &[u8]) -> Found {
         let Some((json, crc)) = split(bytes) else {
-            return Found::Absent(Some("it has no checksum line".to_owned()));
+            return Found::Absent(Some("the checksum line is missing".to_owned()));
         };
         if crc32c::crc32c(json) != crc {
-            return Found::Absent(Some("its checksum is wrong".to_owned()));
+            return Found::Absent(Some("checksum mismatch".to_owned()));
         }
         #[derive(Deserialize)]
         struct Version {
@@ -194,7 +194,7 @@ impl Sidecar {
         Ok(match found {
             Found::Sidecar(sidecar) if !sidecar.is_of(name) => {
                 let other = sidecar.config.id;
-                Found::Absent(Some(format!("it is that of volume {other}")))
+                Found::Absent(Some(format!("the file belongs to volume {other}")))
             }
             found => found,
         })

@@ -95,12 +95,15 @@ impl Log {
         };
         let (dat, start) = (volume.published().dat.clone(), self.end);
         if let Err(truncate) = dat.truncate(start).and_then(|()| dat.sync_data()) {
-            tracing::error!(volume = %volume.id(), "cannot take back a failed write: {truncate}");
-            volume.fail("a write to the volume file", &error);
+            tracing::error!(volume = %volume.id(), "cannot roll back a failed write: {truncate}");
+            volume.fail("writing the volume file", &error);
             return Failure::Disk;
         }
         self.fill = FillAhead::at_rest(start);
-        tracing::error!(volume = %volume.id(), "cannot write: {error}; nothing was stored");
+        tracing::error!(
+            volume = %volume.id(),
+            "cannot write to the volume file: {error}; nothing was stored"
+        );
         failure
     }
 
@@ -112,8 +115,9 @@ impl Log {
         let mut found = Vec::with_capacity(usize::try_from(count).unwrap_or(0).min(1 << 16));
         while let Some(record) = scanner.advance()? {
             let record = record.map_err(io::Error::other)?;
-            let offset = Offset::from_bytes(record.offset)
-                .ok_or_else(|| io::Error::other("the file grows too long"))?;
+            let offset = Offset::from_bytes(record.offset).ok_or_else(|| {
+                io::Error::other("the replicated records exceed the maximum volume file size")
+            })?;
             let row = IndexRow { key: record.key, offset, size: RowSize::of_log(record.size) };
             found.push(NewRecord { row, cookie: record.cookie, ts: record.ts });
         }
@@ -121,7 +125,9 @@ impl Log {
             return Ok(found);
         }
         let sent = found.len();
-        Err(io::Error::other(format!("{sent} records came instead of {count}")))
+        Err(io::Error::other(format!(
+            "invalid replication batch: expected {count} records, received {sent}"
+        )))
     }
 
     /// Makes everything durable that was appended.
@@ -132,7 +138,7 @@ impl Log {
         let synced = dat.sync_data();
         *volume.syncing_since.lock() = None;
         synced.map_err(|error| {
-            volume.fail("a sync of the volume file", &error);
+            volume.fail("syncing the volume file", &error);
             Failure::Disk
         })?;
         let (took, metrics) = (volume.clock().since(before_sync), &volume.shared.metrics);
@@ -153,7 +159,7 @@ impl Log {
             let rows = self.pending.records().take(count).map(|record| record.row);
             if let Err(error) = self.idx.reopen(volume).and_then(|()| self.idx.append(rows)) {
                 self.idx_is_broken = true;
-                volume.fail("a write to the index file", &error);
+                volume.fail("writing the index file", &error);
             }
         }
         let mut published = volume.published.write();
@@ -191,7 +197,7 @@ impl Log {
                     Ok(start..end)
                 });
                 let range: Range<u64> = range.map_err(|error| {
-                    volume.fail("a read of the index file", &error);
+                    volume.fail("reading the index file", &error);
                     Failure::Disk
                 })?;
                 Some(Records { dat: volume.published().dat.clone(), range })
@@ -217,7 +223,7 @@ impl Log {
     /// Cuts the log off before the record `end`: the others do not have it, so nobody was told of it.
     pub(super) fn cut(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
         self.cut_files(volume, end).map_err(|error| {
-            volume.fail("cutting off what other copies do not have", &error);
+            volume.fail("truncating unreplicated records", &error);
             Failure::Disk
         })?;
         self.disappoint(volume, end);
@@ -246,7 +252,11 @@ impl Log {
         let mut bytes = FileRange::new(&*dat, len..self.end);
         let now_ns = volume.clock().wall_ns();
         let kept = volume.dir.trash().keep_torn(&volume.name.stem(), now_ns, &mut bytes)?;
-        tracing::warn!(volume = %volume.id(), "its last {} bytes are in no other copy and are cut off; kept as {}", self.end - len, kept.display());
+        tracing::warn!(
+            volume = %volume.id(),
+            "truncating the last {} bytes, which no other replica has; saved as {}",
+            self.end - len, kept.display()
+        );
         Ok(())
     }
 

@@ -201,7 +201,7 @@ struct BrokenOff<'a>(&'a Volume);
 impl Drop for BrokenOff<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.fail("the volume's thread", &"it panicked: see the log");
+            self.0.fail("the volume's writer thread", &"the thread panicked; see the server log");
             self.0.queue.abandon();
         }
     }
@@ -257,13 +257,20 @@ fn note_silence(volume: &Volume) {
 fn checkpoint_if_due(volume: &Volume) {
     let is_due = volume.log().is_checkpoint_due(volume);
     if is_due && let Err(error) = volume.checkpoint() {
-        tracing::warn!(volume = %volume.id(), "cannot write a checkpoint: {error}; the next start reads more of the volume");
+        tracing::warn!(
+            volume = %volume.id(),
+            "cannot write a checkpoint: {error}; the next start may take longer"
+        );
     }
 }
 
 /// Brings the volume's files to rest.
 fn rest(volume: &Volume) {
     if let Err(error) = volume.rest() {
-        tracing::warn!(volume = %volume.id(), "cannot bring the files to rest: {error}; the next start does");
+        tracing::warn!(
+            volume = %volume.id(),
+            "cannot trim and checkpoint the volume files: {error}; they are recovered at the next \
+             start"
+        );
     }
 }

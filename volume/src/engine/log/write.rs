@@ -72,10 +72,10 @@ pub enum Written {
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// There is no such needle to delete, or no such version of it.
-    #[error("there is no such needle")]
+    #[error("needle not found: it was deleted, has expired, or never existed")]
     NotFound,
     /// The stored needle has another cookie.
-    #[error("the cookie is not that of the stored needle")]
+    #[error("the fid's cookie does not match the stored needle")]
     CookieMismatch,
     /// The volume takes no such write; nothing was stored.
     #[error(transparent)]
@@ -85,28 +85,31 @@ pub enum WriteError {
     Invalid(#[from] EncodeError),
     /// The needle that it would replace cannot be read; nothing was stored.
     #[error(
-        "the disk does not give the needle that is stored there: {0}; try again, or scrub the volume: \
-         what a scrub finds unreadable can be written over or deleted"
+        "cannot read the existing needle from disk: {0}; try again, or run `dulse volume scrub`, \
+         after which unreadable needles can be overwritten or deleted"
     )]
     Unreadable(#[source] io::Error),
     /// What was received did not survive until it was to be stored; nothing was stored.
     #[error(
-        "the upload to volume {0} cannot be read back as it was received: nothing was stored, \
-         send it again; check the disk"
+        "the upload to volume {0} could not be read back intact from its temporary file; nothing \
+         was stored: retry the upload and check the disk"
     )]
     Mangled(VolumeId),
     /// The disk failed, and the file is as it was before.
     #[error(
-        "the disk did not take the write to volume {0}: nothing was stored; try again, and check the disk"
+        "the write to volume {0} failed with a disk error; nothing was stored: try again and \
+         check the disk"
     )]
     NotStored(VolumeId),
     /// Too much waits; nothing was stored.
-    #[error("too many writes wait for volume {0}: try again, or ask the master for another fid")]
+    #[error(
+        "the write queue of volume {0} is full: try again, or request a new fid from the master"
+    )]
     Overloaded(VolumeId),
     /// The disk failed, or another copy did not answer.
     #[error(
-        "the disk failed while writing to volume {0}, or another copy did not answer: it is unknown \
-         whether the write counts"
+        "the outcome of the write to volume {0} is unknown: the disk failed or another replica \
+         did not respond; repeat the request, or upload to a new fid"
     )]
     Unknown(VolumeId),
 }

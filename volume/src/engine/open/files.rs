@@ -72,7 +72,7 @@ impl Files {
         let mut superblock = [0; SUPERBLOCK_LEN];
         read_exact_at(&*dat, &mut superblock, 0).map_err(OpenError::at(&dat_path))?;
         let superblock = Superblock::parse(&superblock)
-            .map_err(|error| format!("{error}; the file is left alone"))
+            .map_err(|error| format!("{error}; the file was not modified"))
             .map_err(OpenError::at(&dat_path))?;
         let dat_len = dat.len().map_err(OpenError::at(&dat_path))?;
         let mut files = Self {
@@ -106,8 +106,8 @@ impl Files {
             (true, false) => Ok(OffsetWidth::Four),
             (false, true) => Ok(OffsetWidth::Five),
             _ => Err(OpenError::at(&idx_path)(
-                "it is unclear whether its offsets have 4 or 5 bytes; restore the .vif file, or remove \
-                 the .idx file to have it made anew",
+                "cannot determine whether the index uses 4-byte or 5-byte offsets: restore the \
+                 .vif file, or delete the .idx file to rebuild the index",
             )),
         }
     }

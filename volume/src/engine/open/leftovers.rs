@@ -70,7 +70,7 @@ pub fn remove_leftovers(disk: &dyn Disk, dir: &Path, files: &[String]) -> io::Re
     for group in [others, last] {
         for file in group {
             match disk.remove(&dir.join(file)) {
-                Ok(()) => tracing::info!("removed {file}, left by something that was interrupted"),
+                Ok(()) => tracing::info!("removed {file}, left by an interrupted operation"),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }

@@ -56,8 +56,10 @@ impl Opener {
         if let (Some(ours), Some(found)) = (ours, theirs)
             && ours != found
         {
-            let reason =
-                format!("it is of the cluster {found}, this directory of {ours}: move it away");
+            let reason = format!(
+                "the volume belongs to cluster {found}, but the data directory belongs to cluster \
+                 {ours}: move the volume's files out of the directory"
+            );
             return Err(OpenError::at(&name.dat(dir.path()))(reason));
         }
         finish_swap(&**dir.files(), dir.path(), name)?;
@@ -94,7 +96,9 @@ impl Opener {
         let (disk, path) = (&**dir.files(), dir.path());
         for taken in [name.dat(path), name.idx(path)] {
             if disk.is_there(&taken).map_err(OpenError::at(&taken))? {
-                return Err(OpenError::at(&taken)("it exists already"));
+                return Err(OpenError::at(&taken)(
+                    "cannot create the volume: the file already exists",
+                ));
             }
         }
         if let Err(error) = self.make(disk, path, cluster, config, &name) {
@@ -237,7 +241,11 @@ fn remove_made(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
     let made = ["dat", "dulse", "idx", "vif"].map(|suffix| name.with_suffix(suffix));
     let made: Vec<String> = made.into_iter().chain(stray_names(name)).collect();
     if let Err(error) = remove_leftovers(disk, dir, &made) {
-        tracing::warn!(volume = %name.id, "a creation that failed left files: {error}; the next start removes them");
+        tracing::warn!(
+            volume = %name.id,
+            "cannot clean up after a failed volume creation: {error}; the files are removed at \
+             the next start"
+        );
     }
 }
 
@@ -249,7 +257,11 @@ fn note_damage(volume: &Volume, damage: Option<String>, bad: Vec<BadRecord>) {
     let revision = volume.published().revision;
     for bad in bad {
         let (key, offset) = (bad.row.key, bad.row.offset.as_bytes());
-        tracing::error!(volume = %volume.id(), %key, offset, "a needle does not verify: {}; unless another copy mends it, upload it again or delete it", bad.reason);
+        tracing::error!(
+            volume = %volume.id(), %key, offset,
+            "corrupt needle: {}; if no replica can repair it, upload it again or delete it",
+            bad.reason
+        );
         volume.scrubbed.mark_corrupt(Place { revision, offset }, key, bad.reason.to_string());
     }
 }
@@ -276,31 +288,34 @@ impl Files {
     pub fn check_superblock(&self, sidecar: &Sidecar) -> Result<FileFacts, OpenError> {
         let contradiction = |what: String| {
             Err(OpenError::at(&self.name.dat(&self.dir))(format!(
-                "its superblock {what}: it is damaged; the file is left alone: correct its first eight \
-                 bytes, or restore it"
+                "the superblock is damaged: it {what}; the file was not modified: correct its \
+                 first eight bytes, or restore it from a backup"
             )))
         };
         let Superblock { version, ttl, compaction_revision, .. } = self.superblock;
         let Some(facts) = sidecar.facts_of(compaction_revision) else {
             let kept = sidecar.file.revision;
             return contradiction(format!(
-                "has the compaction revision {compaction_revision}, its sidecar {kept}"
+                "has compaction revision {compaction_revision}, but the sidecar file has {kept}"
             ));
         };
         if version != CURRENT_VERSION && facts.own_from < self.dat_len {
             let version = version.as_byte();
             return contradiction(format!(
-                "says version {version}, and it holds records of version 3"
+                "declares version {version}, but the file contains version 3 records"
             ));
         }
         if ttl != sidecar.config.ttl {
             let kept = sidecar.config.ttl;
-            return contradiction(format!("has the ttl \"{ttl}\", its sidecar \"{kept}\""));
+            return contradiction(format!(
+                "has TTL \"{ttl}\", but the sidecar file has \"{kept}\""
+            ));
         }
         let (first, own_from) = (self.superblock.first_needle_offset().as_bytes(), facts.own_from);
         if first > own_from {
             return contradiction(format!(
-                "has the first needle at {first}, its sidecar one at {own_from}"
+                "places the first needle at offset {first}, but the sidecar file has one at \
+                 {own_from}"
             ));
         }
         Ok(facts)
@@ -326,12 +341,12 @@ pub fn read_sidecar(
     match Sidecar::read(disk, dir, name).map_err(OpenError::at(&path))? {
         Found::Sidecar(sidecar) => Ok(Some(*sidecar)),
         Found::Newer(found) => {
-            let reason = format!("it has format {found}, which this program does not know");
+            let reason = format!("unsupported sidecar format {found}: install a newer dulse");
             Err(OpenError::at(&path)(reason))
         }
         Found::Absent(reason) => {
             if let Some(reason) = reason {
-                tracing::warn!("{}: the sidecar cannot be read: {reason}", path.display());
+                tracing::warn!("ignoring invalid sidecar file {}: {reason}", path.display());
             }
             Ok(None)
         }

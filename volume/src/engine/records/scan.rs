@@ -64,7 +64,7 @@ impl Scanned {
     }
 }
 
-const PAST_END: DecodeError = DecodeError("the file ends within the record");
+const PAST_END: DecodeError = DecodeError("the record extends past the end of the volume file");
 
 /// Walks a volume file.
 #[derive(Debug)]

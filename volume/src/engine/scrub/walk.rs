@@ -76,7 +76,11 @@ impl Volume {
         let (_, findings) = Subject::of(self).walk(self, pace, some);
         if findings.len() > MAX_LOGGED {
             let count = findings.len();
-            tracing::error!(volume = %self.id(), "{count} needles that a scrub found bad are bad still");
+            tracing::error!(
+                volume = %self.id(),
+                "{count} corrupt needles found by an earlier scrub are still not repaired: list \
+                 them with `dulse volume scrub`"
+            );
         }
     }
 }
@@ -171,7 +175,7 @@ impl Walk<'_> {
                 return Ok(());
             }
             Ok(Some(reason)) => Badness::Corrupt(reason),
-            Err(error) => Badness::Unreadable(format!("the disk does not give its bytes: {error}")),
+            Err(error) => Badness::Unreadable(format!("disk read failed: {error}")),
         };
         let is_unreadable = matches!(badness, Badness::Unreadable(_));
         self.unreadable = if is_unreadable { self.unreadable + 1 } else { 0 };
@@ -185,8 +189,8 @@ impl Walk<'_> {
             return Ok(());
         }
         let reason = format!(
-            "the disk gave none of the last {MAX_UNREADABLE} needles it was asked for: the scrub ended \
-             here, and what lies behind is not verified"
+            "scrub aborted after {MAX_UNREADABLE} consecutive read errors; the rest of the volume \
+             was not verified: check the disk"
         );
         tracing::error!(volume = %self.volume.id(), offset = entry.offset, "{reason}");
         self.findings.push(ScrubFinding { offset: entry.offset, key: None, fid: None, reason });
@@ -198,12 +202,12 @@ impl Walk<'_> {
         Ok(match self.scanner.record_at(entry.offset) {
             Ok(Ok(record)) if (record.key, record.size) == (entry.key, entry.size) => None,
             Ok(Ok(record)) => Some(format!(
-                "another record (needle {}, {} bytes) lies in its place",
+                "the index points to a different record (needle {}, {} bytes)",
                 record.key, record.size
             )),
             Ok(Err(reason)) => Some(reason.to_string()),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Some("the volume file ends before its record does".to_owned())
+                Some("the record extends past the end of the volume file".to_owned())
             }
             Err(error) => return Err(error),
         })
@@ -234,10 +238,18 @@ impl Walk<'_> {
         let key = key.map_or(0, |key| key.as_u64());
         match self.findings.len() {
             0..MAX_LOGGED => {
-                tracing::error!(%volume, key, offset, "a scrub found a needle that cannot be read: {reason}; unless another copy mends it, upload it again or delete it");
+                tracing::error!(
+                    %volume, key, offset,
+                    "scrub found an unreadable needle: {reason}; if no replica can repair it, \
+                     upload it again or delete it"
+                );
             }
             MAX_LOGGED => {
-                tracing::error!(%volume, "a scrub finds more than {MAX_LOGGED} bad needles: the others are only counted");
+                tracing::error!(
+                    %volume,
+                    "scrub found more than {MAX_LOGGED} corrupt needles: the rest are counted but \
+                     not logged"
+                );
             }
             _ => {}
         }

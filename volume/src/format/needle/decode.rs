@@ -17,8 +17,8 @@ use super::{
 pub struct DecodeError(pub &'static str);
 
 impl DecodeError {
-    pub const CHECKSUM: Self = Self("the record's data does not have the checksum that it says");
-    pub(super) const TOO_SHORT: Self = Self("the record ends too early");
+    pub const CHECKSUM: Self = Self("checksum mismatch in the record's data");
+    pub(super) const TOO_SHORT: Self = Self("the record is truncated");
 }
 
 /// The start of a record: enough to know where its data and its end are.
@@ -42,14 +42,14 @@ impl Head {
                 let data_len = u32::from_be_bytes([*d0, *d1, *d2, *d3]);
                 // The body has this field and the flags besides.
                 if u64::from(data_len).saturating_add(5) > u64::from(size) {
-                    return Err(DecodeError("the record's data is longer than its body"));
+                    return Err(DecodeError("the record's data length exceeds its body size"));
                 }
                 data_len
             }
         };
         let head = Self { header, version, data_len, bytes: *bytes };
         if head.tail_len() > MAX_TAIL_BYTES {
-            return Err(DecodeError("the record has more metadata than any can have"));
+            return Err(DecodeError("the record's metadata exceeds the maximum size"));
         }
         Ok(head)
     }
@@ -108,7 +108,7 @@ impl Head {
     /// are checked. The fields share the memory of `tail`.
     pub fn parse_tail(&self, mut tail: Bytes, own: bool) -> Result<Tail, DecodeError> {
         if tail.len() as u64 != self.tail_len() {
-            return Err(DecodeError("the record has another length than it says"));
+            return Err(DecodeError("the record's length does not match its header"));
         }
         let unpadded = layout::unpadded_len(self.header.size, self.version);
         // At most the tail's length, because the record's length is more than `unpadded`.
@@ -128,7 +128,7 @@ impl Head {
         if sums.starts_with(padding) {
             return Ok(());
         }
-        Err(DecodeError("the record's header or metadata do not have their sums"))
+        Err(DecodeError("checksum mismatch in the record's header or metadata"))
     }
 }
 
@@ -185,7 +185,7 @@ impl Needle {
         let bytes = record.first_chunk::<HEAD_LEN>().ok_or(DecodeError::TOO_SHORT)?;
         let head = Head::parse(bytes, version)?;
         if record.len() as u64 != head.record_len() {
-            return Err(DecodeError("the record has another length than it says"));
+            return Err(DecodeError("the record's length does not match its header"));
         }
         let mut data = record;
         // Both positions lie inside the record, whose length was compared just now.

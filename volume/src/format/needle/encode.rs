@@ -57,7 +57,7 @@ impl<D: DataLen> Record<D> {
 
 /// Why a needle cannot be written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{what} is {found}, more than the format's {limit}")]
+#[error("{what} is {found}, which exceeds the needle format's limit of {limit}")]
 pub struct EncodeError {
     /// What is too large.
     pub what: &'static str,

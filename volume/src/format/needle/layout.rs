@@ -112,11 +112,12 @@ impl NeedleHeader {
         let key = u64::from_be_bytes([k0, k1, k2, k3, k4, k5, k6, k7]);
         let size = u32::from_be_bytes([s0, s1, s2, s3]);
         if size > MAX_BODY_LEN {
-            return Err(DecodeError("the record's body is longer than the format allows"));
+            return Err(DecodeError("the record's body size exceeds the format's limit"));
         }
         Ok(Self {
             cookie: Cookie(u32::from_be_bytes([c0, c1, c2, c3])),
-            key: NeedleKey::new(key).ok_or(DecodeError("the record has needle key 0"))?,
+            key: NeedleKey::new(key)
+                .ok_or(DecodeError("the record has the invalid needle key 0"))?,
             size,
         })
     }

@@ -78,11 +78,15 @@ impl NeedleMeta {
     /// Every limit of the fields.
     pub(super) fn check(&self) -> Result<(), EncodeError> {
         let len = |field: &Option<Bytes>| field.as_ref().map_or(0, Bytes::len) as u64;
-        check_len("the length of the name", len(&self.name), MAX_NAME_LEN as u64)?;
-        check_len("the length of the mime type", len(&self.mime), MAX_MIME_LEN as u64)?;
-        check_len("the length of the pairs", self.pairs.len() as u64, MAX_PAIRS_LEN as u64)?;
+        check_len("the file name length", len(&self.name), MAX_NAME_LEN as u64)?;
+        check_len("the MIME type length", len(&self.mime), MAX_MIME_LEN as u64)?;
+        check_len(
+            "the size of the Seaweed-* metadata headers",
+            self.pairs.len() as u64,
+            MAX_PAIRS_LEN as u64,
+        )?;
         let last_modified = self.last_modified_secs.unwrap_or(0);
-        check_len("the time of modification", last_modified, MAX_LAST_MODIFIED)
+        check_len("the modification time", last_modified, MAX_LAST_MODIFIED)
     }
 
     fn flags(&self) -> u8 {
@@ -135,7 +139,7 @@ impl NeedleMeta {
         if rest.is_empty() {
             return Ok(meta);
         }
-        Err(DecodeError("the record's body has more than its metadata"))
+        Err(DecodeError("the record has unexpected bytes after its metadata"))
     }
 }
 
@@ -168,7 +172,7 @@ fn take_last_modified(rest: &mut Bytes) -> Result<u64, DecodeError> {
 }
 
 fn take_ttl(rest: &mut Bytes) -> Result<Ttl, DecodeError> {
-    Ttl::from_bytes(take_array(rest)?).ok_or(DecodeError("the record's ttl has an unknown unit"))
+    Ttl::from_bytes(take_array(rest)?).ok_or(DecodeError("the record's TTL has an unknown unit"))
 }
 
 fn take_pairs(rest: &mut Bytes) -> Result<Bytes, DecodeError> {

@@ -169,19 +169,19 @@ fn what_the_format_cannot_hold_is_refused() {
     assert_eq!(too_large(|meta| meta.name = Some(vec![b'x'; 255].into())), Ok(()));
     assert_eq!(
         too_large(|meta| meta.name = Some(vec![b'x'; 256].into())),
-        Err("the length of the name")
+        Err("the file name length")
     );
     assert_eq!(
         too_large(|meta| meta.mime = Some(vec![b'x'; 256].into())),
-        Err("the length of the mime type")
+        Err("the MIME type length")
     );
     assert_eq!(
         too_large(|meta| meta.pairs = vec![b'x'; 65_536].into()),
-        Err("the length of the pairs")
+        Err("the size of the Seaweed-* metadata headers")
     );
     assert_eq!(
         too_large(|meta| meta.last_modified_secs = Some(1 << 40)),
-        Err("the time of modification")
+        Err("the modification time")
     );
 }
 
