@@ -133,13 +133,13 @@ impl Pool {
 }
 
 fn too_many() -> Problem {
-    let text = "too many uploads are under way on this server; nothing was stored: try again";
+    let text = "too many concurrent uploads on this server; nothing was stored: retry later";
     Problem::new(Code::Overloaded, text)
 }
 
 fn too_slow() -> Problem {
-    let text = "others needed the room that this upload took, and no sender was waited for longer; \
-                nothing was stored: send it again";
+    let text =
+        "the upload stalled and was aborted to free memory for others; nothing was stored: retry";
     Problem::new(Code::Overloaded, text)
 }
 
@@ -152,8 +152,8 @@ fn check_disk(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
         return Ok(());
     }
     let text = format!(
-        "the disk of {} is too short of room for an upload of this length; nothing was stored: \
-         free space or ask the master for another fid",
+        "not enough free space in {} for this upload; nothing was stored: free space or assign a \
+         new fid",
         dir.path().display()
     );
     Err(Problem::new(Code::VolumeFull, text))

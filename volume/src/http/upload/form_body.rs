@@ -18,6 +18,8 @@ use bytes::Bytes;
 use dulse_shared::net::incoming::Incoming;
 use futures_util::Stream;
 
+use super::line_ends::LineEnds;
+
 /// What the parser may hold and still get more, and the longest piece that it gets: far more than
 /// headers take.
 const MAX_HELD_BYTES: usize = 64 << 10;
@@ -28,8 +30,8 @@ const MAX_FRUITLESS: u32 = 4;
 /// The parser holds as much as it may and can make nothing of it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "what comes before its first boundary, boundaries and the headers of its parts are more than \
-     {} KiB: is the boundary that of its Content-Type?", MAX_HELD_BYTES >> 10
+    "its preamble, boundaries and part headers exceed {} KiB; check that the boundary matches the \
+     Content-Type", MAX_HELD_BYTES >> 10
 )]
 pub(super) struct TooMuchOutsideParts;
 
@@ -56,14 +58,16 @@ pub(super) struct FormBody<'a> {
     incoming: &'a mut Incoming,
     /// The rest of a chunk that is longer than the parser may hold.
     rest: Bytes,
+    line_ends: LineEnds,
     held: Arc<Held>,
 }
 
 impl<'a> FormBody<'a> {
     /// A body, and what the parser's owner tells of its progress.
-    pub(super) fn new(incoming: &'a mut Incoming) -> (Self, Arc<Held>) {
+    pub(super) fn new(incoming: &'a mut Incoming, boundary: &str) -> (Self, Arc<Held>) {
         let held = Arc::<Held>::default();
-        (Self { incoming, rest: Bytes::new(), held: held.clone() }, held)
+        let line_ends = LineEnds::new(boundary);
+        (Self { incoming, rest: Bytes::new(), line_ends, held: held.clone() }, held)
     }
 }
 
@@ -82,7 +86,7 @@ impl Stream for FormBody<'_> {
         }
         while self.rest.is_empty() {
             match ready!(Pin::new(&mut *self.incoming).poll_next(context)) {
-                Some(Ok(chunk)) => self.rest = chunk,
+                Some(Ok(chunk)) => self.rest = self.line_ends.convert(chunk),
                 Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
                 None => return Poll::Ready(None),
             }

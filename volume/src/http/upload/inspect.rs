@@ -53,7 +53,7 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
             if error.raw_os_error().is_some() {
                 return unreadable(&error);
             }
-            let text = format!("the upload says it is gzipped, but: {error}; nothing was stored");
+            let text = format!("invalid gzip data in the upload: {error}; nothing was stored");
             Problem::new(Code::BadRequest, text)
         })?
     } else {
@@ -67,7 +67,7 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
         return Ok(len);
     }
     let text = format!(
-        "Content-MD5 did not match md5 of the data: {expected} was expected, {found} was received; \
+        "Content-MD5 did not match md5 of the data: expected {expected}, computed {found}; \
          nothing was stored"
     );
     Err(Problem::new(Code::Md5Mismatch, text))

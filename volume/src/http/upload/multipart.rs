@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{disk::DataDir, format::DataLen};
 
-/// Parts of a form at most: an upload is one file and perhaps a few fields.
-const MAX_PARTS: usize = 16;
+/// Parts of a form at most: an upload is one file and the other fields of a web form.
+const MAX_PARTS: usize = 500;
 
 pub(super) async fn receive<'a>(
     budget: &'a UploadBudget,
@@ -34,9 +34,8 @@ pub(super) async fn receive<'a>(
     let kind = headers::text(request, &header::CONTENT_TYPE).unwrap_or_default();
     let boundary = multer::parse_boundary(kind).map_err(|error| {
         let text = format!(
-            "the Content-Type of a form is multipart/form-data with a boundary, not {kind:?} \
-             ({error}): with curl use -F file=@FILE; or name another Content-Type to send the file as \
-             it is"
+            "invalid Content-Type {kind:?} ({error}): expected multipart/form-data with a \
+             boundary (curl -F file=@FILE), or the file's own type for a raw upload"
         );
         Problem::new(Code::BadMultipart, text)
     })?;
@@ -47,7 +46,7 @@ pub(super) async fn receive<'a>(
     }
     let reservation = budget.admit(expected, dir)?;
     let limit = SizeLimit::new().whole_stream(max_body_bytes);
-    let (body, held) = FormBody::new(body);
+    let (body, held) = FormBody::new(body, &boundary);
     let form = Form {
         parts: Multipart::with_constraints(body, boundary, Constraints::new().size_limit(limit)),
         held,
@@ -80,7 +79,7 @@ impl<'a, 'b> Form<'a, 'b> {
         while let Some(part) = self.next_part().await? {
             count += 1;
             if count > MAX_PARTS {
-                let text = format!("a form of an upload has at most {MAX_PARTS} parts");
+                let text = format!("the multipart form has more than {MAX_PARTS} parts");
                 return Err(Problem::new(Code::BadMultipart, text));
             }
             let is_named = !name_of(&part).is_empty();
@@ -97,7 +96,10 @@ impl<'a, 'b> Form<'a, 'b> {
             }
         }
         let Some((mut upload, _)) = file else {
-            return Err(Problem::new(Code::BadMultipart, "the form has no part: send a file"));
+            return Err(Problem::new(
+                Code::BadMultipart,
+                "the multipart form is empty: send a file",
+            ));
         };
         self.reservation.shrink_to(upload.data.data_len());
         upload.content_md5 = md5_of_request.or(upload.content_md5);
@@ -164,8 +166,8 @@ fn name_of(part: &Field<'_>) -> String {
 
 fn unreadable(cause: &dyn std::fmt::Display) -> Problem {
     let text = format!(
-        "the form cannot be read: {cause}; nothing was stored: send it as a form or the file as \
-         it is with PUT"
+        "invalid multipart form: {cause}; nothing was stored: correct the form, or PUT the raw \
+         file"
     );
     Problem::new(Code::BadMultipart, text)
 }
@@ -243,7 +245,7 @@ mod tests {
             |value: &str| format!("--XX\nContent-Disposition: form-data; name=\"a\"\n\n{value}\n");
         let upload = send(&format!("{}{}--XX--\n", part("one"), part("two"))).await.unwrap();
         assert_eq!((bytes_of(&upload), upload.name.as_str()), (&b"one"[..], ""));
-        let many = part("x").repeat(17);
+        let many = part("x").repeat(MAX_PARTS + 1);
         let error = send(&format!("{many}--XX--\n")).await.unwrap_err();
         assert_eq!(error.code, Code::BadMultipart);
     }

@@ -107,13 +107,15 @@ fn problem(error: &io::Error, dir: PathBuf) -> Problem {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Problem::new(
             Code::VolumeFull,
             format!(
-                "the disk of {dir} has no room for the upload; nothing was stored: free space or \
-                 ask the master for another fid"
+                "not enough free space in {dir} for this upload; nothing was stored: free space \
+                 or assign a new fid"
             ),
         ),
         _ => Problem::new(
             Code::Internal,
-            format!("cannot keep the upload in {dir}: {error}; nothing was stored: check the disk"),
+            format!(
+                "cannot buffer the upload in {dir}: {error}; nothing was stored: check the disk"
+            ),
         ),
     }
 }
