@@ -29,6 +29,8 @@ const MAX_CONFIGS: usize = 4_096;
 const MAX_RENEWED: usize = 16_384;
 /// Deleted volumes named in one answer: a server takes a few at a time out of use.
 const MAX_DELETED: usize = 64;
+/// Contradictions named in one answer, for the status page of the server.
+const MAX_CONTRADICTIONS: usize = 64;
 
 impl Cluster {
     /// Takes in a heartbeat and answers it.
@@ -88,13 +90,21 @@ impl Cluster {
             }
         });
         configs.truncate(MAX_CONFIGS);
+        let (layouts, mut refused) = (self.layouts(), foreign.refused);
+        let contradictions =
+            layouts.contradictions.iter().filter(|found| is_leader && found.server == server);
+        refused.extend(
+            contradictions
+                .take(MAX_CONTRADICTIONS)
+                .map(|found| RefusedVolume { id: found.volume, reason: found.to_string() }),
+        );
         HeartbeatAnswer {
             cluster,
             is_leader,
             acknowledged: received.acknowledged,
-            volume_size_limit_bytes: self.layouts().volume_size_limit_bytes,
+            volume_size_limit_bytes: layouts.volume_size_limit_bytes,
             configs,
-            refused: foreign.refused,
+            refused,
             deleted,
             surplus,
             wall_ns: self.clock.wall_ns(),

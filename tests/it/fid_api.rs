@@ -1,1 +1,6 @@
 //! The fid API as clients of SeaweedFS use it.
+
+mod forms;
+mod pairs;
+mod ranges;
+mod status;

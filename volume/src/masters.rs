@@ -11,6 +11,7 @@ use std::{
 
 use dulse_shared::{
     clock::BootTime,
+    id::VolumeId,
     net::address::ServerAddress,
     wire::{HeartbeatAnswer, MasterReport},
 };
@@ -18,7 +19,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::heartbeat::{Reporter, Reports};
+use crate::{
+    heartbeat::{Reporter, Reports},
+    store::Store,
+};
 
 /// How long a server that has not found its own cluster yet waits for other masters than the ones
 /// that say they are of another.
@@ -43,8 +47,18 @@ pub(crate) enum Outcome {
     Failed,
 }
 
+/// A volume whose report the leader rejects.
+#[derive(Clone, Debug, serde::Serialize)]
+pub(crate) struct Contradiction {
+    pub(crate) volume: VolumeId,
+    pub(crate) master: String,
+    pub(crate) reason: String,
+}
+
 #[derive(Debug, Default)]
 struct List {
+    /// From the leader's last answer, foreign volumes included.
+    refused: Vec<Contradiction>,
     named: Vec<ServerAddress>,
     /// The masters of the cluster, by node.
     told: BTreeMap<String, ServerAddress>,
@@ -67,6 +81,14 @@ impl Masters {
         let mut list = self.list.lock();
         list.outcomes.insert(master.clone(), Outcome::Taken);
         list.has_found_own = true;
+        if answer.is_leader {
+            let refused = answer.refused.iter().map(|refused| Contradiction {
+                volume: refused.id,
+                master: master.to_string(),
+                reason: refused.reason.clone(),
+            });
+            list.refused = refused.collect();
+        }
         list.learn(master, &answer.masters, answer.is_leader);
         self.tell(&list);
     }
@@ -85,6 +107,13 @@ impl Masters {
         list.outcomes.insert(master.clone(), outcome);
         self.tell(&list);
         list.must_stop(now)
+    }
+
+    /// The volumes that `store` serves and the leader rejects.
+    pub(crate) fn contradictions(&self, store: &Store) -> Vec<Contradiction> {
+        let mut refused = self.list.lock().refused.clone();
+        refused.retain(|refused| store.volume(refused.volume).is_some());
+        refused
     }
 
     /// Where masters of this server's cluster answer.

@@ -4,12 +4,12 @@
 //! Whatever was stored or asked for, only types that are known to be harmless leave the sandbox, and
 //! no stored pair can give orders to a proxy or a browser.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::borrow::Cow;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use dulse_shared::net::conditional::{Validators, http_date};
 
-use super::{needle_path::NeedlePath, query::Query};
+use super::{needle_path::NeedlePath, pair_headers::add_pairs, query::Query};
 use crate::format::NeedleMeta;
 
 /// The type of what has no other.
@@ -26,31 +26,6 @@ const OVERRIDES: [(&str, HeaderName); 6] = [
     ("response-content-type", header::CONTENT_TYPE),
     ("response-expires", header::EXPIRES),
 ];
-
-/// What stored pairs may set, beside names that begin with `x-`.
-const FOR_PAIRS: [HeaderName; 4] =
-    [header::CACHE_CONTROL, header::CONTENT_DISPOSITION, header::CONTENT_LANGUAGE, header::EXPIRES];
-/// How names begin that begin with `x-` and that proxies, browsers or our clients act on.
-const ORDERS: [&str; 16] = [
-    "x-accel-",
-    "x-amz-request-id",
-    "x-cache",
-    "x-content-",
-    "x-dns-",
-    "x-file-store",
-    "x-forwarded-",
-    "x-frame-",
-    "x-lighttpd-",
-    "x-litespeed-",
-    "x-permitted-",
-    "x-real-ip",
-    "x-reproxy-",
-    "x-request-id",
-    "x-sendfile",
-    "x-xss-",
-];
-/// How pairs were named in the upload. Those with other names are sent back so.
-const PAIR_PREFIX: &str = "seaweed-";
 
 /// Types that no browser runs or asks others about.
 const HARMLESS: [&str; 21] = [
@@ -97,7 +72,7 @@ impl Described<'_> {
     /// The headers of an answer with content.
     pub(super) fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
-        self.add_pairs(&mut headers);
+        add_pairs(&self.meta.pairs, &mut headers);
         headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         headers.insert(header::CONTENT_TYPE, self.content_type());
         if let Some(disposition) = self.content_disposition() {
@@ -125,26 +100,6 @@ impl Described<'_> {
         let date = self.validators.last_modified_secs.and_then(http_date);
         if let Some(Ok(date)) = date.map(HeaderValue::try_from) {
             headers.insert(header::LAST_MODIFIED, date);
-        }
-    }
-
-    fn add_pairs(&self, headers: &mut HeaderMap) {
-        if self.meta.pairs.is_empty() {
-            return;
-        }
-        // Foreign volumes may hold anything here; what is no object of strings has no headers.
-        let pairs: BTreeMap<String, String> =
-            serde_json::from_slice(&self.meta.pairs).unwrap_or_default();
-        for (name, value) in pairs {
-            let name = name.to_ascii_lowercase();
-            let is_sent = FOR_PAIRS.iter().any(|known| known.as_str() == name)
-                || (name.starts_with("x-") && !ORDERS.iter().any(|word| name.starts_with(word)));
-            let name = if is_sent { name } else { format!("{PAIR_PREFIX}{name}") };
-            if let (Ok(name), Ok(value)) =
-                (HeaderName::try_from(name), HeaderValue::try_from(value))
-            {
-                headers.insert(name, value);
-            }
         }
     }
 

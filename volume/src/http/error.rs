@@ -17,11 +17,12 @@ use crate::{
 /// The volume is not served here: it is not on this server, or its files cannot be used.
 pub(super) fn volume_not_here(store: &Store, id: VolumeId) -> Problem {
     if let Some(reason) = store.unserved_reason(id) {
-        let message = format!("volume {id} has files on this server and is not served: {reason}");
+        let message = format!("volume {id} cannot be opened on this server: {reason}");
         return Problem::new(Code::VolumeUnavailable, message);
     }
     let message = format!(
-        "volume {id} is not on this server: ask a master where it is, GET /dir/lookup?volumeId={id}"
+        "volume {id} is not on this server: look it up at a master with GET \
+         /dir/lookup?volumeId={id}"
     );
     Problem::new(Code::VolumeNotFound, message)
 }
@@ -31,7 +32,7 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
     match error {
         ReadError::NotFound => Problem::new(
             Code::NotFound,
-            format!("there is no needle {fid}: it was deleted, it expired, or it never was"),
+            format!("needle {fid} not found: it was deleted, has expired or never existed"),
         ),
         ReadError::NoLease(_) | ReadError::Undecided(_) => {
             Problem::new(Code::NotReady, format!("needle {fid}: {error}"))
@@ -39,8 +40,8 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
         ReadError::Corrupt { .. } => Problem::new(
             Code::Corrupt,
             format!(
-                "{error}; the volume's file is damaged: write the needle again under its fid, delete \
-                 it, or restore the file from a backup"
+                "{error}; the volume file is corrupt: upload the needle again under its fid, \
+                 delete it, or restore from a backup"
             ),
         ),
         ReadError::Io { .. } => Problem::new(Code::Internal, format!("{error}; check the disk")),

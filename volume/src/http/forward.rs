@@ -82,7 +82,7 @@ pub(super) async fn pass_on(
     };
     tokio::select! {
         answer = answer => answer.map_err(|error| problem(url, &error)),
-        () = silence => Err(unknown(&format!("{url} does not answer"))),
+        () = silence => Err(unknown(&format!("the request to {url} timed out"))),
     }
 }
 
@@ -104,7 +104,7 @@ pub(super) async fn read_from_holder(
     }
     let answer = ask_others(state, request, holders.into_iter().map(holder_ports)).await;
     answer.map(Some).ok_or_else(|| {
-        let text = "no server that has this volume can be read from: try again".to_owned();
+        let text = "no replica of this volume is reachable: retry later".to_owned();
         Problem::new(Code::VolumeUnavailable, text)
     })
 }
@@ -125,9 +125,7 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
             Ok(mut found) => {
                 found.locations.retain(|at| at.public.url != settings.url);
                 if found.locations.is_empty() {
-                    let text = format!(
-                        "volume {id} is missing here, and no other has it: see `dulse status`"
-                    );
+                    let text = format!("volume {id} has no available replica: see `dulse status`");
                     return Err(Problem::new(Code::VolumeUnavailable, text));
                 }
                 return Ok(found.locations);
@@ -138,10 +136,11 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
             Err(PeerError::Refused { code: Some(Code::VolumeUnavailable), message, .. }) => {
                 return Err(Problem::new(Code::VolumeUnavailable, message));
             }
-            Err(error) => tracing::debug!("no word of where volume {id} is: {error}"),
+            Err(error) => tracing::debug!("lookup of volume {id} failed: {error}"),
         }
     }
-    let text = format!("volume {id} is not here, and no master says where it is: try again");
+    let text =
+        format!("volume {id} is not on this server, and no master is reachable: retry later");
     Err(Problem::new(Code::VolumeUnavailable, text))
 }
 
@@ -167,7 +166,7 @@ async fn ask_others(
         let answer = send(state, &server, passed(request, Body::empty()));
         match timeout(READ_LIMIT, answer).await {
             Ok(Ok(answer)) if !answer.status().is_server_error() => return Some(answer),
-            Ok(Err(error)) => tracing::warn!("a read was not passed on: {error}"),
+            Ok(Err(error)) => tracing::warn!("cannot forward a read: {error}"),
             _ => {}
         }
     }
@@ -220,8 +219,8 @@ fn problem(url: &str, error: &PeerError) -> Problem {
         && source.is_connect()
     {
         let text = format!(
-            "the write belongs to volume server {url}, which cannot be reached ({source}): nothing was \
-             stored; try again, or ask the master for another fid"
+            "cannot forward the write to volume server {url} ({source}); nothing was stored: \
+             retry, or assign a new fid"
         );
         return Problem::new(Code::VolumeReadOnly, text);
     }
@@ -229,5 +228,5 @@ fn problem(url: &str, error: &PeerError) -> Problem {
 }
 
 fn unknown(why: &dyn Display) -> Problem {
-    Problem::new(Code::WriteUnknown, format!("{why}: it is unknown whether the write counts"))
+    Problem::new(Code::WriteUnknown, format!("{why}: the write may or may not have been stored"))
 }

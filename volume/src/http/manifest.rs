@@ -70,7 +70,7 @@ impl Manifest {
         };
         let plain = plain.ok_or_else(too_long)?;
         let mut list: ChunkList = serde_json::from_slice(&plain).map_err(|e| unusable(&e))?;
-        list.arrange().ok_or_else(|| unusable(&"its chunks do not follow on each other"))?;
+        list.arrange().ok_or_else(|| unusable(&"its chunks are not contiguous"))?;
         let ChunkList { name, mime, chunks, .. } = list;
         let chunks = chunks.unwrap_or_default();
         Ok(Self { name, mime, chunks, held: Held::new(plain.len()).with(plain) })
@@ -148,7 +148,7 @@ async fn read_chunk(
             let next = at + piece.as_ref().map_or(0, |piece| piece.len() as u64);
             // Another length would shift all that follows.
             if next > sent.end || (piece.is_none() && next < sent.end) {
-                return Err(cannot("it has not the length that the list tells".to_owned()));
+                return Err(cannot("its length differs from the manifest".to_owned()));
             }
             let wanted = |piece: Bytes| {
                 let wanted = overlap(&part, at, next);
@@ -170,8 +170,7 @@ fn too_long() -> Problem {
 
 fn unusable(why: &dyn Display) -> Problem {
     let text = format!(
-        "the needle is a list of chunks that cannot be used: {why}; with ?cm=false it is read and \
-         deleted by itself"
+        "invalid chunk manifest: {why}; use ?cm=false to read or delete the manifest itself"
     );
     Problem::new(Code::BadRequest, text)
 }
@@ -179,8 +178,7 @@ fn unusable(why: &dyn Display) -> Problem {
 async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
     let cannot = |why: &str| {
         let text = format!(
-            "not all chunks of the file can be deleted: {fid}: {why}; try again, or delete its list \
-             alone with ?cm=false"
+            "cannot delete chunk {fid}: {why}; retry, or delete only the manifest with ?cm=false"
         );
         Problem::new(Code::VolumeUnavailable, text)
     };

@@ -4,6 +4,7 @@
 //! `content_headers`); `read`, `write` and `delete` act on it. Errors of
 //! the layers below become problems in `error` and nowhere else.
 
+mod byte_ranges;
 mod content_headers;
 mod delete;
 mod error;
@@ -12,6 +13,7 @@ pub(crate) mod gunzip;
 mod manifest;
 mod needle_path;
 mod pages;
+mod pair_headers;
 mod query;
 mod read;
 mod router;

@@ -27,13 +27,13 @@ pub(super) struct NeedlePath<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum NeedlePathError {
     /// The fid in it.
-    #[error("{0:?} names no needle: {1}")]
+    #[error("invalid needle path {0:?}: {1}")]
     Fid(String, ParseFidError),
     /// Too many segments, or a comma in the first of several.
-    #[error("{0:?} names no needle: use /VOLUME,FID or /VOLUME/FID or /VOLUME/FID/NAME")]
+    #[error("invalid needle path {0:?}: expected /VOLUME,FID or /VOLUME/FID or /VOLUME/FID/NAME")]
     Shape(String),
     /// Percent-encoding of something else than UTF-8.
-    #[error("{0:?} is not UTF-8 once it is decoded")]
+    #[error("invalid path {0:?}: not UTF-8 after percent-decoding")]
     Encoding(String),
 }
 

@@ -23,7 +23,7 @@ use dulse_shared::{
 use serde::Serialize;
 
 use super::{state::PublicPort, status};
-use crate::store::Foreign;
+use crate::{masters::Contradiction, store::Foreign};
 
 /// Answers with the page at the path; `None` for what may be a needle. HEAD is answered as GET; the body
 /// is left out on the way.
@@ -37,17 +37,17 @@ pub(super) fn answer(state: &PublicPort, request: &Parts) -> Option<Result<Respo
         "/" | "/ui" | "/ui/" | "/ui/index.html" => server(state, &request.uri),
         "/ui/history.json" => Ok(graphs(&state.settings.history, &request.uri)),
         "/ui/status.json" => Ok(Json(Overview::of(state)).into_response()),
-        "/status" => Ok(Json(status::status(&state.settings.store)).into_response()),
+        "/status" => Ok(Json(status::status(&state.settings)).into_response()),
         "/healthz" => Ok(StatusCode::OK.into_response()),
         "/readyz" => ready(state),
         "/metrics" => Ok(state.settings.metrics.response()),
-        "/favicon.ico" => Err(Problem::new(Code::NoRoute, "there is no icon")),
+        "/favicon.ico" => Err(Problem::new(Code::NoRoute, "favicon.ico not found")),
         path => Ok(asset(path)?),
     };
     if matches!(request.method, Method::GET | Method::HEAD) {
         return Some(page);
     }
-    let text = format!("{path} is only read: use GET");
+    let text = format!("{path} is read-only: use GET");
     let mut response = Problem::new(Code::MethodNotAllowed, text).into_response();
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
     Some(Ok(response))
@@ -58,7 +58,7 @@ fn ready(state: &PublicPort) -> Result<Response, Problem> {
         return Err(Problem::new(Code::NotReady, "the server is stopping"));
     }
     if state.settings.store.cluster().is_none() {
-        let text = "no master has answered yet: check --master and that it runs";
+        let text = "not connected to a master yet: check --master and that the master is running";
         return Err(Problem::new(Code::NotReady, text));
     }
     Ok(StatusCode::OK.into_response())
@@ -81,6 +81,7 @@ struct Overview {
     now_secs: u64,
     unserved: Vec<UnservedVolume>,
     foreign: Vec<ForeignLine>,
+    contradictions: Vec<Contradiction>,
 }
 
 /// A volume of another program that is not served yet.
@@ -100,6 +101,8 @@ struct VolumeLine {
     /// Bytes of the file that belong to no needle.
     overhead_bytes: u64,
     state: &'static str,
+    /// Deprecated: `state` says more.
+    local: &'static str,
     /// When all of it was last read from the disk, in seconds since 1970; 0 if it never was.
     last_scrub_secs: u64,
     /// Records that did not verify then.
@@ -115,7 +118,8 @@ impl Overview {
             let state = report.condition.word();
             let (last_scrub_secs, scrub_findings) = volume.scrubbed().last();
             let overhead_bytes = report.overhead_bytes();
-            VolumeLine { report, overhead_bytes, state, last_scrub_secs, scrub_findings }
+            let local = local_state(report.condition);
+            VolumeLine { report, overhead_bytes, state, local, last_scrub_secs, scrub_findings }
         });
         Self {
             version: env!("CARGO_PKG_VERSION"),
@@ -134,14 +138,28 @@ impl Overview {
             now_secs: settings.clock.wall_secs(),
             unserved: settings.store.unserved(),
             foreign: settings.store.foreign().all().into_iter().map(ForeignLine::of).collect(),
+            contradictions: settings.masters.contradictions(&settings.store),
         }
+    }
+}
+
+/// The condition without what masters and other replicas contribute to it.
+fn local_state(condition: Condition) -> &'static str {
+    match condition {
+        Condition::Writable
+        | Condition::Starting
+        | Condition::Stuck
+        | Condition::Sealed
+        | Condition::Deleted => "ready",
+        Condition::NoRoom => Condition::LowSpace.word(),
+        other => other.word(),
     }
 }
 
 impl ForeignLine {
     fn of(foreign: Foreign) -> Self {
         let Foreign { volume, refused } = foreign;
-        let state = refused.unwrap_or_else(|| "no master has admitted it yet".to_owned());
+        let state = refused.unwrap_or_else(|| status::NOT_ADMITTED.to_owned());
         Self { id: volume.id, collection: volume.collection, state }
     }
 }
@@ -212,14 +230,14 @@ impl ServerPage {
     fn trouble(&self) -> Option<String> {
         let Overview { cluster, dirs, unserved, .. } = &self.overview;
         if cluster.is_none() {
-            return Some("No master has answered yet: check --master and that it runs.".to_owned());
+            return Some("Not connected to a master yet: check --master.".to_owned());
         }
         if let Some((dir, trouble)) = dirs.iter().find_map(|dir| Some((dir, dir.trouble.as_ref()?)))
         {
             return Some(format!("{} cannot be used: {trouble}", dir.dir));
         }
         if let Some(dir) = dirs.iter().find(|dir| dir.is_low) {
-            return Some(format!("{} is low on space: it gets no new files.", dir.dir));
+            return Some(format!("{} is low on space and accepts no new files.", dir.dir));
         }
         (!unserved.is_empty()).then(|| "Some volumes cannot be served: see below.".to_owned())
     }

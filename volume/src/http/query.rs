@@ -54,7 +54,7 @@ impl<'a> Query<'a> {
         };
         let parsed = value.parse();
         parsed.map(Some).map_err(|error| {
-            Problem::new(Code::BadRequest, format!("the parameter {name}={value}: {error}"))
+            Problem::new(Code::BadRequest, format!("invalid parameter {name}={value}: {error}"))
         })
     }
 }

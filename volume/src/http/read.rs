@@ -21,6 +21,7 @@ use dulse_shared::{
 use futures_util::{StreamExt, stream};
 
 use super::{
+    byte_ranges,
     content_headers::{Described, etag},
     error::{read_problem, volume_not_here},
     gunzip,
@@ -63,7 +64,8 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         Found::Whole(needle) => etag(needle.checksum),
         Found::Large(needle) => etag(needle.checksum()),
     };
-    if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list() {
+    let query = Query::new(request.uri.query());
+    if found.meta().is_chunk_manifest && !query.means_list() {
         let manifest = Manifest::of(&found).await?;
         let meta = manifest.describe(found.meta());
         return Answer::new(request, path, &meta, &etag).with_chunks(state, manifest).await;
@@ -165,11 +167,16 @@ impl<'a> Answer<'a> {
         Ok(respond(status, headers, answer_memory::body(part)))
     }
 
-    /// What is sent of `len` bytes, said in the headers too; `None` if nothing exists of what was asked for.
-    fn select(&self, headers: &mut HeaderMap, len: u64) -> Option<(StatusCode, Range<u64>)> {
+    fn selection(&self, len: u64) -> Selection {
         let asked = self.request.headers.get(header::RANGE).and_then(|value| value.to_str().ok());
         let asked = asked.filter(|_| self.described.validators.range_counts(&self.request.headers));
-        let (status, range) = match asked.map_or(Selection::Whole, |asked| select(asked, len)) {
+        asked.map_or(Selection::Whole, |asked| select(asked, len))
+    }
+
+    /// What is sent of `len` bytes, said in the headers too; `None` if nothing exists of what was asked for.
+    /// Several ranges get the whole.
+    fn select(&self, headers: &mut HeaderMap, len: u64) -> Option<(StatusCode, Range<u64>)> {
+        let (status, range) = match self.selection(len) {
             Selection::Unsatisfiable => return None,
             Selection::Parts(mut parts) if parts.len() == 1 => {
                 let range = parts.remove(0);
@@ -199,6 +206,14 @@ impl<'a> Answer<'a> {
         let len = data.len() as u64;
         if self.is_head() {
             return Ok(head_only(headers, len));
+        }
+        // Clients would apply a Content-Encoding to the framing too.
+        if let Selection::Parts(parts) = self.selection(len)
+            && parts.len() > 1
+            && !headers.contains_key(header::CONTENT_ENCODING)
+        {
+            let body = byte_ranges::multipart(&mut headers, &data, &parts);
+            return Ok(respond(StatusCode::PARTIAL_CONTENT, headers, body));
         }
         let Some((status, range)) = self.select(&mut headers, len) else {
             return Ok(unsatisfiable(len));
@@ -250,8 +265,8 @@ impl<'a> Answer<'a> {
     fn broken_gzip(&self, error: &std::io::Error) -> Problem {
         let fid = self.described.path.fid;
         let text = format!(
-            "needle {fid} is stored as gzip, which cannot be undone: {error}; ask for it with \
-             Accept-Encoding: gzip to get the stored bytes"
+            "cannot decompress needle {fid}: {error}; send Accept-Encoding: gzip to get the \
+             stored bytes"
         );
         Problem::new(Code::Corrupt, text)
     }
@@ -271,7 +286,7 @@ fn head_only(mut headers: HeaderMap, len: u64) -> Response {
 }
 
 fn unsatisfiable(len: u64) -> Response {
-    let text = format!("no byte of the range exists: the needle has {len}");
+    let text = format!("range not satisfiable: the needle has {len} bytes");
     let mut response = Problem::new(Code::RangeNotSatisfiable, text).into_response();
     if let Ok(value) = HeaderValue::try_from(format!("bytes */{len}")) {
         response.headers_mut().insert(header::CONTENT_RANGE, value);

@@ -5,11 +5,15 @@
 
 use dulse_shared::{
     id::{ReplicaPlacement, Ttl},
-    wire::DirReport,
+    wire::{DirReport, JobKind, JobProgress, UnservedVolume},
 };
 use serde::Serialize;
 
-use crate::{engine::volume::Volume, store::Store};
+use super::state::HttpSettings;
+use crate::{engine::volume::Volume, masters::Contradiction, store::Foreign};
+
+/// The state of a foreign volume that no master has refused.
+pub(super) const NOT_ADMITTED: &str = "waiting for a master to admit it";
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -17,6 +21,50 @@ pub(super) struct Status {
     version: String,
     disk_statuses: Vec<DiskStatus>,
     volumes: Vec<VolumeInfo>,
+    /// What is being done in the background.
+    jobs: Vec<Job>,
+    /// Volumes with files here that are not served, and why.
+    unserved: Vec<Unserved>,
+    /// Volumes of other programs that are not served yet.
+    foreign: Vec<ForeignInfo>,
+    /// Volumes whose report a master contradicts.
+    contradictions: Vec<ContradictionInfo>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ContradictionInfo {
+    id: u32,
+    master: String,
+    reason: String,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Job {
+    kind: JobKind,
+    volume: u32,
+    done_bytes: u64,
+    total_bytes: u64,
+    started_at_second: u64,
+    is_asked_for: bool,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Unserved {
+    id: u32,
+    collection: String,
+    reason: String,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ForeignInfo {
+    id: u32,
+    collection: String,
+    /// How far it is on its way, or why it stays out, in words.
+    state: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -95,13 +143,22 @@ fn is_zero(digit: &u8) -> bool {
 }
 
 /// What the server has now.
-pub(super) fn status(store: &Store) -> Status {
+pub(super) fn status(settings: &HttpSettings) -> Status {
+    let HttpSettings { store, maintenance, masters, .. } = settings;
     let dirs = store.dirs();
     let volumes = store.volumes();
     Status {
         version: concat!("dulse ", env!("CARGO_PKG_VERSION")).to_owned(),
         volumes: volumes.iter().map(|volume| VolumeInfo::of(volume, &dirs)).collect(),
         disk_statuses: dirs.into_iter().map(DiskStatus::of).collect(),
+        jobs: maintenance.running().into_iter().map(Job::of).collect(),
+        unserved: store.unserved().into_iter().map(Unserved::of).collect(),
+        foreign: store.foreign().all().into_iter().map(ForeignInfo::of).collect(),
+        contradictions: masters
+            .contradictions(store)
+            .into_iter()
+            .map(ContradictionInfo::of)
+            .collect(),
     }
 }
 
@@ -159,6 +216,44 @@ impl VolumeInfo {
             modified_at_second: report.modified_at_secs,
             last_scrub_at_second,
             scrub_finding_count,
+        }
+    }
+}
+
+impl Job {
+    fn of(job: JobProgress) -> Self {
+        Self {
+            kind: job.kind,
+            volume: job.volume.as_u32(),
+            done_bytes: job.done_bytes,
+            total_bytes: job.total_bytes,
+            started_at_second: job.started_at_secs,
+            is_asked_for: job.is_asked_for,
+        }
+    }
+}
+
+impl Unserved {
+    fn of(volume: UnservedVolume) -> Self {
+        let UnservedVolume { id, collection, reason } = volume;
+        Self { id: id.as_u32(), collection: collection.to_string(), reason }
+    }
+}
+
+impl ContradictionInfo {
+    fn of(contradiction: Contradiction) -> Self {
+        let Contradiction { volume, master, reason } = contradiction;
+        Self { id: volume.as_u32(), master, reason }
+    }
+}
+
+impl ForeignInfo {
+    fn of(foreign: Foreign) -> Self {
+        let Foreign { volume, refused } = foreign;
+        Self {
+            id: volume.id.as_u32(),
+            collection: volume.collection.to_string(),
+            state: refused.unwrap_or_else(|| NOT_ADMITTED.to_owned()),
         }
     }
 }

@@ -149,8 +149,7 @@ pub(super) fn refuse_replica_traffic(query: Query<'_>) -> Result<(), Problem> {
     if query.value("type").as_deref() != Some("replicate") {
         return Ok(());
     }
-    let text = "type=replicate is not for clients: send the request without it, copies are kept \
-                by the servers";
+    let text = "type=replicate is not supported: omit it, the servers replicate every write";
     Err(Problem::new(Code::BadRequest, text))
 }
 
@@ -182,10 +181,8 @@ impl Options {
             None => "assign without ttl".to_owned(),
         };
         let (id, ttl) = (volume.id(), volume.ttl());
-        let text = format!(
-            "volume {id} is deleted with all its needles once its ttl of {ttl} is over, and this \
-             one would live longer: {remedy}"
-        );
+        let text =
+            format!("the needle would outlive volume {id}, which has a ttl of {ttl}: {remedy}");
         Err(Problem::new(Code::BadRequest, text))
     }
 
