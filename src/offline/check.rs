@@ -1,4 +1,4 @@
-//! `dulse check`: what is wrong with the volumes of stopped servers.
+//! `dulse check`: what is wrong with the volumes of stopped servers, and what `--repair` fixed.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,31 +7,60 @@ use std::{
 
 use clap::Args;
 use dulse_client::command::Bar;
+use dulse_shared::clock::Clock;
 use dulse_volume::{
     disk::{Disk, RealDisk},
     engine::check::Finding,
-    offline::check::{DirReport, VolumeReport, bytes_to_check, check_dir},
+    offline::{
+        check::{DirReport, VolumeReport, bytes_to_check, check_dir},
+        repair::repair_dir,
+    },
 };
 use serde_json::{Value, json};
 
 use crate::exit::{Exit, one_line};
 
-/// Verify every byte of the volumes in directories that no server has open.
+/// Verify the volumes in the data directories of a stopped server.
 ///
-/// Exits with 0 if all is sound and with 1 if something was found. Nothing is written: what
-/// can be mended, the next start of the server mends. Directories of SeaweedFS can be checked too.
+/// Exit code 1 if problems remain. Nothing is written without --repair. SeaweedFS directories can be
+/// checked too.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse check /srv/dulse\n  \
-    dulse check /srv/disk1 /srv/disk2\n  \
+    dulse check --repair /srv/disk1 /srv/disk2\n  \
     dulse check --json /srv/seaweedfs")]
 pub(crate) struct CheckArgs {
     /// The data directories.
     #[arg(required = true, value_name = "DIR")]
     dirs: Vec<PathBuf>,
+    /// Rebuild indexes, move torn tails to the trash and remove temporary files; volumes with corrupt records
+    /// are left alone.
+    #[arg(long)]
+    repair: bool,
     /// Print JSON.
     #[arg(long)]
     json: bool,
+}
+
+/// A directory as it is now, and as it was if it has been repaired.
+struct Checked {
+    report: DirReport,
+    before: Option<DirReport>,
+}
+
+impl Checked {
+    /// The findings that are gone: of a volume, or else of the directory itself.
+    fn repaired(&self, volume: Option<&VolumeReport>) -> Vec<String> {
+        let Some(before) = &self.before else { return Vec::new() };
+        let (old, new) = match volume {
+            None => (before.findings.as_slice(), self.report.findings.as_slice()),
+            Some(new) => {
+                let old = before.volumes.iter().find(|old| old.name == new.name);
+                (old.unwrap_or(new).findings.as_slice(), new.findings.as_slice())
+            }
+        };
+        old.iter().filter(|finding| !new.contains(finding)).map(ToString::to_string).collect()
+    }
 }
 
 impl CheckArgs {
@@ -43,7 +72,7 @@ impl CheckArgs {
             let bytes = bytes_to_check(&*disk, dir);
             total += bytes.map_err(|error| Exit::Failed(one_line(&error)))?;
         }
-        let bar = Bar::new("checking", Some(total));
+        let bar = Bar::new("checking", Some(if self.repair { 2 * total } else { total }));
         let mut done = 0;
         let mut advance = |bytes| {
             done += bytes;
@@ -52,7 +81,14 @@ impl CheckArgs {
         let mut reports = Vec::new();
         for dir in &self.dirs {
             let report = check_dir(&disk, dir, &mut advance);
-            reports.push(report.map_err(|error| Exit::Failed(one_line(&error)))?);
+            let checked = report.and_then(|report| {
+                if !self.repair || report.is_sound() {
+                    return Ok(Checked { report, before: None });
+                }
+                let after = repair_dir(&disk, dir, &Clock::System, &mut advance)?;
+                Ok(Checked { report: after, before: Some(report) })
+            });
+            reports.push(checked.map_err(|error| Exit::Failed(one_line(&error)))?);
         }
         bar.clear();
         if self.json {
@@ -60,7 +96,7 @@ impl CheckArgs {
         } else {
             reports.iter().for_each(print);
         }
-        if reports.iter().all(DirReport::is_sound) { Ok(()) } else { Err(Exit::Told) }
+        if are_sound(&reports) { Ok(()) } else { Err(Exit::Told) }
     }
 }
 
@@ -74,13 +110,24 @@ pub(crate) fn verify(dir: &Path) -> Result<(), String> {
     damage.map_or(Ok(()), |damage| Err(damage.to_string()))
 }
 
-fn print(report: &DirReport) {
+fn are_sound(reports: &[Checked]) -> bool {
+    reports.iter().all(|checked| checked.report.is_sound())
+}
+
+fn print(checked: &Checked) {
+    let report = &checked.report;
     let dir = report.dir.display();
+    for finding in checked.repaired(None) {
+        println!("{dir}: repaired: {finding}");
+    }
     for finding in &report.findings {
         println!("{dir}: {finding}");
     }
     for volume in &report.volumes {
         let dat = volume.name.dat(&report.dir);
+        for finding in checked.repaired(Some(volume)) {
+            println!("{}: repaired: {finding}", dat.display());
+        }
         for finding in volume.findings.as_slice() {
             println!("{}: {finding}", dat.display());
         }
@@ -93,22 +140,25 @@ fn print(report: &DirReport) {
     println!("{dir}: {} volumes, {needles} live needles: {verdict}", report.volumes.len());
 }
 
-fn as_json(reports: &[DirReport]) -> Value {
+fn as_json(reports: &[Checked]) -> Value {
     let dirs: Vec<Value> = reports
         .iter()
-        .map(|report| {
+        .map(|checked| {
+            let report = &checked.report;
+            let volumes = report.volumes.iter().map(|volume| volume_as_json(checked, volume));
             json!({
                 "dir": report.dir.display().to_string(),
-                "volumes": report.volumes.iter().map(volume_as_json).collect::<Vec<_>>(),
+                "volumes": volumes.collect::<Vec<_>>(),
                 "findings": report.findings.iter().map(finding_as_json).collect::<Vec<_>>(),
+                "repaired": checked.repaired(None),
                 "sound": report.is_sound(),
             })
         })
         .collect();
-    json!({ "directories": dirs, "sound": reports.iter().all(DirReport::is_sound) })
+    json!({ "directories": dirs, "sound": are_sound(reports) })
 }
 
-fn volume_as_json(volume: &VolumeReport) -> Value {
+fn volume_as_json(checked: &Checked, volume: &VolumeReport) -> Value {
     let findings = volume.findings.as_slice().iter().map(finding_as_json);
     json!({
         "id": volume.name.id.as_u32(),
@@ -119,6 +169,7 @@ fn volume_as_json(volume: &VolumeReport) -> Value {
         "live_needles": volume.live_needles,
         "findings": findings.collect::<Vec<_>>(),
         "more_findings": volume.findings.more(),
+        "repaired": checked.repaired(Some(volume)),
     })
 }
 

@@ -18,11 +18,10 @@ use dulse_volume::{
 
 use crate::exit::{Exit, one_line};
 
-/// Write the live needles of a directory that no server has open as files.
+/// Export the needles of a stopped server as files.
 ///
-/// Each volume gets a directory in OUT, each needle a file named as it was uploaded, or after its
-/// fid. Every needle is verified; what cannot be is left out and reported, and the exit code is
-/// then 1. Directories of SeaweedFS can be exported too.
+/// OUT gets a directory per volume and a file per needle, named as uploaded or by fid. Corrupt needles are
+/// skipped and reported, with exit code 1. SeaweedFS directories can be exported too.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse export /srv/dulse --to ./out\n  \
@@ -31,16 +30,16 @@ pub(crate) struct ExportArgs {
     /// The data directory.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Where the files go: a new or empty directory.
+    /// Output directory; must be new or empty.
     #[arg(long, value_name = "OUT")]
     to: PathBuf,
-    /// Only this collection; "" is the one without a name.
+    /// Export only this collection; "" is the default collection.
     #[arg(long, value_name = "NAME")]
     collection: Option<Collection>,
-    /// Only this volume.
+    /// Export only this volume.
     #[arg(long, value_name = "ID")]
     volume: Option<VolumeId>,
-    /// Leave gzipped data as it is.
+    /// Do not decompress gzipped needles.
     #[arg(long)]
     raw: bool,
 }
@@ -73,7 +72,7 @@ impl ExportArgs {
             eprintln!("and {} more", report.problems.more());
         }
         println!(
-            "{} files with {} bytes written to {}; {} expired needles left out",
+            "{} files with {} bytes written to {}; {} expired needles skipped",
             report.files,
             report.bytes,
             self.to.display(),

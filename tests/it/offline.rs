@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use dulse_volume::engine::log::sidecar::{Found, Sidecar};
 use serde_json::Value;
 
 use crate::{
@@ -36,6 +37,61 @@ fn a_directory_is_checked_and_the_next_start_mends_it() {
     needles.assert_kept(&server);
     assert!(server.terminate().success());
     assert_eq!(run(dulse().arg("check").arg(&dir)).status.code(), Some(0));
+}
+
+#[test]
+fn repair_rebuilds_indexes_cuts_torn_tails_and_removes_temporary_files() {
+    let (mut server, needles) = stopped_server();
+    let dir = server.dir().to_owned();
+    for dat in with_extension(&dir, "dat") {
+        fs::remove_file(dat.with_extension("idx")).unwrap();
+        fs::write(dat.with_extension("cpd"), "half a compaction").unwrap();
+        fs::write(&dat, [fs::read(&dat).unwrap(), b"torn".to_vec()].concat()).unwrap();
+    }
+    let output = run(dulse().args(["check", "--repair", "--json"]).arg(&dir));
+    assert!(output.status.success(), "{output:?}");
+    let report = &serde_json::from_slice::<Value>(&output.stdout).unwrap()["directories"][0];
+    assert!(report["repaired"].to_string().contains(".cpd"), "{report}");
+    assert!(report["volumes"][0]["repaired"].to_string().contains("torn"), "{report}");
+    assert_eq!(fs::read(&with_extension(&dir.join("trash"), "torn")[0]).unwrap(), b"torn");
+    assert!(run(dulse().arg("check").arg(&dir)).status.success());
+    server.restart();
+    needles.assert_kept(&server);
+    assert_eq!(run(dulse().args(["check", "--repair"]).arg(&dir)).status.code(), Some(1));
+}
+
+#[test]
+fn repair_replaces_a_wrong_index_that_a_checkpoint_covers() {
+    let (mut server, needles) = stopped_server();
+    let dir = server.dir().to_owned();
+    let indexes = with_extension(&dir, "idx").into_iter();
+    let idx = indexes.max_by_key(|idx| idx.metadata().unwrap().len()).unwrap();
+    let mut rows = fs::read(&idx).unwrap();
+    rows[1] ^= 1;
+    fs::write(&idx, &rows).unwrap();
+    let path = idx.with_extension("dulse");
+    let Found::Sidecar(mut sidecar) = Sidecar::decode(&fs::read(&path).unwrap()) else {
+        panic!("no sidecar")
+    };
+    sidecar.file.checkpoint.idx_crc32c = crc32c::crc32c(&rows);
+    fs::write(path, sidecar.encode().unwrap()).unwrap();
+    assert_eq!(run(dulse().arg("check").arg(&dir)).status.code(), Some(1));
+    let output = run(dulse().args(["check", "--repair"]).arg(&dir));
+    assert!(output.status.success(), "{output:?}");
+    server.restart();
+    needles.assert_kept(&server);
+}
+
+#[test]
+fn repair_leaves_a_volume_with_lost_records_alone() {
+    let (server, _) = stopped_server();
+    let volumes = with_extension(server.dir(), "dat").into_iter();
+    let dat = volumes.max_by_key(|dat| dat.metadata().unwrap().len()).unwrap();
+    fs::write(&dat, &fs::read(&dat).unwrap()[..20]).unwrap();
+    let files = || ["dat", "idx", "dulse"].map(|kind| fs::read(dat.with_extension(kind)).unwrap());
+    let before = files();
+    assert_eq!(run(dulse().args(["check", "--repair"]).arg(server.dir())).status.code(), Some(1));
+    assert_eq!(files(), before);
 }
 
 #[test]

@@ -71,7 +71,7 @@ pub fn check_dir(
 }
 
 /// Checks a volume. What keeps it from being looked at is a finding as well.
-fn check_volume(
+pub(super) fn check_volume(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     name: &VolumeName,

@@ -1,6 +1,7 @@
-//! What is done with a data directory that no server has open: check it, take out what it holds.
+//! What is done with a data directory that no server has open: check it, repair it, take out what it holds.
 
 pub mod check;
 pub mod directory;
 pub mod export;
 mod export_name;
+pub mod repair;

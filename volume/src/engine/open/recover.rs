@@ -367,7 +367,7 @@ impl Files {
     }
 
     /// Reads all of `.dat` and puts a new index in the place of the old one.
-    fn rebuild(
+    pub(crate) fn rebuild(
         &self,
         subject: &Subject<'_>,
         trash: &Trash,
