@@ -18,12 +18,12 @@ use crate::{
 /// Administration of volumes: what a running cluster is told to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
-    /// Read volumes again from their disks, and show what does not verify.
+    /// Verify the checksums of stored needles and report corruption.
     #[command(before_help = "Examples:\n  \
         dulse volume scrub\n  \
         dulse volume scrub --volume 3 --json")]
     Scrub {
-        /// The volume to read [default: all].
+        /// Volume to scrub [default: all].
         #[arg(long, value_name = "ID")]
         volume: Option<VolumeId>,
         #[command(flatten)]
@@ -31,26 +31,26 @@ pub(crate) enum VolumeCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Write the live needles of volumes into new files, so that garbage no longer takes up room.
+    /// Compact volumes to reclaim the space of deleted and overwritten needles.
     #[command(before_help = "Examples:\n  \
         dulse volume vacuum\n  \
         dulse volume vacuum --volume 3 --garbage-threshold 0")]
     Vacuum {
-        /// The volume to compact [default: all].
+        /// Volume to vacuum [default: all].
         #[arg(long, value_name = "ID")]
         volume: Option<VolumeId>,
-        /// Leave alone what has no more than this part of garbage [default: what each server was told].
-        #[arg(long, value_name = "PART", value_parser = parse_garbage)]
+        /// Skip volumes at or below this garbage ratio [default: each server's own threshold].
+        #[arg(long, value_name = "RATIO", value_parser = parse_garbage)]
         garbage_threshold: Option<f64>,
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Show in what the copies of a volume differ, or go on with one of them.
+    /// Compare the replicas of a volume, or choose the authoritative one.
     ///
-    /// Volumes get back copies that are lost by themselves. This is for what the cluster must not decide: two
-    /// copies that differ, or a volume of which only an older copy is left.
+    /// Missing replicas are replaced automatically. Use this command when replicas have diverged, or when
+    /// only a stale replica remains.
     #[command(before_help = "Examples:\n  \
         dulse volume repair 3\n  \
         dulse volume repair 3 --from 10.0.0.2:8080\n  \
@@ -58,29 +58,29 @@ pub(crate) enum VolumeCommand {
     Repair {
         #[arg(value_name = "ID")]
         volume: VolumeId,
-        /// The volume server whose copy is the good one. The others go to the trash, and new ones are made.
+        /// Volume server with the authoritative replica. The others are moved to the trash and replaced.
         #[arg(long, value_name = "HOST:PORT")]
         from: Option<String>,
-        /// Take an older copy, though newer ones may come back with their servers: what only they have is lost.
+        /// Accept a stale replica. Writes that exist only on unreachable replicas are lost.
         #[arg(long, requires = "from")]
         may_lose: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
     Restore(RestoreVolumeArgs),
-    /// Move a copy of a volume to another volume server.
+    /// Move a replica to another volume server.
     ///
-    /// It goes on when this command is stopped; run it again to see how far it is.
+    /// The move continues if this command is interrupted; run it again to see progress.
     #[command(before_help = "Examples:\n  \
         dulse volume move 3 --to 10.0.0.4:8080\n  \
         dulse volume move 3 --from 10.0.0.2:8080 --to 10.0.0.4:8080")]
     Move {
         #[arg(value_name = "ID")]
         volume: VolumeId,
-        /// The volume server that is to have the copy.
+        /// Destination volume server.
         #[arg(long, value_name = "HOST:PORT")]
         to: String,
-        /// The one whose copy goes [default: the only one].
+        /// Source volume server [default: the only replica].
         #[arg(long, value_name = "HOST:PORT")]
         from: Option<String>,
         #[command(flatten)]
@@ -101,15 +101,15 @@ pub(crate) enum VolumeCommand {
 /// Administer collections.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectionCommand {
-    /// Set how many copies the volumes of a collection have, those that are there included.
+    /// Set the replication of a collection, including its existing volumes.
     #[command(before_help = "Examples:\n  \
         dulse collection replication pictures 001\n  \
         dulse collection replication '' 001")]
     Replication {
-        /// The collection; '' is the one of files that were stored without any.
+        /// Collection name; '' is the default collection.
         #[arg(value_name = "NAME")]
         collection: Collection,
-        /// Copies, as in --default-replication: 001 is two, on two servers.
+        /// Replication, as in --default-replication: 001 is two replicas on two servers.
         #[arg(value_name = "XYZ")]
         placement: ReplicaPlacement,
         #[command(flatten)]
@@ -120,7 +120,7 @@ pub(crate) enum CollectionCommand {
     /// They stay in the trash of the volume servers for a day.
     #[command(before_help = "Example:\n  dulse collection delete pictures --yes")]
     Delete {
-        /// The collection; '' is the one of files that were stored without any.
+        /// Collection name; '' is the default collection.
         #[arg(value_name = "NAME")]
         collection: Collection,
         #[command(flatten)]
@@ -165,7 +165,7 @@ impl AdminArgs {
 /// What every command needs that deletes.
 #[derive(Debug, Args)]
 pub(crate) struct SureArgs {
-    /// Do it, instead of showing what would be deleted.
+    /// Confirm the deletion; without it, only show what would be deleted.
     #[arg(long)]
     pub(crate) yes: bool,
     #[command(flatten)]

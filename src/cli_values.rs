@@ -5,10 +5,12 @@ use std::{num::NonZeroU64, path::PathBuf, time::Duration};
 
 use dulse_master::check_copies;
 use dulse_shared::{
-    id::{Fid, ParseFidError, ReplicaPlacement},
+    id::{Fid, ParseFidError, ParseTtlError, ReplicaPlacement, Ttl},
     size::{ByteSize, ParseByteSizeError},
     wire::DiskType,
 };
+
+use crate::cli::{listed_dir, parse_duration};
 
 /// A data directory and its kind of disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,60 +24,54 @@ pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
     let is_word = |text: &str| {
         !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-".contains(&b))
     };
-    let (path, disk) = match text.rsplit_once(':') {
+    let (path, disk) = match text.trim_end().rsplit_once(':') {
         Some((path, disk)) if is_word(disk) => (path, DiskType(disk.to_ascii_lowercase())),
         _ => (text, DiskType::default()),
     };
-    if path.is_empty() {
-        return Err("the directory is missing".to_owned());
-    }
-    Ok(VolumeDir { path: path.into(), disk })
+    Ok(VolumeDir { path: listed_dir(path)?, disk })
 }
 
 /// A fid, as it is or at the end of a URL.
 pub(crate) fn parse_fid(text: &str) -> Result<Fid, String> {
-    let name = text.rsplit('/').next().unwrap_or_default();
+    let name = text.trim().rsplit('/').next().unwrap_or_default();
     let fid = name.split_once('.').map_or(name, |(fid, _extension)| fid);
     fid.parse().map_err(|error: ParseFidError| error.to_string())
 }
 
 /// What stands between the scheme of a URL and its path.
 pub(crate) fn parse_public_url(text: &str) -> Result<String, &'static str> {
-    if text.contains('/') { Err("leave out http:// and the path") } else { Ok(text.to_owned()) }
+    if text.contains('/') {
+        Err("expected HOST:PORT without a scheme or path")
+    } else {
+        Ok(text.to_owned())
+    }
 }
 
-/// A hundred years: a clock can count on from now for so long.
-const MAX_INTERVAL_SECS: u64 = 36_500 * 86_400;
-
-/// A whole number and s, m, h or d; 0 needs no unit.
+/// A duration of whole seconds.
 pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
-    let error = || format!("{text:?} is no length of time: write 30s, 10m, 2h or up to 36500d");
-    let digits_end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (digits, unit) = text.split_at(digits_end);
-    let number: u64 = digits.parse().map_err(|_| error())?;
-    let unit_secs = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86_400,
-        "" if number == 0 => 0,
-        _ => return Err(error()),
-    };
-    let secs = number.checked_mul(unit_secs).filter(|secs| *secs <= MAX_INTERVAL_SECS);
-    secs.map(Duration::from_secs).ok_or_else(error)
+    let interval = Some(parse_duration(text)?).filter(|interval| interval.subsec_nanos() == 0);
+    interval.ok_or_else(|| "must be a whole number of seconds".to_owned())
+}
+
+/// A ttl as the fid API writes it, or any duration, rounded up to minutes.
+pub(crate) fn parse_ttl(text: &str) -> Result<Ttl, ParseTtlError> {
+    text.parse().or_else(|error| {
+        let minutes = parse_duration(text).map_err(|_| error)?.as_millis().div_ceil(60_000);
+        format!("{minutes}m").parse()
+    })
 }
 
 /// Bytes a second, above 0.
 pub(crate) fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
     let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
-    let none = "it must be above 0; --scrub-interval=0 is what turns scrubs off";
+    let none = "must be greater than 0; use --scrub-interval=0 to disable scrubbing";
     NonZeroU64::new(size.0).ok_or_else(|| none.to_owned())
 }
 
 /// Bytes, above 0.
 pub(crate) fn parse_bytes(text: &str) -> Result<NonZeroU64, String> {
     let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
-    NonZeroU64::new(size.0).ok_or_else(|| "it must be above 0".to_owned())
+    NonZeroU64::new(size.0).ok_or_else(|| "must be greater than 0".to_owned())
 }
 
 /// No more copies than are kept.
@@ -88,16 +84,19 @@ pub(crate) fn parse_replication(text: &str) -> Result<ReplicaPlacement, String> 
 pub(crate) fn parse_part(text: &str) -> Result<f64, String> {
     let above = |part: &f64| *part > 0.0;
     let part = Some(parse_garbage(text)?).filter(above);
-    part.ok_or_else(|| "it must be above 0, as in 0.3".to_owned())
+    part.ok_or_else(|| "must be greater than 0, such as 0.3".to_owned())
 }
 
 /// A part of a volume, or nothing of it.
 pub(crate) fn parse_garbage(text: &str) -> Result<f64, String> {
-    let part: f64 = text.parse().map_err(|_| format!("`{text}` is not a number"))?;
+    let text = text.trim();
+    let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
+    let part =
+        number.trim().parse::<f64>().map_err(|_| format!("`{text}` is not a number"))? / whole;
     if (0.0..=1.0).contains(&part) {
         return Ok(part);
     }
-    Err("it is a part of a volume, from 0 to 1, as in 0.3".to_owned())
+    Err("expected a ratio from 0 to 1, such as 0.3 or 30%".to_owned())
 }
 
 #[cfg(test)]
@@ -111,10 +110,10 @@ mod tests {
     }
 
     #[test]
-    fn no_interval_is_longer_than_clocks_count() {
-        assert_eq!(parse_interval("36500d").unwrap().as_secs(), MAX_INTERVAL_SECS);
-        assert!(
-            parse_interval("36501d").is_err() && parse_interval(&format!("{}s", u64::MAX)).is_err()
-        );
+    fn ratios_and_ttls_have_several_spellings() {
+        assert_eq!(parse_part("30%"), parse_part("0.3"));
+        assert_eq!(parse_ttl("1h30m"), "90m".parse());
+        assert_eq!(parse_ttl("1M"), "30d".parse());
+        assert!(parse_interval("500ms").is_err());
     }
 }

@@ -7,11 +7,12 @@
 use std::{ffi::OsString, path::Path};
 
 use clap::{ArgMatches, parser::ValueSource};
+use dulse_shared::text_file;
 use toml::{Table, Value};
 
 /// The settings of a file as flags, without those that `given` has from elsewhere.
 pub(crate) fn read_flags(path: &Path, given: &ArgMatches) -> Result<Vec<OsString>, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
+    let text = text_file::read(path).map_err(|error| error.to_string())?;
     let table: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
     let settings = settings("", &table).into_iter();
     let missing = settings.filter(|(flag, _)| !is_given(given, flag));

@@ -110,7 +110,10 @@ async fn put(args: &PutArgs, mut signals: Signals) -> Result<(), Exit> {
     let left = client.delete_leftovers().await;
     if !left.is_empty() {
         let fids: Vec<String> = left.iter().map(ToString::to_string).collect();
-        eprintln!("parts of files are left on the servers: dulse delete {}", fids.join(" "));
+        eprintln!(
+            "chunks of incomplete uploads remain; remove them with: dulse delete {}",
+            fids.join(" ")
+        );
     }
     outcome
 }
@@ -237,6 +240,10 @@ async fn administer_cluster(command: ClusterCommand) -> Done {
         ClusterCommand::Wait { healthy, servers, timeout, master } => {
             let wanted = command::Wanted { healthy, servers, timeout };
             Ok(command::cluster_wait(&master.connect(None)?, wanted).await)
+        }
+        #[expect(deprecated, reason = "the command is deprecated too")]
+        ClusterCommand::Status { output, master } => {
+            Ok(command::cluster_status(&master.connect(None)?, output.json).await)
         }
         ClusterCommand::Events { follow, output, master } => {
             Ok(command::cluster_events(&master.connect(None)?, follow, output.json).await)

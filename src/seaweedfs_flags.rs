@@ -66,7 +66,9 @@ pub(crate) fn rewrite(
             continue;
         };
         if flag == "disk" {
-            return Err("-disk: the kind of a disk is written with its directory, --dir DIR:KIND");
+            return Err(
+                "-disk is not supported: give the disk type with its directory, --dir DIR:DISKTYPE",
+            );
         }
         let value = value.map(str::to_owned).unwrap_or_else(|| {
             args.next().and_then(|value| value.into_string().ok()).unwrap_or_default()

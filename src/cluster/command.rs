@@ -13,30 +13,30 @@ use crate::{
     cli_values::parse_interval,
 };
 
-/// Look at the cluster as a whole, and administer it.
+/// Inspect and administer the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// Wait until a master leads and the cluster is as it is wanted; exit code 1 if it is not in time.
+    /// Wait for a leader and the given conditions; exit code 1 on timeout.
     #[command(before_help = "Example:\n  dulse cluster wait --healthy --servers 3 --timeout 60s")]
     Wait {
-        /// Until nothing is at risk or unavailable.
+        /// Wait until the cluster is healthy.
         #[arg(long)]
         healthy: bool,
-        /// Until so many volume servers are there.
+        /// Wait until at least N volume servers are connected.
         #[arg(long, value_name = "N", default_value_t = 0)]
         servers: usize,
-        /// For so long at most.
+        /// Maximum time to wait.
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_interval)]
         timeout: Duration,
         #[command(flatten)]
         master: Masters,
     },
-    /// Show what happened: servers that came and went, leaders, volumes.
+    /// Show cluster events: servers joining and leaving, elections and volume changes.
     #[command(
         before_help = "Examples:\n  dulse cluster events\n  dulse cluster events --follow --json"
     )]
     Events {
-        /// Go on with what happens next, until it is ended.
+        /// Keep printing new events.
         #[arg(long, short)]
         follow: bool,
         #[command(flatten)]
@@ -46,10 +46,10 @@ pub(crate) enum ClusterCommand {
     },
     #[command(subcommand)]
     Masters(MastersCommand),
-    /// Take a volume server down for a while without copies being made elsewhere of what it has.
+    /// Suspend replica repair for a volume server during planned downtime.
     ///
-    /// Run this before you stop it. Until it is back its volumes are read from their other copies and take no
-    /// writes; new files go to other volumes.
+    /// Run this before stopping the server. Until it returns, its volumes are read-only and served by their
+    /// other replicas; new files go to other volumes.
     #[command(before_help = "Examples:\n  \
         dulse cluster maintenance 10.0.0.2:8080 --for 10m\n  \
         dulse cluster maintenance 10.0.0.2:8080 --for 0s")]
@@ -57,29 +57,29 @@ pub(crate) enum ClusterCommand {
         /// The volume server.
         #[arg(value_name = "HOST:PORT")]
         server: String,
-        /// How long it may be away, at most a day; 0s ends the wait.
+        /// Length of the maintenance window, at most 1d; 0s ends it.
         #[arg(long = "for", value_name = "TIME", value_parser = parse_interval)]
         time: Duration,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Move volumes from full volume servers to emptier ones, the fewest that even them out.
+    /// Rebalance volumes across volume servers with as few moves as possible.
     ///
-    /// New files go to new servers by themselves. It goes on when this command is stopped; run it again to see
-    /// how far it is.
+    /// New servers receive new files without this. Rebalancing continues if this command is interrupted;
+    /// run it again to see progress.
     #[command(before_help = "Examples:\n  \
         dulse cluster balance --dry-run\n  \
         dulse cluster balance")]
     Balance {
-        /// Only say what would be moved.
+        /// Show the plan without changing anything.
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Move everything that a volume server has to others, and say when it can be switched off.
+    /// Move all replicas off a volume server so that it can be decommissioned.
     ///
-    /// It goes on when this command is stopped; run it again to see how far it is.
+    /// The drain continues if this command is interrupted; run it again to see progress.
     #[command(before_help = "Examples:\n  \
         dulse cluster drain 10.0.0.2:8080\n  \
         dulse cluster drain 10.0.0.2:8080 --cancel")]
@@ -87,13 +87,13 @@ pub(crate) enum ClusterCommand {
         /// The volume server.
         #[arg(value_name = "HOST:PORT")]
         server: String,
-        /// Keep it after all: what was moved stays where it is.
+        /// Cancel the drain. Replicas that have moved are not moved back.
         #[arg(long)]
         cancel: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Give up a volume server that is gone for good, and what nobody else has.
+    /// Remove a permanently lost volume server, and the volumes that have no other replica.
     #[command(before_help = "Examples:\n  \
         dulse cluster forget 10.0.0.2:8080\n  \
         dulse cluster forget 10.0.0.2:8080 --yes")]
@@ -107,11 +107,11 @@ pub(crate) enum ClusterCommand {
     Backup(BackupArgs),
     VerifyBackup(VerifyArgs),
     Restore(RestoreArgs),
-    /// Make the masters' state anew from the volume servers, after all masters lost theirs.
+    /// Rebuild cluster metadata from the volume servers after all masters have lost it.
     ///
-    /// Start the volume servers with their directories, then the masters with empty ones, then run this.
-    /// Every volume is back as it was; ids go on far above the old ones. Masters of a cluster with volumes
-    /// of its own refuse. It can be repeated, with volume servers that were away.
+    /// Start the volume servers with their data and the masters with empty directories, then run this. All
+    /// volumes are registered again, and new ids start far above the old ones. Masters that have volumes of
+    /// their own refuse. Repeat it to add volume servers that were offline.
     #[command(before_help = "Examples:\n  \
         dulse cluster recover --from v1:8080,v2:8080,v3:8080 --dry-run\n  \
         dulse cluster recover --from v1:8080,v2:8080,v3:8080 --master a:9333,b:9333,c:9333")]
@@ -121,10 +121,11 @@ pub(crate) enum ClusterCommand {
             long,
             value_name = "HOST:PORT[.CLUSTERPORT],…",
             value_delimiter = ',',
+            value_parser = |text: &str| text.trim().parse::<ServerAddress>(),
             required = true
         )]
         from: Vec<ServerAddress>,
-        /// Only say what would be done.
+        /// Show the plan without changing anything.
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
@@ -139,24 +140,32 @@ pub(crate) enum ClusterCommand {
     #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
     FinalizeUpgrade(ReachArgs),
     NewSecret(NewSecretArgs),
+    /// Deprecated: use `dulse status`.
+    #[command(before_help = "Example:\n  dulse cluster status --json")]
+    Status {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        master: Masters,
+    },
 }
 
-/// Show the masters, take one in or out, or have another one lead.
+/// List, add or remove masters, or transfer leadership.
 #[derive(Debug, Subcommand)]
 #[command(before_help = "Examples:\n  \
     dulse cluster masters list\n  \
     dulse cluster masters add 10.0.0.4:9333 --cluster-secret-file secret\n  \
     dulse cluster masters transfer")]
 pub(crate) enum MastersCommand {
-    /// Show who they are and how far each is.
+    /// List the masters with their roles and replication lag.
     List(ReachArgs),
-    /// Take in a new master, which runs already with --peers that name it and the present ones.
+    /// Add a master. It must be running, with --peers listing itself and the current masters.
     Add(OneMasterArgs),
-    /// Take a master out; stop it afterwards.
+    /// Remove a master; stop it afterwards.
     Remove(OneMasterArgs),
-    /// Have another master lead: the one named, or any.
+    /// Transfer leadership to another master.
     Transfer {
-        /// The master that is to lead [default: the one that has most of the log].
+        /// The new leader [default: the most up-to-date follower].
         #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", value_parser = master_address)]
         to: Option<ServerAddress>,
         #[command(flatten)]
@@ -176,7 +185,7 @@ pub(crate) struct ReachArgs {
 /// One master.
 #[derive(Debug, Args)]
 pub(crate) struct OneMasterArgs {
-    /// Its address, as its --peers have it.
+    /// The master's address, as in --peers.
     #[arg(value_name = "HOST[:PORT[.CLUSTERPORT]]", value_parser = master_address)]
     pub(crate) address: ServerAddress,
     #[command(flatten)]

@@ -18,16 +18,15 @@ use crate::exit::{Exit, one_line};
 /// For its owner alone.
 const MODE: u32 = 0o600;
 
-/// Make the secret by which the servers of a cluster know each other.
+/// Generate the cluster secret, with which servers authenticate each other.
 ///
-/// Every server is started with a copy of the file. Without one a server speaks with others on its
-/// own machine only.
+/// Start every server with a copy of the file. Without it, cluster ports listen on loopback only.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse cluster new-secret\n  \
     dulse cluster new-secret /etc/dulse/cluster.secret")]
 pub(crate) struct NewSecretArgs {
-    /// The file to make; one that is there is left alone.
+    /// File to create; an existing file is never overwritten.
     #[arg(value_name = "FILE", default_value = "cluster.secret")]
     file: PathBuf,
 }
@@ -40,8 +39,8 @@ impl NewSecretArgs {
         let (path, fingerprint) = (self.file.display(), secret.fingerprint());
         write_new(&self.file, secret.to_text().as_bytes()).map_err(|error| self.failed(&error))?;
         let text = format!(
-            "{path} has a new cluster secret, whose fingerprint is {fingerprint}\n\
-             copy it to every server of the cluster, by a way that nobody else can read,\n\
+            "wrote a new cluster secret to {path}; its fingerprint is {fingerprint}\n\
+             copy it to every server of the cluster over a secure channel,\n\
              and start each one with --cluster-secret-file {path}\n"
         );
         // The file is there, whoever reads this.
@@ -52,11 +51,10 @@ impl NewSecretArgs {
     fn failed(&self, error: &io::Error) -> Exit {
         let path = self.file.display();
         Exit::Failed(match error.kind() {
-            io::ErrorKind::AlreadyExists => format!(
-                "{path} is there already and stays as it is: servers that were given another \
-                 secret would not join; name a file that is not there"
-            ),
-            _ => format!("cannot make {path}: {error}: name a file where this user may write"),
+            io::ErrorKind::AlreadyExists => {
+                format!("{path} already exists and was not overwritten: choose another file name")
+            }
+            _ => format!("cannot create {path}: {error}; choose a writable location"),
         })
     }
 }

@@ -6,30 +6,31 @@
 //! containers often leaves them so.
 
 use std::{
-    fs::File,
-    io::{self, Read},
+    io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
 use clap::Args;
-use dulse_shared::net::{
-    address::is_loopback, cluster_identity::ClusterIdentity, cluster_secret::ClusterSecret,
-    token::TokenKeys,
+use dulse_shared::{
+    net::{
+        address::is_loopback, cluster_identity::ClusterIdentity, cluster_secret::ClusterSecret,
+        token::TokenKeys,
+    },
+    text_file,
 };
 
 use crate::exit::{Exit, one_line};
 
-/// More of a file than this is not read: a secret is one line.
-const MAX_BYTES: u64 = 4 << 10;
+/// More of a file than this is not part of the key: a secret is one line.
+const MAX_BYTES: usize = 4 << 10;
 /// What lets others than the owner read or write a file.
 const OTHERS: u32 = 0o066;
 
 /// Which cluster the process belongs to.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct SecretArgs {
-    /// File with the cluster's secret, as `dulse cluster new-secret` makes it; cluster ports then
-    /// speak mutual TLS.
+    /// File containing the secret from `dulse cluster new-secret`; enables mutual TLS on cluster ports.
     #[arg(long, value_name = "FILE", env = "DULSE_CLUSTER_SECRET_FILE")]
     pub(crate) cluster_secret_file: Option<PathBuf>,
 }
@@ -48,13 +49,12 @@ impl SecretArgs {
         let identity = self.identity()?;
         match &identity {
             Some(identity) => tracing::info!(
-                "cluster ports speak mutual TLS; the cluster secret has the fingerprint {}",
+                "cluster ports use mutual TLS; the cluster secret has the fingerprint {}",
                 identity.fingerprint()
             ),
             None if !is_loopback(bind) => tracing::info!(
-                "no --cluster-secret-file: the cluster port is on loopback only, and no server of \
-                 another machine can join; for a cluster of several machines give all of them a \
-                 secret that `dulse cluster new-secret` makes"
+                "no --cluster-secret-file: the cluster port is on loopback only, so other \
+                 machines cannot join; generate a secret with `dulse cluster new-secret`"
             ),
             None => {}
         }
@@ -65,11 +65,11 @@ impl SecretArgs {
 /// What clients have to show.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TokenArgs {
-    /// File with the key of the tokens that uploads and deletes need, the same on every server [default:
-    /// they need none].
+    /// File containing the JWT signing key for fid API writes, the same on every server [default: no
+    /// authentication].
     #[arg(long, value_name = "FILE", env = "DULSE_JWT_SIGNING_KEY_FILE")]
     jwt_signing_key_file: Option<PathBuf>,
-    /// The same for reads.
+    /// File containing the JWT signing key for fid API reads [default: no authentication].
     #[arg(long, value_name = "FILE", env = "DULSE_JWT_READ_SIGNING_KEY_FILE")]
     jwt_read_signing_key_file: Option<PathBuf>,
 }
@@ -81,7 +81,7 @@ impl TokenArgs {
             let Some(path) = path else { return Ok(None) };
             match read_file(path) {
                 Ok(text) if !text.trim().is_empty() => Ok(Some(text.trim().to_owned())),
-                Ok(_) => Err(Exit::Usage(format!("{}: there is no key in it", path.display()))),
+                Ok(_) => Err(Exit::Usage(format!("the JWT key file {} is empty", path.display()))),
                 Err(error) => Err(Exit::Usage(format!("cannot read {}: {error}", path.display()))),
             }
         };
@@ -89,15 +89,15 @@ impl TokenArgs {
             (key(&self.jwt_signing_key_file)?, key(&self.jwt_read_signing_key_file)?);
         if write.is_some() && write == read {
             return Err(Exit::Usage(
-                "both --jwt-…-key-file have the same key, and whoever may read could delete: make \
-                 another one"
+                "the JWT read and write key files contain the same key, so a read token could \
+                 delete files: use different keys"
                     .to_owned(),
             ));
         }
         if write.is_none() && !is_loopback(bind) {
             tracing::warn!(
-                "whoever reaches {bind} can store and delete files: pass --jwt-signing-key-file, or \
-                 let only friends reach it"
+                "the fid API on {bind} accepts unauthenticated writes unless --s3-only is set: \
+                 pass --jwt-signing-key-file, or restrict network access"
             );
         }
         Ok(TokenKeys::new(write.as_deref(), read.as_deref()))
@@ -108,24 +108,20 @@ fn read(path: &Path) -> Result<ClusterSecret, String> {
     let name = path.display();
     let text = read_file(path).map_err(|error| {
         format!(
-            "cannot read the cluster secret file {name}: {error}: copy it from another server of \
-             the cluster, or make a new one with `dulse cluster new-secret`"
+            "cannot read the cluster secret file {name}: {error}: copy it from another server, or \
+             generate one with `dulse cluster new-secret`"
         )
     })?;
     text.parse().map_err(|error| format!("the cluster secret file {name}: {error}"))
 }
 
 fn read_file(path: &Path) -> io::Result<String> {
-    let file = File::open(path)?;
-    if file.metadata()?.permissions().mode() & OTHERS != 0 {
+    let mut text = text_file::read(path)?;
+    if path.metadata()?.permissions().mode() & OTHERS != 0 {
         let name = path.display();
-        tracing::warn!(
-            "the secret file {name} is not its owner's alone, and whoever reads it can do what it is \
-             for: chmod 600 {name}"
-        );
+        tracing::warn!("the secret file {name} is accessible to other users: run chmod 600 {name}");
     }
-    let mut text = String::new();
-    file.take(MAX_BYTES).read_to_string(&mut text)?;
+    text.truncate(text.floor_char_boundary(MAX_BYTES));
     Ok(text)
 }
 

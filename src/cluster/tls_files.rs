@@ -10,8 +10,7 @@ use crate::exit::{Exit, one_line};
 /// Whom a client trusts.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct AuthorityArgs {
-    /// File with the authorities that sign the certificates of the ports for clients, as PEM [default: those
-    /// ports speak plain HTTP].
+    /// PEM file with the CA certificates that verify the servers' client ports [default: plain HTTP].
     #[arg(long, value_name = "FILE", env = "DULSE_TLS_CA_FILE")]
     tls_ca_file: Option<PathBuf>,
 }
@@ -31,11 +30,11 @@ impl AuthorityArgs {
 /// How a server speaks TLS with clients.
 #[derive(Debug, Default, Args)]
 pub(crate) struct TlsArgs {
-    /// File with the certificate that clients are shown, and those that lead to its authority, as PEM; on
-    /// every server of the cluster, or on none [default: plain HTTP].
+    /// PEM file with the TLS certificate chain for client ports; set it on all servers or none [default:
+    /// plain HTTP].
     #[arg(long, value_name = "FILE", env = "DULSE_TLS_CERT_FILE")]
     tls_cert_file: Option<PathBuf>,
-    /// File with its key.
+    /// PEM file with the certificate's private key.
     #[arg(long, value_name = "FILE", env = "DULSE_TLS_KEY_FILE")]
     tls_key_file: Option<PathBuf>,
     #[command(flatten)]

@@ -14,6 +14,7 @@ pub(crate) struct FidApiArgs {
         require_equals = true,
         default_missing_value = "true",
         default_value = "false",
+        value_parser = clap::builder::BoolishValueParser::new(),
         action = clap::ArgAction::Set
     )]
     pub(super) s3_only: bool,

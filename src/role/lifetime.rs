@@ -71,7 +71,7 @@ async fn live(
         () = tasks.stopped() => return outcome(tasks),
     };
     tokio::select! {
-        code = signals.next() => tracing::info!(signal = code, "stopping; again ends it at once"),
+        code = signals.next() => tracing::info!(signal = code, "stopping; a second signal exits immediately"),
         () = tasks.stopped() => {}
     }
     tokio::select! {
@@ -90,8 +90,10 @@ async fn follow_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
     let follow = async {
         while hangups.recv().await.is_some() {
             match tls.read_again() {
-                Ok(()) => tracing::info!("new connections get the certificate that was just read"),
-                Err(error) => tracing::error!("the certificate stays as it was: {error}"),
+                Ok(()) => tracing::info!("TLS certificate reloaded"),
+                Err(error) => tracing::error!(
+                    "cannot reload the TLS certificate, keeping the current one: {error}"
+                ),
             }
         }
     };
@@ -111,7 +113,7 @@ async fn leave(running: &Running) {
 /// The volume server goes first: it tells the master that it does.
 async fn wind_down(running: Running, tasks: &Tasks) {
     if !tasks.drain(DRAIN_LIMIT).await {
-        tracing::warn!("requests were still under way after {DRAIN_LIMIT:?}; they are cut off");
+        tracing::warn!("aborting requests still in progress after {DRAIN_LIMIT:?}");
     }
     if let Some(volume) = running.volume {
         volume.stop().await;

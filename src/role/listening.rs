@@ -38,9 +38,9 @@ pub(crate) fn among(
     };
     match peers.iter().find(|peer| !resolves_to_loopback(&peer.host)) {
         Some(peer) if listening.identity.is_none() => Err(Exit::Usage(format!(
-            "--peers names {peer}, and masters of several machines need a secret to speak to \
-             each other: make one with `dulse cluster new-secret FILE`, copy it to each machine, \
-             and pass --cluster-secret-file FILE"
+            "--peers includes the remote master {peer}, which requires a cluster secret: generate \
+             one with `dulse cluster new-secret FILE`, copy it to each machine, and pass \
+             --cluster-secret-file FILE"
         ))),
         _ => Ok(listening),
     }
@@ -49,8 +49,8 @@ pub(crate) fn among(
 fn at(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Exit> {
     if is_unspecified(advertise) {
         return Err(Exit::Usage(format!(
-            "{advertise} is no address that others can connect to: pass --advertise with the \
-             name or address of this machine"
+            "cannot advertise the wildcard address {advertise}: pass --advertise with the host \
+             name or IP address of this machine"
         )));
     }
     let (identity, tokens) = (args.secret.server_identity(bind)?, args.tokens.keys(bind)?);

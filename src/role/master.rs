@@ -16,14 +16,14 @@ use super::{
     volume::MAX_NEEDLE_BYTES,
 };
 use crate::{
-    cli::{ClusterArgs, MasterArgs},
+    cli::{ClusterArgs, MasterArgs, data_dir},
     exit::{Exit, one_line},
 };
 
 /// Runs a master until it is told to stop.
 pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
     let dir = match args.dir {
-        Some(dir) => dir,
+        Some(dir) => data_dir(dir).map_err(Exit::Usage)?,
         None => default_dir()?.join("master"),
     };
     let ports = MasterPorts {

@@ -5,12 +5,11 @@ use std::{num::NonZeroU32, ops::RangeInclusive, time::Duration};
 use clap::Args;
 use dulse_master::MasterOptions;
 
-use crate::cli_values::parse_interval;
+use crate::{cli::parse_duration, cli_values::parse_interval};
 
 #[derive(Debug, Args)]
 pub(crate) struct RaftArgs {
-    /// Silence after which masters elect a new leader, 500ms to 30s [default: from disk and network
-    /// latency, 500ms on a LAN].
+    /// Raft election timeout, 500ms to 30s [default: from disk and network latency, 500ms on a LAN].
     #[arg(long, value_name = "TIME", env = "DULSE_RAFT_ELECTION_TIMEOUT",
         value_parser = |text: &str| parse_timer(text, MasterOptions::ELECTION_TIMEOUTS))]
     raft_election_timeout: Option<Duration>,
@@ -40,10 +39,7 @@ impl RaftArgs {
 }
 
 fn parse_timer(text: &str, allowed: RangeInclusive<Duration>) -> Result<Duration, String> {
-    let timer = match text.strip_suffix("ms") {
-        Some(digits) => digits.parse().ok().map(Duration::from_millis),
-        None => parse_interval(text).ok(),
-    };
+    let timer = parse_duration(text).ok();
     let invalid = || format!("must be between {:?} and {:?}", allowed.start(), allowed.end());
     timer.filter(|timer| allowed.contains(timer)).ok_or_else(invalid)
 }

@@ -32,8 +32,8 @@ impl ReadyText {
         if replication.copies() > 1 {
             let copies = replication.copies();
             self.line(
-                "copies",
-                &format!("{copies} of each file, on as many volume servers ({replication})"),
+                "replicas",
+                &format!("{copies} of each file, on separate volume servers ({replication})"),
             );
         }
     }
@@ -73,7 +73,7 @@ fn room_of(dir: &DirReport) -> String {
     }
     let (free, kept) = (ByteSize(dir.free_bytes), ByteSize(dir.min_free_bytes));
     let low = if dir.is_low { ", too little for new data" } else { "" };
-    format!("{free} free of which {kept} stay so{low}, {} volumes", dir.volumes)
+    format!("{free} free, {kept} reserved{low}, {} volumes", dir.volumes)
 }
 
 /// The host of a URL that works on this machine.

@@ -21,7 +21,11 @@ use super::{
     volume::{MAX_NEEDLE_BYTES, VolumePlace, start_volume, volume_config, with_limits},
 };
 use crate::{
-    backup::InPlaceRestore, cli::ServerArgs, cli_values::VolumeDir, exit::Exit, s3::start_s3,
+    backup::InPlaceRestore,
+    cli::{ServerArgs, data_dir},
+    cli_values::VolumeDir,
+    exit::Exit,
+    s3::{S3Settings, start_s3},
 };
 
 /// Runs both roles until the process is told to stop.
@@ -30,7 +34,14 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
         check_volume_size_limit(limit.get(), MAX_NEEDLE_BYTES, args.store.large_volumes)
             .map_err(Exit::Usage)?;
     }
-    let dir = args.dir.clone().map_or_else(default_dir, Ok)?;
+    let dir =
+        args.dir.clone().map_or_else(default_dir, |dir| data_dir(dir).map_err(Exit::Usage))?;
+    if dir.join(".minio.sys").exists() {
+        tracing::warn!(
+            "{} contains MinIO data, which is not imported: copy the objects with an S3 client",
+            dir.display()
+        );
+    }
     let volumes = VolumeDir { path: dir.clone(), disk: DiskType::default() };
     let plan = Plan {
         dir,
@@ -41,6 +52,7 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
             cluster_port: cluster_port(args.master_cluster_port, args.master_port, "master")?,
         },
         volume_cluster_port: cluster_port(args.volume_cluster_port, args.volume_port, "volume")?,
+        s3: args.s3.read()?,
         args,
     };
     lifetime::run(plan.listening.tls.clone(), async |tasks| start(plan, tasks).await)
@@ -53,6 +65,7 @@ struct Plan {
     listening: Listening,
     master: MasterPorts,
     volume_cluster_port: u16,
+    s3: S3Settings,
     args: ServerArgs,
 }
 
@@ -93,7 +106,7 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     volume.ready().await;
     master.finalize_upgrade_if_alone().await;
     restore.finish().await?;
-    let s3 = start_s3(&plan.args.s3, (&master, &volume), &plan.listening, &metrics, tasks).await?;
+    let s3 = start_s3(plan.s3, (&master, &volume), &plan.listening, &metrics, tasks).await?;
     let curl = plan.args.listen.tls.authority.curl();
     announce(&master, &volume, &plan.listening, &curl, s3, options.s3_only);
     Ok(Running { master: Some(master), volume: Some(volume) })

@@ -16,46 +16,49 @@ use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
 
 /// A gateway that runs takes a connection within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+/// A new cluster is healthy a moment before its gateway has registered and stored the first key.
+const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Look after what S3 has.
 #[derive(Debug, Subcommand)]
 pub(crate) enum S3Command {
-    /// Print what clients need, for a shell to take in.
+    /// Print the endpoint and credentials as shell exports.
     #[command(before_help = "Examples:\n  \
         eval $(dulse s3 env)\n  \
         aws s3 mb s3://photos")]
     Env {
-        /// Where S3 is answered [default: at one of the cluster's gateways].
+        /// S3 endpoint [default: one of the cluster's gateways].
         #[arg(long, value_name = "URL", value_parser = parse_endpoint)]
         endpoint: Option<String>,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Show the keys, and what each may do.
+    /// List the access keys and their permissions.
     Keys {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Make a key: for buckets that it makes, or for those that are named here.
+    /// Create an access key, for the buckets that it creates or for those given with --bucket.
     #[command(before_help = "Examples:\n  \
         dulse s3 add-key\n  \
         dulse s3 add-key --bucket photos --bucket films --right read\n  \
         dulse s3 add-key --bucket '*' --right all")]
     AddKey {
-        /// A bucket that is there or will be; * is all.
-        #[arg(long, value_name = "BUCKET")]
+        /// An existing or future bucket; * means all.
+        #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
         bucket: Vec<String>,
-        /// What it may do there.
-        #[arg(long, default_value = "read", requires = "bucket")]
+        /// Permission on those buckets.
+        #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
         right: RightArg,
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Delete a key. The buckets that it made stay.
+    /// Delete an access key. Its buckets are kept.
     #[command(before_help = "Example:\n  dulse s3 delete-key DULSE0123456789ABCDE")]
     DeleteKey {
         #[arg(value_name = "ACCESS KEY")]
@@ -111,9 +114,9 @@ pub(crate) enum S3Command {
 pub(crate) enum RightArg {
     /// Read and list objects.
     Read,
-    /// Store and delete them too.
+    /// Also upload and delete objects.
     Write,
-    /// Change the bucket as well.
+    /// Also change bucket settings.
     All,
 }
 
@@ -135,7 +138,8 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
                 RightArg::All => Permission::All,
             };
             let Keys { access_key, secret_key } = Keys::random();
-            let rights = bucket.into_iter().map(|bucket| (bucket, right)).collect();
+            let rights =
+                bucket.into_iter().map(|bucket| (bucket.trim().to_owned(), right)).collect();
             let identity = Identity { secret_key, rights };
             let catalog = S3Catalog::from(admin.connect()?);
             put_access_key(&catalog, &access_key, &identity).await.map_err(failed)?;
@@ -144,7 +148,9 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
         S3Command::DeleteKey { access_key, admin } => {
             let catalog = S3Catalog::from(admin.connect()?);
             if !delete_access_key(&catalog, &access_key).await.map_err(failed)? {
-                return Err(Exit::Failed(format!("there is no key {access_key}: `dulse s3 keys`")));
+                return Err(Exit::Failed(format!(
+                    "access key {access_key} not found: see `dulse s3 keys`"
+                )));
             }
         }
         S3Command::Check { quarantine, data } => {
@@ -167,12 +173,21 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
 
 async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Exit> {
     let catalog = S3Catalog::from(admin.connect()?);
+    let first_start = async {
+        while list_access_keys(&catalog).await.is_ok_and(|keys| keys.is_empty())
+            || (endpoint.is_none() && matches!(gc_lease_holder(&catalog).await, Ok(None)))
+        {
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+    };
+    // Whatever is still missing is reported below.
+    let _ = tokio::time::timeout(FIRST_START_LIMIT, first_start).await;
     let callers = list_access_keys(&catalog).await.map_err(failed)?;
     let endpoint = match endpoint {
         Some(endpoint) => endpoint,
         None => {
             let gateway = gc_lease_holder(&catalog).await.map_err(failed)?;
-            let none = || Exit::Failed("no gateway runs: start one".to_owned());
+            let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
             let gateway = gateway.ok_or_else(none)?;
             check_that_it_answers(&gateway).await?;
             admin.http()?.url(&gateway, "")
@@ -182,8 +197,8 @@ async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Ex
         identity.rights.contains(&("*".to_owned(), Permission::All))
     };
     let Some((access_key, identity)) = callers.into_iter().find(may_all) else {
-        let text = "no key may do everything: make one with `dulse s3 add-key --bucket '*' \
-                            --right all`";
+        let text = "no access key has full permissions: create one with `dulse s3 add-key --bucket '*' \
+         --right all`";
         return Err(Exit::Failed(text.to_owned()));
     };
     say(&format!(
@@ -197,7 +212,7 @@ async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Ex
 fn parse_endpoint(text: &str) -> Result<String, String> {
     match text.starts_with("http://") || text.starts_with("https://") {
         true => Ok(text.to_owned()),
-        false => Err("it begins with http:// or https://".to_owned()),
+        false => Err("must begin with http:// or https://".to_owned()),
     }
 }
 
@@ -207,7 +222,8 @@ async fn check_that_it_answers(gateway: &str) -> Result<(), Exit> {
         return Ok(());
     }
     let text = format!(
-        "the gateway {gateway} does not answer: name another with --endpoint, or try again in half a minute"
+        "the gateway {gateway} is unreachable: pass another with --endpoint, or retry in 30 \
+         seconds"
     );
     Err(Exit::Failed(text))
 }

@@ -4,9 +4,10 @@ mod command;
 mod gateway;
 mod maintenance;
 mod remote;
+mod root_key;
 
 pub(crate) use self::{
     command::administer,
-    gateway::{S3Args, S3GatewayArgs, run_gateway, start_s3},
+    gateway::{S3Args, S3GatewayArgs, S3Settings, run_gateway, start_s3},
     maintenance::quarantine_orphans,
 };

@@ -25,6 +25,8 @@ use crate::exit::{Exit, one_line};
 
 /// How often servers are looked for.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
+/// The same while there is no master or no volume server.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Servers that answer the same; the one that answered last is asked.
 struct Ports {
@@ -52,7 +54,7 @@ impl HttpTransport for Ports {
                     addresses.rotate_left(1);
                 }
             }
-            let text = last.map_or("no server is there".to_owned(), |error| one_line(&error));
+            let text = last.map_or("no server is available".to_owned(), |error| one_line(&error));
             Problem::new(Code::VolumeUnavailable, text).into_response()
         })
     }
@@ -67,17 +69,43 @@ pub(super) async fn cluster(
     tasks: Option<&Tasks>,
 ) -> Result<GatewayConfig, Exit> {
     let health = client.health().await.map_err(|error| Exit::Failed(one_line(&error)))?;
+    Ok(connect(client, http, masters, &health, tasks))
+}
+
+fn connect(
+    client: Client,
+    http: PeerClient,
+    masters: Vec<String>,
+    health: &ClusterHealth,
+    tasks: Option<&Tasks>,
+) -> GatewayConfig {
     let http = GatewayClient::new(http, client.peers().clone());
     let ports =
         |addresses| Arc::new(Ports { http: http.clone(), addresses: Mutex::new(addresses) });
-    let master = ports(master_ports(&masters, &health));
-    let volumes = ports(volume_ports(&health));
+    let master = ports(master_ports(&masters, health));
+    let volumes = ports(volume_ports(health));
     let catalog = Arc::new(S3Catalog::from(client.clone()));
     if let Some(tasks) = tasks {
         let follow = follow(client, masters, master.clone(), volumes.clone(), tasks.clone());
         tasks.spawn("server discovery", follow);
     }
-    Ok(GatewayConfig::new(catalog, master, volumes))
+    GatewayConfig::new(catalog, master, volumes)
+}
+
+/// Like [`cluster`], for a gateway that may start before the masters do.
+pub(super) async fn wait_for_cluster(
+    client: Client,
+    http: PeerClient,
+    masters: Vec<String>,
+    tasks: &Tasks,
+) -> GatewayConfig {
+    loop {
+        match client.health().await {
+            Ok(health) => return connect(client, http, masters, &health, Some(tasks)),
+            Err(error) => tracing::warn!("waiting for a master: {}", one_line(&error)),
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
 
 /// Keeps up with which servers there are.
@@ -89,9 +117,10 @@ async fn follow(
     tasks: Tasks,
 ) {
     loop {
+        let pause = if volumes.addresses.lock().is_empty() { RETRY_PAUSE } else { LOOK_PAUSE };
         tokio::select! {
             () = tasks.stopped() => return,
-            () = tokio::time::sleep(LOOK_PAUSE) => {}
+            () = tokio::time::sleep(pause) => {}
         }
         match client.health().await {
             Ok(health) if health.alive() == 0 => {}

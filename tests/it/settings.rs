@@ -1,1 +1,7 @@
 //! Settings as people type them.
+
+mod gateway;
+mod paths;
+mod root_key;
+mod text_files;
+mod values;

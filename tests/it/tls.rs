@@ -2,8 +2,11 @@
 
 use std::{
     fs,
+    io::{Read, Write},
+    net::TcpStream,
     path::{Path, PathBuf},
     process::Output,
+    sync::Arc,
     time::Duration,
 };
 
@@ -18,6 +21,11 @@ use dulse_shared::{
 };
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustix::process::Signal;
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned,
+    pki_types::{CertificateDer, pem::PemObject},
+    version::TLS12,
+};
 
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
@@ -150,6 +158,39 @@ fn what_would_shut_clients_out_is_said_before_it_does() {
 }
 
 #[test]
+fn every_client_port_accepts_tls_1_2() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = Files::new(dir.path());
+    let server = start(Role::Server, &files, None);
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(&files.authority).unwrap()).unwrap();
+    let config = ClientConfig::builder_with_protocol_versions(&[&TLS12]);
+    let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
+    for url in [server.master_url(), server.volume_url(), server.s3_url()] {
+        let socket = TcpStream::connect(url.trim_start_matches("https://")).unwrap();
+        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        let tls = ClientConnection::new(config.clone(), "127.0.0.1".try_into().unwrap()).unwrap();
+        let mut stream = StreamOwned::new(tls, socket);
+        stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n").unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).unwrap();
+        assert_eq!(words(&status), "HTTP/1.1 200", "{url}");
+    }
+}
+
+#[test]
+fn pem_files_may_be_saved_on_windows() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = Files::new(dir.path());
+    for file in [&files.chain, &files.key, &files.authority] {
+        let text = fs::read_to_string(file).unwrap().replace('\n', "\r\n");
+        fs::write(file, format!("\u{feff}{text}")).unwrap();
+    }
+    let server = start(Role::Server, &files, None);
+    assert!(client(&server, &["cluster", "wait"], Some(&files.authority)).status.success());
+}
+
+#[test]
 fn a_certificate_is_renewed_while_the_server_runs() {
     let dir = tempfile::tempdir().unwrap();
     let files = Files::new(dir.path());
@@ -166,7 +207,7 @@ fn a_certificate_is_renewed_while_the_server_runs() {
     files.sign(&["10.0.0.1", "localhost"]);
     server.signal(Signal::HUP);
     eventually("the log to name it", LIMIT, || {
-        server.stderr().contains("the certificate stays as it was").then_some(())
+        server.stderr().contains("cannot reload the TLS certificate").then_some(())
     });
     assert!(!has_new(), "others could not call the server");
     files.sign(&["127.0.0.1", "localhost"]);

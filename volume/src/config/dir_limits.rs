@@ -92,10 +92,11 @@ impl FromStr for MinFreeSpace {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim();
         let error = || {
             format!(
-                "{text:?} is no room to leave free: use a size as in 10GB, a part of the disk as in 2.5%, \
-                 or auto"
+                "invalid free space {text:?}: expected a size such as 10GB, a percentage such as \
+                 2.5%, or auto"
             )
         };
         if text.eq_ignore_ascii_case(BY_THE_DISK) {
@@ -118,13 +119,14 @@ fn hundredths(text: &str) -> Option<u16> {
 
 /// A number of volumes, or none where the disk decides.
 pub fn parse_max_volumes(text: &str) -> Result<Option<u32>, String> {
+    let text = text.trim();
     if text.eq_ignore_ascii_case(BY_THE_DISK) {
         return Ok(None);
     }
     match text.parse() {
-        Ok(0) => Err("a directory holds one volume at least; auto is what its disk holds".into()),
+        Ok(0) => Err("must be at least 1, or auto".into()),
         Ok(count) => Ok(Some(count)),
-        Err(_) => Err(format!("{text:?} is no number of volumes: use a whole number, or auto")),
+        Err(_) => Err(format!("invalid volume count {text:?}: expected a whole number, or auto")),
     }
 }
 

@@ -1,0 +1,91 @@
+//! Durations in settings: `90s`, `1h30m`, `1.5h`, `10 min`.
+
+use std::time::Duration;
+
+use dulse_shared::size::scale_decimal;
+
+const DAY_MS: u64 = 86_400_000;
+/// A hundred years: a clock can count on from now for so long.
+const MAX_MS: u64 = 36_500 * DAY_MS;
+
+/// A sum of numbers with units; 0 needs no unit.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
+    millis(text.trim()).map(Duration::from_millis).ok_or_else(|| {
+        format!("invalid duration {text:?}: expected a value such as 30s, 10m, 1h30m or 7d, up to 36500d")
+    })
+}
+
+fn millis(mut text: &str) -> Option<u64> {
+    if !text.is_empty() && text.bytes().all(|byte| byte == b'0') {
+        return Some(0);
+    }
+    let mut sum = 0_u64;
+    loop {
+        let number = take(&mut text, |c| c.is_ascii_digit() || c == '.');
+        let unit = unit_ms(take(&mut text, char::is_alphabetic))?;
+        sum = sum.checked_add(scale_decimal(number, unit)?).filter(|sum| *sum <= MAX_MS)?;
+        if text.is_empty() {
+            return Some(sum);
+        }
+    }
+}
+
+/// Removes the leading characters that match, and the spaces after them.
+fn take<'a>(text: &mut &'a str, matches: impl Fn(char) -> bool) -> &'a str {
+    let (token, rest) = text.split_at(text.find(|c| !matches(c)).unwrap_or(text.len()));
+    *text = rest.trim_start();
+    token
+}
+
+fn unit_ms(unit: &str) -> Option<u64> {
+    match unit.to_ascii_lowercase().as_str() {
+        "ms" => Some(1),
+        "s" | "sec" | "secs" | "second" | "seconds" => Some(1000),
+        // In a ttl, `M` is a month.
+        "m" | "min" | "mins" | "minute" | "minutes" if unit != "M" => Some(60_000),
+        "h" | "hr" | "hrs" | "hour" | "hours" => Some(3_600_000),
+        "d" | "day" | "days" => Some(DAY_MS),
+        "w" | "week" | "weeks" => Some(7 * DAY_MS),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::size::ByteSize;
+    use rand::{random_range, seq::IndexedRandom};
+
+    use super::*;
+
+    #[test]
+    fn ambiguous_and_overlong_durations_are_refused() {
+        assert_eq!((millis("36500d"), millis("0")), (Some(MAX_MS), Some(0)));
+        for text in ["", "5", "1h30", "1M", "1,5h", "-1s", "h", "36501d", "18446744073709551615s"] {
+            assert_eq!(millis(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn fuzz_durations_and_sizes() {
+        const TOKENS: [&str; 14] =
+            ["0", "7", "9999999999", ".", " ", "s", "m", "d", "G", "i", "B", "-", ",", "é"];
+        let cases = std::env::var("PROPTEST_CASES").map_or(2000, |cases| cases.parse().unwrap());
+        for _ in 0..cases {
+            let [whole, tenths, minutes] = [9999, 10, 999].map(|end| random_range(0..end));
+            let gap = " ".repeat(random_range(0..2));
+            let text = format!("{whole}.{tenths}{gap}h{gap}{minutes}m");
+            assert_eq!(millis(&text), Some((whole * 60 + tenths * 6 + minutes) * 60_000), "{text}");
+            let text = format!("{whole}.{tenths}{gap}Gi");
+            assert_eq!(text.parse(), Ok(ByteSize(((whole * 10 + tenths) << 30).div_ceil(10))));
+
+            let token = |_| *TOKENS.choose(&mut rand::rng()).unwrap();
+            let noise: String = (0..random_range(0..10)).map(token).collect();
+            let size = noise.parse().ok().map(|ByteSize(bytes)| bytes);
+            for value in size.into_iter().chain(millis(&noise)) {
+                assert!(!noise.contains(['-', ',', 'é']), "{noise}");
+                assert_eq!(value > 0, noise.contains(['7', '9']), "{noise}");
+            }
+            assert!(millis(&noise) <= Some(MAX_MS), "{noise}");
+        }
+    }
+}

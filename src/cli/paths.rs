@@ -1,0 +1,60 @@
+//! Paths in settings, which no shell has expanded if they come from a file or the environment.
+//!
+//! A path that exists as written always means itself, so a data directory keeps opening whatever its name.
+
+use std::{
+    any::TypeId,
+    path::{Path, PathBuf},
+};
+
+use clap::{
+    Arg, Command,
+    builder::{PathBufValueParser, TypedValueParser},
+};
+
+/// Makes every path argument of a command and its subcommands understand `~`.
+pub(super) fn expand_in(command: Command) -> Command {
+    let expanding = |arg: Arg| match arg.get_value_parser().type_id() == TypeId::of::<PathBuf>() {
+        true => arg.value_parser(PathBufValueParser::new().try_map(expand_home)),
+        false => arg,
+    };
+    command.mut_args(expanding).mut_subcommands(expand_in)
+}
+
+fn expand_home(path: PathBuf) -> Result<PathBuf, &'static str> {
+    match path.strip_prefix("~") {
+        Ok(rest) if !path.exists() => {
+            let home = std::env::home_dir().ok_or("cannot expand ~: HOME is not set")?;
+            Ok(home.join(rest))
+        }
+        _ => Ok(path),
+    }
+}
+
+/// One entry of a list of data directories.
+pub(crate) fn listed_dir(text: &str) -> Result<PathBuf, String> {
+    let text = if Path::new(text).exists() { text } else { text.trim() };
+    if text.is_empty() {
+        return Err("the directory name is empty".to_owned());
+    }
+    data_dir(expand_home(text.into())?)
+}
+
+/// Refuses to create a directory whose name was meant as something else.
+pub(crate) fn data_dir(path: PathBuf) -> Result<PathBuf, String> {
+    let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new(""));
+    let missing = path.strip_prefix(existing).unwrap_or(&path).to_string_lossy();
+    let is_range = missing.split_once('{').is_some_and(|(_, rest)| rest.contains(".."));
+    let problem = if is_range || missing.contains(',') {
+        "names several directories. `dulse server` and `dulse master` take one; for more disks, run \
+         `dulse volume --dir /a --dir /b`"
+    } else if missing.split('/').any(|name| name.starts_with(['$', '~'])) {
+        "contains a variable or ~user, which is not expanded: write the full path"
+    } else {
+        return Ok(path);
+    };
+    Err(format!(
+        "--dir {} {problem}. To use this literal name, create the directory first",
+        path.display()
+    ))
+}
