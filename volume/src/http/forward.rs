@@ -28,7 +28,9 @@ use tokio::{
 };
 
 use super::{
+    image::{self, Transform},
     needle_path::{self, NeedlePath},
+    query::Query,
     state::PublicPort,
 };
 use crate::config::ReadMode;
@@ -109,6 +111,14 @@ pub(super) async fn read_from_holder(
     })
 }
 
+/// An image may have to wait for a worker before its first byte.
+fn read_limit(request: &Parts) -> Duration {
+    match Transform::parse(Query::new(request.uri.query())) {
+        Ok(Some(_)) => READ_LIMIT + image::WAIT_LIMIT,
+        _ => READ_LIMIT,
+    }
+}
+
 /// Other servers that have the volume, by the word of a master.
 async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, Problem> {
     let settings = &state.settings;
@@ -164,7 +174,7 @@ async fn ask_others(
 ) -> Option<Response> {
     for server in servers {
         let answer = send(state, &server, passed(request, Body::empty()));
-        match timeout(READ_LIMIT, answer).await {
+        match timeout(read_limit(request), answer).await {
             Ok(Ok(answer)) if !answer.status().is_server_error() => return Some(answer),
             Ok(Err(error)) => tracing::warn!("cannot forward a read: {error}"),
             _ => {}

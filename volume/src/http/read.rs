@@ -25,6 +25,7 @@ use super::{
     content_headers::{Described, etag},
     error::{read_problem, volume_not_here},
     gunzip,
+    image::{self, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
@@ -65,6 +66,10 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         Found::Large(needle) => etag(needle.checksum()),
     };
     let query = Query::new(request.uri.query());
+    if let Some(transform) = Transform::parse(query)? {
+        // In a box: the future of every other read would be as large.
+        return Box::pin(read_image(state, request, path, found, &etag, transform)).await;
+    }
     if found.meta().is_chunk_manifest && !query.means_list() {
         let manifest = Manifest::of(&found).await?;
         let meta = manifest.describe(found.meta());
@@ -79,6 +84,34 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
             Answer::new(request, path, &meta, &etag).with_stream(needle).await
         }
     }
+}
+
+/// Answers with the needle's image, cropped or resized.
+async fn read_image(
+    state: &PublicPort,
+    request: &Parts,
+    path: NeedlePath<'_>,
+    found: Found,
+    etag: &str,
+    transform: Transform,
+) -> Result<Response, Problem> {
+    let (meta, len, source) = match found {
+        _ if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list() => {
+            let manifest = Manifest::of(&found).await?;
+            let len = manifest.len();
+            (manifest.describe(found.meta()), len, manifest.stream(state, 0..len).boxed())
+        }
+        Found::Whole(needle) => {
+            (needle.meta, needle.data.len() as u64, stream::iter([Ok(needle.data)]).boxed())
+        }
+        Found::Large(needle) => (needle.meta().clone(), needle.data_len(), needle.stream().boxed()),
+    };
+    let answer = Answer::new(request, path, &meta, etag);
+    if answer.is_not_modified() {
+        return Ok(answer.not_modified());
+    }
+    let data = image::transformed(source, len, meta.is_gzipped, transform).await?;
+    answer.content(answer.described.headers(), data)
 }
 
 /// One request for one needle.

@@ -5,6 +5,7 @@
 mod codes;
 mod golden;
 mod harness;
+mod images;
 mod pages;
 mod reads;
 mod writes;

@@ -1,0 +1,179 @@
+//! The image parameters of a request, and what they mean for an image of a given size. Pure.
+
+use dulse_shared::wire::{Code, Problem};
+
+use crate::http::query::Query;
+
+/// The longest side of a source or a result, in pixels.
+pub(super) const MAX_SIDE: u32 = 16_384;
+const MAX_RESULT_MEGAPIXELS: u64 = 16;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Size {
+    pub(super) width: u32,
+    pub(super) height: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Region {
+    pub(super) x: u32,
+    pub(super) y: u32,
+    pub(super) size: Size,
+}
+
+/// What to do when the requested aspect ratio is not the image's.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Mode {
+    Stretch,
+    /// Shrink to lie within the bounds.
+    Fit,
+    /// Cover the bounds, and cut the excess equally from both sides.
+    Fill,
+}
+
+/// What a request asks for.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::http) struct Transform {
+    crop: Option<Region>,
+    /// A side of 0 follows from the other.
+    bounds: Size,
+    mode: Mode,
+}
+
+/// A region of the source, and the size to scale it to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Plan {
+    pub(super) region: Region,
+    pub(super) result: Size,
+}
+
+impl Transform {
+    /// `None` if the query asks for neither a size nor a crop.
+    pub(in crate::http) fn parse(query: Query<'_>) -> Result<Option<Self>, Problem> {
+        if query.is_empty() {
+            return Ok(None);
+        }
+        let (width, height) = (pixels(query, "width")?, pixels(query, "height")?);
+        let crop = parse_crop(query)?;
+        if (width, height, crop) == (0, 0, None) {
+            return Ok(None);
+        }
+        let mode = match query.value("mode").as_deref().unwrap_or_default() {
+            "fit" => Mode::Fit,
+            "fill" => Mode::Fill,
+            "" if width == height => Mode::Fill,
+            "" => Mode::Stretch,
+            other => return Err(invalid(format!("invalid mode {other:?}: expected fit or fill"))),
+        };
+        Ok(Some(Self { crop, bounds: Size { width, height }, mode }))
+    }
+
+    /// `None` if the source, which is not empty, is already what was asked for.
+    pub(super) fn plan(self, source: Size) -> Result<Option<Plan>, Problem> {
+        let whole = Region { x: 0, y: 0, size: source };
+        let region = self.crop.unwrap_or(whole);
+        let Size { width, height } = source;
+        if region.x + region.size.width > width || region.y + region.size.height > height {
+            return Err(invalid(format!("the crop area lies outside the {width}x{height} image")));
+        }
+        let plan = self.scale(region);
+        if (plan.region, plan.result) == (whole, source) {
+            return Ok(None);
+        }
+        plan.result.check("the requested image", MAX_RESULT_MEGAPIXELS)?;
+        Ok(Some(plan))
+    }
+
+    fn scale(self, region: Region) -> Plan {
+        let Size { width, height } = self.bounds;
+        let or_any = |side| if side == 0 { u32::MAX } else { side };
+        let bounds = Size { width: or_any(width), height: or_any(height) };
+        if region.size.width <= bounds.width && region.size.height <= bounds.height {
+            return Plan { region, result: region.size };
+        }
+        match if width == 0 || height == 0 { Mode::Fit } else { self.mode } {
+            Mode::Stretch => Plan { region, result: bounds },
+            Mode::Fit => Plan { region, result: region.size.fitted_into(bounds) },
+            Mode::Fill => {
+                let size = bounds.fitted_into(region.size);
+                let x = region.x + (region.size.width - size.width) / 2;
+                let y = region.y + (region.size.height - size.height) / 2;
+                Plan { region: Region { x, y, size }, result: bounds }
+            }
+        }
+    }
+}
+
+impl Size {
+    pub(super) fn pixels(self) -> u64 {
+        u64::from(self.width) * u64::from(self.height)
+    }
+
+    pub(super) fn check(self, what: &str, max_megapixels: u64) -> Result<(), Problem> {
+        let Self { width, height } = self;
+        if width.max(height) <= MAX_SIDE && self.pixels() <= max_megapixels * 1_000_000 {
+            return Ok(());
+        }
+        let text = format!(
+            "{what} is {width}x{height}: the limit for resizing and cropping is {max_megapixels} \
+             megapixels and {MAX_SIDE} pixels per side"
+        );
+        Err(Problem::new(Code::TooLarge, text))
+    }
+
+    /// The largest size of this aspect ratio within `bounds`.
+    fn fitted_into(self, bounds: Self) -> Self {
+        let (width, height) = (f64::from(self.width), f64::from(self.height));
+        let factor = (f64::from(bounds.width) / width).min(f64::from(bounds.height) / height);
+        let scaled = |side: f64| ((side * factor).round() as u32).max(1);
+        Self { width: scaled(width), height: scaled(height) }
+    }
+}
+
+fn parse_crop(query: Query<'_>) -> Result<Option<Region>, Problem> {
+    let (x, y) = (pixels(query, "crop_x1")?, pixels(query, "crop_y1")?);
+    let (right, bottom) = (pixels(query, "crop_x2")?, pixels(query, "crop_y2")?);
+    if [x, y, right, bottom] == [0; 4] {
+        return Ok(None);
+    }
+    if right <= x || bottom <= y {
+        return Err(invalid("invalid crop: crop_x2 must exceed crop_x1, and crop_y2 crop_y1"));
+    }
+    Ok(Some(Region { x, y, size: Size { width: right - x, height: bottom - y } }))
+}
+
+fn pixels(query: Query<'_>, name: &str) -> Result<u32, Problem> {
+    Ok(query.parsed(name)?.unwrap_or(0))
+}
+
+pub(super) fn invalid(text: impl Into<String>) -> Problem {
+    Problem::new(Code::BadRequest, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn fuzz_image_plans_stay_within_source_bounds_and_limits(
+            query in "(crop_x2=[0-9]{1,4}&crop_y2=[0-9]{1,4}&)?(mode=(fit|fill|x)&)?\
+                      ((width|height|crop_[xy][12])=([0-9]{0,4}|429496729[56]|[0-9%+-]{2})&){0,4}",
+            width in prop_oneof![1..4_u32, 1..=MAX_SIDE],
+            height in prop_oneof![1..4_u32, 1..=MAX_SIDE],
+        ) {
+            if let Ok(Some(asked)) = Transform::parse(Query::new(Some(&query)))
+                && let Ok(Some(Plan { region, result })) = asked.plan(Size { width, height })
+            {
+                prop_assert!(region.size.pixels() > 0);
+                prop_assert!(region.x.checked_add(region.size.width).unwrap() <= width);
+                prop_assert!(region.y.checked_add(region.size.height).unwrap() <= height);
+                prop_assert!((1..=16_000_000).contains(&result.pixels()));
+                prop_assert!(asked.bounds.width == 0 || result.width <= asked.bounds.width);
+                prop_assert!(asked.bounds.height == 0 || result.height <= asked.bounds.height);
+            }
+        }
+    }
+}
