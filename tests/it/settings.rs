@@ -1,5 +1,6 @@
 //! Settings as people type them.
 
+mod capacity;
 mod gateway;
 mod paths;
 mod root_key;

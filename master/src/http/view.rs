@@ -89,6 +89,8 @@ pub(super) struct Sums {
     pub(super) volumes: usize,
     #[serde(flatten)]
     pub(super) left: Capacity,
+    /// New data that fits at the default replication.
+    pub(super) usable_bytes: u64,
     pub(super) live_needles: u64,
     pub(super) live_bytes: u64,
     pub(super) garbage_bytes: u64,
@@ -177,7 +179,7 @@ pub(super) fn status_view(state: &HttpState) -> StatusView {
         dir: state.dir.display().to_string(),
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
         default_replication: state.default_replication.to_string(),
-        capacity: sums(agreed, topology, &layouts),
+        capacity: sums(state, agreed, topology, &layouts),
         servers: server_views(agreed, topology, &state.cluster.clock),
         volumes: Vec::new(),
         refused: refused(agreed, topology),
@@ -237,7 +239,7 @@ fn leader_address(leadership: &Leadership) -> String {
     leadership.leader.as_ref().map(|leader| leader.public()).unwrap_or_default()
 }
 
-fn sums(agreed: &ClusterState, topology: &Topology, layouts: &Layouts) -> Sums {
+fn sums(state: &HttpState, agreed: &ClusterState, topology: &Topology, layouts: &Layouts) -> Sums {
     let reports: Vec<&VolumeReport> =
         agreed.configs().filter_map(|config| topology.last_report_of(config)).collect();
     let sum = |of: fn(&VolumeReport) -> u64| reports.iter().copied().map(of).sum();
@@ -245,6 +247,7 @@ fn sums(agreed: &ClusterState, topology: &Topology, layouts: &Layouts) -> Sums {
         servers: topology.alive().count(),
         volumes: layouts.volumes.len(),
         left: layouts.capacity,
+        usable_bytes: Capacity::usable_bytes(topology, state.default_replication),
         live_needles: sum(|report| report.live_needles),
         live_bytes: sum(|report| report.live_bytes),
         garbage_bytes: sum(|report| report.garbage_bytes),
