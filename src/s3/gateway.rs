@@ -1,12 +1,17 @@
 //! The S3 gateway: in `dulse server`, where it calls the master and the volume server of its own process, and
 //! as `dulse s3`.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use clap::Args;
 use dulse_client::Client;
 use dulse_master::Master;
-use dulse_s3::{Gateway, GatewayConfig, Keys, S3Port};
+use dulse_s3::{AccessLog, Gateway, GatewayConfig, Keys, PortConfig, S3Port, check_bucket_name};
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -28,6 +33,9 @@ use crate::{
     role::{ReadyText, Running, from_args, run, url},
 };
 
+/// Between attempts to create a bucket while there is no leader.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
 /// Where S3 is answered, and to whom.
 #[derive(Debug, Args)]
 pub(crate) struct S3Args {
@@ -36,6 +44,21 @@ pub(crate) struct S3Args {
     s3_port: u16,
     #[command(flatten)]
     root_key: RootKeyArgs,
+    /// Comma-separated buckets to create at start, unless they exist.
+    #[arg(long, value_name = "BUCKET", env = "DULSE_S3_BUCKETS", value_delimiter = ',')]
+    s3_buckets: Vec<String>,
+    /// Comma-separated domains for virtual-hosted requests to BUCKET.DOMAIN; '' allows path style only.
+    #[arg(
+        long,
+        value_name = "DOMAIN",
+        env = "DULSE_S3_DOMAIN",
+        value_delimiter = ',',
+        default_value = "localhost"
+    )]
+    s3_domain: Vec<String>,
+    /// Append a JSON line for each S3 request to this file; - is standard output.
+    #[arg(long, value_name = "PATH", env = "DULSE_S3_ACCESS_LOG")]
+    s3_access_log: Option<PathBuf>,
     /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
@@ -45,17 +68,49 @@ pub(crate) struct S3Args {
 pub(crate) struct S3Settings {
     port: u16,
     keys: Option<Keys>,
+    buckets: Vec<String>,
+    config: PortConfig,
     gc_grace: Duration,
 }
 
 impl S3Args {
     pub(crate) fn read(&self) -> Result<S3Settings, Exit> {
-        Ok(S3Settings {
-            port: self.s3_port,
-            keys: self.root_key.read()?,
-            gc_grace: self.s3_gc_grace,
-        })
+        let keys = self.root_key.read()?;
+        let buckets = read_list("--s3-buckets", &self.s3_buckets, |name| {
+            check_bucket_name(name).map(|()| name.to_owned())
+        })?;
+        let mut config = PortConfig::default();
+        config.domains = read_list("--s3-domain", &self.s3_domain, domain)?;
+        if let Some(path) = &self.s3_access_log {
+            let unusable = |error| {
+                Exit::Usage(format!("cannot open --s3-access-log {}: {error}", path.display()))
+            };
+            config.access_log = Some(AccessLog::open(path).map_err(unusable)?);
+        }
+        Ok(S3Settings { port: self.s3_port, keys, buckets, config, gc_grace: self.s3_gc_grace })
     }
+}
+
+/// Spaces and empty entries mean nothing.
+fn read_list(
+    flag: &str,
+    entries: &[String],
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<Vec<String>, Exit> {
+    let names = entries.iter().flat_map(|entry| entry.split_whitespace());
+    names.map(|name| read(name).map_err(|error| Exit::Usage(format!("{flag}: {error}")))).collect()
+}
+
+/// Also as DNS records and certificates write it: `*.example.com.`
+fn domain(text: &str) -> Result<String, String> {
+    let name = text.trim_start_matches("*.").trim_matches('.').to_ascii_lowercase();
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+    };
+    if name.split('.').all(is_label) && name.parse::<IpAddr>().is_err() {
+        return Ok(name);
+    }
+    Err(format!("invalid domain {text:?}: expected a host name without scheme or port"))
 }
 
 fn parse_grace(text: &str) -> Result<Duration, String> {
@@ -148,9 +203,29 @@ async fn serve(
     config.gc_grace = settings.gc_grace;
     let gateway = Gateway::open(config);
     gateway.spawn_workers(metrics, tasks);
+    // Before the port answers, so that a passing health check implies the buckets.
+    for name in &settings.buckets {
+        create_bucket(&gateway, name).await?;
+    }
     let (address, requests) = (port.address, RequestMetrics::register(metrics, "s3"));
+    let mut config = settings.config;
+    config.is_tls = at.tls.is_some();
+    config.metrics = metrics.clone();
     // A server has them on ports that fewer people reach.
-    let shown = (!is_server).then(|| metrics.clone());
-    port.serve(S3Port::new(gateway, shown), requests, Clock::default(), tasks);
+    config.serves_metrics = !is_server;
+    port.serve(S3Port::with_config(gateway, config), requests, Clock::default(), tasks);
     Ok(address)
+}
+
+async fn create_bucket(gateway: &Gateway, name: &str) -> Result<(), Exit> {
+    while let Err(problem) = gateway.ensure_bucket(name).await {
+        let text = format!("cannot create bucket {name}: {problem}");
+        // A conflict is another gateway that starts with the same list.
+        if !matches!(problem.code.status(), 409 | 500..) {
+            return Err(Exit::Failed(text));
+        }
+        tracing::warn!("{text}; retrying");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    Ok(())
 }

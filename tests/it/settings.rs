@@ -4,5 +4,6 @@ mod capacity;
 mod gateway;
 mod paths;
 mod root_key;
+mod s3_flags;
 mod text_files;
 mod values;
