@@ -89,7 +89,7 @@ impl TokenArgs {
             (key(&self.jwt_signing_key_file)?, key(&self.jwt_read_signing_key_file)?);
         if write.is_some() && write == read {
             return Err(Exit::Usage(
-                "the JWT read and write key files contain the same key, so a read token could \
+                "the JWT read and write key files have the same key, so a read token could \
                  delete files: use different keys"
                     .to_owned(),
             ));

@@ -87,7 +87,7 @@ fn settings_that_cannot_work_are_refused_at_once() {
         ),
         (vec!["volume", "--min-free-space=101%"], vec!["--min-free-space", "101%", "auto"]),
         (vec!["volume", "--max-volumes=0"], vec!["--max-volumes", "auto"]),
-        (vec!["volume", "-dir=a,b", "-disk=hdd,ssd"], vec!["-disk", "--dir DIR:KIND"]),
+        (vec!["volume", "-dir=a,b", "-disk=hdd,ssd"], vec!["-disk", "--dir DIR:DISKTYPE"]),
     ] {
         let (code, message) = refusal(&args);
         assert_eq!(code, Some(2), "{args:?}: {message}");

@@ -88,6 +88,6 @@ async fn a_volume_that_is_not_served_yet_is_listed_with_how_it_stands() {
     let ids: Vec<_> = listed.iter().map(|volume| volume["id"].as_u64().unwrap()).collect();
     assert_eq!(ids, foreign.iter().map(|id| u64::from(id.as_u32())).collect::<Vec<_>>());
     assert_eq!(listed[0]["state"], "its id is taken");
-    assert_eq!(listed[1]["state"], "no master has admitted it yet");
+    assert_eq!(listed[1]["state"], "waiting for a master to admit it");
     assert!(server.get("/").await.text().contains("its id is taken"));
 }

@@ -80,7 +80,7 @@ async fn ranges_of_a_small_needle() {
     assert_eq!(answer.header("content-range"), "bytes */10");
     assert_eq!(answer.code(), "range_not_satisfiable");
 
-    for ignored in ["bytes=0-1,-2", "bytes=x", "lines=1-2"] {
+    for ignored in ["bytes=0-8,-9", "bytes=x", "lines=1-2"] {
         let answer = server.read_with(FID, "range", ignored).await;
         assert_eq!((answer.status, answer.text()), (StatusCode::OK, "0123456789"), "{ignored}");
     }
@@ -268,7 +268,7 @@ async fn a_list_that_lies_does_no_harm() {
         assert!(fails_to_read(&server).await, "{size}");
     }
     let gap = store(other, 1000, 1).await;
-    assert!(server.get(FID).await.text().contains("do not follow"));
+    assert!(server.get(FID).await.text().contains("not contiguous"));
     assert_eq!(server.get(&format!("{FID}?cm=false")).await.text(), gap);
     store(FID, 1000, 0).await;
     assert!(fails_to_read(&server).await, "it lists itself");
