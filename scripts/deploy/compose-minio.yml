@@ -1,0 +1,19 @@
+# A MinIO service with only `image` and `command` changed. Build the image as Containerfile describes, then:
+#
+#   MINIO_ROOT_PASSWORD=... docker compose --file scripts/deploy/compose-minio.yml up --detach
+#
+# MinIO's data files are not imported: copy existing objects with an S3 client.
+services:
+  minio:
+    image: localhost/dulse:minio
+    command: server --s3-buckets uploads,backups
+    environment:
+      MINIO_ROOT_USER: admin
+      MINIO_ROOT_PASSWORD: ${MINIO_ROOT_PASSWORD:?}
+    ports: ["127.0.0.1:9000:9000"]
+    volumes: [data:/data]
+    healthcheck:
+      test: [CMD, curl, -f, "http://localhost:9000/minio/health/live"]
+      interval: 5s
+
+volumes: {data: }
