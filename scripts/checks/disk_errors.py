@@ -130,7 +130,7 @@ class Round:
             return
         if set(failed) != {hit}:
             self.tally.find(f"the sync of volume {hit} failed, these stopped: {failed}")
-        elif not failed[hit].get("Reason", "").startswith("a sync of the volume file failed on "):
+        elif not failed[hit].get("Reason", "").startswith("syncing the volume file failed on "):
             self.tally.find(f"/status does not say why: {failed[hit]}")
         if not self.tally["write_unknown"]:
             self.tally.find("no client was answered write_unknown")

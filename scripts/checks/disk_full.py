@@ -119,7 +119,7 @@ class Run:
         words = [os.environ["DULSE"], "volume", "vacuum", f"--master={self.server.master}", "--garbage-threshold=0"]
         done = subprocess.run(words, capture_output=True, text=True, timeout=300, check=False)
         say(f"vacuum: {done.returncode} {done.stdout.strip()} {done.stderr.strip()}")
-        if done.returncode != 0 and "room" not in done.stdout + done.stderr:
+        if done.returncode != 0 and "space" not in done.stdout + done.stderr:
             self.tally.find(f"a vacuum failed for another reason than room: {done.stdout}{done.stderr}")
         self.tally.count("vacuums" if done.returncode == 0 else "vacuums without room")
 

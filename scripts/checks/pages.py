@@ -83,7 +83,7 @@ def a_night(pages, directory):
         cluster.volume_servers[0].kill9()
         _, seconds = browser.wait("it says that it is at risk", f"{VERDICT} !== 'healthy'")
         say(f"{seconds:.1f} s after a server died the page says so (at most {AT_RISK_S})")
-        browser.wait("it says why", "return document.querySelector('#health').textContent.includes('is not heard')")
+        browser.wait("it says why", "return document.querySelector('#health').textContent.includes('is unreachable')")
         if seconds > AT_RISK_S:
             raise ScriptError("that is late")
         _, seconds = browser.wait("copies are made", "return +document.querySelector('#numbers div:nth-child(3) b').textContent > 0")

@@ -231,7 +231,7 @@ class Run:
             log.seek(self.log_seen)
             lines = log.readlines()
             self.log_seen = log.tell()
-        tally.count("torn tails", sum("cutting a torn tail" in line for line in lines))
+        tally.count("torn tails", sum("a torn tail" in line for line in lines))
         tally.count("indexes made anew", sum("does not match the checkpoint" in line for line in lines))
         tally.count("errors without power", sum(" ERROR " in line for line in lines))
 

@@ -13,10 +13,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Nothing new can be stored
+          summary: The cluster cannot accept writes
           description: >-
-            No master leads, no volume server is connected, or all of them are full. `dulse status` says which.
-            Start masters until more than half of them run, start the volume servers, or add one.
+            There is no leader, no volume server is connected, or all are full. Run `dulse status` for the cause.
+            Start a majority of the masters, start the volume servers, or add one.
 
       - alert: DulseVolumesUnavailable
         expr: >-
@@ -27,8 +27,8 @@ groups:
         annotations:
           summary: Files cannot be read ({{ $labels.code }})
           description: >-
-            No server that runs has a copy of some volumes. `dulse status` names them. Start the volume servers
-            that are gone, with the disks that they had. `dulse export` reads what is lost for good from a backup.
+            Some volumes have no reachable replica; `dulse status` lists them. Restart the unreachable volume servers
+            with their original disks. Restore permanently lost volumes from a backup with `dulse volume restore`.
 
       - alert: DulseDataDamaged
         expr: >-
@@ -37,10 +37,10 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: A disk fails, or gave back other bytes than were written ({{ $labels.code }})
+          summary: Disk failure or data corruption ({{ $labels.code }})
           description: >-
-            `dulse status` names volume and server. Replace a disk that fails. Needles that `dulse volume scrub`
-            names are uploaded again or deleted; of copies that differ `dulse volume repair ID` shows in what.
+            `dulse status` shows the volume and server. Replace a failing disk. Upload again or delete the needles
+            that `dulse volume scrub` lists. Compare inconsistent replicas with `dulse volume repair ID`.
 
       - alert: DulseRequestsFail
         # `for` is longer than the window, so that one failure in a quiet night wakes nobody.
@@ -54,8 +54,8 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.listener }} ports fail"
           description: >-
-            `dulse status` mostly says why; otherwise the logs of the servers do, which have each answer of 500 and
-            above with its reason. 503 and 507 mean that clients have to try again, 500 that bytes do not verify.
+            Run `dulse status`, then check the server logs, which record the cause of each 5xx response.
+            Clients should retry after 503 and 507; 500 indicates corrupt data or an internal error.
 
       - alert: DulseMasterGone
         expr: max by (code) (dulse_health_findings{code=~"MASTER_GONE|MASTER_BEHIND"} and on (instance) (dulse_raft_is_leader == 1)) > 0
@@ -63,10 +63,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A master is gone or lags behind ({{ $labels.code }})
+          summary: A master is unreachable or lagging ({{ $labels.code }})
           description: >-
-            With another one lost nothing may be stored any more, so stop none. `dulse status` names it: start it
-            again, or start a new one, `dulse cluster masters add` it, and `remove` this one.
+            Do not stop another master: the cluster may lose quorum. Restart the master that `dulse status` lists,
+            or replace it with `dulse cluster masters add` and `dulse cluster masters remove`.
 
       - alert: DulseVolumeServerGone
         expr: max by (code) (dulse_health_findings{code="SERVER_GONE"} and on (instance) (dulse_raft_is_leader == 1)) > 0
@@ -74,10 +74,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A volume server is gone
+          summary: A volume server is unreachable
           description: >-
-            `dulse status` names it. Start it again, or `dulse cluster forget HOST:PORT` if it never comes back.
-            Others get copies of what it had, if there are more copies.
+            Restart the server that `dulse status` lists, or run `dulse cluster forget HOST:PORT` if it is
+            permanently lost. Volumes that have another replica are re-replicated automatically.
 
       - alert: DulseCopiesMissing
         # Copies of a lost server are made by themselves, which takes a while.
@@ -86,10 +86,10 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Volumes have lacked a copy for long
+          summary: Volumes remain under-replicated
           description: >-
-            `dulse status` says how many copies are being made, and how far they are. If none are, no other volume
-            server has room: start the one that is gone, or add one.
+            `dulse status` shows the progress of re-replication. If none is in progress, no other volume
+            server has capacity: restart the unreachable server, or add one.
 
       - alert: DulseDiskLow
         # Volumes stop to take files at the mark itself.
@@ -98,7 +98,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value | humanize1024 }}B are free in {{ $labels.dir }} of {{ $labels.instance }}"
+          summary: "Only {{ $value | humanize1024 }}B free in {{ $labels.dir }} on {{ $labels.instance }}"
           description: >-
-            Below `--min-free-space`, half of where this begins, it takes no new files. Add a volume server and run
+            Free space is under twice `--min-free-space`, the level at which new files stop. Add a volume server and run
             `dulse cluster balance`, or delete files and run `dulse volume vacuum`.
