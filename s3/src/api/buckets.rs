@@ -113,7 +113,12 @@ pub(super) async fn put_versioning(cx: &Context, input: PutBucketVersioningInput
     let versioning = match status.as_ref().map(BucketVersioningStatus::as_str) {
         Some(BucketVersioningStatus::ENABLED) => Versioning::Enabled,
         Some(BucketVersioningStatus::SUSPENDED) => Versioning::Suspended,
-        _ => return Err(s3_error!(MalformedXML, "Status must be Enabled or Suspended")),
+        _ => {
+            return Err(s3_error!(
+                MalformedXML,
+                "the versioning Status must be Enabled or Suspended"
+            ));
+        }
     };
     Ok(buckets::set_versioning(cx.store(), &input.bucket, versioning).await?)
 }

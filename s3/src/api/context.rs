@@ -48,9 +48,8 @@ impl Context {
     }
 
     pub(super) fn take_payload(&self) -> Result<Payload> {
-        self.payload
-            .lock()
-            .take()
-            .ok_or_else(|| Error::internal("the upload's body was already consumed"))
+        self.payload.lock().take().ok_or_else(|| {
+            Error::internal("internal error: the upload's body was already consumed")
+        })
     }
 }

@@ -101,7 +101,10 @@ pub(super) fn add_expiration(
 
 fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
     if ![ExpirationStatus::ENABLED, ExpirationStatus::DISABLED].contains(&rule.status.as_str()) {
-        return Err(s3_error!(MalformedXML, "Status must be Enabled or Disabled"));
+        return Err(s3_error!(
+            MalformedXML,
+            "a lifecycle rule's Status must be Enabled or Disabled"
+        ));
     }
     if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
         return Err(s3_error!(
@@ -132,7 +135,9 @@ fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
         Some((None, Some(date))) => {
             match time::OffsetDateTime::from(date).unix_timestamp() % 86_400 {
                 0 => Ok(()),
-                _ => Err(s3_error!(InvalidArgument, "Date must be midnight UTC")),
+                _ => {
+                    Err(s3_error!(InvalidArgument, "a lifecycle rule's Date must be midnight UTC"))
+                }
             }
         }
         Some((None, None)) | None => Ok(()),

@@ -161,7 +161,7 @@ pub(super) async fn complete(
         },
     };
     if completion.parts.is_empty() {
-        return Err(s3_error!(MalformedXML, "at least one part is required"));
+        return Err(s3_error!(MalformedXML, "CompleteMultipartUpload requires at least one part"));
     }
     let bucket = buckets::find(cx.store(), &input.bucket).await?;
     let object = completion::complete(&cx.gateway.storage, &completion).await?;

@@ -34,7 +34,10 @@ macro_rules! operations {
 fn context_of(extensions: &http::Extensions) -> S3Result<&Context> {
     let context = extensions.get::<Arc<Context>>().map(Arc::as_ref);
     context.ok_or_else(|| {
-        s3_error!(InternalError, "the request reached its handler without authorization")
+        s3_error!(
+            InternalError,
+            "internal error: the request reached its handler without authorization"
+        )
     })
 }
 

@@ -36,9 +36,11 @@ pub(super) async fn respond(
     let has_query = head.uri.query().is_some();
     match path {
         "/healthz" | "/readyz" | "/metrics" if has_query => None,
-        "/minio/health/cluster" if head.query.get("maintenance") == Some("true") => Some(
-            not_implemented("the maintenance check is not implemented: use `dulse wait --healthy`"),
-        ),
+        "/minio/health/cluster" if head.query.get("maintenance") == Some("true") => {
+            Some(not_implemented(
+                "the maintenance check is not implemented: use `dulse cluster wait --healthy`",
+            ))
+        }
         "/healthz" | "/minio/health/live" => Some(StatusCode::OK.into_response()),
         "/readyz"
         | "/minio/health/ready"

@@ -113,7 +113,11 @@ impl NeedleStore for HttpNeedles {
         if response.status() != range.map_or(StatusCode::OK, |_| StatusCode::PARTIAL_CONTENT) {
             return Err(Error::internal(format!("a needle read returned {}", response.status())));
         }
-        let missing = || Error::Corrupt("a needle of the object has no S3 record".to_owned());
+        let missing = || {
+            Error::Corrupt(
+                "a needle of the object has no S3 record: run `dulse s3 check`".to_owned(),
+            )
+        };
         Ok((record_of(&response).ok_or_else(missing)?, response.into_body()))
     }
 
@@ -144,7 +148,12 @@ fn record_of(response: &Response) -> Option<Record> {
 async fn send(server: &dyn HttpTransport, request: Builder) -> Result<Response, Problem> {
     let request = request.body(Body::empty()).map_err(Error::internal)?;
     let response = tokio::time::timeout(RESPONSE_TIMEOUT, server.ask(request)).await;
-    let timed_out = |_| Problem::new(Code::VolumeUnavailable, "a server did not respond in time");
+    let timed_out = |_| {
+        Problem::new(
+            Code::VolumeUnavailable,
+            "a request to a master or volume server timed out: try again",
+        )
+    };
     successful(response.map_err(timed_out)?).await
 }
 
@@ -160,12 +169,13 @@ async fn successful(response: Response) -> Result<Response, Problem> {
     Err(match json::<ProblemBody>(response).await {
         Ok(body) => Problem::new(body.code, body.error),
         Err(_) if status == StatusCode::NOT_FOUND => {
-            Problem::new(Code::NotFound, "a needle of the object is missing")
+            Problem::new(Code::NotFound, "a needle of the object is missing: run `dulse s3 check`")
         }
         // The response to a HEAD has no body that could say more.
-        Err(_) if status == StatusCode::INTERNAL_SERVER_ERROR => {
-            Problem::new(Code::Corrupt, "a volume server cannot read a needle")
-        }
+        Err(_) if status == StatusCode::INTERNAL_SERVER_ERROR => Problem::new(
+            Code::Corrupt,
+            "a volume server cannot read a needle of the object: see its log",
+        ),
         Err(_) => {
             Problem::new(Code::VolumeUnavailable, format!("a volume server returned {status}"))
         }

@@ -100,7 +100,9 @@ pub(crate) async fn locate_part(
     };
     let mut parts = uploads::parts(&storage.store, &upload.id).await?;
     if parts.len() != upload.count as usize {
-        return Err(Error::Corrupt("the catalog lacks a part of the object".to_owned()));
+        return Err(Error::Corrupt(
+            "the catalog lacks a part of the object: run `dulse s3 check`".to_owned(),
+        ));
     }
     let start = parts.range(..number).map(|(_, part)| part.size).sum();
     let part = parts.remove(&number).ok_or(Error::InvalidPart)?;
