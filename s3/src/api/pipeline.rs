@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::response::Response;
+use dulse_shared::net::tasks::Tasks;
 use s3s::{S3Result, s3_error};
 
 use super::{
@@ -35,15 +36,16 @@ const XML_BUDGET_BYTES: usize = 32 << 20;
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
     is_tls: bool,
+    tasks: Tasks,
     dispatcher: Dispatcher,
     forms: Budget,
     documents: Budget,
 }
 
 impl Pipeline {
-    pub(super) fn new(gateway: Gateway, is_tls: bool) -> Self {
+    pub(super) fn new(gateway: Gateway, is_tls: bool, tasks: Tasks) -> Self {
         let (forms, documents) = (Budget::new(FORM_BUDGET_BYTES), Budget::new(XML_BUDGET_BYTES));
-        Self { dispatcher: Dispatcher::new(), gateway, is_tls, forms, documents }
+        Self { dispatcher: Dispatcher::new(), gateway, is_tls, tasks, forms, documents }
     }
 
     pub(super) async fn serve(
@@ -148,11 +150,9 @@ impl Pipeline {
                     ));
                 }
                 let (dispatcher, additions) = (self.dispatcher.clone(), context.additions.clone());
-                keep_alive::respond(
-                    Box::pin(async move { dispatcher.call(context).await }),
-                    &additions,
-                )
-                .await
+                let silence = keep_alive::silence_for(head);
+                let work = Box::pin(async move { dispatcher.call(context).await });
+                keep_alive::respond(work, silence, &additions, &self.tasks).await
             }
         }
     }

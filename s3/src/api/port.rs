@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{extract::Request, response::Response};
-use dulse_shared::net::{metrics::Metrics, server::Answer};
+use dulse_shared::net::{metrics::Metrics, server::Answer, tasks::Tasks};
 use http::{HeaderValue, Method, header};
 use s3s::{S3Error, S3Result, s3_error};
 
@@ -33,6 +33,8 @@ pub struct PortConfig {
     pub metrics: Metrics,
     /// Whether the port itself serves them, at `/metrics`.
     pub serves_metrics: bool,
+    /// Runs the copies that outlive their connections.
+    pub tasks: Tasks,
 }
 
 impl Default for PortConfig {
@@ -43,6 +45,7 @@ impl Default for PortConfig {
             is_tls: false,
             metrics: Metrics::default(),
             serves_metrics: false,
+            tasks: Tasks::new(),
         }
     }
 }
@@ -64,10 +67,10 @@ impl S3Port {
 
     /// A port with these settings.
     pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
-        let PortConfig { domains, access_log, is_tls, metrics, serves_metrics } = config;
+        let PortConfig { domains, access_log, is_tls, metrics, serves_metrics, tasks } = config;
         Self {
             observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
-            pipeline: Pipeline::new(gateway, is_tls),
+            pipeline: Pipeline::new(gateway, is_tls, tasks),
             domains,
             served_metrics: serves_metrics.then_some(metrics),
         }

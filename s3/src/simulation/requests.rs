@@ -31,7 +31,7 @@ use crate::{
         lifecycle,
         object_lock::{self, Governance},
         objects,
-        rows::{Checksums, ObjectMetadata, Retention, Tags, Upload, Versioning},
+        rows::{ObjectMetadata, Retention, Tags, Upload, Versioning},
         store::Store,
         uploads,
     },

@@ -1,12 +1,17 @@
 //! A copy that outlasts a client's read timeout.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 
 use super::store::Store;
-use crate::{harness::Server, http::runtime};
+use crate::{
+    harness::{Server, eventually},
+    http::{client, runtime},
+};
 
 #[test]
-fn a_stalled_copy_responds_at_once_with_its_version_id() {
+fn a_stalled_copy_responds_early_and_finishes_even_if_its_client_leaves() {
     let server = Server::builder().flag("--default-replication=001").start();
     let replica = server.volume_server().start();
     let store = Store { caller: crate::s3_client::Caller::of(&server), server };
@@ -16,12 +21,20 @@ fn a_stalled_copy_responds_at_once_with_its_version_id() {
     let request = store.presign("PUT /bucket/b", &[("x-amz-copy-source", "bucket/a")]);
     let url = request.replace("PUT ", &store.server.s3_url());
 
-    // The copy cannot finish until the response has begun.
-    replica.signal(Signal::STOP);
-    let response =
-        runtime().block_on(async { crate::http::client().put(url).send().await }).unwrap();
-    replica.signal(Signal::CONT);
-    let id = response.headers()["x-amz-version-id"].clone();
-    assert!(runtime().block_on(response.text()).unwrap().ends_with("</CopyObjectResult>"));
-    assert_eq!(store.ok("HEAD /bucket/b", &[], "").headers["x-amz-version-id"], id);
+    for reads_result in [true, false] {
+        // The copy cannot finish until the response has begun.
+        replica.signal(Signal::STOP);
+        let request = client().put(&url).header("amz-sdk-invocation-id", "1");
+        let response = runtime().block_on(async { request.send().await }).unwrap();
+        let id = response.headers()["x-amz-version-id"].clone();
+        let response = reads_result.then_some(response);
+        store.ok("HEAD /bucket", &[], "");
+        replica.signal(Signal::CONT);
+        if let Some(response) = response {
+            assert!(runtime().block_on(response.text()).unwrap().ends_with("</CopyObjectResult>"));
+        }
+        eventually("the copy", Duration::from_secs(20), || {
+            (store.ok("HEAD /bucket/b", &[], "").headers["x-amz-version-id"] == id).then_some(())
+        });
+    }
 }

@@ -1,7 +1,8 @@
 //! Keeps the connection of a long copy alive: the headers are sent early, then spaces until the result.
 //!
-//! A later failure closes the connection. AWS sends an error document under status 200 instead, which some
-//! clients take for success, and then delete the source.
+//! Some clients take status 200 for success, hang up, and delete the source. So the copy then finishes
+//! whatever the client does, and only clients known to read the result get the status soon. A later failure
+//! closes the connection, because an error document under status 200 is mistaken for success too.
 
 use std::{io, time::Duration};
 
@@ -10,41 +11,63 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
+use dulse_shared::net::tasks::Tasks;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use http::{HeaderValue, header};
 use s3s::S3Result;
-use tokio::time::timeout;
+use tokio::{sync::oneshot, time::timeout};
 
 use super::additions::{Additions, XML_DECLARATION};
+use crate::api::request::head::Head;
 
 const INTERVAL: Duration = Duration::from_millis(500);
+/// Below the usual read timeouts of clients and proxies.
+const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 
-type Work = BoxFuture<'static, S3Result<Response>>;
+type Outcome = oneshot::Receiver<S3Result<Response>>;
 
-pub(crate) async fn respond(mut work: Work, additions: &Additions) -> S3Result<Response> {
+/// How long a request waits for its real status. Current AWS SDKs send this header, and read the result.
+pub(crate) fn silence_for(head: &Head) -> Duration {
+    if head.headers.contains_key("amz-sdk-invocation-id") { INTERVAL } else { LONGEST_SILENCE }
+}
+
+pub(crate) async fn respond(
+    mut work: BoxFuture<'static, S3Result<Response>>,
+    mut silence: Duration,
+    additions: &Additions,
+    tasks: &Tasks,
+) -> S3Result<Response> {
     let mut headers = loop {
-        if let Ok(result) = timeout(INTERVAL, &mut work).await {
+        if let Ok(result) = timeout(silence, &mut work).await {
             return result;
         }
         if let Some(headers) = additions.send_headers() {
             break headers;
         }
+        silence = INTERVAL;
     };
+    let (finish, outcome) = oneshot::channel();
+    tasks.spawn_contained(async move {
+        if let Err(Err(error)) = finish.send(work.await) {
+            tracing::error!("an S3 copy failed after its client had left with status 200: {error}");
+        }
+    });
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     // Otherwise nginx holds the spaces back.
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     let start = stream::iter([Ok(Bytes::from(XML_DECLARATION))]);
     let mut response =
-        Response::new(Body::from_stream(start.chain(stream::try_unfold(Some(work), next))));
+        Response::new(Body::from_stream(start.chain(stream::try_unfold(Some(outcome), next))));
     *response.headers_mut() = headers;
     Ok(response)
 }
 
-async fn next(work: Option<Work>) -> io::Result<Option<(Bytes, Option<Work>)>> {
-    let Some(mut work) = work else { return Ok(None) };
-    let Ok(result) = timeout(INTERVAL, &mut work).await else {
-        return Ok(Some((Bytes::from(" "), Some(work))));
+async fn next(outcome: Option<Outcome>) -> io::Result<Option<(Bytes, Option<Outcome>)>> {
+    let Some(mut outcome) = outcome else { return Ok(None) };
+    let Ok(result) = timeout(INTERVAL, &mut outcome).await else {
+        return Ok(Some((Bytes::from(" "), Some(outcome))));
     };
+    let result = result.map_err(|_| io::Error::other("the copy was interrupted"))?;
     let response = result.map_err(|error| io::Error::other(error.message().unwrap_or_default()))?;
     let xml = to_bytes(response.into_body(), usize::MAX).await.map_err(io::Error::other)?;
     Ok(Some((xml.slice_ref(xml.strip_prefix(XML_DECLARATION.as_bytes()).unwrap_or(&xml)), None)))
@@ -52,8 +75,6 @@ async fn next(work: Option<Work>) -> io::Result<Option<(Bytes, Option<Work>)>> {
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::oneshot;
-
     use super::*;
 
     #[tokio::test]
@@ -61,8 +82,14 @@ mod tests {
         for succeeds in [true, false] {
             let ((finish, finished), additions) = (oneshot::channel(), Additions::default());
             additions.accept(Some("promised")).unwrap();
-            let response =
-                respond(Box::pin(async { finished.await.unwrap() }), &additions).await.unwrap();
+            let response = respond(
+                Box::pin(async { finished.await.unwrap() }),
+                INTERVAL,
+                &additions,
+                &Tasks::new(),
+            )
+            .await
+            .unwrap();
             assert_eq!(response.headers()["x-amz-version-id"], "promised");
             assert!(
                 additions.accept(Some("other")).is_err()
