@@ -17,7 +17,7 @@ use crate::{
         storage::{Sizes, Storage},
     },
     error::Error,
-    metadata::{access_keys::Keys, buckets, rows::Bucket, store::Store},
+    metadata::{access_keys::Keys, buckets, lifecycle::RuleCache, rows::Bucket, store::Store},
     workers::scheduler,
 };
 
@@ -74,6 +74,7 @@ impl GatewayConfig {
 pub struct Gateway {
     pub(crate) storage: Arc<Storage>,
     pub(crate) identities: Arc<Identities>,
+    pub(crate) lifecycle_rules: Arc<RuleCache>,
     has_unique_name: bool,
 }
 
@@ -94,6 +95,7 @@ impl Gateway {
         Self {
             storage: Arc::new(Storage::new(store, needles, name, Sizes::STANDARD)),
             identities: Arc::new(Identities::new(config.keys)),
+            lifecycle_rules: Arc::default(),
             has_unique_name: config.has_unique_name,
         }
     }

@@ -84,12 +84,12 @@ pub(super) async fn get(
 /// Sets `x-amz-expiration` for a current version.
 pub(super) fn add_expiration(
     additions: &Additions,
+    rules: &lifecycle::RuleCache,
     bucket: &Bucket,
     key: &str,
     object: &Object,
 ) -> Result<()> {
-    // Unreadable rules expire nothing, and the lifecycle worker reports them.
-    let rules = lifecycle::rules(bucket).unwrap_or_default();
+    let rules = rules.of(bucket).unwrap_or_default();
     let matching = rules.iter().filter(|rule| rule.matches(key, object));
     let first = matching.filter_map(|rule| Some((rule.expiration_ms(object)?, &rule.id))).min();
     let value = first.and_then(|(at_ms, id)| {

@@ -165,7 +165,7 @@ pub(super) async fn complete(
     }
     let bucket = buckets::find(cx.store(), &input.bucket).await?;
     let object = completion::complete(&cx.gateway.storage, &completion).await?;
-    add_expiration(&cx.additions, &bucket, &input.key, &object)?;
+    add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, &bucket, &input.key, &object)?;
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),

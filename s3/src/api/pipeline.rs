@@ -31,7 +31,7 @@ use crate::{auth::principals::Principal, gateway::Gateway};
 
 const FORM_BUDGET_BYTES: usize = 512 << 20;
 /// A parsed document takes several times the size of its text.
-const XML_BUDGET_BYTES: usize = 32 << 20;
+const XML_BUDGET_BYTES: usize = 64 << 20;
 
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
@@ -81,7 +81,10 @@ impl Pipeline {
         let context = self.admit(put, operation, principal, entry).await?;
 
         let (min_bytes, max_bytes) = sizes.into_inner();
-        let _reserved = self.forms.reserve(body.length.unwrap_or(max_bytes).min(max_bytes)).await?;
+        let _reserved = self
+            .forms
+            .reserve(&context.principal, body.length.unwrap_or(max_bytes).min(max_bytes))
+            .await?;
         let file = in_time(form.read_file(body, max_bytes)).await?;
         if (file.len() as u64) < min_bytes {
             return Err(s3_error!(
@@ -137,7 +140,7 @@ impl Pipeline {
             }
             BodyKind::Xml | BodyKind::XmlTree => {
                 let size = xml_body::expected_size(&content)?;
-                let _reserved = self.documents.reserve(size).await?;
+                let _reserved = self.documents.reserve(&context.principal, size).await?;
                 context.document = in_time(xml_body::read(content, size)).await?;
                 self.dispatcher.call(context).await
             }

@@ -94,8 +94,9 @@ pub(super) async fn copy_object(
 /// Also sets the response's version id and expiration.
 async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
     let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
+    let rules = cx.gateway.lifecycle_rules.clone();
     payload.on_version = Some(Box::new(move |bucket, version| {
-        add_expiration(&additions, bucket, &key, version)?;
+        add_expiration(&additions, &rules, bucket, &key, version)?;
         additions.accept(version.version_id().as_deref())
     }));
     Ok(write::put_object(

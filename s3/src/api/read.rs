@@ -82,7 +82,7 @@ async fn prepare(cx: &Context, part: Option<i32>) -> S3Result<(Object, Selection
     add_headers(cx, &object)?;
     conditions::check_read(&cx.head, &object)?;
     if cx.version_id().is_none() {
-        add_expiration(&cx.additions, &bucket, &cx.head.key, &object)?;
+        add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, &bucket, &cx.head.key, &object)?;
     }
     let selection = select(cx, &object, part).await?;
     Ok((object, selection))

@@ -75,7 +75,7 @@ pub(super) fn document<T: SerializeContent>(cx: &Context, parsed: Option<T>) -> 
     let (sent, document) =
         cx.document.as_ref().zip(parsed).ok_or_else(|| malformed("it is empty"))?;
     let kept = Element::parse(to_xml(&sent.name, &document)?.as_bytes()).map_err(malformed)?;
-    match paths_with_text(sent).difference(&paths_with_text(&kept)).next() {
+    match first_lost(sent, "", &paths_with_text(&kept)) {
         Some(path) => Err(malformed(format!("unexpected content in {path}"))),
         None => Ok(document),
     }
@@ -95,6 +95,16 @@ pub(super) fn to_xml(root: &str, content: &impl SerializeContent) -> S3Result<St
     written.map_err(|error| s3_error!(InternalError, "cannot serialize {root}: {error}"))?;
     String::from_utf8(xml)
         .map_err(|error| s3_error!(InternalError, "cannot serialize {root}: {error}"))
+}
+
+/// The first path with text that is not among `kept`.
+fn first_lost(element: &Element, parent: &str, kept: &BTreeSet<String>) -> Option<String> {
+    let path = format!("{parent}{}", element.name);
+    if !element.text.trim().is_empty() && !kept.contains(&path) {
+        return Some(path);
+    }
+    let parent = path + "/";
+    element.children.iter().find_map(|child| first_lost(child, &parent, kept))
 }
 
 fn paths_with_text(element: &Element) -> BTreeSet<String> {

@@ -1,8 +1,11 @@
-//! Lifecycle rules: parsed from a bucket's stored configuration, and matched against versions. Pure.
+//! Lifecycle rules: parsed from a bucket's stored configuration, and matched against versions.
 //!
 //! Stored rules may predate today's validation. Every condition that a rule names must hold, and an action
 //! without a period does nothing.
 
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::{
@@ -38,6 +41,29 @@ pub(crate) fn rules(bucket: &Bucket) -> Result<Vec<Rule>> {
         root.children.iter().filter(is_enabled).map(Rule::parse).collect()
     });
     parsed.map_err(|cause| Error::Corrupt(format!("invalid lifecycle configuration: {cause}")))
+}
+
+/// Parsed rules by their XML, because every response about an object shows its expiration.
+#[derive(Default)]
+pub(crate) struct RuleCache(Mutex<HashMap<String, Arc<[Rule]>>>);
+
+impl RuleCache {
+    const CAPACITY: usize = 64;
+
+    /// Unreadable rules expire nothing, and the lifecycle worker reports them.
+    pub(crate) fn of(&self, bucket: &Bucket) -> Option<Arc<[Rule]>> {
+        let xml = bucket.settings.get(SETTING)?;
+        if let Some(cached) = self.0.lock().get(xml) {
+            return Some(cached.clone());
+        }
+        let parsed: Arc<[Rule]> = rules(bucket).ok()?.into();
+        let mut cache = self.0.lock();
+        if cache.len() == Self::CAPACITY {
+            cache.clear();
+        }
+        cache.insert(xml.clone(), parsed.clone());
+        Some(parsed)
+    }
 }
 
 impl Rule {

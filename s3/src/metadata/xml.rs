@@ -10,6 +10,7 @@ use quick_xml::{
 const MAX_DEPTH: usize = 16;
 /// Enough for 10,000 parts with all their checksums.
 const MAX_ELEMENTS: usize = 200_000;
+const MAX_NAME_BYTES: usize = 64;
 
 /// An element without its attributes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -36,6 +37,9 @@ impl Element {
                         ));
                     }
                     let name = utf8(start.name().as_ref())?.to_owned();
+                    if name.len() > MAX_NAME_BYTES {
+                        return Err(format!("an element name exceeds {MAX_NAME_BYTES} bytes"));
+                    }
                     ancestors
                         .push(std::mem::replace(&mut current, Self { name, ..Self::default() }));
                 }
@@ -126,7 +130,16 @@ mod tests {
     #[test]
     fn invalid_and_oversized_documents_are_refused() {
         let deep = "<A>".repeat(17) + &"</A>".repeat(17);
-        for document in ["", "<A>", "<A></B>", "<A/><A/>", "<A/>b", "<A>&x;</A>", &deep] {
+        for document in [
+            "",
+            "<A>",
+            "<A></B>",
+            "<A/><A/>",
+            "<A/>b",
+            "<A>&x;</A>",
+            &deep,
+            &format!("<{}/>", "A".repeat(65)),
+        ] {
             assert!(Element::parse(document.as_bytes()).is_err(), "{document}");
         }
     }

@@ -15,6 +15,8 @@ use tokio::{
     time::timeout,
 };
 
+use crate::auth::principals::Principal;
+
 /// Closing a connection with unread data resets it, and the client may then miss the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 const BUFFERING_TIMEOUT: Duration = Duration::from_secs(300);
@@ -74,19 +76,27 @@ impl RequestBody {
     }
 }
 
-/// Bounds the memory of all buffered bodies of one kind.
-pub(crate) struct Budget(Semaphore);
+/// Bounds the memory of all buffered bodies of one kind. Anonymous clients cannot use up the others' half.
+pub(crate) struct Budget {
+    signed: Semaphore,
+    anonymous: Semaphore,
+}
 
 impl Budget {
     pub(crate) fn new(bytes: usize) -> Self {
-        Self(Semaphore::new(bytes))
+        Self { signed: Semaphore::new(bytes / 2), anonymous: Semaphore::new(bytes / 2) }
     }
 
-    pub(crate) async fn reserve(&self, bytes: u64) -> S3Result<Option<SemaphorePermit<'_>>> {
+    pub(crate) async fn reserve(
+        &self,
+        caller: &Principal,
+        bytes: u64,
+    ) -> S3Result<Option<SemaphorePermit<'_>>> {
         if bytes <= UNBUDGETED_BYTES {
             return Ok(None);
         }
-        match timeout(BUDGET_TIMEOUT, self.0.acquire_many(bytes.try_into().unwrap_or(u32::MAX)))
+        let share = if caller.access_key().is_some() { &self.signed } else { &self.anonymous };
+        match timeout(BUDGET_TIMEOUT, share.acquire_many(bytes.try_into().unwrap_or(u32::MAX)))
             .await
         {
             Ok(Ok(permit)) => Ok(Some(permit)),
