@@ -12,6 +12,7 @@ use s3s::{
 use super::{
     access::find_readable,
     checksums::{set_checksums, type_of},
+    conditions::check_read,
     context::Context,
     fields::{limit, time_of},
     multipart::{PartsPage, parts_page},
@@ -25,6 +26,7 @@ pub(super) async fn attributes(
     input: GetObjectAttributesInput,
 ) -> S3Result<GetObjectAttributesOutput> {
     let object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
+    check_read(&cx.head, &object)?;
     let requested =
         input.object_attributes.iter().flat_map(|requested| requested.as_str().split(','));
     let requested: Vec<&str> = requested.map(str::trim).collect();

@@ -125,12 +125,7 @@ pub(crate) async fn find_version(
     Ok(lookup_version(store, path, id).await?.1)
 }
 
-async fn lookup_version(
-    store: &Store,
-    path: ObjectPath<'_>,
-    id: &str,
-) -> Result<(Bucket, Option<StoredVersion>)> {
-    path.validate()?;
+pub(crate) fn check_version_id(id: &str) -> Result<()> {
     // A UUID may be the id that a version had in MinIO: it is well-formed, and does not exist.
     let is_valid = [16, 36].contains(&id.len())
         && id.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
@@ -139,6 +134,16 @@ async fn lookup_version(
             "invalid version id: expected 16 hexadecimal digits or null",
         ));
     }
+    Ok(())
+}
+
+async fn lookup_version(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: &str,
+) -> Result<(Bucket, Option<StoredVersion>)> {
+    path.validate()?;
+    check_version_id(id)?;
     let keys = [keys::bucket(path.bucket), keys::object(path), keys::versions(path) + id];
     let [bucket, current, noncurrent] = codec::lookup(store.catalog(), keys).await?;
     let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;

@@ -19,7 +19,8 @@ fn post(store: &Store, fields: Pairs, conditions: &[Value], after_file: Pairs) -
     ];
     let covered = signing.iter().chain(fields).filter(|(name, _)| *name != "x-amz-meta-uncovered");
     let open = covered.map(|(name, _)| json!(["starts-with", format!("${name}"), ""]));
-    let conditions: Vec<Value> = open.chain(conditions.to_vec()).collect();
+    let conditions: Vec<Value> =
+        open.chain([json!({"bucket": "bucket"})]).chain(conditions.to_vec()).collect();
     let policy = BASE64.encode(
         json!({"expiration": "2200-01-01T00:00:00Z", "conditions": conditions}).to_string(),
     );
@@ -34,7 +35,7 @@ fn post(store: &Store, fields: Pairs, conditions: &[Value], after_file: Pairs) -
     let body: String =
         [fields, &signing, &rest, after_file].concat().into_iter().map(part).collect();
     store.unsigned(
-        "POST /bucket",
+        "POST /bucket?X-Progress-ID=1",
         &[("content-type", "multipart/form-data; boundary=\"b\"")],
         &(body + "--b--\r\n"),
     )
@@ -54,7 +55,7 @@ fn every_field_acts() {
         ),
         ("success_action_status", "201"),
     ];
-    let created = post(&store, &fields, &[json!({"bucket": "bucket"})], &[("submit", "Upload")]);
+    let created = post(&store, &fields, &[], &[("submit", "Upload")]);
     assert_eq!((created.status, &*element(&created.text(), "Key")), (201, "up/a.txt"));
     let read = crate::http::get(&created.header("location").unwrap());
     assert_eq!(read.text(), "text");

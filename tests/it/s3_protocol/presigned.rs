@@ -10,12 +10,13 @@ fn headers_in_the_query_are_applied_and_authorized() {
     let query = [
         ("x-amz-object-lock-legal-hold", "ON"),
         ("x-amz-meta-a", "1 2"),
+        ("Content-Type", "text/x-test"),
         ("x-amz-checksum-crc32", "AAAAAA=="),
     ];
     let request = store.presign("PUT /locked/a", &query);
     assert_eq!(store.unsigned(&request, &[], "text").status, 200);
     let headers = store.ok("HEAD /locked/a", &[], "").headers;
-    assert!(query[..2].iter().all(|(name, value)| headers[*name] == value));
+    assert!(query[..3].iter().all(|(name, value)| headers[*name] == value));
     refused(store.unsigned(&request, &[("x-amz-meta-a", "3")], ""), 400, "InvalidRequest");
 
     let (_, key) =
@@ -47,6 +48,12 @@ fn sigv2_presigns_parts_and_covers_what_it_applies() {
         200
     );
     assert_eq!(element(&store.text(&upload), "Size"), "4");
+
+    let forged = format!(
+        "PUT /bucket/b?acl=a%26versionId%3Dnull&{}",
+        signature("/bucket/b?acl=a&versionId=null")
+    );
+    assert!(refused(store.unsigned(&forged, &[], ""), 400, "InvalidRequest").contains("ambiguous"));
 
     let put = format!("PUT /bucket/b?x-amz-meta-a=1&{}", signature("x-amz-meta-a:1\n/bucket/b"));
     assert_eq!(store.unsigned(&put, &[], "").status, 200);

@@ -33,6 +33,7 @@ fn conditions_take_lists_and_every_spelling_of_a_date() {
         ("GET", ("if-unmodified-since", "Tue, 1 Jan 2019 00:00:00 GMT"), 412),
         ("GET", ("if-unmodified-since", "Tuesday, 01-Jan-19 00:00:00 GMT"), 412),
         ("PUT", ("if-none-match", &list), 412),
+        ("PUT", ("if-match", ""), 400),
         ("DELETE", ("if-match", &list), 204),
     ] {
         assert_eq!(

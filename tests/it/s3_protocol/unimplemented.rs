@@ -39,3 +39,16 @@ fn protection_that_a_bucket_would_not_get_is_refused() {
     refused(store.signed("PUT /bucket", &lock, ""), 409, "BucketAlreadyOwnedByYou");
     assert!(!store.text("/bucket?versioning").contains("Enabled"));
 }
+
+#[test]
+fn what_clients_send_without_meaning_it_is_accepted() {
+    let store = Store::start();
+    store.ok("PUT /bucket/a", &[("x-amz-tagging", "k=v")], "text");
+    let empty = ("x-amz-checksum-crc32", "AAAAAA==");
+    store.ok(
+        "PUT /bucket/b",
+        &[("x-amz-copy-source", "bucket/a"), ("x-amz-tagging-count", "1"), empty],
+        "",
+    );
+    assert_eq!(store.ok("GET /bucket/b", &[empty], "").text(), "text");
+}

@@ -72,7 +72,8 @@ async fn all_versions(
     let bucket = buckets::find(store, query.bucket).await?;
     let last = match after_version.filter(|id| !id.is_empty() && !query.after.is_empty()) {
         Some(NULL_VERSION) => Some(null_stamp(store, query).await?),
-        last => last.map(str::to_owned),
+        Some(id) => objects::check_version_id(id).map(|()| Some(id.to_owned()))?,
+        None => None,
     };
     let entries = read_entries(store, query, &bucket, last.as_deref()).await?;
     let mut previous = match &last {

@@ -13,8 +13,8 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     body::RequestBody,
-    head::{Head, METADATA_PREFIX, SIGNATURE_FIELDS, check_key, header_of},
-    query::canonical,
+    head::{CONTENT_HEADERS, Head, METADATA_PREFIX, SIGNATURE_FIELDS, check_key, header_of},
+    query::{canonical, is_tracking},
 };
 use crate::metadata::xml::Element;
 
@@ -22,17 +22,7 @@ pub(crate) const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Everything before the file's content.
 const MAX_FIELDS_BYTES: usize = 64 << 10;
 
-const HEADER_FIELDS: &[&str] = &[
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-md5",
-    "content-type",
-    "expires",
-    "if-match",
-    "if-none-match",
-];
+const HEADER_FIELDS: &[&str] = &["expires", "if-match", "if-none-match"];
 /// The other fields that have an effect.
 const CONTROL_FIELDS: &[&str] = &[
     "acl",
@@ -164,7 +154,12 @@ impl Form {
         let headers = headers.filter(|name| {
             (name.starts_with("x-amz-") || name.starts_with("if-")) && !is_neutral(name)
         });
-        if let Some(name) = headers.chain(post.query.pairs().map(|(name, _)| name)).next() {
+        let parameters = post
+            .query
+            .pairs()
+            .map(|(name, _)| name)
+            .filter(|name| has_effect(&name.to_ascii_lowercase()) || !is_tracking(name));
+        if let Some(name) = headers.chain(parameters).next() {
             return Err(s3_error!(
                 InvalidRequest,
                 "a POST upload takes {name:?} only as a form field"
@@ -247,7 +242,9 @@ fn name_of(field: &Field<'_>) -> String {
 
 fn is_header(name: &str) -> bool {
     let is_extension = name.starts_with("x-amz-") || name.starts_with("x-minio-");
-    HEADER_FIELDS.contains(&name) || (is_extension && !SIGNATURE_FIELDS.contains(&name))
+    CONTENT_HEADERS.contains(&name)
+        || HEADER_FIELDS.contains(&name)
+        || (is_extension && !SIGNATURE_FIELDS.contains(&name))
 }
 
 fn has_effect(name: &str) -> bool {

@@ -24,6 +24,16 @@ pub(crate) const SIGNATURE_FIELDS: [&str; 8] = [
     "x-amz-signedheaders",
 ];
 
+/// Standard headers that a presigned URL or a form can carry.
+pub(crate) const CONTENT_HEADERS: [&str; 6] = [
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "content-md5",
+    "content-type",
+];
+
 #[derive(Clone, Debug)]
 pub(crate) struct Head {
     pub(crate) method: Method,
@@ -98,27 +108,30 @@ impl Head {
             if is_checksum(name.as_str()) {
                 continue;
             }
-            if self.headers.insert(name, value.clone()).is_some_and(|other| other != value) {
+            // Browsers send a type of their own. As on AWS, that one is stored.
+            if CONTENT_HEADERS.contains(&name.as_str()) && name != "content-md5" {
+                self.headers.entry(name).or_insert_with(|| value.clone());
+            } else if self.headers.insert(name, value.clone()).is_some_and(|other| other != value) {
                 return Err(s3_error!(
                     InvalidRequest,
                     "{name} differs in the query and the headers"
                 ));
             }
         }
-        let is_v2 = self.query.has("Signature");
+        let (is_v2, is_presigned) = (self.query.has("Signature"), self.is_presigned());
         self.query.0.retain(|(name, _)| {
             let name = name.to_ascii_lowercase();
             let is_signature = SIGNATURE_FIELDS.contains(&&*name) || (is_v2 && name == "expires");
-            !is_signature && !is_header(&name, is_v2)
+            !is_signature && !is_header(&name, is_presigned)
         });
         Ok(())
     }
 
     /// The headers that presigning has moved into the query.
     pub(crate) fn headers_in_query(&self) -> S3Result<HeaderMap> {
-        let (mut headers, is_v2) = (HeaderMap::new(), self.query.has("Signature"));
+        let (mut headers, is_presigned) = (HeaderMap::new(), self.is_presigned());
         for (name, value) in self.query.pairs() {
-            if is_header(&name.to_ascii_lowercase(), is_v2) {
+            if is_header(&name.to_ascii_lowercase(), is_presigned) {
                 let (name, value) = header_of(name, value)?;
                 headers.append(name, value);
             }
@@ -127,11 +140,9 @@ impl Head {
     }
 }
 
-fn is_header(parameter: &str, is_v2: bool) -> bool {
-    match parameter {
-        "content-type" | "content-md5" => is_v2,
-        _ => parameter.starts_with("x-amz-") && !SIGNATURE_FIELDS.contains(&parameter),
-    }
+fn is_header(parameter: &str, is_presigned: bool) -> bool {
+    (is_presigned && CONTENT_HEADERS.contains(&parameter))
+        || (parameter.starts_with("x-amz-") && !SIGNATURE_FIELDS.contains(&parameter))
 }
 
 fn is_checksum(name: &str) -> bool {

@@ -6,7 +6,8 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     head::{Head, METADATA_PREFIX},
-    routes::{Access, BodyKind, CHECKSUMS, Operation},
+    query::is_tracking,
+    routes::{Access, CHECKSUMS, Operation},
 };
 
 /// Honoured for every operation.
@@ -45,6 +46,10 @@ const REPEATED_HEADERS: &[&str] = &[
 ];
 const REPEATED_PARAMETERS: &[&str] =
     &["delimiter", "encoding-type", "fetch-owner", "max-keys", "metadata", "prefix"];
+
+/// s3cmd sends back what HeadObject returned.
+const RESPONSE_HEADERS: &[&str] =
+    &["x-amz-expiration", "x-amz-mp-parts-count", "x-amz-request-id", "x-amz-tagging-count"];
 
 /// Standard headers that change the meaning of a write.
 const WRITE_MODIFIERS: &[&str] =
@@ -123,13 +128,15 @@ pub(crate) fn check_headers(head: &Head, operation: &Operation) -> S3Result<()> 
             || (!head.method.is_safe() && WRITE_MODIFIERS.contains(&name));
         if is_relevant && let Some(value) = head.header(name) {
             check_header(operation, name, value)?;
+        } else if is_relevant && name == "if-match" {
+            return Err(s3_error!(InvalidArgument, "If-Match must not be empty"));
         }
     }
     Ok(())
 }
 
 fn is_harmless_parameter(head: &Head, name: &str, value: &str, is_public_link: bool) -> bool {
-    if name.starts_with("x-") || name.starts_with("X-") {
+    if is_tracking(name) {
         return value != "ListDirectoryBuckets";
     }
     // A misspelled `versionid` must not select the current version.
@@ -157,15 +164,16 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         "x-amz-meta-snowball-auto-extract" | "x-amz-server-side-encryption-bucket-key-enabled" => {
             is_off
         }
+        // On a delete it could be meant as the parameter versionId.
+        "x-amz-version-id" => operation.takes_header(METADATA_PREFIX),
         "x-amz-bucket-namespace" => value == "global",
-        "x-amz-object-ownership" => value == "BucketOwnerPreferred",
+        "x-amz-object-ownership" => ["BucketOwnerPreferred", "ObjectWriter"].contains(&value),
         _ if name.starts_with("x-minio-") => is_off,
         _ => {
             operation.takes_header(name)
                 || name.starts_with(METADATA_PREFIX)
-                || (!matches!(operation.body, BodyKind::None | BodyKind::Copied)
-                    && CHECKSUMS.contains(&name))
-                || [COMMON_HEADERS, HARMLESS_HEADERS, REPEATED_HEADERS]
+                || CHECKSUMS.contains(&name)
+                || [COMMON_HEADERS, HARMLESS_HEADERS, REPEATED_HEADERS, RESPONSE_HEADERS]
                     .iter()
                     .any(|names| names.contains(&name))
         }
@@ -177,7 +185,7 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
 fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
     let advice = match name {
         "x-amz-meta-snowball-auto-extract" => "upload the archive's files one by one",
-        "x-amz-object-ownership" => "only BucketOwnerPreferred is available",
+        "x-amz-object-ownership" => "ACLs cannot be disabled",
         _ if name.contains("server-side-encryption") => "server-side encryption is not available",
         _ if name.starts_with("x-amz-grant-") => "use a canned ACL",
         _ if name.starts_with("x-amz-checksum-") => "use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256",

@@ -121,8 +121,13 @@ impl Content {
         })
     }
 
+    /// Whether there is no content. The Java SDK sends a checksum even then.
     pub(crate) async fn is_empty(mut self) -> S3Result<bool> {
-        Ok(self.reader.body.length == Some(0) || self.reader.next().await?.is_none())
+        if self.reader.body.length == Some(0) {
+            (self.reader.decoder, self.reader.announced, self.size) = (None, Vec::new(), None);
+        }
+        // S3 does not define Content-MD5 for these operations.
+        Ok(Self { md5: None, ..self }.read(0).await?.is_some())
     }
 
     /// The verified content; none if it is longer than `limit`.

@@ -55,11 +55,8 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
         }
         covered.insert(field);
     }
-    match form
-        .fields
-        .keys()
-        .find(|name| !covered.contains(&***name) && !name.starts_with("x-ignore-"))
-    {
+    let mut names = form.fields.keys().map(String::as_str).chain(["bucket"]);
+    match names.find(|name| !covered.contains(name) && !name.starts_with("x-ignore-")) {
         Some(name) => {
             Err(s3_error!(AccessDenied, "the POST policy has no condition for the field {name:?}"))
         }
@@ -77,7 +74,7 @@ mod tests {
     use super::*;
     use crate::api::request::{body::RequestBody, head::Head};
 
-    const POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[
+    const POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[{"bucket":"bucket"},
         ["starts-with","$key","up/"],{"acl":"private"},["starts-with","$tagging",""],["content-length-range",0,30]]}"#;
 
     fn body(policy: &[u8], name: &str, file: &[u8]) -> Vec<u8> {
@@ -105,6 +102,15 @@ mod tests {
         let file =
             form.read_file(&body, *check(&form, "bucket", 0)?.end()).now_or_never().unwrap()?;
         Ok((form, put, file))
+    }
+
+    #[test]
+    fn a_policy_must_name_its_bucket() {
+        let policy = POLICY.replace(r#"{"bucket":"bucket"},"#, "");
+        assert_eq!(
+            accept(body(policy.as_bytes(), "a", b"")).err().unwrap().code().as_str(),
+            "AccessDenied"
+        );
     }
 
     proptest! {

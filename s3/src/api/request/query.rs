@@ -44,3 +44,8 @@ pub(crate) fn canonical<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> 
     pairs.sort_unstable();
     pairs.into_iter().map(|(name, value)| name + "=" + &value).collect::<Vec<_>>().join("&")
 }
+
+/// Whether a parameter is one that S3 leaves to clients, or jQuery's against caches.
+pub(crate) fn is_tracking(name: &str) -> bool {
+    name.starts_with("x-") || name.starts_with("X-") || name == "_"
+}

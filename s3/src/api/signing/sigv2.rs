@@ -89,7 +89,7 @@ impl<'a> Signature<'a> {
         if head.is_virtual_hosted {
             text += &format!("/{}", head.bucket);
         }
-        let (path, query) = (head.uri.path(), signed_query(head));
+        let (path, query) = (head.uri.path(), signed_query(head)?);
         let matches = |end| is_signed(secret_key, &format!("{text}{path}{end}{query}"), self.value);
         // botocore signs a bucket's path with a slash that it does not send.
         Ok(matches("") || (head.key.is_empty() && !path.ends_with('/') && matches("/")))
@@ -105,17 +105,25 @@ pub(super) fn check_coverage(operation: &Operation) -> S3Result<()> {
     }
 }
 
-fn signed_query(head: &Head) -> String {
+fn signed_query(head: &Head) -> S3Result<String> {
     let is_covered =
         |name: &str| SIGNED_PARAMETERS.contains(&name) || name.starts_with("response-");
     let mut pairs: Vec<_> = head.query.pairs().filter(|(name, _)| is_covered(name)).collect();
     pairs.sort_by_key(|(name, _)| *name);
     let mut text = String::new();
     for (name, value) in pairs {
+        // The signed text is not encoded, so one parameter could swallow the next.
+        let mut embedded = value.split('&').skip(1).filter_map(|pair| pair.split('=').next());
+        if name.contains(['&', '=']) || embedded.any(is_covered) {
+            return Err(s3_error!(
+                InvalidRequest,
+                "the parameter {name:?} is ambiguous in SigV2: use SigV4"
+            ));
+        }
         text.push(if text.is_empty() { '?' } else { '&' });
         text.extend([name, if value.is_empty() { "" } else { "=" }, value]);
     }
-    text
+    Ok(text)
 }
 
 /// Compares in constant time.

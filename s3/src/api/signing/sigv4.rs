@@ -161,12 +161,20 @@ impl<'a> Signature<'a> {
                     value.as_bytes().split(u8::is_ascii_whitespace).filter(|it| !it.is_empty());
                 lines.extend(words.collect::<Vec<_>>().join(&b' '));
             }
-            // Proxies consume these two.
             match *name {
                 _ if head.headers.contains_key(*name) => {}
+                // Proxies consume these two.
                 "expect" => lines.extend(b"100-continue"),
                 "transfer-encoding" => lines.extend(b"chunked"),
-                _ => {}
+                // Presigners may sign a header and move it to the query.
+                _ => {
+                    let moved = head.query.pairs().find(|(it, _)| {
+                        name.starts_with("x-amz-") && it.eq_ignore_ascii_case(name)
+                    });
+                    let words =
+                        moved.into_iter().flat_map(|(_, value)| value.split_ascii_whitespace());
+                    lines.extend(words.collect::<Vec<_>>().join(" ").bytes());
+                }
             }
             lines.push(b'\n');
         }
