@@ -210,6 +210,7 @@ async fn serve(
     let (address, requests) = (port.address, RequestMetrics::register(metrics, "s3"));
     let mut config = settings.config;
     config.is_tls = at.tls.is_some();
+    config.tasks = tasks.clone();
     config.metrics = metrics.clone();
     // A server has them on ports that fewer people reach.
     config.serves_metrics = !is_server;
