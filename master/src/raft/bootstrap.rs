@@ -150,9 +150,8 @@ fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, RaftStartErr
         .as_ref()
         .map_or((0, None), |(meta, state)| (state.catalog, meta.last_log_id));
     let log_end = contents.last().max(snapshot).map_or(0, |log_id| log_id.index);
-    // Only a transfer from another master puts the catalog ahead of the log.
-    let newest = if contents.voters() > 1 { u64::MAX } else { log_end.max(oldest) };
-    Catalog::open(dir, oldest..=newest).map_err(|error| RaftStartError::NotOurs {
+    // A file that is ahead of the log may be of another history. If a transfer left it, that is repeated.
+    Catalog::open(dir, oldest..=log_end.max(oldest)).map_err(|error| RaftStartError::NotOurs {
         path: dir.join(CATALOG_FILE),
         reason: error.to_string(),
     })
