@@ -174,6 +174,29 @@ pub(crate) fn check_deletable(collection: &Collection) -> Result<(), Problem> {
     Err(Problem::new(Code::Forbidden, message))
 }
 
+/// Refuses to delete an S3 volume unless it is known to be empty or lost.
+fn check_holds_no_objects(
+    config: &VolumeConfig,
+    state: &ClusterState,
+    topology: &Topology,
+) -> Result<(), Problem> {
+    let may_have_needles = |holder: Member| match topology.server(holder.server) {
+        Some(server) if server.is_alive && server.seq > 0 => {
+            server.volumes.get(&config.id).is_some_and(|report| report.live_needles > 0)
+        }
+        _ => !state.has_forgotten(holder.server, holder.run),
+    };
+    if !config.collection.is_s3() || !config.holders().any(may_have_needles) {
+        return Ok(());
+    }
+    let message = format!(
+        "cannot delete volume {}: it may hold S3 objects; delete objects through S3 and plain files by \
+         their fids, or give up a lost server with `dulse cluster forget`",
+        config.id
+    );
+    Err(Problem::new(Code::Forbidden, message))
+}
+
 /// Deletes the volumes that are meant, if that is sure; `what` names them all.
 pub(crate) async fn delete(
     cluster: &Cluster,
@@ -182,6 +205,10 @@ pub(crate) async fn delete(
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
     tokio::time::sleep(REPORTED_WITHIN).await;
+    cluster.look(|state, topology| {
+        let mut meant = state.configs().filter(|config| is_meant(config));
+        meant.try_for_each(|config| check_holds_no_objects(config, state, topology))
+    })?;
     let look = || {
         cluster.look(|state, topology| {
             Doomed::of(state.configs().filter(|config| is_meant(config)), topology)

@@ -7,7 +7,7 @@ use reqwest::Method;
 use crate::{
     backup::commands::{administer, back_up, fails, find, store_cat, succeeds, volume_with},
     copies::{LIMIT, cluster, copies, lose},
-    harness::{Role, Server, eventually},
+    harness::{Role, Server, dulse, eventually, run},
     http::{get, send},
     needles::Needles,
 };
@@ -91,4 +91,19 @@ fn a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_
     });
     files.note_deleted(&stored.fid);
     files.assert_kept(&master);
+}
+
+#[test]
+fn an_s3_volume_is_deleted_only_when_it_is_empty() {
+    let server = Server::builder().flag("--s3-gc-grace=1s").start();
+    let root = store_cat(&server, b"the cat's bytes");
+    let volume = volume_with(server.dir(), b"the cat's bytes");
+    fails(&server, "volume delete --yes", volume.as_ref(), "may hold S3 objects");
+    assert_eq!(root.get("/photos/cat").text(), "the cat's bytes");
+    root.send(Method::DELETE, "/photos/cat", &[], Vec::new());
+    crate::s3_garbage::await_deleted(&server, 1);
+    eventually("the volume is reported as empty", LIMIT, || {
+        let words = ["volume", "delete", &volume, "--yes", "--master", &server.master_address()];
+        run(dulse().args(words)).status.success().then_some(())
+    });
 }
