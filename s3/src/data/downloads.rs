@@ -1,6 +1,9 @@
 //! The objects that this gateway is reading, so that a download can outlast the grace period.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use dulse_shared::{clock::BootTime, id::Fid};
 use parking_lot::Mutex;
@@ -51,14 +54,22 @@ impl Downloads {
                 .active
                 .values()
                 .filter(|(_, began)| store.clock.since(*began) >= store.gc_grace / 4);
-            let objects: Vec<Fid> = slow.map(|(fid, _)| *fid).collect();
+            let mut seen = HashSet::new();
+            let objects: Vec<Fid> =
+                slow.map(|(fid, _)| *fid).filter(|fid| seen.insert(*fid)).collect();
             let is_needed = !objects.is_empty();
             registry.may_have_hold |= is_needed;
             match objects.len() {
                 0 if !registry.may_have_hold => return Ok(()),
                 0 => txn.writes.delete(Hold::key(run)),
                 1..=MAX_HELD_OBJECTS => txn.writes.put(Hold::key(run), &Hold::Objects(objects))?,
-                _ => txn.writes.put(Hold::key(run), &Hold::Everything)?,
+                _ => {
+                    tracing::warn!(
+                        "S3: garbage collection is paused while more than {MAX_HELD_OBJECTS} objects have \
+                         slow downloads: raise --s3-gc-grace, or add gateways"
+                    );
+                    txn.writes.put(Hold::key(run), &Hold::Everything)?;
+                }
             }
             is_needed
         };
