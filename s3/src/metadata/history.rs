@@ -8,6 +8,7 @@ use super::{
     codec::Stored,
     garbage::Garbage,
     keys::{self, ObjectPath},
+    object_lock::{self, Governance},
     rows::{Bucket, Object, Versioning},
     transaction::Writes,
 };
@@ -89,6 +90,7 @@ impl History<'_> {
     pub(crate) fn put(&self, writes: &mut Writes, object: Object, now: Time) -> Result<Object> {
         let object = self.next_version(object);
         if let Some(replaced) = self.insert(writes, &object)? {
+            object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
             Garbage::of_object(replaced).enqueue(writes, now.garbage_due_ms)?;
         }
         Ok(object)
@@ -101,6 +103,7 @@ impl History<'_> {
             return self.put(writes, marker, now).map(Some);
         }
         if let Some(current) = &self.current {
+            object_lock::check_deletable(&current.value.metadata, Governance::Enforce, now)?;
             self.remove(writes, current, now)?;
         }
         Ok(None)
