@@ -7,6 +7,7 @@
 //! topology's comes first. In a large cluster, where making them takes long, they are replaced on a
 //! tick instead, and not on each.
 
+pub(crate) mod rollback;
 pub(crate) mod s3_status;
 pub(crate) mod upgrade;
 
@@ -66,6 +67,7 @@ pub(crate) struct Cluster {
     is_stale: AtomicBool,
     budget: Mutex<RebuildBudget>,
     started: BootTime,
+    tenure: rollback::LatestTenure,
 }
 
 impl Cluster {
@@ -89,6 +91,7 @@ impl Cluster {
             shown: watch::Sender::new(0),
             is_stale: AtomicBool::new(false),
             budget: Mutex::default(),
+            tenure: rollback::LatestTenure::default(),
         };
         cluster.rebuild(&cluster.topology.lock());
         cluster.look_at_leader();

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, rollback},
     cluster_state::{Command, Outcome},
     placement::{LocationWish, PlacementError, place_volumes, rooms},
     plan::{
@@ -289,6 +289,7 @@ impl Executor {
     }
 
     async fn commit_creation(&self, command: Command) -> Result<Vec<VolumeConfig>, Problem> {
+        rollback::avoid_reported_ids(&self.cluster).await?;
         match self.cluster.log.propose(command).await? {
             Outcome::Volumes { configs } => Ok(configs),
             Outcome::Refused { refusal } => {

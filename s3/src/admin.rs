@@ -12,8 +12,8 @@ use crate::{
     metadata::{keys::Table, lease, restore},
     workers::{
         check,
-        quarantine::{self, InProgress},
-        rebuild::{self, OnConflict, RebuildReport},
+        quarantine::{self, InProgress, PurgeReport},
+        rebuild::{OnConflict, RebuildReport, RebuildRun},
     },
 };
 
@@ -91,13 +91,24 @@ impl Admin {
         Ok(())
     }
 
-    /// Turns quarantined needles back into objects.
+    /// Turns quarantined needles back into objects, once all needles were passed to
+    /// [`Self::quarantine_for_rebuild`].
     pub async fn rebuild(&self, on_conflict: OnConflict) -> Result<RebuildReport, Problem> {
-        Ok(rebuild::adopt_quarantined(&self.0.storage, on_conflict).await?)
+        self.finish_rebuild(&self.begin_rebuild(on_conflict).await?).await
     }
 
-    /// Has all quarantined needles deleted for good, and returns their number.
-    pub async fn purge(&self) -> Result<u64, Problem> {
+    /// Begins a rebuild with more options. Pass all needles to [`Self::quarantine_for_rebuild`] next.
+    pub async fn begin_rebuild(&self, on_conflict: OnConflict) -> Result<RebuildRun, Problem> {
+        Ok(RebuildRun::begin(self.0.store(), on_conflict).await?)
+    }
+
+    /// Turns quarantined needles back into objects, and resumes the workers of an outdated catalog.
+    pub async fn finish_rebuild(&self, run: &RebuildRun) -> Result<RebuildReport, Problem> {
+        Ok(run.finish(&self.0.storage).await?)
+    }
+
+    /// Has the quarantined needles deleted permanently, except those under object lock.
+    pub async fn purge(&self) -> Result<PurgeReport, Problem> {
         let mut has_faults = false;
         check::check_rows(&self.0.storage, |_| has_faults = true).await?;
         if has_faults {

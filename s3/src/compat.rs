@@ -178,6 +178,9 @@ impl Rebuild {
             self.admin.rebuild(OnConflict::Keep).await.map_err(|problem| problem.message)?;
         self.objects += report.adopted;
         self.left_out.extend(report.failures);
+        self.left_out.extend(report.bucket_conflicts.iter().map(|(bucket, count)| {
+            format!("{count} objects belong to another bucket named {bucket}")
+        }));
         self.left_out.extend(
             report.conflicts.iter().map(|name| format!("{name}: the catalog has another version")),
         );

@@ -31,5 +31,6 @@ pub use metadata::access_keys::{
 };
 pub use workers::{
     backup,
-    rebuild::{OnConflict, RebuildReport},
+    quarantine::PurgeReport,
+    rebuild::{OnConflict, RebuildReport, RebuildRun},
 };

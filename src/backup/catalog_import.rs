@@ -8,7 +8,10 @@ use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 use dulse_catalog::{Catalog, Commit, CommitOutcome, Item, Row, Scan};
 use dulse_client::backup::{CatalogRows, Manifest};
-use dulse_s3::backup::{RESTORE_KEY, RestorePhase, access_key_range, bucket_range, restore_phase};
+use dulse_s3::backup::{
+    RESTORE_KEY, RestorePhase, access_key_range, bucket_range, restore_phase, restored_value,
+};
+use dulse_shared::clock::Clock;
 use serde::{Deserialize, Serialize};
 
 use super::error::failed;
@@ -59,10 +62,12 @@ async fn read_progress(catalog: &dyn Catalog) -> Result<[Option<(u64, Progress)>
     Ok([next()?, next()?])
 }
 
-/// The cluster from whose backup this one was restored.
-pub(super) async fn restored_from(catalog: &dyn Catalog) -> Result<Option<String>, Exit> {
+/// Whether this cluster was restored from this backup, or from a later one of the same cluster.
+pub(super) async fn descends_from(catalog: &dyn Catalog, backup: &Manifest) -> Result<bool, Exit> {
     let [running, finished] = read_progress(catalog).await?;
-    Ok(running.or(finished).map(|(_, progress)| progress.cluster))
+    Ok(running.or(finished).is_some_and(|(_, restored)| {
+        restored.cluster == backup.cluster && restored.started_ms >= backup.started_ms
+    }))
 }
 
 pub(super) async fn refuse_unfinished_restore(catalog: &dyn Catalog) -> Result<(), Exit> {
@@ -111,7 +116,7 @@ impl CatalogImport<'_> {
     /// keys were deleted.
     pub(super) async fn complete(&self) -> Result<usize, Exit> {
         let ImportState::Running { position: done, .. } = self.state().await? else { return Ok(0) };
-        let mut position = 0;
+        let (mut position, wall_ms) = (0, Clock::System.wall_ns() / 1_000_000);
         for phase in [RestorePhase::Contents, RestorePhase::Buckets] {
             let (mut batch, mut bytes) = (Vec::new(), 0);
             for row in self.rows()? {
@@ -120,6 +125,9 @@ impl CatalogImport<'_> {
                 if position <= done || restore_phase(&key) != Some(phase) {
                     continue;
                 }
+                let Some(value) = restored_value(&key, value, wall_ms).map_err(failed)? else {
+                    continue;
+                };
                 if bytes + key.len() + value.len() > BATCH_BYTES {
                     self.write(&batch, phase).await?;
                     (batch, bytes) = (Vec::new(), 0);

@@ -8,10 +8,10 @@ use clap::Args;
 use dulse_catalog::{Catalog, Problem};
 use dulse_client::{
     S3Catalog,
-    backup::{BackupWriter, CatalogEntry, CatalogRows, CopySummary, inventory},
+    backup::{BackupWriter, CatalogEntry, CatalogRows, CopySummary, Series, inventory},
     command::{Outcome, report_backup},
 };
-use dulse_s3::backup::GcHold;
+use dulse_s3::backup::{GcHold, continue_series, is_catalog_outdated};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
@@ -50,11 +50,13 @@ impl BackupArgs {
         }
         let catalog: Arc<dyn Catalog> = Arc::new(S3Catalog::from(client));
         refuse_unfinished_restore(&*catalog).await?;
+        begin_run(&mut writer, &*catalog).await?;
         let hold = GcHold::acquire(catalog.clone()).await.map_err(failed)?;
         let staged = while_held(&hold, stage(&mut writer, &*catalog)).await;
         let released = hold.release().await;
         let (export, summary) = staged?;
         released.map_err(lost_hold)?;
+        let is_outdated = check_current(&writer, &*catalog).await?;
         let report = check_references(&writer, export).await?;
         if report.missing > 0 {
             eprintln!("{report}");
@@ -67,7 +69,11 @@ impl BackupArgs {
         let export =
             CatalogEntry { references: report.references, missing: report.missing, ..export };
         let manifest = writer.publish(Some(export)).map_err(failed)?;
-        report_backup(&self.dir, &manifest, summary).map_err(failed)
+        let outcome = report_backup(&self.dir, &manifest, summary).map_err(failed)?;
+        if is_outdated {
+            eprintln!("the S3 catalog is older than the volumes: run `dulse s3 rebuild`");
+        }
+        Ok(if is_outdated { Outcome::Partial } else { outcome })
     }
 
     async fn volumes_only(&self, mut writer: BackupWriter) -> Result<Outcome, Exit> {
@@ -80,6 +86,28 @@ impl BackupArgs {
         let outcome = report_backup(&self.dir, &manifest, summary).map_err(failed)?;
         Ok(if manifest.lacks_catalog() { Outcome::Partial } else { outcome })
     }
+}
+
+/// Refuses unless the cluster's catalog descends from the previous backup's.
+async fn begin_run(writer: &mut BackupWriter, catalog: &dyn Catalog) -> Result<(), Exit> {
+    check_current(writer, catalog).await?;
+    let previous = writer.previous().and_then(|previous| previous.series);
+    let Series { id, run } = previous.unwrap_or(Series { id: rand::random(), run: 0 });
+    let run = continue_series(catalog, id, run).await.map_err(failed)?.ok_or_else(lost_state)?;
+    writer.set_series(Series { id, run });
+    Ok(())
+}
+
+/// Returns whether the catalog is outdated, which only a first backup accepts.
+async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<bool, Exit> {
+    let is_outdated = is_catalog_outdated(catalog).await.map_err(failed)?;
+    if is_outdated && writer.previous().is_some() { Err(lost_state()) } else { Ok(is_outdated) }
+}
+
+fn lost_state() -> Exit {
+    let message = "the previous backup is kept: the masters have lost state that it may still contain; \
+                   restore it with `dulse cluster restore`, or back up into a new directory";
+    Exit::Failed(message.to_owned())
 }
 
 async fn stage(

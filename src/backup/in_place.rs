@@ -43,7 +43,8 @@ impl InPlaceRestore {
             let manifest = dir.manifest().map_err(failed)?;
             if !dir.is_served() {
                 if manifest.catalog.is_some() {
-                    check_files(&manifest, path).map_err(with_way_out)?;
+                    let damaged = |error| Exit::Failed(format!("the backup is damaged: {error}"));
+                    check_files(&manifest, path).map_err(damaged).map_err(with_way_out)?;
                 }
                 gaps(&manifest).iter().for_each(|gap| tracing::warn!("{gap}"));
             }
@@ -107,6 +108,6 @@ fn with_way_out(exit: Exit) -> Exit {
     let Exit::Failed(message) = exit else { return exit };
     Exit::Failed(format!(
         "{message}. To serve this directory's volumes without their S3 catalog, remove its files \
-         `backup.json` and `master`"
+         `backup.json` and `master`; `dulse s3 rebuild` then recovers the objects"
     ))
 }

@@ -2,7 +2,10 @@
 //!
 //! Every step can be repeated, so an interrupted restore resumes when it is run again.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use dulse_client::{
@@ -18,7 +21,7 @@ use dulse_shared::{
 
 use super::{
     catalog_import::{CatalogImport, ImportState},
-    error::failed,
+    error::{damaged, failed},
     restore_volume::{await_served, request_for, send_volume},
     verify::open_backup,
 };
@@ -50,27 +53,31 @@ pub(crate) struct RestoreArgs {
 impl RestoreArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let (dir, manifest) = open_backup(&self.dir)?;
-        check_files(&manifest, dir.path())?;
+        check_files(&manifest, dir.path()).map_err(damaged)?;
         let restore = Restore::new(self.admin.connect()?, manifest, dir.path());
         let mut gaps = gaps(&restore.manifest);
-        if restore.import().state().await? != ImportState::Finished {
-            let requests = self.requests(&restore).await?;
-            restore.begin().await?;
-            for (volume, request) in restore.manifest.volumes.iter().zip(&requests) {
-                send_volume(&restore.client, volume, dir.path(), request).await?;
-            }
-            for request in &requests {
-                await_served(&restore.client, request.volume.id).await?;
-            }
-            if self.replication.is_none() {
-                gaps.extend(restore.apply_replication().await);
-            }
-            let deleted = restore.import().complete().await?;
-            if deleted > 0 {
-                println!(
-                    "the backup's access keys replace {deleted} of this cluster: see `dulse s3 keys`"
-                );
-            }
+        if restore.import().state().await? == ImportState::Finished {
+            let message = "nothing was restored: this cluster was already restored from this backup. To \
+                           return to it, restore into a new cluster; for a lost volume, use `dulse volume \
+                           restore`; if the restore was interrupted, run `dulse s3 check --quarantine`";
+            return Err(Exit::Failed(message.to_owned()));
+        }
+        let requests = self.requests(&restore).await?;
+        restore.begin().await?;
+        for (volume, request) in restore.manifest.volumes.iter().zip(&requests) {
+            send_volume(&restore.client, volume, dir.path(), request).await?;
+        }
+        for request in &requests {
+            await_served(&restore.client, request.volume.id).await?;
+        }
+        if self.replication.is_none() {
+            gaps.extend(restore.apply_replication().await);
+        }
+        let deleted = restore.import().complete().await?;
+        if deleted > 0 {
+            println!(
+                "the backup's access keys replace {deleted} of this cluster: see `dulse s3 keys`"
+            );
         }
         if restore.manifest.catalog.is_some() {
             let orphans = quarantine_orphans(&self.tokens, &self.admin).await?;
@@ -107,13 +114,10 @@ impl RestoreArgs {
 }
 
 /// Checks what can be checked without reading the volumes.
-pub(super) fn check_files(manifest: &Manifest, dir: &Path) -> Result<(), Exit> {
+pub(super) fn check_files(manifest: &Manifest, dir: &Path) -> io::Result<()> {
     let catalog = manifest.catalog.iter().map(|catalog| CatalogRows::open(dir, catalog).map(drop));
     let volumes = manifest.volumes.iter().map(|volume| volume.check_lengths(dir));
-    let checked: Result<(), _> = catalog.chain(volumes).collect();
-    checked.map_err(|error| {
-        Exit::Failed(format!("the backup is damaged or was copied in part: {error}"))
-    })
+    catalog.chain(volumes).collect()
 }
 
 /// What a restore of this backup does not bring back.
@@ -172,7 +176,7 @@ impl Restore {
 
     async fn check_cluster(&self) -> Result<(), Exit> {
         let refused = |why: String| Err(Exit::Failed(format!("nothing was restored: {why}")));
-        let Inventory { settings, volumes, .. } = require_inventory(&self.client).await?;
+        let Inventory { settings, volumes, unknown, .. } = require_inventory(&self.client).await?;
         let of_backup = self.manifest.settings.as_ref().map(|settings| settings.feature_level);
         let needed = of_backup.unwrap_or_default().max(FeatureLevel::PROTECTED_S3);
         let level = settings.feature_level.min(FeatureLevel::HIGHEST);
@@ -188,10 +192,13 @@ impl Restore {
             return refused(format!("the cluster has S3 data of its own: {advice}"));
         }
         let highest = self.next_ids().volume_id.wrapping_sub(1);
-        match volumes.iter().find(|volume| volume.id.as_u32() <= highest) {
-            Some(own) => {
-                refused(format!("the cluster has a volume {} of its own: {advice}", own.id))
-            }
+        match volumes
+            .iter()
+            .map(|volume| volume.id)
+            .chain(unknown)
+            .find(|id| id.as_u32() <= highest)
+        {
+            Some(own) => refused(format!("the cluster has a volume {own} of its own: {advice}")),
             None => Ok(()),
         }
     }

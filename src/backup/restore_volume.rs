@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use dulse_client::{
     Client, S3Catalog,
-    backup::{VolumeEntry, assign_volume, upload_volume},
+    backup::{Manifest, VolumeEntry, assign_volume, upload_volume},
     command::Outcome,
 };
 use dulse_shared::{
@@ -19,7 +19,10 @@ use dulse_shared::{
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
-    catalog_import::restored_from, error::failed, needles::open_files, restore::require_inventory,
+    catalog_import::descends_from,
+    error::{damaged, failed},
+    needles::open_files,
+    restore::require_inventory,
     verify::open_backup,
 };
 use crate::{administration::AdminArgs, exit::Exit};
@@ -56,7 +59,7 @@ impl RestoreVolumeArgs {
         let volumes = self.volumes.iter().map(|id| manifest.volume(*id).ok_or_else(|| absent(id)));
         let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
         let client = self.admin.connect()?;
-        check_origin(&client, &manifest.cluster).await?;
+        check_origin(&client, &manifest).await?;
         let mut outcome = Outcome::Done;
         for volume in volumes {
             let id = volume.id;
@@ -72,6 +75,9 @@ impl RestoreVolumeArgs {
                 RestoreTarget::Assigned { url, .. } => {
                     await_served(&client, id).await?;
                     println!("volume {id} is restored on {url}");
+                    if manifest.failed_volumes.contains(&id) {
+                        eprintln!("volume {id} is older than the rest of the backup, or corrupt");
+                    }
                     if volume.collection.is_s3() {
                         println!(
                             "run `dulse s3 check --quarantine` for objects that changed since the backup"
@@ -85,18 +91,17 @@ impl RestoreVolumeArgs {
 }
 
 /// In another cluster, the same ids name other volumes.
-async fn check_origin(client: &Client, origin: &str) -> Result<(), Exit> {
+async fn check_origin(client: &Client, backup: &Manifest) -> Result<(), Exit> {
     let own = require_inventory(client).await?.cluster.to_string();
-    if own == origin
-        || restored_from(&S3Catalog::from(client.clone())).await?.as_deref() == Some(origin)
-    {
+    let origin = &backup.cluster;
+    if own == *origin || descends_from(&S3Catalog::from(client.clone()), backup).await? {
         return Ok(());
     }
     Err(Exit::Failed(format!("the backup is of another cluster: {origin}, not {own}")))
 }
 
 pub(super) fn request_for(entry: &VolumeEntry, dir: &Path) -> Result<RestoreVolume, Exit> {
-    let superblock = open_files(entry, dir).map_err(failed)?.superblock;
+    let superblock = open_files(entry, dir).map_err(damaged)?.superblock;
     let VolumeEntry { id, collection, placement, disk, files, .. } = entry.clone();
     let placement = placement.unwrap_or(superblock.placement);
     let volume = VolumeSpec { id, collection, placement, ttl: superblock.ttl, disk };
@@ -112,7 +117,7 @@ pub(super) async fn send_volume(
 ) -> Result<RestoreTarget, Exit> {
     let (entry, path) = (volume.clone(), dir.to_owned());
     let files =
-        spawn_blocking(move || entry.verify(&path)).await.map_err(failed)?.map_err(failed)?;
+        spawn_blocking(move || entry.verify(&path)).await.map_err(failed)?.map_err(damaged)?;
     let target = assign_volume(client, request).await.map_err(failed)?;
     if let RestoreTarget::Assigned { url, cluster_url, cluster, config } = target.clone() {
         let upload = VolumeUpload { cluster, config, files };

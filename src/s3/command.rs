@@ -83,13 +83,16 @@ pub(crate) enum S3Command {
     /// upload. Recently deleted objects may return. Bucket settings, delete markers and access keys do not.
     #[command(before_help = "Example:\n  dulse s3 rebuild")]
     Rebuild {
-        /// Also adopt uploads that are newer than the catalog's version, though they may have been rejected.
+        /// Also adopt uploads that conflict with the catalog's version, though they may have been rejected.
         #[arg(long)]
         replace: bool,
+        /// Let this bucket receive the objects of another bucket that had its name. Its owner can then read them.
+        #[arg(long, value_name = "BUCKET")]
+        into_bucket: Vec<String>,
         #[command(flatten)]
         data: DataArgs,
     },
-    /// Delete the needles in quarantine for good.
+    /// Delete the needles in quarantine permanently, except those under object lock.
     #[command(before_help = "Examples:\n  dulse s3 purge\n  dulse s3 purge --yes")]
     Purge {
         /// Delete them, instead of listing them.
@@ -160,9 +163,9 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
             }
             maintenance.check().await?;
         }
-        S3Command::Rebuild { replace, data } => {
+        S3Command::Rebuild { replace, into_bucket, data } => {
             let on_conflict = if replace { OnConflict::Replace } else { OnConflict::Keep };
-            data.connect().await?.rebuild(on_conflict).await?;
+            data.connect().await?.rebuild(on_conflict, into_bucket).await?;
         }
         S3Command::Purge { yes: true, data } => data.connect().await?.purge().await?,
         S3Command::Purge { yes: false, data } => data.connect().await?.preview_purge().await?,

@@ -1,11 +1,15 @@
 //! The commands that check and repair S3's data: check, rebuild, purge and confirm-clock.
 
-use std::io::Write;
+use std::{collections::BTreeSet, io::Write};
 
 use clap::Args;
-use dulse_client::{ClientError, S3Catalog};
-use dulse_s3::{Admin, COLLECTION, Gateway, OnConflict, check_rows};
-use dulse_shared::{id::Fid, size::ByteSize, wire::Problem};
+use dulse_client::{Client, ClientError, S3Catalog, backup::inventory};
+use dulse_s3::{Admin, COLLECTION, Gateway, OnConflict, RebuildReport, check_rows};
+use dulse_shared::{
+    id::{Fid, VolumeId},
+    size::ByteSize,
+    wire::Problem,
+};
 
 use super::remote;
 use crate::{
@@ -31,6 +35,7 @@ impl DataArgs {
 
 /// A gateway that works for one command.
 pub(super) struct Maintenance {
+    client: Client,
     catalog: S3Catalog,
     gateway: Gateway,
     admin: Admin,
@@ -48,20 +53,32 @@ impl Maintenance {
             remote::cluster(client.clone(), admin.http()?, admin.masters(), None).await?;
         config.tokens = tokens.keys("127.0.0.1")?;
         let gateway = Gateway::open(config);
-        Ok(Self { catalog: client.into(), admin: Admin::new(gateway.clone()), gateway })
+        Ok(Self {
+            catalog: client.clone().into(),
+            client,
+            admin: Admin::new(gateway.clone()),
+            gateway,
+        })
     }
 
     pub(super) async fn quarantine(&self) -> Result<u64, Exit> {
         self.sum_over_needles(async |page| self.admin.quarantine(page).await).await
     }
 
-    pub(super) async fn check(&self) -> Result<(), Exit> {
-        let (mut faults, mut needles) = (0, 0);
+    /// Prints the faulty rows. Returns the number of all rows, and of those.
+    async fn check_rows(&self) -> Result<(u64, u64), Exit> {
+        let mut faults = 0;
         let report = |finding: String| {
             faults += 1;
             say(&finding);
         };
         let rows = check_rows(&self.gateway, report).await.map_err(Exit::Failed)?;
+        Ok((rows, faults))
+    }
+
+    pub(super) async fn check(&self) -> Result<(), Exit> {
+        let (rows, mut faults) = self.check_rows().await?;
+        let mut needles = 0;
         let orphans = self.sum_over_needles(async |page| {
             needles += page.len();
             let orphans = self.admin.orphans(page).await?;
@@ -72,7 +89,7 @@ impl Maintenance {
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
         say(&format!(
-            "{rows} objects, versions and parts and {needles} needles looked at: {faults} wrong"
+            "checked {rows} objects, versions and parts, and {needles} needles: {faults} errors"
         ));
         if orphans + quarantined > 0 {
             let first = if orphans > 0 { "`dulse s3 check --quarantine` followed by " } else { "" };
@@ -84,38 +101,59 @@ impl Maintenance {
         if faults == 0 { Ok(()) } else { Err(Exit::Told) }
     }
 
-    pub(super) async fn rebuild(&self, on_conflict: OnConflict) -> Result<(), Exit> {
+    pub(super) async fn rebuild(
+        &self,
+        on_conflict: OnConflict,
+        into_buckets: Vec<String>,
+    ) -> Result<(), Exit> {
         if let Some(salvage) = self.catalog.salvage().await.map_err(unreachable_cluster)? {
             say(&salvage.to_string());
         }
+        let mut run = self.admin.begin_rebuild(on_conflict).await.map_err(failed)?;
+        let unavailable = self.unavailable_volumes().await?;
+        (run.into_buckets, run.is_partial) = (into_buckets, !unavailable.is_empty());
         self.sum_over_needles(async |page| self.admin.quarantine_for_rebuild(page).await).await?;
-        let report = self.admin.rebuild(on_conflict).await.map_err(failed)?;
-        for object in &report.conflicts {
-            say(&format!("kept in quarantine, newer than the catalog's version: {object}"));
+        let report = self.admin.finish_rebuild(&run).await.map_err(failed)?;
+        print_objects(&report);
+        print_lost_settings(&report);
+        let (_, faults) = self.check_rows().await?;
+        let steps = remaining_steps(&report, &unavailable, faults);
+        steps.iter().for_each(|step| eprintln!("{step}"));
+        if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Told) }
+    }
+
+    /// The S3 volumes that no running server has. Fails if a server has one that the masters do not know.
+    async fn unavailable_volumes(&self) -> Result<Vec<VolumeId>, Exit> {
+        let Some(known) = inventory(&self.client).await.map_err(unreachable_cluster)? else {
+            return Ok(Vec::new());
+        };
+        let held: BTreeSet<VolumeId> =
+            self.held_volumes().await?.iter().map(|(id, _)| *id).collect();
+        if let Some(id) = known.unknown.iter().find(|id| held.contains(id)) {
+            return Err(Exit::Failed(format!(
+                "cannot rebuild: volume {id} is unknown to the masters; run `dulse cluster recover` first"
+            )));
         }
-        for failure in &report.failures {
-            say(&format!("left out: {failure}"));
-        }
-        if report.skipped > 0 {
-            say(&format!(
-                "{} overwritten or incomplete uploads stay in quarantine",
-                report.skipped
-            ));
-        }
-        say(&format!("{} objects are back", report.adopted));
-        if !report.conflicts.is_empty() {
-            eprintln!(
-                "{} newer uploads were not adopted, because they may have been rejected; if the catalog \
-                 is out of date, `dulse s3 rebuild --replace` adopts them",
-                report.conflicts.len()
-            );
-        }
-        if report.failures.is_empty() { Ok(()) } else { Err(Exit::Told) }
+        let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());
+        Ok(of_s3.map(|volume| volume.id).filter(|id| !held.contains(id)).collect())
+    }
+
+    /// S3's volumes on running servers, each with the addresses of those.
+    async fn held_volumes(&self) -> Result<Vec<(VolumeId, Vec<String>)>, Exit> {
+        let collection =
+            COLLECTION.parse().map_err(|_| Exit::Failed("invalid collection".to_owned()))?;
+        self.catalog.held_volumes(&collection).await.map_err(unreachable_cluster)
     }
 
     pub(super) async fn purge(&self) -> Result<(), Exit> {
-        let purged = self.admin.purge().await.map_err(failed)?;
-        say(&format!("{purged} needles were released to garbage collection"));
+        let report = self.admin.purge().await.map_err(failed)?;
+        say(&format!("{} needles were released to garbage collection", report.released));
+        if report.locked > 0 {
+            say(&format!(
+                "{} needles stay in quarantine under object lock; `dulse s3 rebuild` restores their objects",
+                report.locked
+            ));
+        }
         Ok(())
     }
 
@@ -123,7 +161,7 @@ impl Maintenance {
         match self.list_quarantine().await? {
             0 => say("the quarantine is empty"),
             _ => eprintln!(
-                "nothing was deleted: add --yes to delete these needles for good, or run \
+                "nothing was deleted: add --yes to delete these needles permanently, or run \
                  `dulse s3 rebuild` first if objects are missing"
             ),
         }
@@ -168,10 +206,8 @@ impl Maintenance {
     ) -> Result<u64, Exit> {
         // Masters without a cluster list no volumes, which must not pass for success.
         self.catalog.rows(&[]).await.map_err(unreachable_cluster)?;
-        let collection =
-            COLLECTION.parse().map_err(|_| Exit::Failed("invalid collection".to_owned()))?;
         let mut sum = 0;
-        for volume in self.catalog.held_volumes(&collection).await.map_err(unreachable_cluster)? {
+        for volume in self.held_volumes().await? {
             let mut first = None;
             loop {
                 let page = self
@@ -188,6 +224,80 @@ impl Maintenance {
         }
         Ok(sum)
     }
+}
+
+fn print_objects(report: &RebuildReport) {
+    for object in &report.conflicts {
+        say(&format!("kept in quarantine, conflicts with the catalog's version: {object}"));
+    }
+    for failure in &report.failures {
+        say(&format!("not restored: {failure}"));
+    }
+    if report.skipped > 0 {
+        say(&format!("{} overwritten or incomplete uploads stay in quarantine", report.skipped));
+    }
+    say(&format!("{} objects were restored", report.adopted));
+    if !report.conflicts.is_empty() {
+        eprintln!(
+            "{} conflicting uploads were not restored, because they may have been rejected; if the \
+             catalog was outdated, `dulse s3 rebuild --replace` restores them",
+            report.conflicts.len()
+        );
+    }
+}
+
+fn print_lost_settings(report: &RebuildReport) {
+    for bucket in &report.created_buckets {
+        say(&format!(
+            "bucket {bucket} was recreated without its owner, ACL, CORS and lifecycle rules, tags and \
+             default retention"
+        ));
+    }
+    for bucket in &report.disabled_lifecycles {
+        say(&format!(
+            "the lifecycle rules of bucket {bucket} may be outdated and were disabled: review and enable them"
+        ));
+    }
+    if report.adopted > 0 {
+        say("restored objects are private, and have the tags and locks of their upload");
+    }
+    if report.was_outdated {
+        say(
+            "recent changes to access keys, bucket settings, ACLs, tags, locks and delete markers may be \
+             lost: review them, then back up into a new directory",
+        );
+    }
+}
+
+/// What the operator still has to do after a rebuild.
+fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64) -> Vec<String> {
+    let mut steps = Vec::new();
+    for (bucket, count) in &report.bucket_conflicts {
+        steps.push(format!(
+            "{count} objects stay in quarantine, because they belong to another bucket named {bucket}: if the current \
+             owner may read them, add `--into-bucket {bucket}`; otherwise delete the current bucket first"
+        ));
+    }
+    for id in unavailable {
+        steps.push(format!(
+            "volume {id} is unavailable: start its server, or restore or delete it, then rebuild again"
+        ));
+    }
+    if faults > 0 {
+        steps.push(format!(
+            "{faults} objects, versions or parts lack their data: upload again or delete those that \
+             `dulse s3 rebuild --replace` does not repair"
+        ));
+    }
+    if report.skipped_open_batches {
+        let step = "recent uploads were skipped, because older gateways may still use them: run `dulse \
+                    cluster finalize-upgrade`, then rebuild again";
+        steps.push(step.to_owned());
+    }
+    if report.is_outdated {
+        steps.push("lifecycle rules and garbage collection stay paused: rebuild again".to_owned());
+    }
+    steps
 }
 
 pub(super) fn failed(problem: Problem) -> Exit {

@@ -3,6 +3,7 @@
 mod commands;
 mod formats;
 mod interruption;
+mod lost_masters;
 mod lost_volume;
 mod restore;
 mod s3_state;

@@ -58,7 +58,7 @@ fn every_object_returns_after_the_catalog_file_is_removed() {
     let refused = caller.get("/bucket/0").text();
     assert!(refused.contains("dulse s3 rebuild"), "{refused}");
 
-    succeeds(&server, &["rebuild"]);
+    assert!(succeeds(&server, &["rebuild"]).contains("back up into a new directory"));
     assert_present(&server, 0..100);
     assert_eq!(get(&format!("{}/bucket/once-public", server.s3_url())).status, 403);
 }
@@ -83,9 +83,10 @@ fn every_object_returns_after_an_old_master_directory_is_put_back() {
     eventually("the newer needles are in quarantine", LIMIT, || {
         (s3(&server, &["purge"]).1.matches("quarantined: ").count() == 41).then_some(())
     });
-    let rebuilt = succeeds(&server, &["rebuild"]);
+    let (is_success, rebuilt) = s3(&server, &["rebuild"]);
+    assert!(!is_success && rebuilt.contains("lack their data"), "{rebuilt}");
     assert!(
-        rebuilt.contains("40 objects are back") && rebuilt.contains("bucket/changed"),
+        rebuilt.contains("40 objects were restored") && rebuilt.contains("bucket/changed"),
         "{rebuilt}"
     );
     assert!(!s3(&server, &["purge", "--yes"]).0, "the only copy is in quarantine");

@@ -26,7 +26,8 @@ use dulse_shared::{
     },
     traffic::TrafficCounter,
     wire::{
-        Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport, Watch, WithLevel,
+        CatalogPosition, Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport,
+        Watch, WithLevel, WithPosition,
     },
 };
 use tokio::sync::{Notify, watch};
@@ -45,6 +46,8 @@ use crate::{
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A master that takes longer is asked again.
 const LIMIT: Duration = Duration::from_secs(2);
+/// A slow disk delays the next heartbeat by at most this.
+const WITNESS_WAIT: Duration = Duration::from_millis(100);
 /// Between attempts while a master cannot be reached.
 const RETRY: Duration = Duration::from_millis(100);
 /// Before a master of another cluster is asked again whether it still is.
@@ -192,9 +195,10 @@ impl Reporter {
         let seq = self.of.seq.fetch_add(1, Ordering::Relaxed) + 1;
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) = (self.master.cluster(), self.of.store.shared().clock.boot());
-        let answer = self.of.peers.post(&cluster_port, "/heartbeat", &heartbeat, LIMIT).await;
-        let WithLevel::<HeartbeatAnswer> { message: answer, feature_level } =
+        let answer = self.of.peers.post(&cluster_port, &self.path(), &heartbeat, LIMIT).await;
+        let WithPosition { message, catalog_position } =
             answer.map_err(|error| self.failure(error))?;
+        let WithLevel::<HeartbeatAnswer> { message: answer, feature_level } = message;
         self.of.store.shared().clock_trust.heard(&self.master.to_string(), answer.wall_ns);
         if answer.has_lease {
             self.of.store.shared().lease.extend(sent);
@@ -213,7 +217,29 @@ impl Reporter {
         self.adopt_level(feature_level, answer.is_leader).await?;
         self.of.masters.taken(&self.master, &answer);
         self.apply(answer).await;
+        if let Some(position) = catalog_position {
+            self.record_position(position).await;
+        }
         Ok(pause)
+    }
+
+    fn path(&self) -> String {
+        match self.of.store.witness().latest() {
+            Some(CatalogPosition { tenure, index }) => {
+                format!("/heartbeat?tenure={tenure}&index={index}")
+            }
+            None => "/heartbeat".to_owned(),
+        }
+    }
+
+    async fn record_position(&self, position: CatalogPosition) {
+        let store = self.of.store.clone();
+        let recorded = on_blocking_pool(move || {
+            store.witness().record(position);
+            Ok(())
+        });
+        // It finishes in the background, and logs its own errors.
+        drop(tokio::time::timeout(WITNESS_WAIT, recorded).await);
     }
 
     fn failure(&self, error: PeerError) -> BeatError {

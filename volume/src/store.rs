@@ -9,6 +9,7 @@ mod holdings;
 mod level;
 mod restore;
 mod side_by_side;
+mod witness;
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -29,7 +30,7 @@ pub use self::{
     copies::Neighbours,
     foreign::{Foreign, ForeignVolumes},
 };
-use self::{level::StoredLevel, side_by_side::side_by_side};
+use self::{level::StoredLevel, side_by_side::side_by_side, witness::Witness};
 use crate::{
     disk::{DataDir, DataDirError, VolumeName},
     engine::{
@@ -54,6 +55,7 @@ pub struct Store(Arc<Inner>);
 struct Inner {
     dirs: Vec<Arc<DataDir>>,
     level: StoredLevel,
+    witness: Witness,
     opener: Opener,
     /// Those that the masters have not agreed on included.
     volumes: RwLock<BTreeMap<VolumeId, Arc<Volume>>>,
@@ -109,6 +111,7 @@ impl Store {
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
         let store = Self(Arc::new(Inner {
             level: StoredLevel::of(&dirs),
+            witness: Witness::of(&dirs),
             dirs,
             opener,
             volumes: RwLock::default(),
@@ -207,6 +210,10 @@ impl Store {
 
     pub(crate) fn level(&self) -> &StoredLevel {
         &self.0.level
+    }
+
+    pub(crate) fn witness(&self) -> &Witness {
+        &self.0.witness
     }
 
     /// What all volumes share: time, limits, the lease.

@@ -42,7 +42,7 @@ impl BackupDir {
         if has(SERVER_IDENTITY) {
             has(MANIFEST) && has(CATALOG)
         } else {
-            has(MANIFEST) || has(STAGING)
+            has(MANIFEST) || has(STAGING) || (has(CATALOG) && path.join(VERSION_GUARD).is_file())
         }
     }
 
@@ -77,7 +77,12 @@ impl BackupDir {
     pub fn manifest(&self) -> io::Result<Manifest> {
         let (path, mut text) = (self.path.join(MANIFEST), Vec::new());
         if !path.try_exists()? {
-            let message = format!("{} holds no finished backup", self.path.display());
+            let mut message =
+                format!("{} holds no finished backup: {MANIFEST} is missing", self.path.display());
+            if self.path.join(CATALOG).exists() {
+                message += " (copy it from the original; without it, a server can start on a copy of the volume \
+                            files alone, and `dulse s3 rebuild` recovers the objects)";
+            }
             return Err(io::Error::new(io::ErrorKind::NotFound, message));
         }
         let read =

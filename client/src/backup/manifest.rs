@@ -29,10 +29,22 @@ pub struct Manifest {
     pub settings: Option<ClusterSettings>,
     /// None in a backup of volumes only.
     pub catalog: Option<CatalogEntry>,
+    /// None in a backup of volumes only.
+    #[serde(default)]
+    pub series: Option<Series>,
     /// In the order of their ids.
     pub volumes: Vec<VolumeEntry>,
     /// Volumes that the run could not copy: they are absent, older or corrupt.
     pub failed_volumes: Vec<VolumeId>,
+}
+
+/// A run's place among those of its directory. The catalog records it too, so a rollback is noticed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Series {
+    /// The same for all runs.
+    pub id: u64,
+    /// Grows with each run.
+    pub run: u64,
 }
 
 /// The catalog export.

@@ -15,6 +15,6 @@ mod writer;
 pub use catalog_file::CatalogRows;
 pub use cluster_calls::{assign_volume, inventory, reserve_ids, upload_volume};
 pub use directory::BackupDir;
-pub use manifest::{CatalogEntry, FileEntry, Manifest, VolumeEntry};
+pub use manifest::{CatalogEntry, FileEntry, Manifest, Series, VolumeEntry};
 pub use reference_spool::ReferenceSpool;
 pub use writer::{BackupWriter, CopySummary, Verify};

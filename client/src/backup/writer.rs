@@ -13,7 +13,7 @@ use dulse_shared::{clock::Clock, disk, id::VolumeId, wire::VolumeSpec};
 use tokio::task::spawn_blocking;
 
 use super::{
-    BackupDir, CatalogEntry, FileEntry, Manifest, VolumeEntry,
+    BackupDir, CatalogEntry, FileEntry, Manifest, Series, VolumeEntry,
     catalog_file::{self, CATALOG},
     cluster_calls::{inventory, volumes_of_servers},
     directory::{STAGING, VERSION_GUARD, remove, write_atomically},
@@ -74,6 +74,11 @@ impl BackupWriter {
         self.previous.as_ref()
     }
 
+    /// Sets the run's place in its series.
+    pub fn set_series(&mut self, series: Series) {
+        self.next.series = Some(series);
+    }
+
     /// The directory of staged files, the catalog among them.
     pub fn staging(&self) -> PathBuf {
         self.dir.staging()
@@ -95,7 +100,15 @@ impl BackupWriter {
         let listed = inventory(&self.client).await?;
         let health = self.client.health().await?;
         let (specs, unlisted) = match listed {
-            Some(listed) => (listed.volumes, 0),
+            Some(listed) => {
+                for id in listed.unknown {
+                    eprintln!(
+                        "volume {id} is not backed up: it is unknown to the masters; run `dulse cluster recover`"
+                    );
+                    self.next.failed_volumes.push(id);
+                }
+                (listed.volumes, 0)
+            }
             None => volumes_of_servers(&self.client, &health).await,
         };
         let mut copied = 0;
@@ -112,6 +125,7 @@ impl BackupWriter {
                 (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
             }
         }
+        self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
         // Read last, so that its ids are above all that were copied.
         self.next.settings = inventory(&self.client).await?.map(|listed| listed.settings);
         let total = self.volumes.len();
@@ -130,6 +144,26 @@ impl BackupWriter {
                 }
             }
         }
+    }
+
+    /// A volume that lost only its index may be the last copy, so it is neither forgotten nor replaced by a
+    /// corrupt one.
+    fn refuse_dropping_volumes(&self) -> io::Result<()> {
+        for entry in self.previous.iter().flat_map(|previous| &previous.volumes) {
+            let [dat, ..] = entry.paths(self.dir.path());
+            let next = self.volumes.get(&entry.id);
+            let is_kept =
+                next.is_some_and(|(next, _)| next.snapshot.is_some() || entry.snapshot.is_none());
+            if !is_kept && dat.try_exists()? {
+                return Err(io::Error::other(format!(
+                    "volume {} is damaged in the previous backup, and the cluster has no intact replica: \
+                     move {} to a safe place, then back up again",
+                    entry.id,
+                    dat.display()
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Tries the servers that clients are sent to: other replicas may be stale.
@@ -272,6 +306,7 @@ fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Manifest
         Ok(previous) if previous.cluster == cluster => Some(previous),
         Ok(_) => return refused("it has a backup of another cluster"),
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Err(error) if path.join(CATALOG).exists() => return refused(&error.to_string()),
         Err(_) if has_other_files(path)? => return refused("it has other files"),
         Err(_) => None,
     };

@@ -13,13 +13,13 @@ use dulse_catalog::{
 };
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
-    wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
+    wire::{Code, Commit, FeatureLevel, OUTDATED_KEY, Page, Problem, Row, Scan},
 };
 use futures_util::future::BoxFuture;
 
 use super::{commit_queue::CommitQueue, corruption::is_corrupt};
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, rollback},
     leader::{at_leader, not_answered, route_to_leader, successor_leads},
     raft::Raft,
 };
@@ -109,6 +109,9 @@ impl CatalogService {
 
     pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         self.confirm().await?;
+        if keys.iter().any(|key| key == OUTDATED_KEY) {
+            rollback::require_verified(&self.0.cluster)?;
+        }
         self.0.raft.catalog.rows(keys).map_err(|error| self.read_failed(&error))
     }
 
@@ -124,6 +127,7 @@ impl CatalogService {
         if let Some(reason) = self.0.raft.catalog.damage() {
             return Err(self.damaged(&reason));
         }
+        rollback::tenure(&self.0.cluster);
         self.0.queue.submit(commit).await
     }
 

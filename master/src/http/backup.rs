@@ -14,7 +14,7 @@ use dulse_shared::wire::{
 
 use super::{cluster::parsed, state::HttpState};
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, rollback::unknown_volumes},
     cluster_state::{Command, Outcome, Recovery, RestoredVolume},
     plan::restore::{RestorePlan, plan_restore},
 };
@@ -38,7 +38,8 @@ async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Pro
         let created = state
             .configs()
             .filter(|config| !state.unmade.contains(&config.id) || topology.has_copy(config));
-        Inventory { cluster, settings, volumes: created.map(Into::into).collect() }
+        let unknown = unknown_volumes(state, topology).into_iter().collect();
+        Inventory { cluster, settings, volumes: created.map(Into::into).collect(), unknown }
     })))
 }
 

@@ -12,9 +12,9 @@ use axum::{
 use dulse_shared::{
     net::{feature_level::caller_level, gateway::gateway_routes},
     wire::{
-        ChangeCopies, ChangeMasters, Code, CopiesChanged, FeatureLevel, FinalizedUpgrade,
-        Heartbeat, HeartbeatAnswer, Masters, Problem, RecoveryReport, ServerLevels, StartRecovery,
-        Warning, Watch, WatchAnswer, WithLevel,
+        CatalogPosition, ChangeCopies, ChangeMasters, Code, CopiesChanged, FeatureLevel,
+        FinalizedUpgrade, Heartbeat, HeartbeatAnswer, Masters, Problem, RecoveryReport,
+        ServerLevels, StartRecovery, Warning, Watch, WatchAnswer, WithLevel, WithPosition,
     },
 };
 
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     assign::Assignment,
-    cluster::upgrade,
+    cluster::{rollback, upgrade},
     copies,
     leader::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     recovery,
@@ -123,8 +123,9 @@ async fn recover(
 async fn heartbeat(
     State(state): State<HttpState>,
     headers: HeaderMap,
+    seen: Result<Query<CatalogPosition>, QueryRejection>,
     body: Result<Json<Heartbeat>, JsonRejection>,
-) -> Result<Json<WithLevel<HeartbeatAnswer>>, Problem> {
+) -> Result<Json<WithPosition<WithLevel<HeartbeatAnswer>>>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
         let sentence = "its --jwt-… or --tls-… files, or --s3-only, differ from this master's: clients are \
@@ -137,8 +138,13 @@ async fn heartbeat(
     level.admit(format_args!("volume server {}", heartbeat.url), caller_level(&headers))?;
     // Before its volumes are picked: assign must not hand out a key that one of them has.
     state.assigner.keys.keep_above(heartbeat.max_key);
+    let server = heartbeat.server;
+    let tenure = rollback::examine(&state.cluster, seen.ok().map(|seen| seen.0)).await;
     let message = state.cluster.heartbeat(heartbeat).await?;
-    Ok(Json(WithLevel { message, feature_level: state.cluster.feature_level() }))
+    let message = WithLevel { message, feature_level: state.cluster.feature_level() };
+    let catalog_position =
+        tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server));
+    Ok(Json(WithPosition { message, catalog_position }))
 }
 
 async fn watch(

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{error::ProposeError, monitor, node::Raft, rpc, type_config::NodeId};
-use crate::cluster_state::Command;
+use crate::{cluster::rollback::mark_outdated, cluster_state::Command};
 
 /// The pause after a failed round doubles from the first to the last.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -134,6 +134,7 @@ impl Raft {
             return Ok(None);
         }
         require_all_damaged(self).await?;
+        self.proposals.propose(mark_outdated()).await?;
         self.proposals.propose(Command::SalvageCatalog).await?;
         let entry = self.catalog.salvage_entry();
         // Else the entry may be that of a later leader, which salvages too.

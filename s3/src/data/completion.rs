@@ -124,7 +124,8 @@ async fn assemble(
     };
     request.expected.verify(&object)?;
 
-    let (data, mut needles) = store_manifests(storage, *path, &object, &parts).await?;
+    let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
+    let (data, mut needles) = store_manifests(storage, record, &parts).await?;
     let mut object = Object { id: store.object_id(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
     let mut turn = None;
@@ -191,13 +192,11 @@ fn describe(upload_id: &str, upload: &Upload, parts: &Parts) -> Object {
 
 async fn store_manifests(
     storage: &Storage,
-    path: ObjectPath<'_>,
-    object: &Object,
+    mut record: Record,
     parts: &Parts,
 ) -> Result<(Vec<Piece>, Vec<NewNeedle>)> {
     let pieces: Vec<Piece> = parts.values().flat_map(|part| &part.data).copied().collect();
-    let (mut data, mut needles, mut record) =
-        (Vec::new(), Vec::new(), Record::new(path, object.clone()));
+    let (mut data, mut needles) = (Vec::new(), Vec::new());
     for pieces in pieces.chunks(storage.sizes.manifest_needles) {
         let (mut chunks, mut size) = (Vec::new(), 0);
         for piece in pieces {

@@ -4,12 +4,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     error::{Error, Result},
-    metadata::{keys::ObjectPath, rows::Object},
+    metadata::{
+        keys::ObjectPath,
+        rows::{Bucket, Object},
+    },
 };
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) bucket: String,
+    /// Distinguishes buckets of the same name. None for parts, and in the records of earlier releases.
+    #[serde(rename = "bucket_ms", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) bucket_created_ms: Option<u64>,
     pub(crate) key: String,
     /// As far as it was known when the needle was written: all of it for a manifest.
     pub(crate) object: Object,
@@ -24,7 +30,19 @@ pub(crate) struct Record {
 impl Record {
     pub(crate) fn new(path: ObjectPath<'_>, object: Object) -> Self {
         let (bucket, key) = (path.bucket.to_owned(), path.key.to_owned());
-        Self { bucket, key, object, part: None, offset: 0 }
+        Self { bucket, bucket_created_ms: None, key, object, part: None, offset: 0 }
+    }
+
+    pub(crate) fn in_bucket(self, bucket: &Bucket) -> Self {
+        Self { bucket_created_ms: Some(bucket.created_ms), ..self }
+    }
+
+    /// Whether the object was uploaded to this bucket, and not to another with its name.
+    pub(crate) fn is_of(&self, bucket: &Bucket) -> bool {
+        match self.bucket_created_ms {
+            Some(created_ms) => created_ms == bucket.created_ms,
+            None => self.object.stored_ms() >= bucket.created_ms,
+        }
     }
 
     pub(crate) fn path(&self) -> ObjectPath<'_> {

@@ -41,7 +41,7 @@ pub(crate) async fn put_object(
     };
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
-    let record = Record::new(path, object);
+    let record = Record::new(path, object).in_bucket(&history.bucket);
     let stored = async {
         let Ingested { data, mut needles, etag, checksums } =
             ingest(storage, payload, &record).await?;

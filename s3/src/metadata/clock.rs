@@ -35,6 +35,16 @@ pub(crate) struct ClockRow {
 
 impl RowValue for ClockRow {}
 
+impl ClockRow {
+    /// The row for a cluster that restores this one at `wall_ms`. The backup's age counts as downtime: if
+    /// that needs no confirmation, the cluster keeps its own row.
+    pub(crate) fn restored(self, wall_ms: u64) -> Option<Self> {
+        let epoch = self.epoch.saturating_add(1).max(wall_ms);
+        let needs_confirmation = wall_ms.saturating_sub(self.trusted_ms) > MAX_DOWNTIME_MS;
+        needs_confirmation.then_some(Self { epoch, machine: String::new(), ..self })
+    }
+}
+
 /// One moment, by both clocks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Time {
@@ -77,7 +87,7 @@ pub(crate) struct TrustedClock {
 }
 
 impl TrustedClock {
-    /// Without a row there is nothing to distrust the wall clock by.
+    /// Without a row it starts from the wall clock.
     pub(crate) fn new(machine: String, row: Option<&ClockRow>, now: Reading) -> Self {
         Self {
             machine,
@@ -86,6 +96,11 @@ impl TrustedClock {
             last_seen: row.cloned(),
             starting_since: row.map(|_| now.boot),
         }
+    }
+
+    /// Starts no later than another machine's clock.
+    pub(crate) fn not_after(self, other_ms: Option<u64>) -> Self {
+        Self { anchor_ms: self.anchor_ms.min(other_ms.unwrap_or(u64::MAX)), ..self }
     }
 
     pub(crate) fn trusted_ms(&self, now: Reading) -> u64 {

@@ -17,6 +17,7 @@ pub(crate) enum Table {
     SealedBatches = b'e',
     OpenBatches = b'f',
     Holds = b'h',
+    BackupSeries = b'k',
     Objects = b'o',
     Parts = b'p',
     Quarantine = b'q',

@@ -13,6 +13,7 @@ pub(crate) mod lease;
 pub(crate) mod lifecycle;
 pub(crate) mod object_lock;
 pub(crate) mod objects;
+pub(crate) mod outdated;
 pub(crate) mod restore;
 pub(crate) mod rows;
 pub(crate) mod store;

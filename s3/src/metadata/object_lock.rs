@@ -27,6 +27,11 @@ pub(crate) fn enable(bucket: &mut Bucket) {
     bucket.settings.insert(SETTING.to_owned(), xml);
 }
 
+/// Whether a version has a legal hold or a retention period, ended or not.
+pub(crate) fn is_used_by(metadata: &ObjectMetadata) -> bool {
+    metadata.retention.is_some() || metadata.has_legal_hold
+}
+
 pub(crate) fn require_enabled(bucket: &Bucket) -> Result<()> {
     match is_enabled(bucket) {
         true => Ok(()),
@@ -47,7 +52,7 @@ pub(crate) fn apply_default(
     requested: &ObjectMetadata,
     now: Time,
 ) -> Result<ObjectMetadata> {
-    if requested.retention.is_some() || requested.has_legal_hold {
+    if is_used_by(requested) {
         require_enabled(bucket)?;
     }
     let retention = match (requested.retention, bucket.settings.get(SETTING)) {

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_catalog::{Catalog, FeatureLevel};
+use dulse_catalog::{Catalog, FeatureLevel, Scan};
 use dulse_shared::clock::Clock;
 use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
@@ -115,9 +115,17 @@ impl Store {
             self.feature_level.fetch_max(self.catalog.feature_level().await?.0, Ordering::Relaxed);
         }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
+        let masters_ms = if row.is_none() { self.masters_clock_ms().await? } else { None };
         let (mut trusted, now) = (self.trusted.lock(), self.clock.read());
-        let start = || TrustedClock::new(self.machine.clone(), row.as_ref(), now);
+        let start =
+            || TrustedClock::new(self.machine.clone(), row.as_ref(), now).not_after(masters_ms);
         Ok(trusted.get_or_insert_with(start).observe(row.as_ref(), now))
+    }
+
+    /// The wall clock of the catalog's server, if it reports one.
+    async fn masters_clock_ms(&self) -> Result<Option<u64>> {
+        let page = self.catalog.scan(&Scan::default()).await?;
+        Ok((page.now_ms > 0).then_some(page.now_ms))
     }
 
     /// Sets trusted time to this machine's wall clock.

@@ -115,7 +115,10 @@ impl Catalog for Network {
         Box::pin(self.call(|world| {
             let scan =
                 Scan { limit: scan.limit.min(world.random.random_range(1..12)), ..scan.clone() };
-            world.catalog.scan(&scan).now_or_never().unwrap()
+            Ok(Page {
+                now_ms: world.now_ms(),
+                ..world.catalog.scan(&scan).now_or_never().unwrap()?
+            })
         }))
     }
 
@@ -147,7 +150,7 @@ impl Catalog for Network {
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        self.call(|_| Ok(FeatureLevel::HIGHEST)).boxed()
+        self.call(|world| Ok(world.feature_level)).boxed()
     }
 }
 

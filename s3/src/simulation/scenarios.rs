@@ -1,5 +1,7 @@
 //! Scripted histories on the simulated cluster, for faults that random runs do not include.
 
+mod recovery;
+
 use std::{
     collections::{BTreeMap, HashSet},
     pin::pin,

@@ -33,7 +33,7 @@ use crate::{
         collector::Collector,
         lifecycle,
         quarantine::{self, InProgress},
-        rebuild::{self, OnConflict, RebuildReport},
+        rebuild::{OnConflict, RebuildReport, RebuildRun},
         sealing,
     },
 };
@@ -84,8 +84,9 @@ impl Process {
     }
 
     pub(super) async fn rebuild(&self, on_conflict: OnConflict) -> Result<RebuildReport> {
+        let run = RebuildRun::begin(&self.storage.store, on_conflict).await?;
         self.quarantine_orphans(InProgress::Fence).await?;
-        rebuild::adopt_quarantined(&self.storage, on_conflict).await
+        run.finish(&self.storage).await
     }
 
     async fn quarantine_orphans(&self, in_progress: InProgress) -> Result<()> {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dulse_catalog::{Catalog, Commit, CommitOutcome, MemoryCatalog};
+use dulse_catalog::{Catalog, Commit, CommitOutcome, FeatureLevel, MemoryCatalog};
 use dulse_shared::id::Fid;
 use futures_util::FutureExt;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
@@ -59,6 +59,7 @@ pub(super) struct World {
     /// How often a message fails, per thousand.
     pub(super) fault_rate: u32,
     pub(super) catalog: MemoryCatalog,
+    pub(super) feature_level: FeatureLevel,
     pub(super) needles: Needles,
     pub(super) assigned: u64,
     pub(super) delayed: Vec<Delayed>,
@@ -82,6 +83,7 @@ impl World {
             now_ns: 1_800_000_000_000_000_000,
             fault_rate: 0,
             catalog: MemoryCatalog::default(),
+            feature_level: FeatureLevel::HIGHEST,
             needles: HashMap::new(),
             assigned: 0,
             delayed: Vec::new(),

@@ -8,15 +8,18 @@ use dulse_shared::{
     id::Fid,
     wire::{Code, Problem, behind_all},
 };
+use serde::{Deserialize, Serialize};
 
 pub use crate::metadata::restore::RESTORE_KEY;
 use crate::{
     error::Result,
     metadata::{
-        codec,
+        clock::ClockRow,
+        codec::{self, RowValue},
         garbage::{Garbage, QUEUES},
         holds::Hold,
         keys::{self, Table},
+        outdated,
         rows::{Object, Part, fids},
         transaction::Transaction,
         walk::Walk,
@@ -100,6 +103,41 @@ fn lost() -> Problem {
     Problem::new(Code::Conflict, "the hold on garbage collection was lost")
 }
 
+/// The number of the latest run of one backup directory.
+#[derive(Serialize, Deserialize)]
+struct Series {
+    run: u64,
+}
+
+impl RowValue for Series {}
+
+/// Records the run that follows `previous_run` in a series of backups, and returns its number. The first
+/// follows 0. None if the catalog does not descend from the one that the previous run exported.
+pub async fn continue_series(
+    catalog: &dyn Catalog,
+    series: u64,
+    previous_run: u64,
+) -> Result<Option<u64>, Problem> {
+    let key = Table::BackupSeries.key(format_args!("{series:016x}"));
+    let mut txn = Transaction::new(catalog);
+    loop {
+        let latest = txn.get::<Series>(key.clone()).await?.map_or(0, |row| row.value.run);
+        if latest < previous_run {
+            return Ok(None);
+        }
+        let run = latest.saturating_add(1);
+        txn.writes.put(key.clone(), &Series { run })?;
+        if txn.commit().await? {
+            return Ok(Some(run));
+        }
+    }
+}
+
+/// Whether the catalog is older than the volumes, and awaits a rebuild.
+pub async fn is_catalog_outdated(catalog: &dyn Catalog) -> Result<bool, Problem> {
+    Ok(outdated::marker(catalog).await?.is_some())
+}
+
 /// Finds the needles that an export of the catalog needs.
 #[derive(Default)]
 pub struct References {
@@ -141,14 +179,27 @@ pub enum RestorePhase {
 
 /// None for a row that describes the running cluster rather than its data.
 pub fn restore_phase(key: &str) -> Option<RestorePhase> {
-    use Table::{Buckets, Clock, Holds, Lease, OpenBatches, SealedBatches, Status};
-    let is_transient = [Clock, Holds, Lease, OpenBatches, SealedBatches, Status]
+    use Table::{BackupSeries, Buckets, Holds, Lease, OpenBatches, SealedBatches, Status};
+    let is_transient = [BackupSeries, Holds, Lease, OpenBatches, SealedBatches, Status]
         .iter()
         .any(|table| table.contains(key));
     if is_transient || key.starts_with(RESTORE_KEY) {
         return None;
     }
     Some(if Buckets.contains(key) { RestorePhase::Buckets } else { RestorePhase::Contents })
+}
+
+/// The value that a row gets when it is restored at `wall_ms`. None if the cluster keeps its own.
+pub fn restored_value(
+    key: &str,
+    value: Arc<str>,
+    wall_ms: u64,
+) -> Result<Option<Arc<str>>, Problem> {
+    if !Table::Clock.contains(key) {
+        return Ok(Some(value));
+    }
+    let restored = codec::decode::<ClockRow>(key, &value)?.restored(wall_ms);
+    Ok(restored.as_ref().map(codec::encode).transpose()?)
 }
 
 /// Whether a catalog has no buckets, objects or uploads.

@@ -1,6 +1,6 @@
 //! Checks that every object and part has its needles, and that those say the same.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use dulse_catalog::Row;
 
@@ -12,15 +12,18 @@ use crate::{
         codec, garbage,
         keys::{self, ObjectPath, Table},
         rows::{Object, Part, Piece},
+        store::Store,
         uploads,
     },
 };
 
 const PAGE_ROWS: usize = 200;
+/// Faulty parts whose objects are looked up in one scan of the catalog.
+const PARTS_PER_SCAN: usize = 100_000;
 
 /// Reports each row with a fault, and returns the number of rows.
 pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)) -> Result<u64> {
-    let mut count = 0;
+    let (mut count, mut parts) = (0, Vec::new());
     for table in [Table::Objects, Table::Versions, Table::Parts] {
         let (mut walk, mut page) = (storage.store.walk(table.prefix()), Vec::new());
         while let Some(row) = walk.next_row().await? {
@@ -30,14 +33,62 @@ pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)
                 let findings = filter_map(std::mem::take(&mut page), |(key, row)| {
                     check_row(storage, key, row)
                 });
-                findings.await?.into_iter().for_each(&mut report);
+                for (key, faults) in findings.await? {
+                    match table {
+                        Table::Parts => parts.push((key, faults)),
+                        _ => report(format!("{}: {faults}", name_of(&key))),
+                    }
+                }
+                if parts.len() >= PARTS_PER_SCAN {
+                    report_parts(&storage.store, std::mem::take(&mut parts), &mut report).await?;
+                }
             }
         }
     }
+    report_parts(&storage.store, parts, &mut report).await?;
     Ok(count)
 }
 
-async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<String>> {
+/// A row's key, and what is wrong with it.
+type Finding = (Arc<str>, String);
+
+fn name_of(key: &str) -> String {
+    key.get(1..).unwrap_or_default().replace('\0', "/").escape_debug().to_string()
+}
+
+/// A part's row names only its upload, so its object has to be searched for.
+async fn report_parts(
+    store: &Store,
+    parts: Vec<Finding>,
+    report: &mut impl FnMut(String),
+) -> Result<()> {
+    let mut by_upload: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (key, faults) in parts {
+        let (id, number) = keys::part_of(&key);
+        let finding = format!("part {number} of upload {id}: {faults}");
+        by_upload.entry(id.to_owned()).or_default().push(finding);
+    }
+    for table in [Table::Uploads, Table::Objects, Table::Versions] {
+        let mut walk = store.walk(table.prefix());
+        while !by_upload.is_empty()
+            && let Some((key, row)) = walk.next_row().await?
+        {
+            let id = match table {
+                Table::Uploads => Some(keys::upload_id_of(&key).to_owned()),
+                _ => codec::decode::<Object>(&key, &row.value)
+                    .ok()
+                    .and_then(|it| Some(it.upload?.id)),
+            };
+            for finding in id.and_then(|id| by_upload.remove(&id)).unwrap_or_default() {
+                report(format!("{}: {finding}", ObjectPath::of_row(&key)));
+            }
+        }
+    }
+    by_upload.into_values().flatten().for_each(report);
+    Ok(())
+}
+
+async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<Finding>> {
     let faults = match Table::Parts.contains(&key) {
         true => part_faults(storage, &key, &row).await,
         false => object_faults(storage, &key, &row).await,
@@ -48,8 +99,7 @@ async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<
     }
     // It may have been replaced and collected meanwhile.
     let [again] = codec::lookup(storage.store.catalog(), [key.to_string()]).await?;
-    let name = key.get(1..).unwrap_or_default().replace('\0', "/");
-    Ok((again.row == Some(row)).then(|| format!("{}: {}", name.escape_debug(), faults.join(", "))))
+    Ok((again.row == Some(row)).then(|| (key, faults.join(", "))))
 }
 
 async fn object_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<String>> {

@@ -19,6 +19,7 @@ use crate::{
         garbage::{Garbage, QUEUES, Retry},
         holds::Hold,
         keys::{self, Table},
+        outdated,
         rows::{Part, fids},
         store::Store,
     },
@@ -122,6 +123,9 @@ impl Collector {
 
     /// The holds in force. A lapsed one counts until its row is deleted, which its owner then notices.
     async fn holds(&self, store: &Store) -> Result<Vec<Hold>> {
+        if !outdated::is_current(store.catalog()).await? {
+            return Ok(vec![Hold::Everything]);
+        }
         let read_at = store.clock.boot();
         let (mut holds, mut seen) = (Vec::new(), BTreeMap::new());
         for hold in store.walk(Table::Holds.prefix()).all::<Hold>().await? {

@@ -14,6 +14,7 @@ use crate::{
         lifecycle::{self, Rule},
         object_lock::Governance,
         objects::{self, Purpose},
+        outdated,
         rows::{Bucket, Object, Upload},
         store::Store,
         transaction::Transaction,
@@ -22,16 +23,17 @@ use crate::{
     },
 };
 
-/// One pass over all buckets. A bucket that fails does not hold up the others.
+/// One pass over all buckets. A bucket or row that fails does not hold up the others.
 pub(crate) async fn expire(store: &Store) -> Result<()> {
     let (mut buckets, mut result) = (store.walk(Table::Buckets.prefix()), Ok(()));
     while let Some((key, row)) = buckets.next_row().await? {
         let expired = async {
             let bucket = Stored::<Bucket>::decode(&key, &row)?;
             let pass = Pass { store, rules: lifecycle::rules(&bucket.value)?, bucket };
-            pass.expire_current().await?;
-            pass.expire_noncurrent().await?;
-            pass.abort_uploads().await
+            pass.expire_current()
+                .await
+                .and(pass.expire_noncurrent().await)
+                .and(pass.abort_uploads().await)
         };
         if let Err(error) = expired.await {
             result = Err(Error::internal(format!("bucket {}: {error}", keys::name_of(&key))));
@@ -61,6 +63,7 @@ impl Pass<'_> {
     fn begin(&self) -> Transaction<'_> {
         let mut txn = self.store.begin();
         txn.require(&self.bucket);
+        outdated::require_current(&mut txn);
         txn
     }
 
@@ -73,22 +76,28 @@ impl Pass<'_> {
         let Some(mut walk) = self.walk(Table::Objects, Rule::acts_on_current) else {
             return Ok(());
         };
-        while let Some(current) = walk.next::<Object>().await? {
-            let now = self.store.now().await?;
-            if self
-                .find_rule(&current, |rule| rule.expires_current(&current.value, now.earliest_ms()))
-                .is_some()
-            {
-                let mut txn = self.begin();
-                txn.require(&current);
-                let history =
-                    objects::read_history(&mut txn, ObjectPath::of_row(&current.key), Purpose::Put)
-                        .await?;
-                history.delete(&mut txn.writes, now)?;
-                txn.commit().await?;
-            }
+        let mut result = Ok(());
+        while let Some((key, row)) = walk.next_row().await? {
+            let expired = async { self.expire_object(&Stored::decode(&key, &row)?).await };
+            result = result.and(expired.await);
         }
-        Ok(())
+        result
+    }
+
+    async fn expire_object(&self, current: &StoredVersion) -> Result<()> {
+        let now = self.store.now().await?;
+        let is_due = |rule: &Rule| rule.expires_current(&current.value, now.earliest_ms());
+        if self.find_rule(current, is_due).is_none() {
+            return Ok(());
+        }
+        let (mut txn, path) = (self.begin(), ObjectPath::of_row(&current.key));
+        txn.require(current);
+        let history = objects::read_history(&mut txn, path, Purpose::Put).await?;
+        match history.delete(&mut txn.writes, now) {
+            Ok(_) => txn.commit().await.map(drop),
+            Err(Error::Locked) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     async fn expire_noncurrent(&self) -> Result<()> {
@@ -99,20 +108,27 @@ impl Pass<'_> {
             self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
         // The surviving newer versions of the same key, nearest first.
         let mut newer = VecDeque::<StoredVersion>::new();
-        while let Some(version) = walk.next::<Object>().await? {
-            let path = ObjectPath::of_row(&version.key);
-            if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
-                newer = codec::get(self.store.catalog(), keys::object(path))
-                    .await?
-                    .into_iter()
-                    .collect();
-            }
-            if !self.expire_version(&version, &newer).await? {
-                newer.truncate(most_kept);
-                newer.push_front(version);
-            }
+        let mut result = Ok(());
+        while let Some((key, row)) = walk.next_row().await? {
+            // A version that fails is not counted as newer, which only keeps the older ones longer.
+            let expired = async {
+                let version = StoredVersion::decode(&key, &row)?;
+                let path = ObjectPath::of_row(&version.key);
+                if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
+                    newer = codec::get(self.store.catalog(), keys::object(path))
+                        .await?
+                        .into_iter()
+                        .collect();
+                }
+                if !self.expire_version(&version, &newer).await? {
+                    newer.truncate(most_kept);
+                    newer.push_front(version);
+                }
+                Ok(())
+            };
+            result = result.and(expired.await);
         }
-        Ok(())
+        result
     }
 
     /// Returns whether the version was deleted.
@@ -149,16 +165,22 @@ impl Pass<'_> {
         let Some(mut walk) = self.walk(Table::Uploads, Rule::acts_on_uploads) else {
             return Ok(());
         };
-        while let Some(upload) = walk.next::<Upload>().await? {
-            let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
-            let is_due =
-                |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
-            if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due)
-            {
-                let mut txn = self.begin();
-                uploads::stage_abort(&mut txn, &upload, now)?;
-                txn.commit().await?;
-            }
+        let mut result = Ok(());
+        while let Some((key, row)) = walk.next_row().await? {
+            let aborted = async { self.abort_upload(&Stored::decode(&key, &row)?).await };
+            result = result.and(aborted.await);
+        }
+        result
+    }
+
+    async fn abort_upload(&self, upload: &Stored<Upload>) -> Result<()> {
+        let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
+        let is_due =
+            |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
+        if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due) {
+            let mut txn = self.begin();
+            uploads::stage_abort(&mut txn, upload, now)?;
+            txn.commit().await?;
         }
         Ok(())
     }

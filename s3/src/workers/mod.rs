@@ -7,6 +7,8 @@ pub(crate) mod lifecycle;
 pub(crate) mod metrics;
 pub(crate) mod quarantine;
 pub(crate) mod rebuild;
+mod rebuild_buckets;
+mod rebuild_outdated;
 mod rebuild_parts;
 pub(crate) mod references;
 pub(crate) mod scheduler;

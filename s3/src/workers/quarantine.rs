@@ -3,7 +3,10 @@
 //! A needle leaves quarantine only by a commit that claims its row: a rebuild's or a purge's. A row may be
 //! stale, so both first confirm that its needle is still unreferenced.
 
+use std::collections::HashSet;
+
 use dulse_catalog::{FeatureLevel, Item};
+use dulse_shared::id::Fid;
 
 use super::references::{filter_map, unreferenced};
 use crate::{
@@ -11,10 +14,12 @@ use crate::{
     error::{Error, Result},
     metadata::{
         batches::{self, Batch},
+        clock::Time,
         codec::{self, RowValue, Stored},
         garbage::Garbage,
         keys::{self, Table},
-        restore,
+        object_lock::{self, Governance},
+        outdated, restore,
         store::Store,
         walk::Walk,
     },
@@ -35,7 +40,7 @@ impl RowValue for Needle {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum InProgress {
     Skip,
-    /// Seal its batch, which fails that upload.
+    /// Seal its batch, which fails that upload. Skipped at feature level 1, whose gateways ignore seals.
     Fence,
 }
 
@@ -58,9 +63,10 @@ pub(crate) async fn orphans(
         InProgress::Skip => &[Table::OpenBatches, Table::SealedBatches],
         InProgress::Fence => &[Table::OpenBatches],
     };
+    let can_fence = in_progress == InProgress::Fence && are_seals_enforced(store).await?;
     for table in tables {
         for Stored { value: batch, .. } in store.walk(table.prefix()).all::<Batch>().await? {
-            if in_progress == InProgress::Skip {
+            if !can_fence {
                 suspects.retain(|needle| !batch.contains(needle.fid));
             } else if suspects.iter().any(|needle| batch.contains(needle.fid)) {
                 batches::seal(store, &batch).await?;
@@ -73,6 +79,16 @@ pub(crate) async fn orphans(
     };
     // Again, because an upload may have committed before its batch ended.
     unreferenced(storage, filter_map(suspects, outside).await?).await
+}
+
+pub(super) async fn are_seals_enforced(store: &Store) -> Result<bool> {
+    Ok(store.catalog().feature_level().await? >= FeatureLevel::PROTECTED_S3)
+}
+
+/// Quarantines needles whose rows were removed without releasing them.
+pub(super) async fn add_detached(storage: &Storage, fids: Vec<Fid>) -> Result<()> {
+    let needles = filter_map(fids, |fid| storage.needles.describe(fid)).await?;
+    add(&storage.store, unreferenced(storage, needles).await?).await
 }
 
 /// Quarantines unreferenced needles whose batches are no longer open.
@@ -101,8 +117,7 @@ pub(crate) async fn next_confirmed(
     }
     let confirmed =
         unreferenced(storage, rows.iter().map(|row| row.value.clone()).collect()).await?;
-    let confirmed: std::collections::HashSet<_> =
-        confirmed.iter().map(|needle| needle.fid).collect();
+    let confirmed: HashSet<_> = confirmed.iter().map(|needle| needle.fid).collect();
     let keep_or_delete = async |row: Quarantined| {
         if confirmed.contains(&row.value.fid) {
             return Ok(Some(row));
@@ -114,11 +129,24 @@ pub(crate) async fn next_confirmed(
     filter_map(rows, keep_or_delete).await.map(Some)
 }
 
-/// Releases every quarantined needle to the garbage collector, and returns their number.
-pub(crate) async fn purge(storage: &Storage) -> Result<u64> {
+/// The result of a purge.
+#[derive(Default, Debug)]
+#[non_exhaustive]
+pub struct PurgeReport {
+    /// Needles that were released to the garbage collector.
+    pub released: u64,
+    /// Needles that stay in quarantine because their upload had an object lock that still applies.
+    pub locked: u64,
+}
+
+/// Releases the quarantined needles to the garbage collector.
+pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
     let store = &storage.store;
     restore::require_finished(&mut store.begin()).await?;
-    let due_ms = store.now().await?.garbage_due_ms;
+    if outdated::marker(store.catalog()).await?.is_some() {
+        return Err(Error::InvalidRequest(outdated::MESSAGE));
+    }
+    let now = store.now().await?;
     if !store.has_level(FeatureLevel::PROTECTED_S3) {
         return Err(Error::InvalidRequest(
             "older gateways may still use these needles: run `dulse cluster finalize-upgrade` first",
@@ -127,12 +155,29 @@ pub(crate) async fn purge(storage: &Storage) -> Result<u64> {
     let release = async |row: Quarantined| {
         let mut txn = store.begin();
         txn.claim(&row);
-        Garbage::of_needles(vec![row.value.fid]).enqueue(&mut txn.writes, due_ms)?;
+        Garbage::of_needles(vec![row.value.fid]).enqueue(&mut txn.writes, now.garbage_due_ms)?;
         Ok(txn.commit().await?.then_some(()))
     };
-    let (mut walk, mut purged) = (store.walk(Table::Quarantine.prefix()), 0);
+    let (mut walk, mut report) = (store.walk(Table::Quarantine.prefix()), PurgeReport::default());
     while let Some(rows) = next_confirmed(storage, &mut walk).await? {
-        purged += filter_map(rows, release).await?.len() as u64;
+        let (locked, unlocked) = split_locked(rows, now);
+        report.locked += locked.len() as u64;
+        report.released += filter_map(unlocked, release).await?.len() as u64;
     }
-    Ok(purged)
+    Ok(report)
+}
+
+/// The locked needles and the others. A part's lock is in the record of its manifest.
+fn split_locked(rows: Vec<Quarantined>, now: Time) -> (Vec<Quarantined>, Vec<Quarantined>) {
+    let is_locked = |row: &Quarantined| {
+        let metadata = &row.value.record.object.metadata;
+        object_lock::check_deletable(metadata, Governance::Enforce, now).is_err()
+    };
+    let locked = rows.iter().filter(|row| is_locked(row));
+    let uploads: HashSet<String> = locked
+        .filter_map(|row| Some(row.value.record.object.upload.as_ref()?.id.clone()))
+        .collect();
+    rows.into_iter().partition(|row| {
+        is_locked(row) || row.value.record.part.as_ref().is_some_and(|(id, _)| uploads.contains(id))
+    })
 }

@@ -10,25 +10,29 @@ use md5::{Digest, Md5};
 
 use super::{
     quarantine::{self, Quarantined},
+    rebuild_buckets::{self, Needs},
+    rebuild_outdated,
     rebuild_parts::{self, MultipartPlan},
-    references::{filter_map, unreferenced},
+    references::filter_map,
 };
 use crate::{
-    data::{checksums, read, storage::Storage},
+    data::{checksums, read, record::Record, storage::Storage},
     error::{Error, Result},
     metadata::{
+        codec::{self, Stored},
         history::History,
         keys::{self, ObjectPath, Table},
         object_lock::{self, Governance},
         objects::{Purpose, read_history},
+        outdated::{self, Marker},
         restore,
-        rows::{Acl, Bucket, Object, Piece, Versioning, fids},
+        rows::{Acl, Bucket, Object, Piece, fids},
         store::Store,
         transaction::Transaction,
     },
 };
 
-/// What a rebuild does with a candidate that is newer than what the catalog has for its key.
+/// What a rebuild does with a candidate that is newer than the catalog's version, or outlived its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OnConflict {
     /// Report it, and leave it in quarantine.
@@ -49,11 +53,24 @@ pub struct RebuildReport {
     pub skipped: u64,
     /// Candidates that could not be adopted, and why.
     pub failures: Vec<String>,
+    /// How many candidates stay in quarantine because another bucket now has their bucket's name.
+    pub bucket_conflicts: BTreeMap<String, u64>,
+    /// Buckets that were recreated, without their owner and settings.
+    pub created_buckets: BTreeSet<String>,
+    /// Buckets whose lifecycle rules were disabled because the catalog was outdated.
+    pub disabled_lifecycles: Vec<String>,
+    /// Whether recent uploads were left out because the cluster is at feature level 1.
+    pub skipped_open_batches: bool,
+    /// Whether the catalog was marked as outdated.
+    pub was_outdated: bool,
+    /// Whether it still is.
+    pub is_outdated: bool,
 }
 
 enum Outcome {
     Adopted,
     Conflict,
+    BucketConflict(String),
     Skipped,
 }
 
@@ -65,47 +82,118 @@ struct Candidate<'a> {
     needles: BTreeMap<u64, &'a Quarantined>,
 }
 
-pub(crate) async fn adopt_quarantined(
+/// One rebuild. It begins before the volumes are scanned.
+#[derive(Debug)]
+pub struct RebuildRun {
+    /// What to do with candidates that compete with the catalog's version.
+    pub on_conflict: OnConflict,
+    /// Buckets that may receive the objects of another bucket with their name.
+    pub into_buckets: Vec<String>,
+    /// Whether the scan missed a volume. An outdated catalog then stays paused.
+    pub is_partial: bool,
+    marker: Option<Stored<Marker>>,
+    skips_open_batches: bool,
+}
+
+impl RebuildRun {
+    pub(crate) async fn begin(store: &Store, on_conflict: OnConflict) -> Result<Self> {
+        Ok(Self {
+            on_conflict,
+            into_buckets: Vec::new(),
+            is_partial: false,
+            marker: outdated::marker(store.catalog()).await?,
+            skips_open_batches: !quarantine::are_seals_enforced(store).await?
+                && store.walk(Table::OpenBatches.prefix()).peek().await?.is_some(),
+        })
+    }
+
+    pub(crate) async fn finish(&self, storage: &Storage) -> Result<RebuildReport> {
+        let store = &storage.store;
+        restore::require_finished(&mut store.begin()).await?;
+        let mut report = RebuildReport {
+            created_buckets: rebuild_buckets::restore_lost(store).await?,
+            skipped_open_batches: self.skips_open_batches,
+            was_outdated: self.marker.is_some(),
+            ..RebuildReport::default()
+        };
+        if let Some(marker) = &self.marker {
+            rebuild_outdated::rescue_parts(storage, marker).await?;
+        }
+        adopt_quarantined(storage, self, &mut report).await?;
+        if let Some(marker) = &self.marker {
+            report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
+            if !self.skips_open_batches && !self.is_partial {
+                rebuild_outdated::remove_marker(store, marker).await?;
+            }
+        }
+        report.is_outdated = outdated::marker(store.catalog()).await?.is_some();
+        Ok(report)
+    }
+
+    /// Another bucket of the same name may have another owner. One that a rebuild created has none.
+    fn may_enter(&self, bucket: &Bucket, record: &Record) -> bool {
+        record.is_of(bucket)
+            || bucket.owner.is_empty()
+            || self.into_buckets.contains(&record.bucket)
+    }
+
+    /// Runs before the adoptions, with which a change of their bucket would conflict.
+    async fn prepare_buckets(&self, store: &Store, rows: &[Quarantined]) -> Result<Vec<String>> {
+        let mut by_bucket: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
+        for record in rows.iter().map(|row| &row.value.record).filter(|it| it.part.is_none()) {
+            by_bucket.entry(&record.bucket).or_default().push(record);
+        }
+        let mut created = Vec::new();
+        for (name, mut records) in by_bucket {
+            if let Some(bucket) = codec::get(store.catalog(), keys::bucket(name)).await? {
+                records.retain(|record| self.may_enter(&bucket.value, record));
+            }
+            if let Some(needs) = records.iter().map(|record| Needs::of(&record.object)).max()
+                && rebuild_buckets::ensure(store, name, needs).await?
+            {
+                created.push(name.to_owned());
+            }
+        }
+        Ok(created)
+    }
+}
+
+async fn adopt_quarantined(
     storage: &Storage,
-    on_conflict: OnConflict,
-) -> Result<RebuildReport> {
-    restore::require_finished(&mut storage.store.begin()).await?;
-    restore_lost_buckets(&storage.store).await?;
-    let mut report = RebuildReport::default();
+    run: &RebuildRun,
+    report: &mut RebuildReport,
+) -> Result<()> {
     let mut walk = storage.store.walk(Table::Quarantine.prefix());
     while let Some(rows) = quarantine::next_confirmed(storage, &mut walk).await? {
-        // Beforehand, because a change of the bucket would conflict with concurrent adoptions.
-        let versioned =
-            rows.iter().map(|row| &row.value.record).filter(|record| record.object.is_versioned);
-        let versioned: BTreeSet<String> = versioned.map(|record| record.bucket.clone()).collect();
-        for bucket in versioned {
-            ensure_bucket(&storage.store, &bucket, true).await?;
-        }
+        report.created_buckets.extend(run.prepare_buckets(&storage.store, &rows).await?);
         let mut by_key: BTreeMap<String, Vec<Quarantined>> = BTreeMap::new();
         for row in rows {
             by_key.entry(keys::object(row.value.record.path())).or_default().push(row);
         }
         let adopt_all =
-            async |rows: Vec<Quarantined>| Ok(Some(adopt_key(storage, &rows, on_conflict).await));
+            async |rows: Vec<Quarantined>| Ok(Some(adopt_key(storage, &rows, run).await));
         for (name, outcome) in
             filter_map(by_key.into_values().collect(), adopt_all).await?.into_iter().flatten()
         {
             match outcome {
                 Ok(Outcome::Adopted) => report.adopted += 1,
                 Ok(Outcome::Conflict) => report.conflicts.push(name),
+                Ok(Outcome::BucketConflict(bucket)) => {
+                    *report.bucket_conflicts.entry(bucket).or_default() += 1
+                }
                 Ok(Outcome::Skipped) => report.skipped += 1,
                 Err(error) => report.failures.push(format!("{name}: {error}")),
             }
         }
     }
-    Ok(report)
+    Ok(())
 }
 
 /// Newest first, so that older versions go below it and overwritten ones are skipped.
 async fn adopt_key(
     storage: &Storage,
     rows: &[Quarantined],
-    on_conflict: OnConflict,
+    run: &RebuildRun,
 ) -> Vec<(String, Result<Outcome>)> {
     let mut candidates: BTreeMap<u64, Candidate<'_>> = BTreeMap::new();
     for row in rows.iter().filter(|row| row.value.record.part.is_none()) {
@@ -124,7 +212,7 @@ async fn adopt_key(
     let mut outcomes = Vec::new();
     while let Some((_, candidate)) = candidates.pop_last() {
         let name = candidate.path.to_string();
-        let outcome = adopt(storage, candidate, rows, on_conflict).await;
+        let outcome = adopt(storage, candidate, rows, run).await;
         // After a passing failure, an older version must not take the newer one's place.
         let must_wait = outcome.as_ref().is_err_and(|error| !error.is_corruption());
         outcomes.push((name, outcome));
@@ -139,13 +227,13 @@ async fn adopt(
     storage: &Storage,
     mut candidate: Candidate<'_>,
     siblings: &[Quarantined],
-    on_conflict: OnConflict,
+    run: &RebuildRun,
 ) -> Result<Outcome> {
     let store = &storage.store;
     let Some(chunks) = candidate.assemble(storage).await? else { return Ok(Outcome::Skipped) };
-    ensure_bucket(store, candidate.path.bucket, false).await?;
+    let record_stamp = candidate.object.stamp;
     let mut txn = store.begin();
-    let history = match candidate.position(&mut txn, on_conflict).await? {
+    let history = match candidate.position(storage, &mut txn, run).await? {
         Ok(history) => history,
         Err(outcome) => return Ok(outcome),
     };
@@ -153,7 +241,7 @@ async fn adopt(
     if let Some(upload) = &object.upload {
         match MultipartPlan::new(storage, path, &upload.id, &chunks, siblings).await? {
             None => return Ok(Outcome::Skipped),
-            Some(plan) if plan.is_still_open() && on_conflict == OnConflict::Keep => {
+            Some(plan) if plan.is_still_open() && run.on_conflict == OnConflict::Keep => {
                 return Ok(Outcome::Conflict);
             }
             Some(plan) => txn.claim(&plan.restore_parts(store).await?),
@@ -162,7 +250,7 @@ async fn adopt(
         object.etag = compute_etag(storage, path, &object).await?;
     }
     let now = store.now().await?;
-    object.id = store.object_id(object.stamp);
+    object.id = store.object_id(record_stamp);
     // The ACL may have been revoked after the upload.
     object.metadata.acl = Acl::Private;
     let replaced = history.insert(&mut txn.writes, &object)?;
@@ -204,25 +292,35 @@ impl<'a> Candidate<'a> {
 
     /// The history to insert the candidate into, or why it stays out.
     async fn position(
-        &self,
+        &mut self,
+        storage: &Storage,
         txn: &mut Transaction<'_>,
-        on_conflict: OnConflict,
+        run: &RebuildRun,
     ) -> Result<Result<History<'a>, Outcome>> {
         let Object { stamp, is_versioned, .. } = self.object;
         let purpose = if is_versioned { Purpose::Put } else { Purpose::InsertNull };
         let history = read_history(txn, self.path, purpose).await?;
+        if !self.needles.values().all(|row| run.may_enter(&history.bucket, &row.value.record)) {
+            return Ok(Err(Outcome::BucketConflict(self.path.bucket.to_owned())));
+        }
         if is_versioned && history.bucket.versioning.is_none() {
             return Err(Error::Contention);
         }
         let newest = history.newest().map(|newest| newest.value.stamp);
-        let null = history.null.as_ref().filter(|_| !is_versioned).map(|null| null.value.stamp);
+        let null = history.null.as_ref().filter(|_| !is_versioned).map(|null| &null.value);
         let is_taken = newest == Some(stamp)
             || txn.get::<Object>(keys::version(self.path, stamp)).await?.is_some();
-        if is_taken || null.is_some_and(|null| null > stamp) {
+        if let Some(null) = null.filter(|null| null.stamp >= stamp) {
+            if !lacks_data(storage, null).await? {
+                return Ok(Err(Outcome::Skipped));
+            }
+            // A record has the time at which its upload began, so a slow one overwrites a later stamp.
+            self.object.stamp = null.stamp;
+        } else if is_taken {
             return Ok(Err(Outcome::Skipped));
         }
         let displaces = null.is_some() || newest.is_some_and(|newest| newest < stamp);
-        Ok(if displaces && on_conflict == OnConflict::Keep {
+        Ok(if displaces && run.on_conflict == OnConflict::Keep {
             Err(Outcome::Conflict)
         } else {
             Ok(history)
@@ -230,39 +328,9 @@ impl<'a> Candidate<'a> {
     }
 }
 
-/// A bucket created here has no owner, so only keys with a permission for it can use it.
-async fn ensure_bucket(store: &Store, name: &str, needs_versioning: bool) -> Result<()> {
-    let created_ms = store.now().await?.latest_ms();
-    let mut txn = store.begin();
-    loop {
-        let existing = txn.get::<Bucket>(keys::bucket(name)).await?.map(|row| row.value);
-        let mut bucket = existing.clone().unwrap_or(Bucket { created_ms, ..Bucket::default() });
-        // Version rows may have outlived their bucket's row.
-        let has_versions = existing.is_none()
-            && !txn.first::<Object>(Table::Versions.in_bucket(name), 1).await?.is_empty();
-        if needs_versioning || has_versions {
-            bucket.versioning.get_or_insert(Versioning::Enabled);
-        }
-        txn.writes.put(keys::bucket(name), &bucket)?;
-        if existing == Some(bucket) || txn.commit().await? {
-            return Ok(());
-        }
-    }
-}
-
-/// Creates the buckets that object rows name but whose own rows were lost to corruption.
-async fn restore_lost_buckets(store: &Store) -> Result<()> {
-    for table in [Table::Objects, Table::Versions] {
-        let mut from = String::new();
-        while let Some((key, _)) =
-            store.walk(table.prefix()).starting_at(from).page_size(1).next_row().await?
-        {
-            let name = ObjectPath::of_row(&key).bucket;
-            ensure_bucket(store, name, table == Table::Versions).await?;
-            from = dulse_shared::wire::behind_all(&table.in_bucket(name)).unwrap_or_default();
-        }
-    }
-    Ok(())
+async fn lacks_data(storage: &Storage, object: &Object) -> Result<bool> {
+    let found = filter_map(fids(&object.data), |fid| storage.needles.describe(fid)).await?;
+    Ok(found.len() < object.data.len())
 }
 
 async fn compute_etag(storage: &Storage, path: ObjectPath<'_>, object: &Object) -> Result<String> {
@@ -279,6 +347,5 @@ async fn quarantine_replaced(storage: &Storage, replaced: &Object) -> Result<()>
     if let Some(upload) = &replaced.upload {
         fids.extend(rebuild_parts::detach_parts(&storage.store, &upload.id).await?);
     }
-    let needles = filter_map(fids, |fid| storage.needles.describe(fid)).await?;
-    quarantine::add(&storage.store, unreferenced(storage, needles).await?).await
+    quarantine::add_detached(storage, fids).await
 }

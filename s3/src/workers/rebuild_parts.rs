@@ -127,7 +127,7 @@ impl<'a> MultipartPlan<'a> {
     }
 }
 
-/// Deletes the part rows of a replaced object without releasing their needles, and returns those.
+/// Deletes the part rows of an upload without releasing their needles, and returns those.
 pub(super) async fn detach_parts(store: &Store, upload_id: &str) -> Result<Vec<Fid>> {
     let (mut parts, mut detached) = (store.walk(keys::parts(upload_id)), Vec::new());
     while let Some(part) = parts.next::<Part>().await? {
@@ -139,6 +139,6 @@ pub(super) async fn detach_parts(store: &Store, upload_id: &str) -> Result<Vec<F
     Ok(detached)
 }
 
-async fn commit_once(txn: &mut Transaction<'_>) -> Result<()> {
+pub(super) async fn commit_once(txn: &mut Transaction<'_>) -> Result<()> {
     if txn.commit().await? { Ok(()) } else { Err(Error::Contention) }
 }

@@ -9,7 +9,7 @@ use super::{collector::Collector, lifecycle, metrics::WorkerMetrics, sealing, st
 use crate::{
     data::storage::Storage,
     error::Result,
-    metadata::{access_keys, lease, restore},
+    metadata::{access_keys, lease, outdated, restore},
 };
 
 /// A tick is an eighth of the grace period, but at most this.
@@ -105,7 +105,7 @@ impl Scheduler {
         let tick = MAX_TICK.min(grace / 8);
         let mut last_error = None;
         loop {
-            while !self.may_run(worker) {
+            while !self.may_run(worker).await {
                 tokio::time::sleep(tick).await;
             }
             let error = self.run(worker).await.err();
@@ -120,12 +120,17 @@ impl Scheduler {
         }
     }
 
-    fn may_run(&self, worker: Worker) -> bool {
+    async fn may_run(&self, worker: Worker) -> bool {
         let state = *self.state.lock();
         match worker {
             Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
-            Worker::Collector | Worker::Sealing | Worker::Lifecycle => {
-                state.has_lease && !state.is_restoring
+            _ if !state.has_lease || state.is_restoring => false,
+            Worker::Sealing => true,
+            Worker::Collector | Worker::Lifecycle => {
+                let is_current = outdated::is_current(self.storage.store.catalog()).await;
+                // Expected after an election. The lease worker reports a catalog that is unavailable.
+                is_current.inspect_err(|error| tracing::debug!("S3: deletions wait: {error}"))
+                    == Ok(true)
             }
         }
     }

@@ -9,12 +9,12 @@ use crate::{
         garbage::Garbage,
         holds::Hold,
         keys::{self, Table},
-        restore,
+        outdated, restore,
         store::Store,
     },
 };
 
-/// Counting stops here, so that a large backlog does not slow its own collection.
+/// Counting stops here, so that a large backlog or quarantine does not load the catalog.
 const MAX_COUNTED: u64 = 100_000;
 /// A backlog older than this many grace periods is a finding.
 const STALLED_GRACE_PERIODS: u64 = 4;
@@ -34,7 +34,9 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
     let mut status = S3Status::default();
     measure_backlog(store, &mut status).await?;
     let mut quarantine = store.walk(Table::Quarantine.prefix()).heads_only().page_size(usize::MAX);
-    while let Some((_, size)) = quarantine.next_row().await? {
+    while status.quarantined_needles < MAX_COUNTED
+        && let Some((_, size)) = quarantine.next_row().await?
+    {
         status.quarantined_needles += 1;
         status.quarantined_bytes += size.value.parse().unwrap_or(0);
     }
@@ -78,6 +80,11 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
     let S3Status { gc_backlog, gc_backlog_age_secs, .. } = *status;
     if restore::is_unfinished(&mut store.begin()).await? {
         findings.push(("S3_RESTORE_UNFINISHED".to_owned(), restore::UNFINISHED.to_owned()));
+    } else if outdated::marker(store.catalog()).await?.is_some() {
+        // After a recovery, operators wait for a healthy cluster before they rebuild its empty catalog.
+        if store.walk(Table::Buckets.prefix()).page_size(1).peek().await?.is_some() {
+            findings.push(("S3_CATALOG_OUTDATED".to_owned(), outdated::MESSAGE.to_owned()));
+        }
     } else if gc_backlog_age_secs > STALLED_GRACE_PERIODS * store.gc_grace.as_secs() {
         let message = format!(
             "S3 garbage collection has a backlog of {gc_backlog} entries, the oldest due for \

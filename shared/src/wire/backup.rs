@@ -14,6 +14,9 @@ pub struct Inventory {
     pub settings: ClusterSettings,
     /// Every volume that may hold needles.
     pub volumes: Vec<VolumeSpec>,
+    /// Volumes that servers report and the masters have no record of.
+    #[serde(default)]
+    pub unknown: Vec<VolumeId>,
 }
 
 /// Cluster state that volume files do not record.

@@ -3,6 +3,7 @@
 mod assign;
 mod backup;
 mod catalog;
+mod catalog_position;
 mod cluster;
 mod condition;
 mod event;
@@ -27,6 +28,7 @@ pub use backup::{
     VolumeUpload,
 };
 pub use catalog::{Commit, Fold, Item, Page, Row, Scan, behind_all};
+pub use catalog_position::{CatalogPosition, OUTDATED_KEY, WithPosition};
 pub use cluster::{
     DiskType, Epoch, Incarnation, LastWritable, Member, ReadOnlyReason, VolumeConfig, VolumeState,
 };

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use crate::{
     backup::commands::{
-        Background, assert_failure, assert_intact, at, await_file, back_up, call_master, copy_of,
-        store_cat, succeeds, verify, volume_with,
+        Background, administer, assert_failure, assert_intact, at, await_file, back_up,
+        call_master, copy_of, store_cat, succeeds, verify, volume_with,
     },
     harness::Server,
     http::runtime,
@@ -103,6 +103,8 @@ fn the_library_backs_up_volumes_but_never_replaces_a_backup_that_has_a_catalog()
     };
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(run(dir.path()).unwrap(), command::Outcome::Done);
-    files.assert_kept(&Server::builder().dir(dir.path()).start());
+    let restored = Server::builder().dir(dir.path()).start();
+    administer(&restored, "cluster wait --healthy");
+    files.assert_kept(&restored);
     assert!(run(back_up(&server).path()).unwrap_err().to_string().contains("has an S3 catalog"));
 }

@@ -172,6 +172,7 @@ fn a_restore_that_stops_half_way_locks_s3_and_resumes() {
     let root = at(&target, &root);
     assert_eq!(root.get("/photos/cat").text(), "in a later volume");
     root.put("/photos/cat", "newer".into());
-    succeeds(&target, "cluster restore", dir.path());
+    fails(&target, "cluster restore", dir.path(), "already restored");
+    fails(&target, "volume restore 1 --from", other.path(), "another cluster");
     assert_eq!(root.get("/photos/cat").text(), "newer", "a finished restore is not applied again");
 }

@@ -4,9 +4,11 @@ use std::fs;
 
 use crate::{
     backup::commands::{
-        assert_failure, assert_intact, back_up, copy_of, fails, find, flip, store_cat, verify,
+        administer, assert_failure, assert_intact, back_up, copy_of, fails, find, flip, store_cat,
+        succeeds, verify, volume_with,
     },
     harness::Server,
+    needles::Needles,
     scrubs::damage,
 };
 
@@ -29,7 +31,7 @@ fn a_flipped_bit_or_a_missing_file_is_found_offline() {
         flip(&place);
     }
     assert_intact(dir.path());
-    for name in ["catalog.jsonl", dat.file_name().unwrap().to_str().unwrap()] {
+    for name in ["backup.json", "catalog.jsonl", dat.file_name().unwrap().to_str().unwrap()] {
         let copy = copy_of(dir.path());
         fs::remove_file(copy.path().join(name)).unwrap();
         assert_failure(verify(copy.path()), name);
@@ -48,4 +50,17 @@ fn a_run_that_lacks_a_referenced_needle_is_published_only_on_request() {
     assert_intact(dir.path());
     fails(&server, "cluster backup --allow-missing", dir.path(), "1 of 1 needles");
     assert_failure(verify(dir.path()), "1 of 1 needles");
+}
+
+#[test]
+fn the_last_copy_of_a_volume_is_not_dropped_for_a_missing_index() {
+    let server = Server::builder().start();
+    Needles::default().put(&server, b"only in the backup");
+    let dir = back_up(&server);
+    let volume = volume_with(dir.path(), b"only in the backup");
+    administer(&server, &format!("volume delete {volume} --yes"));
+    fs::remove_file(dir.path().join(format!("{volume}.idx"))).unwrap();
+    fails(&server, "cluster backup", dir.path(), "to a safe place");
+    fs::remove_file(dir.path().join(format!("{volume}.dat"))).unwrap();
+    succeeds(&server, "cluster backup", dir.path());
 }

@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::FileExt, path::Path};
 
 use dulse_catalog::{Commit, CommitOutcome, Item};
-use dulse_shared::wire::Code;
+use dulse_shared::wire::{Code, OUTDATED_KEY};
 
 use crate::{
     harness::eventually,
@@ -34,6 +34,13 @@ fn flip(path: &Path, text: &str) {
 
 fn without(mut rows: Vec<Item>, lost: &str) -> Vec<Item> {
     rows.retain(|item| !matches!(item, Item::Row(key, _) if &**key == lost));
+    rows
+}
+
+/// The rows after a salvage: those that were kept, and the marker.
+fn salvaged(quorum: &Quorum, kept: &[Item]) -> Vec<Item> {
+    let rows = quorum.rows();
+    assert!(rows.len() == kept.len() + 1 && without(rows.clone(), OUTDATED_KEY) == kept);
     rows
 }
 
@@ -101,7 +108,7 @@ fn a_lone_damaged_master_serves_fids_and_refuses_the_catalog_until_it_is_salvage
     let summary = quorum.runtime.block_on(quorum.catalog.salvage()).unwrap().unwrap();
     assert_eq!(summary.rows_lost, Some(1));
     assert!(Path::new(&summary.damaged_file.unwrap()).exists());
-    assert!(quorum.rows() == rows);
+    let rows = salvaged(&quorum, &rows);
     quorum.masters[0].kill9();
     quorum.masters[0].restart();
     assert!(quorum.rows() == rows);
@@ -123,5 +130,20 @@ fn a_salvage_waits_for_every_master_and_all_continue_from_its_result() {
     quorum.masters[2].restart();
     eventually("a salvage", LIMIT, || quorum.runtime.block_on(quorum.catalog.salvage()).ok());
     (0..3).for_each(|n| quorum.await_finding(n, "CATALOG_", false));
+    let rows = salvaged(&quorum, &rows);
     (0..3).for_each(|n| quorum.assert_serves(n, &rows));
+}
+
+#[test]
+fn a_catalog_file_that_is_ahead_of_the_log_is_replaced() {
+    let mut quorum = Quorum::start(3, &[SHORT_LOG]);
+    quorum.store("before", "value");
+    let (rows, mut other) = (quorum.rows(), Quorum::start(1, &[SHORT_LOG]));
+    other.fill(10);
+    other.masters[0].terminate();
+    quorum.masters[2].terminate();
+    fs::copy(other.file(0), quorum.file(2)).unwrap();
+    quorum.masters[2].restart();
+    quorum.await_finding(2, "CATALOG_", false);
+    quorum.assert_serves(2, &rows);
 }

@@ -1,0 +1,127 @@
+//! Notices that the masters' state is older than the volumes: an old copy of their directories, or a recovery.
+//!
+//! A leader has applied all that its predecessors committed. So if a volume server saw the catalog at a later
+//! entry than the one at which this leader took over, history was lost. The catalog is then marked as outdated
+//! before that server gets a new position, so the evidence is never overwritten first.
+
+use std::collections::BTreeSet;
+
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    wire::{CatalogPosition, Code, Commit, OUTDATED_KEY, Problem},
+};
+use parking_lot::Mutex;
+
+use super::Cluster;
+use crate::{
+    cluster_state::{ClusterState, Command, Recovery},
+    topology::Topology,
+};
+
+/// Volume ids to skip, because servers that have not reported yet may use them.
+const VOLUME_ID_MARGIN: u32 = 10_000;
+
+/// This master's latest term as leader.
+#[derive(Default)]
+pub(crate) struct LatestTenure(Mutex<Option<Tenure>>);
+
+#[derive(Clone, Copy)]
+pub(crate) struct Tenure {
+    term: u64,
+    id: u64,
+    /// The last applied entry when it began.
+    inherited: u64,
+    /// Whether a server with S3 volumes has reported.
+    is_verified: bool,
+}
+
+/// None unless this master leads. The first call of a term must precede its first catalog commit.
+pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
+    let term = cluster.log.confirmed_term()?;
+    let mut latest = cluster.tenure.0.lock();
+    if latest.is_none_or(|tenure| tenure.term < term) {
+        let inherited = cluster.log.applied();
+        *latest = Some(Tenure { term, id: rand::random(), inherited, is_verified: false });
+    }
+    *latest
+}
+
+/// Compares a server's position with the log. Returns the tenure if the server may get a new position.
+pub(crate) async fn examine(cluster: &Cluster, seen: Option<CatalogPosition>) -> Option<Tenure> {
+    let tenure = tenure(cluster)?;
+    if seen.is_some_and(|seen| seen.tenure != tenure.id && seen.index > tenure.inherited)
+        && let Err(error) = record_rollback(cluster).await
+    {
+        tracing::warn!("cannot mark the S3 catalog as outdated: {error}");
+        return None;
+    }
+    Some(tenure)
+}
+
+async fn record_rollback(cluster: &Cluster) -> Result<(), Problem> {
+    let is_news = cluster.log.catalog_row(OUTDATED_KEY).is_none();
+    // A deposed leader, which sees its successor's positions, cannot commit this.
+    cluster.log.propose(mark_outdated()).await?;
+    if is_news {
+        tracing::error!(
+            "the S3 catalog is older than the volumes, so lifecycle rules and garbage collection are \
+             paused: run `dulse s3 rebuild`"
+        );
+        skip_volume_ids(cluster, cluster.log.read(|state| state.next_volume_id)).await?;
+    }
+    Ok(())
+}
+
+/// Unconditional, so that a salvage keeps it and a rebuild that began earlier cannot remove it.
+pub(crate) fn mark_outdated() -> Command {
+    let rows = vec![(OUTDATED_KEY.to_owned(), Some("{}".into()))];
+    Command::ChangeCatalog { commits: vec![Commit { rows, ..Commit::default() }] }
+}
+
+/// The new position for a server that was examined in `tenure`, if it has S3 volumes.
+pub(crate) fn position_for(
+    cluster: &Cluster,
+    tenure: Tenure,
+    server: ServerId,
+) -> Option<CatalogPosition> {
+    let index = cluster.look(|state, topology| {
+        let mut volumes = topology.server(server)?.volumes.values();
+        volumes.any(|volume| volume.collection.is_s3()).then_some(state.catalog)
+    })?;
+    cluster.tenure.0.lock().as_mut().filter(|latest| latest.id == tenure.id)?.is_verified = true;
+    Some(CatalogPosition { tenure: tenure.id, index })
+}
+
+/// Fails while a rollback could still be unnoticed.
+pub(crate) fn require_verified(cluster: &Cluster) -> Result<(), Problem> {
+    let has_s3 = |state: &ClusterState| state.configs().any(|config| config.collection.is_s3());
+    if tenure(cluster).is_some_and(|tenure| tenure.is_verified) || !cluster.log.read(has_s3) {
+        return Ok(());
+    }
+    Err(Problem::new(Code::NotReady, "no server with S3 volumes has reported to this leader yet"))
+}
+
+/// The volumes that servers report and the masters have no record of.
+pub(crate) fn unknown_volumes(state: &ClusterState, topology: &Topology) -> BTreeSet<VolumeId> {
+    let reported = topology.alive().flat_map(|server| server.volumes.keys().copied());
+    reported.filter(|id| state.volume(*id).is_none() && !state.deleted.contains(*id)).collect()
+}
+
+/// Keeps new volumes from taking the id of one that a server reports.
+pub(crate) async fn avoid_reported_ids(cluster: &Cluster) -> Result<(), Problem> {
+    let taken = cluster.look(|state, topology| {
+        let highest = topology.servers().filter_map(|server| server.volumes.keys().max()).max()?;
+        (1..=highest.as_u32()).contains(&state.next_volume_id).then_some(highest.as_u32())
+    });
+    match taken {
+        Some(highest) => skip_volume_ids(cluster, highest).await,
+        None => Ok(()),
+    }
+}
+
+async fn skip_volume_ids(cluster: &Cluster, highest: u32) -> Result<(), Problem> {
+    let next_volume_id = highest.checked_add(VOLUME_ID_MARGIN).unwrap_or(highest.wrapping_add(1));
+    let recovery = Recovery { cluster: cluster.cluster_id()?, next_key: 1, next_volume_id };
+    cluster.log.propose(Command::RecoverCluster(recovery)).await?;
+    Ok(())
+}

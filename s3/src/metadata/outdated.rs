@@ -1,0 +1,38 @@
+//! The marker of a catalog that is older than the volumes. The masters write it, and a rebuild removes it.
+//!
+//! Such a catalog may have lifecycle rules that were removed and uploads that were completed since, so no
+//! needle is deleted on its word.
+
+use dulse_catalog::Catalog;
+use dulse_shared::wire::OUTDATED_KEY;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    codec::{self, RowValue, Stored},
+    transaction::Transaction,
+    walk::Walk,
+};
+use crate::error::Result;
+
+pub(crate) const MESSAGE: &str = "the S3 catalog is older than the volumes, so lifecycle rules, garbage \
+    collection and purges are paused: run `dulse s3 rebuild`";
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Marker {}
+
+impl RowValue for Marker {}
+
+/// The marker, as far as the masters know now.
+pub(crate) async fn marker(catalog: &dyn Catalog) -> Result<Option<Stored<Marker>>> {
+    Walk::new(catalog, OUTDATED_KEY.to_owned()).next().await
+}
+
+/// Whether background work may delete. An error while a new leader cannot tell yet.
+pub(crate) async fn is_current(catalog: &dyn Catalog) -> Result<bool> {
+    let [marker] = codec::lookup(catalog, [OUTDATED_KEY.to_owned()]).await?;
+    Ok(marker.row.is_none())
+}
+
+pub(crate) fn require_current(txn: &mut Transaction<'_>) {
+    txn.require_absent(OUTDATED_KEY.to_owned());
+}

@@ -1,0 +1,84 @@
+//! Removes what an outdated catalog could destroy data with: its stale uploads and its lifecycle rules.
+//!
+//! Each step runs while the marker pauses garbage collection, and can be repeated.
+
+use super::{quarantine, rebuild_parts};
+use crate::{
+    data::{needles::Needle, storage::Storage},
+    error::{Error, Result},
+    metadata::{
+        buckets,
+        codec::Stored,
+        garbage::{Garbage, QUEUES},
+        keys::{self, Table},
+        lifecycle,
+        outdated::Marker,
+        rows::Bucket,
+        store::Store,
+        uploads,
+    },
+};
+
+/// Moves the parts of uploads that may have been completed since into quarantine, beside their manifests.
+pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> Result<()> {
+    let store = &storage.store;
+    let mut quarantined = store.walk(Table::Quarantine.prefix());
+    while let Some(Stored { value: Needle { record, .. }, .. }) = quarantined.next().await? {
+        let Some(completed) = &record.object.upload else { continue };
+        let mut txn = store.begin();
+        if let Some(open) = txn.get(keys::upload(record.path(), &completed.id)).await? {
+            txn.require(marker);
+            uploads::stage_abort(&mut txn, &open, store.now().await?)?;
+            rebuild_parts::commit_once(&mut txn).await?;
+        }
+    }
+    // Including those that clients have aborted.
+    for queue in QUEUES {
+        let mut entries = store.walk(queue.prefix());
+        while let Some(entry) = entries.next::<Garbage>().await? {
+            if let (Some(upload_id), []) = (&entry.value.upload, &entry.value.needles[..]) {
+                let parts = rebuild_parts::detach_parts(store, upload_id).await?;
+                quarantine::add_detached(storage, parts).await?;
+                let mut txn = store.begin();
+                txn.claim(&entry);
+                rebuild_parts::commit_once(&mut txn).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Disables all lifecycle rules, and returns the buckets that had enabled ones.
+pub(super) async fn disable_lifecycle(store: &Store) -> Result<Vec<String>> {
+    // Stored configurations are serialized by a gateway, so there is only one spelling.
+    const ENABLED: &str = "<Status>Enabled</Status>";
+    let disable = |bucket: &mut Bucket| {
+        if let Some(xml) = bucket.settings.get_mut(lifecycle::SETTING) {
+            *xml = xml.replace(ENABLED, "<Status>Disabled</Status>");
+        }
+        Ok(())
+    };
+    let (mut walk, mut changed) = (store.walk(Table::Buckets.prefix()), Vec::new());
+    while let Some(Stored { key, value, .. }) = walk.next::<Bucket>().await? {
+        if value.settings.get(lifecycle::SETTING).is_some_and(|xml| xml.contains(ENABLED)) {
+            match buckets::edit(store, keys::name_of(&key), disable).await {
+                Ok(()) => changed.push(keys::name_of(&key).to_owned()),
+                Err(Error::NoSuchBucket) => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+    Ok(changed)
+}
+
+/// Removes the marker, unless it was written again since it was read. Earlier backups have what a rebuild
+/// cannot restore, so their series end.
+pub(super) async fn remove_marker(store: &Store, marker: &Stored<Marker>) -> Result<()> {
+    let (mut series, mut txn) = (store.walk(Table::BackupSeries.prefix()), store.begin());
+    while let Some((key, _)) = series.next_row().await? {
+        txn.writes.delete(key.to_string());
+        txn.commit().await?;
+    }
+    txn.claim(marker);
+    txn.commit().await.map(drop)
+}
