@@ -28,7 +28,7 @@ use dulse_shared::{
 use crate::{
     assign::Assigner,
     catalog::CatalogService,
-    cluster::{Cluster, upgrade},
+    cluster::{Cluster, rollback, upgrade},
     config::{MasterConfig, MasterOptions},
     error::MasterStartError,
     executor::Executor,
@@ -158,6 +158,7 @@ impl Master {
     /// Lets another master lead, before this one stops.
     pub async fn leave(&self) {
         self.raft.leave().await;
+        rollback::await_witness(&self.http.cluster).await;
     }
 
     /// Closes the agreed state. The tasks were stopped and drained before.

@@ -4,7 +4,7 @@
 //! entry than the one at which this leader took over, history was lost. The catalog is then marked as outdated
 //! before that server gets a new position, so the evidence is never overwritten first.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
@@ -20,6 +20,9 @@ use crate::{
 
 /// Volume ids to skip, because servers that have not reported yet may use them.
 const VOLUME_ID_MARGIN: u32 = 10_000;
+/// Two heartbeats.
+const WITNESS_LIMIT: Duration = Duration::from_secs(1);
+const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// This master's latest term as leader.
 #[derive(Default)]
@@ -31,8 +34,8 @@ pub(crate) struct Tenure {
     id: u64,
     /// The last applied entry when it began.
     inherited: u64,
-    /// Whether a server with S3 volumes has reported.
-    is_verified: bool,
+    /// The last index that was sent to a server with S3 volumes. None until one has reported.
+    witnessed: Option<u64>,
 }
 
 /// None unless this master leads. The first call of a term must precede its first catalog commit.
@@ -41,7 +44,7 @@ pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
     let mut latest = cluster.tenure.0.lock();
     if latest.is_none_or(|tenure| tenure.term < term) {
         let inherited = cluster.log.applied();
-        *latest = Some(Tenure { term, id: rand::random(), inherited, is_verified: false });
+        *latest = Some(Tenure { term, id: rand::random(), inherited, witnessed: None });
     }
     *latest
 }
@@ -88,14 +91,26 @@ pub(crate) fn position_for(
         let mut volumes = topology.server(server)?.volumes.values();
         volumes.any(|volume| volume.collection.is_s3()).then_some(state.catalog)
     })?;
-    cluster.tenure.0.lock().as_mut().filter(|latest| latest.id == tenure.id)?.is_verified = true;
+    cluster.tenure.0.lock().as_mut().filter(|latest| latest.id == tenure.id)?.witnessed =
+        Some(index);
     Some(CatalogPosition { tenure: tenure.id, index })
+}
+
+/// Before a leader stops without a successor, lets a volume server see its last commits.
+pub(crate) async fn await_witness(cluster: &Cluster) {
+    let (last, began) = (cluster.log.read(|state| state.catalog), cluster.clock.boot());
+    while tenure(cluster).and_then(|tenure| tenure.witnessed).is_some_and(|index| index < last)
+        && cluster.clock.since(began) < WITNESS_LIMIT
+    {
+        tokio::time::sleep(WITNESS_POLL_INTERVAL).await;
+    }
 }
 
 /// Fails while a rollback could still be unnoticed.
 pub(crate) fn require_verified(cluster: &Cluster) -> Result<(), Problem> {
     let has_s3 = |state: &ClusterState| state.configs().any(|config| config.collection.is_s3());
-    if tenure(cluster).is_some_and(|tenure| tenure.is_verified) || !cluster.log.read(has_s3) {
+    if tenure(cluster).is_some_and(|tenure| tenure.witnessed.is_some()) || !cluster.log.read(has_s3)
+    {
         return Ok(());
     }
     Err(Problem::new(Code::NotReady, "no server with S3 volumes has reported to this leader yet"))
