@@ -112,7 +112,7 @@ impl Cluster {
         let id = self.log.read(|state| state.cluster);
         id.ok_or_else(|| {
             let message = self.log.obstacle().unwrap_or_else(|| {
-                "the masters have not founded the cluster yet: try again in a moment".to_owned()
+                "the masters have not initialized the cluster yet: try again shortly".to_owned()
             });
             Problem::new(Code::NotReady, message)
         })

@@ -174,8 +174,8 @@ impl Executor {
         };
         if planned < count {
             let message = format!(
-                "there is room for {planned} volumes of the {count} that are asked for: add a \
-                 volume server, or ask for fewer; nothing was created"
+                "the cluster has capacity for only {planned} of the {count} requested volumes; \
+                 nothing was created: add a volume server, or lower the count"
             );
             return Err(Problem::new(Code::NoWritableVolume, message));
         }
@@ -213,8 +213,8 @@ impl Executor {
             return Ok(());
         }
         let message = format!(
-            "no writable volumes: {} of other collections are empty, and there are no more before some are \
-             written to; one that stays empty is deleted after a day",
+            "no writable volumes: the limit on empty volumes is reached ({} in other \
+             collections); write to them, or wait until they are deleted after one day",
             layouts.unused
         );
         Err(Problem::new(Code::NoWritableVolume, message))
@@ -228,7 +228,7 @@ impl Executor {
     ) -> Result<Vec<Creation>, Problem> {
         let configs = self.commit_creation(command).await?;
         tracing::info!(
-            "growing {} volumes for collection {:?}, replication {}, ttl {:?}, disk {}",
+            "creating {} volumes for collection {:?}, replication {}, TTL {:?}, disk {}",
             configs.len(),
             key.collection,
             key.placement,
@@ -255,8 +255,8 @@ impl Executor {
         rooms.retain(|r| !failing.contains(&Member { server: r.server, run: r.incarnation }));
         let passed_over = all - rooms.len();
         if rooms.is_empty() {
-            let message =
-                "no writable volumes: no volume server can make new ones now; see their logs";
+            let message = "no writable volumes: volume creation is failing on all volume servers; \
+                           see their logs";
             return Err(Problem::new(Code::NoWritableVolume, message));
         }
         let servers = match wish.is_none() {
@@ -267,8 +267,9 @@ impl Executor {
         let members = members.map_err(|error| {
             let mut problem = unplaced(error);
             if passed_over > 0 {
-                problem.message +=
-                    &format!("; {passed_over} of {all} cannot make new ones now: see their logs");
+                problem.message += &format!(
+                    "; volume creation is failing on {passed_over} of {all} servers: see their logs"
+                );
             }
             problem
         })?;
@@ -295,7 +296,10 @@ impl Executor {
             Outcome::Refused { refusal } => {
                 Err(Problem::new(Code::NoWritableVolume, refusal.to_string()))
             }
-            other => Err(Problem::new(Code::Internal, format!("creating volumes gave {other:?}"))),
+            other => Err(Problem::new(
+                Code::Internal,
+                format!("internal error: volume creation returned the unexpected result {other:?}"),
+            )),
         }
     }
 
@@ -321,7 +325,7 @@ impl Executor {
             None => Ok(()),
             Some(error) => Err(Problem::new(
                 Code::NoWritableVolume,
-                format!("no new volume could be created: {error}; see that server's log"),
+                format!("cannot create a volume: {error}; see the volume server's log"),
             )),
         }
     }
@@ -354,7 +358,7 @@ impl Executor {
                 work.failed.insert(what, now);
                 drop(work);
                 let id = creation.config.id;
-                tracing::warn!("cannot create volume {id}, will try again: {error}");
+                tracing::warn!("cannot create volume {id}, will retry: {error}");
                 Err(error)
             }
         }
@@ -395,7 +399,7 @@ impl Executor {
         if !volumes.is_empty()
             && let Err(error) = self.cluster.log.propose(Command::NoteMade { volumes }).await
         {
-            tracing::warn!("cannot note now that volumes are made: {error}");
+            tracing::warn!("cannot record the creation of new volumes, will retry: {error}");
         }
         let due = self.cluster.look(|state, topology| {
             plan_creations(state, topology, |c| self.is_open(c), MAX_COMPLETED_AT_ONCE)
@@ -419,9 +423,11 @@ impl Executor {
                 }
                 self.cluster.refresh();
             }
-            Ok(other) => tracing::error!("deleting volumes gave {other:?}"),
+            Ok(other) => tracing::error!(
+                "internal error: volume deletion returned the unexpected result {other:?}"
+            ),
             // They are planned again.
-            Err(error) => tracing::warn!("cannot delete expired volumes now: {error}"),
+            Err(error) => tracing::warn!("cannot delete expired volumes, will retry: {error}"),
         }
     }
 

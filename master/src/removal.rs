@@ -78,12 +78,14 @@ pub(crate) async fn drain(
         cluster.refresh();
     }
     Ok(match (stays, left) {
-        (true, _) => said(format!("{address} stays, and gets new volumes")),
-        (false, 0) => said(format!("{address} has no volumes any more: it can be switched off")),
+        (true, _) => said(format!("drain cancelled: {address} accepts new volumes again")),
+        (false, 0) => said(format!("{address} is drained and can be shut down")),
         (false, left) => {
-            let mut done = format!("{left} volumes of {address} are still to be moved");
+            let mut done = format!("draining {address}: {left} volumes remaining");
             if homeless > 0 {
-                done += &format!("; no other server has room for {homeless} of them: add one");
+                done += &format!(
+                    "; no other server has capacity for {homeless} of them: add a volume server"
+                );
             }
             CopiesChanged { left, ..said(done) }
         }
@@ -103,8 +105,8 @@ fn check_others(
     let copies = held.iter().map(|config| config.placement.copies()).max().unwrap_or(0);
     if others < copies {
         let message = format!(
-            "{copies} copies need {copies} volume servers, and without {address} there are {others}: add \
-             one first"
+            "cannot drain {address}: {copies} replicas need {copies} volume servers, but only \
+             {others} would remain; add one first"
         );
         return Err(Problem::new(Code::Conflict, message));
     }
@@ -127,7 +129,8 @@ fn find_gone(
     let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.heard);
     let server = gone.map_or_else(|| find_server(topology, named), Ok)?;
     if server.is_alive {
-        let message = format!("{named} is there: drain it first, then stop it");
+        let message =
+            format!("cannot forget {named} while it is running: drain it first, then stop it");
         return Err(Problem::new(Code::Conflict, message));
     }
     Ok((server.id, server.incarnation))
@@ -151,17 +154,20 @@ pub(crate) async fn forget(
         Ok::<_, Problem>((server, run, lost))
     })?;
     if !lost.volumes.is_empty() && !is_sure {
-        let done = format!("nobody but {address} has {}: they are lost without it", lost.names());
+        let done = format!(
+            "{address} has the only replica of {}: forgetting the server loses this data",
+            lost.names()
+        );
         return Ok(CopiesChanged { is_asked: true, ..said(done) });
     }
     let given_up = match lost.volumes.len() {
-        0 => "no volume was lost with it".to_owned(),
-        _ => format!("{} are given up", lost.names()),
+        0 => "no volumes were lost".to_owned(),
+        _ => format!("lost {}", lost.names()),
     };
     delete_all(cluster, lost.volumes).await?;
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
-    Ok(said(format!("{address} is forgotten; {given_up}")))
+    Ok(said(format!("removed {address} from the cluster; {given_up}")))
 }
 
 /// Refuses to delete S3's collection, which would bypass its permissions and object locks.
@@ -216,7 +222,10 @@ pub(crate) async fn delete(
     };
     let doomed = look();
     if doomed.volumes.is_empty() {
-        return Err(Problem::new(Code::VolumeNotFound, format!("there is no {what}")));
+        return Err(Problem::new(
+            Code::VolumeNotFound,
+            format!("cannot delete {what}: it does not exist"),
+        ));
     }
     let files = if doomed.needles == 1 { "file" } else { "files" };
     let holds = format!("{what} has {} {files} in {}", doomed.needles, doomed.names());
@@ -230,18 +239,19 @@ pub(crate) async fn delete(
         left = look();
         if left.volumes.is_empty() {
             cluster.refresh();
-            let done = "deleted; the files stay in the trash of their servers for a day";
+            let done = "deleted; the volume files stay in their servers' trash for one day";
             return Ok(said(format!("{holds}: {done}")));
         }
     }
-    let message = format!("{} of {what} are there still: try again", left.names());
+    let message =
+        format!("{what} changed during deletion and still has {}: try again", left.names());
     Err(Problem::new(Code::Conflict, message))
 }
 
 async fn delete_all(cluster: &Cluster, volumes: Vec<Deletion>) -> Result<(), Problem> {
     for volumes in volumes.chunks(DELETED_AT_ONCE) {
         let ids = volumes.iter().map(|deletion| deletion.id).collect();
-        tracing::info!("an operator deletes {}", named(ids));
+        tracing::info!("deleting {} at an operator's request", named(ids));
         cluster.log.propose(Command::DeleteVolumes { volumes: volumes.to_vec() }).await?;
     }
     Ok(())

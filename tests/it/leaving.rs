@@ -37,7 +37,7 @@ fn a_server_is_drained_switched_off_and_forgotten() {
         (0..60).map(|n| needles.put(&master, format!("needle {n}").as_bytes()).fid).collect();
     let leaving = address(&servers[0]);
     let drained = told(&master, &["cluster", "drain", &leaving], 0);
-    assert!(drained.contains("can be switched off"), "{drained}");
+    assert!(drained.contains("can be shut down"), "{drained}");
     wait_until_whole(&master);
     for fid in &fids {
         let urls = copies(&master, fid);
@@ -47,11 +47,11 @@ fn a_server_is_drained_switched_off_and_forgotten() {
     needles.put(&master, b"without it");
     needles.assert_kept(&master);
     let forgotten = told(&master, &["cluster", "forget", &leaving], 0);
-    assert!(forgotten.contains("no volume was lost"), "{forgotten}");
+    assert!(forgotten.contains("no volumes were lost"), "{forgotten}");
     assert!(!told(&master, &["status"], 0).contains(&leaving));
     assert_eq!(verdict(&master), "healthy");
     let last = told(&master, &["cluster", "drain", &address(&servers[1])], 1);
-    assert!(last.contains("2 copies need 2 volume servers"), "{last}");
+    assert!(last.contains("2 replicas need 2 volume servers"), "{last}");
 }
 
 /// Stores something on this server.
@@ -129,7 +129,7 @@ fn what_was_lost_with_two_servers_is_given_up_with_the_second() {
         lose(&master, server);
     }
     let forgotten = told(&master, &["cluster", "forget", &first], 0);
-    assert!(forgotten.contains("no volume was lost"), "{forgotten}");
+    assert!(forgotten.contains("no volumes were lost"), "{forgotten}");
     let asked = told(&master, &["cluster", "forget", &second], 1);
     assert!(asked.contains(fid.split(',').next().unwrap()) && asked.contains("--yes"), "{asked}");
 }

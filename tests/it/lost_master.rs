@@ -67,15 +67,16 @@ fn a_volume_server_goes_on_with_its_own_master_and_names_the_one_that_is_of_anot
     needles.assert_kept(&own);
     eventually("the stranger is named", SOON, || {
         let said = volume.stderr();
-        let named = format!("the master {} is of another cluster", stranger.master_address());
-        (said.contains(&named) && said.contains("lost its directory")).then_some(())
+        let named =
+            format!("master {}, which belongs to a different cluster", stranger.master_address());
+        (said.contains(&named) && said.contains("lost its data directory")).then_some(())
     });
-    assert_eq!(volume.stderr().matches("is of another cluster").count(), 1, "{}", volume.stderr());
+    assert_eq!(volume.stderr().matches("to a different cluster").count(), 1, "{}", volume.stderr());
     // Its own master goes and comes: the stranger's word does not count meanwhile.
     let mut own = own;
     own.kill9();
     eventually("the silence is noticed", SOON, || {
-        volume.stderr().contains("no heartbeat reaches the master").then_some(())
+        volume.stderr().contains("heartbeat to master").then_some(())
     });
     own.restart();
     eventually("it reports again", SOON, || {

@@ -128,7 +128,7 @@ fn localhost_is_one_master_whatever_it_resolves_to() {
     let text = String::from_utf8(status.stdout).unwrap();
     let rows = text.lines().filter(|row| row.starts_with(&master.master_address()));
     assert_eq!(rows.count(), 1, "{text}");
-    assert!(!volume.stderr().contains("no heartbeat reaches"), "{}", volume.stderr());
+    assert!(!volume.stderr().contains("heartbeat to master"), "{}", volume.stderr());
     assert!(volume.terminate().success());
 }
 

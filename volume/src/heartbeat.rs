@@ -160,13 +160,13 @@ impl Reporter {
             Ok(pause) => return pause,
             Err(BeatError::Stopping) => return Duration::ZERO,
             Err(error @ BeatError::Unmeasured(_)) => {
-                tracing::error!("no heartbeat to the master {}: {error}", self.master);
+                tracing::error!("cannot send a heartbeat to master {}: {error}", self.master);
                 return INTERVAL;
             }
             Err(BeatError::OtherCluster(sentence)) => {
                 tracing::error!(
-                    "the master {} is of another cluster and is not reported to: {sentence}; if it \
-                     lost its directory, put that back from a backup",
+                    "ignoring master {}, which belongs to a different cluster: {sentence}; if the \
+                     master lost its data directory, restore it from a backup",
                     self.master
                 );
                 (Outcome::OtherCluster(sentence), OTHER_CLUSTER_RETRY)
@@ -246,9 +246,7 @@ impl Reporter {
         match error {
             PeerError::Refused { code: Some(Code::OtherCluster), message, .. } => {
                 let dir = self.first_dir();
-                BeatError::OtherCluster(format!(
-                    "the data directory {dir} cannot be used: {message}"
-                ))
+                BeatError::OtherCluster(format!("cannot use data directory {dir}: {message}"))
             }
             error => BeatError::Master(error),
         }
@@ -298,7 +296,7 @@ impl Reporter {
             for config in configs {
                 let id = config.id;
                 if let Err(error) = store.accept_config(cluster, config) {
-                    tracing::error!("volume {id} keeps its configuration: {error}");
+                    tracing::error!("cannot update the configuration of volume {id}: {error}");
                 }
             }
             store.discard(cluster, &deleted);
@@ -320,15 +318,18 @@ impl Reporter {
         if let Some(ours) = store.cluster().filter(|ours| *ours != answer.cluster) {
             let dir = self.first_dir();
             return Err(BeatError::OtherCluster(format!(
-                "the data directory {dir} belongs to the cluster {ours}, the master {} to {}: \
-                 pass another --dir, or the --master of its own cluster",
+                "data directory {dir} belongs to cluster {ours}, but master {} belongs to cluster \
+                 {}: pass a different --dir, or set --master to a master of the directory's \
+                 cluster",
                 self.master, answer.cluster
             )));
         }
         let limit = answer.volume_size_limit_bytes;
         let Introduction { max_needle_bytes, large_volumes, .. } = self.of.introduction;
         let checked = check_volume_size_limit(limit, max_needle_bytes, large_volumes);
-        checked.map_err(|error| self.fail(format!("the master {} says: {error}", self.master)))?;
+        checked.map_err(|error| {
+            self.fail(format!("cannot use the settings of master {}: {error}", self.master))
+        })?;
         store.join(answer.cluster).map_err(|error| match error {
             // Another master answered a moment ago.
             StoreError::OtherCluster { .. } => BeatError::OtherCluster(error.to_string()),
@@ -345,7 +346,9 @@ impl Reporter {
             let store = self.of.store.clone();
             let raised = on_blocking_pool(move || Ok(store.level().raise(level))).await;
             for error in raised.map_err(BeatError::Unmeasured)? {
-                tracing::error!("feature level {level} is enforced but not stored: {error}");
+                tracing::error!(
+                    "feature level {level} is enforced, but could not be saved to disk: {error}"
+                );
             }
         }
         if is_leader {
@@ -368,23 +371,21 @@ impl Reporter {
 fn tell_of_silence(master: &ServerAddress, error: &PeerError) {
     let advice = match error {
         PeerError::Unreachable { .. } => {
-            ": start it, or name it and its cluster port with --master HOST:PORT.CLUSTERPORT; without \
-             a --cluster-secret-file that port is on loopback only"
+            "; start the master, or specify its cluster port with --master HOST:PORT.CLUSTERPORT \
+             (without --cluster-secret-file, that port listens on loopback only)"
         }
         // It says by itself what to do.
         PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. } => "",
-        _ => ": its log may say why",
+        _ => "; see the master's log",
     };
-    tracing::warn!("no heartbeat reaches the master {master}: {error}{advice}");
+    tracing::warn!("heartbeat to master {master} failed: {error}{advice}");
 }
 
 /// Why there was no heartbeat.
 #[derive(Debug, thiserror::Error)]
 enum BeatError {
     /// What it would have said is not known, which is not the same as no volumes.
-    #[error(
-        "the volumes cannot be looked at ({0}): a line above says where the program went wrong"
-    )]
+    #[error("internal error while collecting volume status ({0}): see the preceding log messages")]
     Unmeasured(#[source] io::Error),
     /// The master did not take it.
     #[error(transparent)]
@@ -393,7 +394,7 @@ enum BeatError {
     #[error("{0}")]
     OtherCluster(String),
     /// The process has to stop, and was told why.
-    #[error("the process stops")]
+    #[error("the server is shutting down")]
     Stopping,
 }
 

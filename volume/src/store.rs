@@ -75,10 +75,12 @@ struct Inner {
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The server has not joined a cluster yet.
-    #[error("the volume server has not joined a cluster yet")]
+    #[error("the volume server has not joined a cluster yet: check that it can reach a master")]
     NoCluster,
     /// Another cluster's master asks.
-    #[error("this volume server belongs to the cluster {ours}, not to {theirs}")]
+    #[error(
+        "this volume server belongs to cluster {ours}, but the request is for cluster {theirs}"
+    )]
     OtherCluster {
         /// Ours.
         ours: ClusterId,
@@ -86,10 +88,13 @@ pub enum StoreError {
         theirs: ClusterId,
     },
     /// No directory has a slot and room.
-    #[error("no data directory has a free slot and room for volume {0}")]
+    #[error(
+        "cannot create volume {0}: no data directory has both a free volume slot and enough free \
+         space"
+    )]
     NoRoom(VolumeId),
     /// The server has files of that id already.
-    #[error("volume {0} exists here already, under another configuration")]
+    #[error("volume {0} already exists on this server with a different configuration")]
     Exists(VolumeId),
     /// Its files, or a directory's, cannot be written.
     #[error("{0}")]
@@ -98,7 +103,7 @@ pub enum StoreError {
 
 impl StoreError {
     fn of(id: VolumeId, error: &dyn Display) -> Self {
-        Self::Disk(format!("the files of volume {id}: {error}"))
+        Self::Disk(format!("cannot update the files of volume {id}: {error}"))
     }
 }
 
@@ -129,7 +134,7 @@ impl Store {
                 Ok(names) => found.extend(names.into_iter().map(|name| (dir, name))),
                 Err(error) if is_only_usable(dir, &store.0.dirs) => return Err(error),
                 Err(error) => {
-                    tracing::error!("{error}; the server starts without this directory");
+                    tracing::error!("{error}; starting without this directory");
                     dir.fail(&error.to_string());
                 }
             }
@@ -341,7 +346,7 @@ impl Store {
         accepted.map_err(|error| StoreError::of(id, &error))?;
         if is_admitted {
             self.0.foreign.remove(id);
-            tracing::info!("volume {id} was admitted");
+            tracing::info!("imported volume {id} into the cluster");
             self.0.changed.send_replace(());
         }
         Ok(())
@@ -378,7 +383,7 @@ fn look_into(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName
     deletion::finish_moves(dir);
     let looked = unserved.lock().look_for_leftovers(dir);
     looked.map_err(|source| DataDirError::Io {
-        action: "look for what is left over",
+        action: "scan for files of interrupted operations",
         dir: dir.path().to_owned(),
         source,
     })?;
@@ -400,8 +405,8 @@ fn without_duplicates<'a>(
         let paths: Vec<String> =
             same.iter().map(|(dir, name)| name.dat(dir.path()).display().to_string()).collect();
         let reason = format!(
-            "{} have the same id, so none of them is served: move all but one away and start the \
-             server again",
+            "{} have the same volume ID, so none of them is served: move all but one away and \
+             restart the server",
             paths.join(" and ")
         );
         unserved.lock().note(&same[0].1, &reason);

@@ -27,7 +27,7 @@ pub fn report_backup(
     summary: CopySummary,
 ) -> Result<Outcome, ClientError> {
     let (CopySummary { total, copied, retained, failed }, dir) = (summary, dir.display());
-    say::data(&format!("{dir} has {total} volumes, {copied} of them copied now"))?;
+    say::data(&format!("{dir} has {total} volumes, {copied} of them copied in this run"))?;
     if retained > 0 {
         say::data(&format!("{retained} of them are no longer in the cluster, and stay in {dir}"))?;
     }
@@ -39,7 +39,8 @@ pub fn report_backup(
     }
     if failed > 0 {
         eprintln!(
-            "{failed} volumes are missing, damaged or older: see `dulse status`, then try again"
+            "the backup is incomplete: {failed} volumes are missing, damaged or out of date; see \
+             `dulse status`, then try again"
         );
     }
     if manifest.lacks_catalog() {

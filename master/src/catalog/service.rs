@@ -145,7 +145,7 @@ impl CatalogService {
         match error.kind() {
             _ if is_corrupt(error) => self.damaged(&error.to_string()),
             io::ErrorKind::ResourceBusy => Problem::new(Code::Overloaded, error.to_string()),
-            _ => Problem::new(Code::Internal, format!("the catalog cannot be read: {error}")),
+            _ => Problem::new(Code::Internal, format!("cannot read the S3 catalog: {error}")),
         }
     }
 

@@ -47,7 +47,7 @@ async fn reserve_ids(
     State(http): State<HttpState>,
     body: Result<Json<NextIds>, JsonRejection>,
 ) -> Result<Json<()>, Problem> {
-    let NextIds { needle_key, volume_id } = parsed(body, "reservation of ids")?;
+    let NextIds { needle_key, volume_id } = parsed(body, "ID reservation")?;
     http.cluster.log.require_leadership()?;
     let cluster = http.cluster.cluster_id()?;
     let recovery = Recovery { cluster, next_key: needle_key, next_volume_id: volume_id };
@@ -86,8 +86,12 @@ async fn restore_volume(
 
 async fn assign(cluster: &Cluster, restored: RestoredVolume) -> Result<RestoreTarget, Problem> {
     let (id, server) = (restored.volume.id, restored.member.server);
-    let changed =
-        || Problem::new(Code::Conflict, format!("volume {id} changed meanwhile: try again"));
+    let changed = || {
+        Problem::new(
+            Code::Conflict,
+            format!("volume {id} changed while the restore was being prepared: try again"),
+        )
+    };
     let addresses = cluster.look(|_, topology| {
         topology.server(server).map(|server| (server.url.clone(), server.cluster_url.clone()))
     });

@@ -84,7 +84,7 @@ async fn finalize_upgrade(
     State(state): State<HttpState>,
     body: Result<Json<()>, JsonRejection>,
 ) -> Result<Json<FinalizedUpgrade>, Problem> {
-    parsed(body, "request to finalize an upgrade")?;
+    parsed(body, "upgrade finalization")?;
     upgrade::finalize(&state.cluster, &state.peers).await.map(Json)
 }
 
@@ -97,7 +97,7 @@ async fn change_masters(
     State(state): State<HttpState>,
     body: Result<Json<ChangeMasters>, JsonRejection>,
 ) -> Result<Json<Masters>, Problem> {
-    let asked = parsed(body, "change of masters")?;
+    let asked = parsed(body, "membership change")?;
     state.cluster.log.change_masters(asked).await?;
     Ok(masters(State(state)).await)
 }
@@ -106,7 +106,7 @@ async fn change_copies(
     State(state): State<HttpState>,
     body: Result<Json<ChangeCopies>, JsonRejection>,
 ) -> Result<Json<CopiesChanged>, Problem> {
-    let asked = parsed(body, "change of copies")?;
+    let asked = parsed(body, "replica change")?;
     state.cluster.log.require_leadership()?;
     copies::change(&state.cluster, &state.peers, &asked).await.map(Json)
 }
@@ -128,8 +128,9 @@ async fn heartbeat(
 ) -> Result<Json<WithPosition<WithLevel<HeartbeatAnswer>>>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
-        let sentence = "its --jwt-… or --tls-… files, or --s3-only, differ from this master's: clients are \
-                        refused there, or let in without a token; start all servers with the same";
+        let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
+                        clients may be rejected or admitted without a token: use the same \
+                        settings on all servers";
         let (code, sentence) = ("OTHER_ACCESS".to_owned(), sentence.to_owned());
         heartbeat.warnings.push(Warning { code, sentence });
     }
@@ -158,7 +159,7 @@ async fn watch(
 /// What a body says, if it is a `what`.
 pub(super) fn parsed<T>(body: Result<Json<T>, JsonRejection>, what: &str) -> Result<T, Problem> {
     body.map(|Json(said)| said).map_err(|error| {
-        let message = format!("this is no {what} that this master understands: {error}");
+        let message = format!("invalid {what} request: {error}");
         Problem::new(Code::BadRequest, message)
     })
 }

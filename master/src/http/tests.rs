@@ -459,7 +459,7 @@ async fn a_layout_grows_by_as_many_volumes_as_somebody_says() {
     assert_eq!((volumes(), rig.fake.created.lock().len()), (8, 8));
     let problem = rig.fetch("/vol/grow?count=100").await.unwrap_err();
     assert_eq!(problem.code, Code::NoWritableVolume);
-    assert!(problem.message.contains("room for 12 volumes of the 100"), "{problem}");
+    assert!(problem.message.contains("capacity for only 12 of the 100"), "{problem}");
     for (query, code) in [
         ("", Code::BadRequest),
         ("?count=0", Code::BadRequest),
@@ -552,7 +552,7 @@ async fn a_server_that_could_not_make_a_volume_gets_others_once_it_is_restarted(
     rig.fake.failing_creations.store(1, Ordering::SeqCst);
     rig.assign("").await.unwrap_err();
     let refused = rig.assign("").await.unwrap_err();
-    assert!(refused.message.contains("no volume server can make new ones"), "{refused}");
+    assert!(refused.message.contains("creation is failing on all volume servers"), "{refused}");
     let restarted = Heartbeat { incarnation: Incarnation(2), ..rig.heartbeat(1, 20) };
     rig.beat(&restarted).await.unwrap();
     rig.assign("").await.unwrap();
@@ -586,7 +586,7 @@ async fn mistyped_collections_make_only_so_many_empty_volumes() {
     rig.assign("?collection=one").await.unwrap();
     rig.at_rest().await;
     let refused = rig.assign("?collection=two").await.unwrap_err();
-    assert!(refused.message.contains("1000 of other collections are empty"), "{refused}");
+    assert!(refused.message.contains("empty volumes is reached (1000 in other"), "{refused}");
     rig.assign("?collection=one").await.unwrap();
     rig.fake.created.lock()[0].live_needles = 1;
     rig.beat(&rig.heartbeat(2, 2_000)).await.unwrap();

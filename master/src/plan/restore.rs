@@ -33,7 +33,10 @@ pub(crate) fn plan_restore(
     let (id, known) = (volume.id, state.volume(volume.id));
     if known.is_some_and(|known| (&known.collection, known.ttl) != (&volume.collection, volume.ttl))
     {
-        return Err(conflict(format!("the cluster's volume {id} has another collection or ttl")));
+        return Err(conflict(format!(
+            "cannot restore volume {id}: its collection or TTL in the cluster differs from the \
+             backup"
+        )));
     }
     if let Some(server) = topology.alive().find(|server| has_replica(server, id)) {
         return Ok(RestorePlan::Present(server.url.clone()));
@@ -87,8 +90,8 @@ fn refuse_unreachable_holders(
     };
     config.holders().find(may_have_it).map_or(Ok(()), |holder| {
         Err(conflict(format!(
-            "{} or one of its disks is unreachable and may hold a newer replica of volume {}: bring \
-             it back, or give it up with `dulse volume restore --may-lose`",
+            "{} or one of its disks is unreachable and may hold a newer replica of volume {}: \
+             bring it back online, or accept the loss with `dulse volume restore --may-lose`",
             topology.name_of(holder.server),
             config.id
         )))
@@ -114,11 +117,13 @@ fn choose_server(
             .or_else(|_| place_volumes(Default::default(), &anywhere, rooms, 1, rng))
     });
     let no_server = |cause: String| {
-        let message = format!("no server can take volume {} ({bytes} bytes): {cause}", volume.id);
+        let message = format!("no server can store volume {} ({bytes} bytes): {cause}", volume.id);
         Problem::new(Code::NoWritableVolume, message)
     };
     let first = placed.map_err(|error| no_server(error.to_string()))?.into_iter().flatten().next();
-    first.map(|(server, run)| Member { server, run }).ok_or_else(|| no_server("add one".into()))
+    first
+        .map(|(server, run)| Member { server, run })
+        .ok_or_else(|| no_server("add a volume server".into()))
 }
 
 fn conflict(message: String) -> Problem {

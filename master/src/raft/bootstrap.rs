@@ -200,7 +200,7 @@ pub(super) async fn lead_alone(raft: &Raft) -> Result<(), RaftStartError> {
     match tokio::time::timeout(LEAD_LIMIT, leading).await {
         Ok(led) => led.map_err(|error| raft.failed(error)),
         Err(_) => Err(raft.failed(format!(
-            "it could not elect itself within {} s; is its disk answering?",
+            "leader election timed out after {} s; check that the disk is responding",
             LEAD_LIMIT.as_secs()
         ))),
     }
@@ -234,7 +234,8 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
         (MasterOptions::ELECTION_TIMEOUTS, MasterOptions::HEARTBEAT_INTERVALS);
     if !timeouts.contains(&timing.election_timeout) || !heartbeats.contains(&timing.heartbeat) {
         return Err(format!(
-            "the election timeout must be in {timeouts:?}, the heartbeat interval in {heartbeats:?}"
+            "the election timeout must be in {timeouts:?} and the heartbeat interval in \
+             {heartbeats:?}"
         ));
     }
     let timeout_ms = milliseconds(timing.election_timeout);

@@ -72,7 +72,10 @@ pub(super) async fn require(raft: &Raft, entry: u64) -> Result<(), Problem> {
     if timeout(SNAPSHOT_WAIT, finished).await.is_ok() && includes(raft, entry) {
         return Ok(());
     }
-    Err(Problem::new(Code::NotReady, "the catalog transfer has not finished yet"))
+    Err(Problem::new(
+        Code::NotReady,
+        "cannot install the Raft snapshot: the catalog transfer has not finished yet",
+    ))
 }
 
 fn includes(raft: &Raft, entry: u64) -> bool {
@@ -122,8 +125,12 @@ async fn fetch(raft: &Raft, node: NodeId, address: &ServerAddress, wanted: u64) 
 impl Raft {
     /// On the leader: salvages its catalog if that of every master is damaged. `None` if it is healthy.
     pub(crate) async fn salvage_catalog(&self) -> Result<Option<Salvage>, Problem> {
-        let busy =
-            |_| Problem::new(Code::Overloaded, "a salvage of the catalog is running already");
+        let busy = |_| {
+            Problem::new(
+                Code::Overloaded,
+                "a catalog salvage is already running: wait for it to finish",
+            )
+        };
         let _salvaging = self.resync.salvaging.try_lock().map_err(busy)?;
         let failed =
             |error| Problem::new(Code::Internal, format!("catalog salvage failed: {error}"));
@@ -170,8 +177,8 @@ async fn require_all_damaged(raft: &Raft) -> Result<(), Problem> {
             ),
             Err(_) if !is_voter => continue,
             Err(error) => format!(
-                "master {address} may have a healthy catalog ({error}): start it, or give it up with \
-                 `dulse cluster masters remove {address}`"
+                "master {address} may have a healthy catalog ({error}): start it, or remove it \
+                 with `dulse cluster masters remove {address}`"
             ),
         };
         return Err(Problem::new(Code::NotReady, message));
