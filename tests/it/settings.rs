@@ -1,6 +1,7 @@
 //! Settings as people type them.
 
 mod capacity;
+mod file_browser;
 mod gateway;
 mod paths;
 mod root_key;
