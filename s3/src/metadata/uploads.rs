@@ -28,7 +28,8 @@ pub(crate) async fn create(store: &Store, path: ObjectPath<'_>, upload: Upload) 
     path.validate()?;
     let now = store.now().await?;
     let upload = Upload { initiated_ms: now.latest_ms(), ..upload };
-    let id = format!("{:016x}{:016x}", store.random(), store.random());
+    // S3 lists the uploads of one key in the order in which they began.
+    let id = format!("{:016x}{:016x}", now.stamp(), store.random());
     let mut txn = store.begin();
     loop {
         let bucket =

@@ -54,3 +54,11 @@ fn keys_with_control_characters_are_listed_exactly() {
     }
     assert_eq!(listed, keys);
 }
+
+#[test]
+fn uploads_of_one_key_are_listed_oldest_first() {
+    let store = Store::start();
+    let begun: Vec<String> = (0..8).map(|_| store.begin_upload("/bucket/a", &[])).collect();
+    let listed = elements(&store.text("/bucket?uploads"), "UploadId");
+    assert!(listed.iter().map(|id| format!("/bucket/a?uploadId={id}")).eq(begun));
+}

@@ -1,4 +1,4 @@
-//! The operation ListMultipartUploads.
+//! The listing of multipart uploads in progress.
 
 use dulse_shared::wire::Item;
 use s3s::{
