@@ -15,7 +15,9 @@ const BACKGROUND_THREADS: usize = 2;
 /// A runtime for everything but connections: heartbeats, Raft, what goes on in the background.
 pub(crate) fn background_runtime() -> Result<Runtime, Exit> {
     Builder::new_multi_thread().worker_threads(BACKGROUND_THREADS).enable_all().build().map_err(
-        |error| Exit::Failed(format!("cannot start {BACKGROUND_THREADS} threads: {error}")),
+        |error| {
+            Exit::Failed(format!("cannot start {BACKGROUND_THREADS} background threads: {error}"))
+        },
     )
 }
 
@@ -23,7 +25,7 @@ pub(crate) fn background_runtime() -> Result<Runtime, Exit> {
 pub(crate) fn connection_threads() -> Result<ConnectionThreads, Exit> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     ConnectionThreads::start(cores)
-        .map_err(|error| Exit::Failed(format!("cannot start {cores} threads: {error}")))
+        .map_err(|error| Exit::Failed(format!("cannot start {cores} connection threads: {error}")))
 }
 
 /// What is stored is the server's, and read by nobody but its group.
@@ -38,6 +40,6 @@ pub(crate) fn raise_open_files() {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
-        tracing::warn!("cannot raise the limit of open files (ulimit -n): {error}");
+        tracing::warn!("cannot raise the open file limit (ulimit -n): {error}");
     }
 }

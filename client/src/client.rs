@@ -384,5 +384,5 @@ fn missing(fid: Fid, error: ClientError) -> ClientError {
 }
 
 fn no_location(volume: VolumeId) -> ClientError {
-    ClientError::unreadable("/dir/lookup", format!("no location of volume {volume} in it"))
+    ClientError::unreadable("/dir/lookup", format!("no location for volume {volume}"))
 }

@@ -193,7 +193,7 @@ impl Download {
 }
 
 fn not_gzip(url: &str, error: &std::io::Error) -> ClientError {
-    ClientError::unreadable(url, format!("it says gzip and is not: {error}"))
+    ClientError::unreadable(url, format!("cannot decompress the gzip-encoded body: {error}"))
 }
 
 /// The checksum that a server says a needle has, as it is written and as a number.

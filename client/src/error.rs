@@ -22,10 +22,13 @@ pub enum ClientError {
     #[error(transparent)]
     MasterAddress(#[from] ParseServerAddressError),
     /// The list of masters is empty.
-    #[error("no master is named: give at least one host:port")]
+    #[error("the list of masters is empty: specify at least one host:port")]
     NoMasters,
     /// Every master was tried, none could be talked to.
-    #[error("no master answers at {tried} ({reason}): start one, or name others with --master")]
+    #[error(
+        "cannot reach a master at {tried} ({reason}): start one, or specify its address with \
+         --master"
+    )]
     NoMasterAnswers {
         /// The masters.
         tried: String,
@@ -37,17 +40,17 @@ pub enum ClientError {
     Peer(#[from] PeerError),
     /// What was under way on a server is not any more, and was not finished.
     #[error(
-        "{what} was not finished: the server was restarted, or the volume went; start it again"
+        "{what} was interrupted because the server restarted or the volume was removed: try again"
     )]
     Interrupted {
         /// What was under way.
         what: String,
     },
     /// No such needle.
-    #[error("there is no needle {0}: it was deleted, has expired, or the fid is mistyped")]
+    #[error("needle {0} not found: it was deleted, has expired, or the fid is incorrect")]
     NotFound(Fid),
     /// More was fetched than the caller wanted to hold.
-    #[error("{fid} is larger than {}: write it to a file instead", ByteSize(*limit))]
+    #[error("{fid} exceeds the in-memory download limit of {}: download it to a file instead", ByteSize(*limit))]
     OverLimit {
         /// The needle.
         fid: Fid,
@@ -55,7 +58,10 @@ pub enum ClientError {
         limit: u64,
     },
     /// The bytes that arrived are not the bytes that were stored.
-    #[error("{fid} arrived damaged (checksum {arrived:08x} instead of {stored:08x}): try again")]
+    #[error(
+        "checksum mismatch in the transfer of {fid} (expected {stored:08x}, received \
+         {arrived:08x}): try again"
+    )]
     Damaged {
         /// The needle.
         fid: Fid,

@@ -37,7 +37,7 @@ impl Observer {
         if self.leader.as_ref() == Some(&leader) {
             return None;
         }
-        let text = format!("master {leader} leads, in term {}", leadership.term);
+        let text = format!("master {leader} became the leader in term {}", leadership.term);
         self.leader = Some(leader.clone());
         Some(event(EventKind::LeaderChanged, &leader, text))
     }
@@ -75,11 +75,11 @@ fn server_event(
         (None, true) => {
             (EventKind::Joined, format!("joined: {}, {}", server.data_center, server.rack))
         }
-        (Some(false), true) if is_same_run => (EventKind::Returned, "is heard again".to_owned()),
-        (Some(false), true) => (EventKind::Returned, "is back: it was started again".to_owned()),
-        (Some(true), true) if !is_same_run => {
-            (EventKind::Restarted, "was started again".to_owned())
+        (Some(false), true) if is_same_run => {
+            (EventKind::Returned, "is reachable again".to_owned())
         }
+        (Some(false), true) => (EventKind::Returned, "rejoined after a restart".to_owned()),
+        (Some(true), true) if !is_same_run => (EventKind::Restarted, "restarted".to_owned()),
         (Some(true), false) => (EventKind::Left, absence(server).to_owned()),
         _ => return None,
     };
@@ -89,9 +89,11 @@ fn server_event(
 
 fn absence(server: &VolumeServer) -> &'static str {
     match server.loss {
-        _ if server.stopping => "left: it stops",
-        Some(Loss::Died) => "left: its process is gone; its copies are out of use until it returns",
-        _ => "left: it is silent; its copies are out of use until it returns",
+        _ if server.stopping => "left: it is shutting down",
+        Some(Loss::Died) => {
+            "left: its process exited; its replicas are unavailable until it returns"
+        }
+        _ => "left: its heartbeats timed out; its replicas are unavailable until it returns",
     }
 }
 

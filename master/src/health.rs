@@ -160,10 +160,17 @@ fn by_standing(layouts: &Layouts) -> Vec<Finding> {
             Standing::MissingCopies => repairs_in_words(layouts.repairs),
             _ => String::new(),
         };
-        let sentence = format!("{}: {}{repairs}", named(ids), standing.sentence());
+        let sentence = describe(ids, standing) + &repairs;
         Some(Finding::new(verdict, code, sentence))
     };
     groups.into_iter().filter_map(finding).collect()
+}
+
+fn describe(ids: Vec<VolumeId>, standing: Standing) -> String {
+    match standing.sentence().strip_prefix("is ") {
+        Some(rest) if ids.len() > 1 => format!("{} are {rest}", named(ids)),
+        _ => format!("{} {}", named(ids), standing.sentence()),
+    }
 }
 
 fn repairs_in_words(Repairs { copies, done_bytes, total_bytes }: Repairs) -> String {
@@ -314,6 +321,14 @@ mod tests {
                     volume slots is free on a disk with enough space; add a volume server or free \
                     disk space";
         assert_eq!(findings(LIMIT, 1), [full]);
+    }
+
+    #[test]
+    fn a_finding_agrees_in_number_with_its_volumes() {
+        let text =
+            |n| describe((1..=n).filter_map(VolumeId::new).collect(), Standing::MissingCopies);
+        assert!(text(1).starts_with("volume 1 is under-replicated: "));
+        assert!(text(2).starts_with("volumes 1, 2 are under-replicated: "));
     }
 
     #[test]

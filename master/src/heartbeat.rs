@@ -143,7 +143,9 @@ impl Cluster {
         match self.log.propose(command).await {
             Ok(_) => self.refresh(),
             // The next heartbeat tries again.
-            Err(error) => tracing::warn!("cannot renew the epochs of server {server} now: {error}"),
+            Err(error) => tracing::warn!(
+                "cannot renew the volume epochs of server {server}, will retry: {error}"
+            ),
         }
     }
 
@@ -182,7 +184,9 @@ impl Cluster {
             match outcome {
                 Ok(Outcome::Volumes { configs }) => admitted.extend(configs),
                 Ok(_) => {}
-                Err(error) => tracing::warn!("cannot admit a volume now: {error}"),
+                Err(error) => {
+                    tracing::warn!("cannot import a volume into the cluster, will retry: {error}");
+                }
             }
         }
         admitted
@@ -205,16 +209,15 @@ fn other_cluster(
 ) -> Problem {
     let url = &heartbeat.url;
     let loss = if is_empty {
-        "; this master has no volumes: if it is their own and lost its directory, run `dulse cluster \
-         recover --from HOST:PORT` with every volume server while they run, or see \"When masters are \
-         lost\" in the operations guide"
+        "; this master has no volumes: if it lost its data directory, run `dulse cluster recover \
+         --from HOST:PORT` listing every running volume server (see docs/backup.md)"
     } else {
         ""
     };
     let message = format!(
-        "the data directories of volume server {url} belong to cluster {theirs}, this master to \
-         cluster {ours}: give the server another data directory, or pass --master with the address \
-         of its own cluster{loss}"
+        "volume server {url} belongs to cluster {theirs}, but this master belongs to cluster \
+         {ours}: give the server a different data directory, or set --master to a master of its \
+         own cluster{loss}"
     );
     Problem::new(Code::OtherCluster, message)
 }

@@ -86,29 +86,35 @@ impl Standing {
     /// A sentence for people: what it means and what to do, if anything.
     pub(crate) const fn sentence(self) -> &'static str {
         match self {
-            Self::Writable => "takes new needles",
-            Self::Closed => "came from elsewhere: readable, gets no new needles",
-            Self::Creating => "is being made on its server",
-            Self::Stopping => "its server is about to stop",
-            Self::Behind => "its server is out of date for a moment: look at its log if that lasts",
+            Self::Writable => "accepts new needles",
+            Self::Closed => "is imported: readable, but excluded from new assignments",
+            Self::Creating => "is being created",
+            Self::Stopping => "is on a server that is shutting down",
+            Self::Behind => {
+                "is waiting for a server to apply the latest configuration: check the volume \
+                 server's log if this persists"
+            }
             Self::MissingCopies => {
-                "not all copies are there: start another volume server if nothing changes"
+                "is under-replicated: add a volume server if re-replication does not start"
             }
             Self::OnServer(condition) => condition.sentence(),
             Self::Diverged => {
-                "has copies that differ, and gets no new files: `dulse volume repair ID` shows in what, \
-                 and goes on with the one that you name"
+                "is inconsistent across replicas and excluded from new assignments: run `dulse \
+                 volume repair ID` to compare the replicas and choose one to keep"
             }
             Self::OtherKind => {
-                "its server has a file with its id that is of another collection or ttl: put the right \
-                 one back"
+                "is unavailable because the server's file with that ID has a different collection \
+                 or TTL: restore the correct file"
             }
             Self::NotThere => {
-                "its server runs without it: was a data directory taken away? pass it again"
+                "is missing from a running server: restart the server with all its data \
+                 directories, or run `dulse volume restore ID --from DIR` if the disk is lost \
+                 (see docs/backup.md)"
             }
             Self::ServerGone => {
-                "its server is not there: start it again; if it never comes back, `dulse export` reads the \
-                 files from a backup"
+                "is unavailable because no server with a replica is reachable: restart the \
+                 server, or run `dulse volume restore ID --from DIR` if it is permanently lost \
+                 (see docs/backup.md)"
             }
         }
     }

@@ -91,7 +91,11 @@ fn a_directory_of_another_cluster_is_refused() {
     let (server, needles) = stopped_server();
     let stranger = Server::builder().start();
     let output = stranger.volume_server().dir(server.dir()).run_to_exit();
-    assert_refused(&output, FAILURE, &["belong to cluster", "another data directory", "--master"]);
+    assert_refused(
+        &output,
+        FAILURE,
+        &["belongs to cluster", "a different data directory", "--master"],
+    );
     assert_unharmed(server, &needles);
 }
 

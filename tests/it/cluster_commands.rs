@@ -75,7 +75,7 @@ fn status_and_events_tell_of_a_server_that_dies_and_returns() {
     following.wait().unwrap();
     let (code, events, _) = ended(&mut cluster(&master, &["events"]));
     assert_eq!((code, events.lines().count()), (Some(0), 4), "{events}");
-    assert!(events.contains("its process is gone"), "{events}");
+    assert!(events.contains("its process exited"), "{events}");
     let (_, status, _) =
         ended(dulse().args(["status", "--json", "--master", &master.master_address()]));
     let status: Value = serde_json::from_str(&status).unwrap();
@@ -85,6 +85,6 @@ fn status_and_events_tell_of_a_server_that_dies_and_returns() {
         (&"healthy".into(), &"alive".into())
     );
     let logged = master.stderr();
-    let lines = logged.lines().filter(|line| line.contains("its process is gone")).count();
+    let lines = logged.lines().filter(|line| line.contains("its process exited")).count();
     assert_eq!(lines, 1, "{logged}");
 }

@@ -171,7 +171,7 @@ fn a_secret_is_made_once_for_its_owner_alone() {
     let again = run(dulse().args(["cluster", "new-secret"]).arg(&secrets.ours));
     assert_eq!(again.status.code(), Some(1));
     let said = words(&again.stderr);
-    assert!(said.contains("is there already") && said.lines().count() == 1, "{said}");
+    assert!(said.contains("already exists") && said.lines().count() == 1, "{said}");
     assert_eq!(std::fs::read(&secrets.ours).unwrap(), made);
     let by_default = run(dulse().args(["cluster", "new-secret"]).current_dir(&secrets.dir));
     assert!(words(&by_default.stdout).contains("--cluster-secret-file"), "{by_default:?}");

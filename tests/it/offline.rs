@@ -123,7 +123,7 @@ fn what_is_no_data_directory_is_not_sound_and_is_not_exported() {
     fs::write(&file, "").unwrap();
     let out = scratch.path().join("out");
     for (path, said) in [
-        (empty, "holds no volumes and no dulse.json: is the disk mounted"),
+        (empty, "contains no volumes and no dulse.json: check that"),
         (file, "is not a directory"),
         (scratch.path().join("nowhere"), "does not exist"),
     ] {
@@ -171,7 +171,10 @@ fn what_was_stored_is_exported_and_damage_is_named() {
     let partial = scratch.path().join("partial");
     let damaged = run(dulse().arg("export").arg(server.dir()).arg("--to").arg(&partial));
     assert_eq!(damaged.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&damaged.stderr).contains("are no record"), "{damaged:?}");
+    assert!(
+        String::from_utf8_lossy(&damaged.stderr).contains("skipped invalid data"),
+        "{damaged:?}"
+    );
     assert!(files(&partial).len() < 3);
     drop(needles);
 }

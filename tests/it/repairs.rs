@@ -203,7 +203,7 @@ fn no_copies_are_made_of_what_an_operator_takes_down_for_a_while() {
     let told = ask(&master, &["cluster", "maintenance", &away, "--for", "1m"]);
     assert_eq!(told.status.code(), Some(0), "{told:?}");
     let shown = stdout(&ask(&master, &["status"]));
-    assert!(shown.contains("alive, is waited for"), "{shown}");
+    assert!(shown.contains("alive, in maintenance"), "{shown}");
     lose(&master, &mut servers[0]);
     // Without that word they are made after a second.
     std::thread::sleep(Duration::from_secs(4));

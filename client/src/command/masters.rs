@@ -37,7 +37,7 @@ pub async fn masters(
 }
 
 pub(super) fn add_masters(text: &mut String, masters: &[MasterReport]) {
-    let head = ["MASTER", "ROLE", "ENTRIES BEHIND", "LAST HEARD", "NODE"];
+    let head = ["MASTER", "ROLE", "ENTRIES BEHIND", "LAST SEEN", "NODE"];
     add_table(text, head, masters.iter().map(row).collect());
 }
 

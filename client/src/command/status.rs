@@ -41,7 +41,7 @@ fn render(status: &HealthReport) -> String {
 
 pub(super) fn summary(health: &ClusterHealth) -> String {
     let leader = match health.leader.as_str() {
-        "" => "none: nothing can be assigned until a master leads".to_owned(),
+        "" => "none: fids cannot be assigned until a leader is elected".to_owned(),
         leader => format!("{leader}, in term {}", health.term),
     };
     let states = health.volumes.iter().map(|(state, n)| format!("{n} {}", state.replace('_', " ")));
@@ -137,7 +137,7 @@ mod tests {
                 "features  level 2",
                 "SERVER_GONE: volume server b:8080 is not heard: start it again",
                 "",
-                "MASTER  ROLE      ENTRIES BEHIND  LAST HEARD    NODE",
+                "MASTER  ROLE      ENTRIES BEHIND  LAST SEEN     NODE",
                 "a:9333  leader    0               -             7",
                 "b:9333  follower  0               70000 ms ago  7",
             ]

@@ -26,11 +26,11 @@ pub(super) async fn healthz(uri: Uri) -> Result<Response, Problem> {
 /// The master can serve: a leader is known, the cluster is founded, nothing is stopping.
 pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
     if state.tasks.is_stopping() {
-        return Err(Problem::new(Code::NotReady, "the master is stopping"));
+        return Err(Problem::new(Code::NotReady, "the master is not ready: it is shutting down"));
     }
     let leadership = state.cluster.log.leadership();
     if leadership.leader.is_none() && !leadership.is_leader {
-        let message = "no master leads at present: are enough masters running?";
+        let message = "the cluster has no leader: check that a majority of the masters is running";
         return Err(Problem::new(Code::NotReady, message));
     }
     state.cluster.cluster_id()?;

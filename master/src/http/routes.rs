@@ -90,11 +90,11 @@ async fn refuse_administration(
 ) -> Result<Response, Problem> {
     let why = match state.tokens.write {
         _ if state.s3_only => "by --s3-only",
-        Some(_) => "where uploads need tokens",
+        Some(_) => "when uploads require a JWT",
         None => return Ok(next.run(request).await),
     };
     let message = format!(
-        "{} is closed {why}: use `dulse volume` and `dulse collection`",
+        "{} is disabled {why}: use the `dulse volume` and `dulse collection` commands",
         request.uri().path()
     );
     Err(Problem::new(Code::Forbidden, message))
@@ -102,7 +102,7 @@ async fn refuse_administration(
 
 /// The answer to a path that means nothing here.
 pub(super) fn no_route(path: &str) -> Problem {
-    let message = format!("there is no {path} here; this is a master, its page is at /ui");
+    let message = format!("unknown path {path} on this master; the status page is at /ui");
     Problem::new(Code::NoRoute, message)
 }
 
@@ -120,9 +120,9 @@ async fn unknown_route(uri: Uri) -> Result<Redirect, Problem> {
 async fn wrong_method(method: Method, uri: Uri) -> Problem {
     let message = match uri.path() {
         "/submit" => {
-            format!("/submit takes POST, not {method}: `curl -F file=@FILE` sends a file so")
+            format!("/submit requires POST, not {method}: upload with `curl -F file=@FILE`")
         }
-        path => format!("{path} takes GET, not {method}"),
+        path => format!("{path} requires GET, not {method}"),
     };
     Problem::new(Code::MethodNotAllowed, message)
 }

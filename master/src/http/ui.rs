@@ -76,7 +76,7 @@ const VOLUME_COLUMNS: [Column<VolumeView>; 8] = [
         compare: |a, b| a.collection.cmp(&b.collection),
     },
     Column { title: "State", is_number: false, compare: |a, b| a.state.cmp(b.state) },
-    Column { title: "Copies", is_number: true, compare: |a, b| a.copies.cmp(&b.copies) },
+    Column { title: "Replicas", is_number: true, compare: |a, b| a.copies.cmp(&b.copies) },
     Column { title: "Size", is_number: true, compare: |a, b| a.size_bytes.cmp(&b.size_bytes) },
     Column {
         title: "Needles",
@@ -97,7 +97,7 @@ impl ClusterPage<'_> {
         match role {
             MasterRole::Leader => "leader",
             MasterRole::Follower => "follower",
-            MasterRole::Learner => "being taken in",
+            MasterRole::Learner => "learner",
         }
     }
 

@@ -268,9 +268,9 @@ fn volumes_behind(server: &VolumeServer, agreed: &ClusterState) -> usize {
 fn plan_for(agreed: &ClusterState, server: ServerId, now_secs: u64) -> String {
     let until_secs = agreed.awaited.get(&server).copied().unwrap_or(0);
     match until_secs.saturating_sub(now_secs) {
-        _ if agreed.leaving.contains(&server) => "is drained".to_owned(),
+        _ if agreed.leaving.contains(&server) => "draining".to_owned(),
         0 => String::new(),
-        secs => format!("is waited for {secs} s longer"),
+        secs => format!("in maintenance for another {secs} s"),
     }
 }
 

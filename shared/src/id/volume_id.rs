@@ -31,7 +31,7 @@ impl fmt::Display for VolumeId {
 
 /// A text that is not a volume id.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0:?} is not a volume id: expected a whole number from 1 to 4294967295")]
+#[error("invalid volume ID {0:?}: expected an integer from 1 to 4294967295")]
 pub struct ParseVolumeIdError(pub String);
 
 impl FromStr for VolumeId {

@@ -86,8 +86,8 @@ pub enum ParseServerAddressError {
     Form(String),
     /// The cluster port would be past 65535.
     #[error(
-        "{0:?}: the cluster port is the port plus 10000 and would be above 65535; \
-         write host:port.clusterport"
+        "invalid address {0:?}: the default cluster port (port + 10000) exceeds 65535; use \
+         host:port.clusterport"
     )]
     ClusterPort(String),
 }

@@ -63,8 +63,8 @@ fn one_for_each<T: Copy + Default>(
         [for_all] => Ok(vec![*for_all; dirs]),
         values if values.len() == dirs => Ok(values.to_vec()),
         values => Err(format!(
-            "{flag} has {} values for {dirs} {}: give one value for all of them, or one for \
-             each --dir in the same order, separated by commas (auto leaves it to the disk)",
+            "{flag} has {} values for {dirs} {}: specify one value for all, or one for each \
+             --dir, comma-separated and in the same order (auto derives it from the disk size)",
             values.len(),
             if dirs == 1 { "directory" } else { "directories" }
         )),

@@ -121,12 +121,12 @@ mod tests {
     fn other_paths_say_what_is_wrong_with_them() {
         for (path, expected) in [
             ("/", "no comma"),
-            ("/stats/counter", "not a volume id"),
+            ("/stats/counter", "invalid volume ID"),
             ("/3", "no comma"),
             ("/3,", "9 to 24"),
             ("/3,01637037d6/name", "expected /VOLUME,FID"),
             ("/3/01637037d6/name/more", "expected /VOLUME,FID"),
-            ("/4294967296,01637037d6", "not a volume id"),
+            ("/4294967296,01637037d6", "invalid volume ID"),
             ("/3/01637037d6.jpg/name", "not a hex digit"),
             ("/3,01637037zz", "not a hex digit"),
         ] {

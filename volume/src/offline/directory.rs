@@ -74,8 +74,8 @@ impl Directory {
         }
         if volumes.is_empty() && findings.is_empty() && !files.contains(IDENTITY_FILE) {
             return Err(OfflineError(format!(
-                "{} holds no volumes and no {IDENTITY_FILE}: is the disk mounted, and is it the data \
-                 directory?",
+                "{} contains no volumes and no {IDENTITY_FILE}: check that it is the data \
+                 directory and that its disk is mounted",
                 dir.display()
             )));
         }

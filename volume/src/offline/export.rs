@@ -215,7 +215,7 @@ impl Export<'_> {
         let (path, Range { start, end }) = (path.display(), range);
         self.report
             .problems
-            .push(format!("{path}: bytes {start} to {end} are no record: {reason}"));
+            .push(format!("{path}: skipped invalid data from offset {start} to {end}: {reason}"));
     }
 
     fn open(&self, name: &VolumeName) -> Result<(Files, Option<FileFacts>), OpenError> {

@@ -153,7 +153,10 @@ fn a_bad_record_below_the_checkpoint_is_passed_without_the_index_if_its_length_l
     let dat = flip_in_second(&disk, &rig, &ends, 14);
     disk.put(&rig.idx(), Vec::new());
     let refused = rig.opener.open(&rig.dir, &name()).unwrap_err();
-    assert!(refused.reason.contains(&format!("offset {} does not", ends[1])), "{refused}");
+    assert!(
+        refused.reason.contains(&format!("corrupt record at offset {}:", ends[1])),
+        "{refused}"
+    );
     assert_eq!(disk.contents(&rig.dat()).unwrap(), dat);
 }
 

@@ -290,7 +290,8 @@ impl Files {
         }
         let found = self.dat_len;
         let damage = format!(
-            "its file has {found} bytes, and {dat_len} were durable: restore it from a copy"
+            "the volume file is truncated to {found} of {dat_len} committed bytes: restore it \
+             from a replica or backup"
         );
         Ok(Recovered { damage: Some(damage), ..self.as_indexed()? })
     }
@@ -376,7 +377,10 @@ impl Files {
         let (dat_path, idx_path) = (self.name.dat(&self.dir), self.name.idx(&self.dir));
         let is_copy = subject.covered().is_of_copy();
         if subject.facts.is_some() && !is_copy {
-            tracing::warn!(volume = %self.name.id, "the index does not match the checkpoint: reading the whole volume file");
+            tracing::warn!(
+                volume = %self.name.id,
+                "the index does not match the checkpoint: rebuilding it from the volume file"
+            );
         }
         let new_path = staged_path(&idx_path);
         let new =
@@ -399,8 +403,8 @@ impl Files {
         };
         if walked.end < named_to {
             return Err(OpenError::at(&dat_path)(format!(
-                "the record at offset {} does not verify, and without its index nothing says where the \
-                 next one begins: restore the volume, or have `dulse export` search for what is left",
+                "cannot rebuild the index past the corrupt record at offset {}: restore the \
+                 volume, or salvage the remaining needles with `dulse export`",
                 walked.end
             )));
         }
@@ -442,8 +446,8 @@ impl Files {
         let dat_path = self.name.dat(&self.dir);
         if walked.has_lost_its_end {
             return Ok(Some(format!(
-                "its file ends at {}, and acknowledged writes behind that are lost: restore it from a \
-                 copy",
+                "the volume file is truncated at offset {}, and later acknowledged writes are \
+                 lost: restore it from a replica or backup",
                 walked.end
             )));
         }
@@ -458,11 +462,15 @@ impl Files {
             Some(facts) if facts.own_from <= walked.end => {
                 self.keep_torn(torn.clone(), trash, now_ns)
             }
-            _ => Err("another program wrote them; `dulse export` reads the rest".to_owned()),
+            _ => Err("another program wrote them; use `dulse export` to read the valid needles"
+                .to_owned()),
         };
         if let Err(reason) = kept {
             let len = torn.end - torn.start;
-            return Ok(Some(format!("its last {len} bytes are no record and stay: {reason}")));
+            return Ok(Some(format!(
+                "the last {len} bytes of the volume file are invalid and were not truncated: \
+                 {reason}"
+            )));
         }
         let cut = self.dat.truncate(walked.end).and_then(|()| self.dat.sync_data());
         cut.map(|()| None).map_err(OpenError::at(&dat_path))
@@ -473,12 +481,13 @@ impl Files {
         let mut bytes = FileRange::new(&*self.dat, torn);
         let kept = trash.keep_torn(&self.name.stem(), now_ns, &mut bytes).map_err(|error| {
             format!(
-                "they cannot be kept in the trash ({error}); make room and start the server again"
+                "cannot save them to the trash ({error}); free disk space and restart the server"
             )
         })?;
         tracing::warn!(
             volume = %self.name.id,
-            "cutting a torn tail of {len} bytes, which neither checkpoint nor index knows; kept as {}",
+            "truncating a torn tail (incomplete write) of {len} bytes that is in neither the \
+             checkpoint nor the index; saved as {}",
             kept.display(),
         );
         Ok(())
