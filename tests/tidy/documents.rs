@@ -39,6 +39,24 @@ fn links(file: &TextFile, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
     found
 }
 
+/// Links with a fragment lead to a heading of the page that they name.
+fn anchors(file: &TextFile, pages: &[TextFile]) -> Vec<String> {
+    let is_dead = |target: &&str| {
+        let Some((path, fragment)) = target.split_once('#') else { return false };
+        let path = if path.is_empty() { file.path.clone() } else { resolve(&file.path, path) };
+        let page = pages.iter().find(|page| page.path == path);
+        page.is_some_and(|page| page.text.lines().filter_map(anchor).all(|name| name != fragment))
+    };
+    let dead = file.text.lines().flat_map(link_targets).filter(is_dead);
+    dead.map(|target| format!("{}: the link to {target} matches no heading", file.path)).collect()
+}
+
+/// The fragment that links to `line`, if it is a heading.
+fn anchor(line: &str) -> Option<String> {
+    let title = line.strip_prefix('#')?.trim_start_matches('#').trim().to_lowercase();
+    Some(title.replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), ""))
+}
+
 fn link_targets(line: &str) -> Vec<&str> {
     let after = line.split("](").skip(1);
     after.filter_map(|rest| rest.split([')', ' ']).next()).collect()
@@ -183,6 +201,19 @@ mod tests {
         assert_eq!(links(&fine, &exists), Vec::<String>::new());
         let dead = page("text\n[a](README.md)");
         assert_eq!(links(&dead, &exists), ["docs/page.md:2: the link to README.md leads nowhere"]);
+    }
+
+    #[test]
+    fn links_to_sections_lead_to_headings() {
+        let pages = markdown();
+        assert_tidy(pages.iter().flat_map(|file| anchors(file, &pages)).collect());
+    }
+
+    #[test]
+    fn a_link_to_a_missing_heading_is_found() {
+        let pages = [page("## The `s3` port\n[a](#the-s3-port) [b](page.md#gone)")];
+        let expected = "docs/page.md: the link to page.md#gone matches no heading";
+        assert_eq!(anchors(&pages[0], &pages), [expected]);
     }
 
     #[test]
