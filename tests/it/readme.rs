@@ -143,7 +143,8 @@ fn the_quick_start_works_as_printed() {
 /// The default ports are what the documents say, though tests use others.
 #[test]
 fn the_default_ports_are_those_of_the_documents() {
-    let help = help_of("server");
+    // Help text may wrap at any space.
+    let help = help_of("server").split_whitespace().collect::<Vec<_>>().join(" ");
     let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
     for port in ["9333", "8080"] {
         assert!(help.contains(&format!("[default: {port}]")), "{help}");
