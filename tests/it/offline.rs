@@ -95,6 +95,24 @@ fn repair_leaves_a_volume_with_lost_records_alone() {
 }
 
 #[test]
+fn repair_keeps_what_remains_of_an_incomplete_foreign_volume() {
+    let (server, _) = stopped_server();
+    let volumes = with_extension(server.dir(), "dat").into_iter();
+    let dat = volumes.max_by_key(|dat| dat.metadata().unwrap().len()).unwrap();
+    let [data, index] = ["dat", "idx"].map(|kind| fs::read(dat.with_extension(kind)).unwrap());
+    for files in
+        [[("1.dat", &data[..8]), ("1.idx", &index)], [("1.cpd", &data[..]), ("1.cpx", &index)]]
+    {
+        let dir = tempfile::tempdir().unwrap();
+        files.iter().for_each(|(name, bytes)| fs::write(dir.path().join(name), bytes).unwrap());
+        assert_eq!(run(dulse().args(["check", "--repair"]).arg(dir.path())).status.code(), Some(1));
+        assert!(
+            files.iter().all(|(name, bytes)| fs::read(dir.path().join(name)).unwrap() == *bytes)
+        );
+    }
+}
+
+#[test]
 fn a_directory_in_use_or_missing_is_refused_and_none_is_wrong_usage() {
     let server = Server::builder().start();
     for command in ["check", "export"] {

@@ -49,7 +49,12 @@ pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::
     let (end, log_records) = (walked.end, walked.log_records);
     let data_end = end_of_data(subject.dat, end, subject.dat_len)?;
     let covered = subject.facts.map_or(data_end, |facts| facts.checkpoint.dat_len);
-    let has_lost_its_end = walked.has_lost_its_end || end < covered;
+    // Without a sidecar, only the index shows that the file was cut short.
+    let is_truncated = subject.facts.is_none()
+        && by_index.iter().any(|(_, entry)| {
+            entry.size != RowSize::Tombstone && entry.offset.as_bytes() >= subject.dat_len
+        });
+    let has_lost_its_end = walked.has_lost_its_end || end < covered || is_truncated;
     let (map, counters, bad) = walked.into_map(subject.superblock.version);
     for bad in bad {
         let (key, offset) = (bad.row.key, bad.row.offset.as_bytes());

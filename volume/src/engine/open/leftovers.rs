@@ -59,6 +59,8 @@ fn leftovers_of(files: &BTreeSet<&str>, name: &VolumeName) -> Option<Leftovers> 
             Some(Leftovers::Unmade(beside.into_iter().chain(vif).chain(staged).collect()))
         }
         (false, false) => Some(Leftovers::Lost(beside)),
+        // Another program may remove the `.dat` before it renames the compacted file.
+        (false, true) if has(&with(&"cpd")) => Some(Leftovers::Lost(staged)),
         (false, true) => (!staged.is_empty()).then_some(Leftovers::Unmade(staged)),
     }
 }
