@@ -37,3 +37,23 @@ fn a_form_with_lf_line_ends_stores_its_file_unchanged() {
         assert_eq!(get(&url).text(), DATA);
     }
 }
+
+#[test]
+fn a_form_that_cannot_be_stored_exactly_is_refused() {
+    let server = Server::builder().start();
+    let (url, file) = (assign(&server).url, "Content-Disposition: form-data; name=f; filename=a");
+    for form in [
+        format!("--XX\n{file}\n\ndata\r\n--XX--\r\n"),
+        format!("--XX\n{file}\n\n--XX\nA: b\n\nother\n--XX--\n"),
+        format!("--XX\r\n{file}\r\n\r\ndata\r\n").repeat(2) + "--XX--\r\n",
+    ] {
+        send(
+            Method::POST,
+            &url,
+            &[("content-type", "multipart/form-data; boundary=XX")],
+            form.into(),
+        )
+        .error(400, "bad_multipart");
+    }
+    assert_eq!(get(&url).status, 404);
+}

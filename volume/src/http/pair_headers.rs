@@ -9,6 +9,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 const PREFIX: &str = "seaweed-";
 /// More pairs than this are sent under one name each: many clients reject over 100 headers.
 const MAX_DOUBLED: usize = 40;
+/// Likewise for their size: by default nginx takes a response head of 4 KiB.
+const MAX_DOUBLED_BYTES: usize = 1 << 10;
 /// Standard headers that a pair may set.
 const ALLOWED: [&str; 4] = ["cache-control", "content-disposition", "content-language", "expires"];
 /// Names that browsers, proxies or our own clients act on.
@@ -59,7 +61,10 @@ pub(super) fn add_pairs(stored: &[u8], headers: &mut HeaderMap) {
         }
         add(&format!("{PREFIX}{name}"));
         // Some gateways read an underscore as a hyphen.
-        if pairs.len() <= MAX_DOUBLED && !is_reserved(&name.replace('_', "-")) {
+        if pairs.len() <= MAX_DOUBLED
+            && stored.len() <= MAX_DOUBLED_BYTES
+            && !is_reserved(&name.replace('_', "-"))
+        {
             add(&name);
         }
     }

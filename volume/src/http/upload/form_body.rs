@@ -86,7 +86,7 @@ impl Stream for FormBody<'_> {
         }
         while self.rest.is_empty() {
             match ready!(Pin::new(&mut *self.incoming).poll_next(context)) {
-                Some(Ok(chunk)) => self.rest = self.line_ends.convert(chunk),
+                Some(Ok(chunk)) => self.rest = self.line_ends.convert(chunk)?,
                 Some(Err(error)) => return Poll::Ready(Some(Err(error.into()))),
                 None => return Poll::Ready(None),
             }

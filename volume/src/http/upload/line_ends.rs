@@ -20,6 +20,11 @@ enum State {
     Data,
 }
 
+/// In an LF form, a CR before a boundary could be data or framing, and so could a missing empty line.
+#[derive(PartialEq, Eq, Debug, thiserror::Error)]
+#[error("it mixes LF and CRLF line ends, or lacks a line end before a boundary")]
+pub(super) struct AmbiguousForm;
+
 /// Converts one form, piece by piece.
 #[derive(Debug)]
 pub(super) struct LineEnds {
@@ -27,30 +32,31 @@ pub(super) struct LineEnds {
     delimiter: Vec<u8>,
     /// How much of the delimiter the input ends with. In [`State::Data`] these bytes are held back.
     matched: usize,
-    previous: u8,
+    /// Whether the match began with the LF that ended the part's headers.
+    is_at_data_start: bool,
     state: State,
 }
 
 impl LineEnds {
     pub(super) fn new(boundary: &str) -> Self {
         let delimiter = format!("\n--{boundary}").into_bytes();
-        Self { delimiter, matched: 1, previous: b'\n', state: State::Preamble }
+        Self { delimiter, matched: 1, is_at_data_start: false, state: State::Preamble }
     }
 
     /// The next piece of the converted form, which may be empty.
-    pub(super) fn convert(&mut self, piece: Bytes) -> Bytes {
+    pub(super) fn convert(&mut self, piece: Bytes) -> Result<Bytes, AmbiguousForm> {
         let mut output = Vec::new();
         for byte in piece.iter().copied() {
             match self.state {
                 // No state that leads here changes anything.
-                State::Standard => return piece,
+                State::Standard => return Ok(piece),
+                State::Headers { .. } if byte == b'\r' => return Err(AmbiguousForm),
                 State::Preamble => self.in_preamble(byte, &mut output),
                 State::FirstBoundary | State::Headers { .. } => self.in_headers(byte, &mut output),
-                State::Data => self.in_data(byte, &mut output),
+                State::Data => self.in_data(byte, &mut output)?,
             }
-            self.previous = byte;
         }
-        output.into()
+        Ok(output.into())
     }
 
     fn continues_match(&self, byte: u8) -> bool {
@@ -67,33 +73,43 @@ impl LineEnds {
     }
 
     fn in_headers(&mut self, byte: u8, output: &mut Vec<u8>) {
-        if byte == b'\n' && self.previous != b'\r' {
+        if byte == b'\n' {
             output.push(b'\r');
         }
         output.push(byte);
         self.state = match (self.state, byte) {
             (State::FirstBoundary, b'\r') => State::Standard,
-            (State::Headers { is_line_empty: true }, b'\n') => State::Data,
+            (State::Headers { is_line_empty: true }, b'\n') => {
+                (self.matched, self.is_at_data_start) = (1, true);
+                State::Data
+            }
             (_, b'\n') => State::Headers { is_line_empty: true },
-            (State::FirstBoundary, _) | (_, b'\r') => self.state,
+            (State::FirstBoundary, _) => self.state,
             _ => State::Headers { is_line_empty: false },
         };
     }
 
-    fn in_data(&mut self, byte: u8, output: &mut Vec<u8>) {
+    fn in_data(&mut self, byte: u8, output: &mut Vec<u8>) -> Result<(), AmbiguousForm> {
         if self.matched > 0 && !self.continues_match(byte) {
-            output.extend_from_slice(&self.delimiter[..self.matched]);
-            self.matched = 0;
+            output.extend_from_slice(
+                &self.delimiter[usize::from(self.is_at_data_start)..self.matched],
+            );
+            (self.matched, self.is_at_data_start) = (0, false);
         }
         if !self.continues_match(byte) {
-            return output.push(byte);
+            output.push(byte);
+            return Ok(());
         }
         self.matched += 1;
         if self.matched == self.delimiter.len() {
+            if self.is_at_data_start {
+                return Err(AmbiguousForm);
+            }
             output.push(b'\r');
             output.extend_from_slice(&self.delimiter);
             (self.state, self.matched) = (State::Headers { is_line_empty: false }, 0);
         }
+        Ok(())
     }
 }
 
@@ -103,10 +119,12 @@ mod tests {
 
     use super::*;
 
-    fn convert(form: &str, piece_len: usize) -> String {
+    fn convert(form: &str, piece_len: usize) -> Option<String> {
         let mut line_ends = LineEnds::new("XX");
         let pieces = form.as_bytes().chunks(piece_len).map(Bytes::copy_from_slice);
-        String::from_utf8(pieces.flat_map(|piece| line_ends.convert(piece)).collect()).unwrap()
+        let pieces: Option<Vec<Bytes>> =
+            pieces.map(|piece| line_ends.convert(piece).ok()).collect();
+        Some(String::from_utf8(pieces?.concat()).unwrap())
     }
 
     proptest! {
@@ -120,10 +138,11 @@ mod tests {
                 let part = |data| format!("--XX{end}A: b{end}{end}{data}{end}");
                 format!("preamble\n{}--XX--{end}", parts.iter().map(part).collect::<String>())
             };
-            prop_assert_eq!(convert(&form("\n"), piece_len), form("\r\n"));
-            prop_assert_eq!(convert(&form("\r\n"), piece_len), form("\r\n"));
+            prop_assert_eq!(convert(&form("\n"), piece_len), Some(form("\r\n")));
+            prop_assert_eq!(convert(&form("\r\n"), piece_len), Some(form("\r\n")));
             let converted = convert(&noise, piece_len);
-            prop_assert!(noise.replace('\r', "").starts_with(&converted.replace('\r', "")));
+            let plain = |text: &str| text.replace('\r', "");
+            prop_assert!(converted.iter().all(|text| plain(&noise).starts_with(&plain(text))));
             prop_assert_eq!(converted, convert(&noise, usize::MAX));
         }
     }

@@ -1,6 +1,6 @@
 //! A file in a multipart form.
 //!
-//! The file is the first part with a file name, whatever its field is called, or else the first
+//! The file is the one part with a file name, whatever its field is called, or else the first
 //! part. The form is read to its end: one that breaks off stores nothing.
 
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use super::{
     collector::Collector,
     form_body::{FormBody, Held, TooMuchOutsideParts},
     headers,
+    line_ends::AmbiguousForm,
     receive::{Upload, content_md5, is_gzipped},
 };
 use crate::{disk::DataDir, format::DataLen};
@@ -91,6 +92,11 @@ impl<'a, 'b> Form<'a, 'b> {
                 // Room is taken for one of them.
                 drop(file.take());
                 file = Some((self.collect(part).await?, is_named));
+            } else if is_named {
+                return Err(Problem::new(
+                    Code::BadMultipart,
+                    "the multipart form has several files; nothing was stored: send one file per request",
+                ));
             } else {
                 self.skip(part).await?;
             }
@@ -148,7 +154,9 @@ impl<'a, 'b> Form<'a, 'b> {
     fn problem(&self, error: &multer::Error) -> Problem {
         match error {
             multer::Error::StreamSizeExceeded { .. } => too_large(self.budget.max_needle_bytes),
-            multer::Error::StreamReadFailed(cause) if !cause.is::<TooMuchOutsideParts>() => {
+            multer::Error::StreamReadFailed(cause)
+                if !cause.is::<TooMuchOutsideParts>() && !cause.is::<AmbiguousForm>() =>
+            {
                 broke_off(cause)
             }
             multer::Error::StreamReadFailed(cause) => unreadable(cause),
