@@ -1,5 +1,6 @@
 //! The fid API as clients of SeaweedFS use it.
 
+mod conditions;
 mod forms;
 mod pairs;
 mod ranges;

@@ -13,7 +13,7 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     net::{
-        conditional::Validators,
+        conditional::{Conditions, Validators, Verdict},
         range::{Selection, content_range, select},
     },
     wire::{Code, FILE_STORE, Problem},
@@ -107,8 +107,8 @@ async fn read_image(
         Found::Large(needle) => (needle.meta().clone(), needle.data_len(), needle.stream().boxed()),
     };
     let answer = Answer::new(request, path, &meta, etag);
-    if answer.is_not_modified() {
-        return Ok(answer.not_modified());
+    if let Some(response) = answer.unmet_condition() {
+        return Ok(response);
     }
     let data = image::transformed(source, len, meta.is_gzipped, transform).await?;
     answer.content(answer.described.headers(), data)
@@ -128,8 +128,8 @@ impl<'a> Answer<'a> {
     }
 
     async fn with_data(&self, data: Bytes) -> Result<Response, Problem> {
-        if self.is_not_modified() {
-            return Ok(self.not_modified());
+        if let Some(response) = self.unmet_condition() {
+            return Ok(response);
         }
         let mut headers = self.described.headers();
         if !self.described.meta.is_gzipped || !gunzip::is_gzip(&data) {
@@ -158,8 +158,8 @@ impl<'a> Answer<'a> {
         port: &PublicPort,
         manifest: Manifest,
     ) -> Result<Response, Problem> {
-        if self.is_not_modified() {
-            return Ok(self.not_modified());
+        if let Some(response) = self.unmet_condition() {
+            return Ok(response);
         }
         let (mut headers, len) = (self.described.headers(), manifest.len());
         headers.insert(FILE_STORE, HeaderValue::from_static("chunked"));
@@ -178,8 +178,8 @@ impl<'a> Answer<'a> {
     }
 
     async fn with_stream(&self, needle: LargeNeedle) -> Result<Response, Problem> {
-        if self.is_not_modified() {
-            return Ok(self.not_modified());
+        if let Some(response) = self.unmet_condition() {
+            return Ok(response);
         }
         let mut headers = self.described.headers();
         if self.is_really_gzipped(&needle).await? && !self.takes_gzip(&mut headers) {
@@ -284,8 +284,14 @@ impl<'a> Answer<'a> {
         self.request.method == Method::HEAD
     }
 
-    fn is_not_modified(&self) -> bool {
-        self.described.validators.is_not_modified(&self.request.headers)
+    fn unmet_condition(&self) -> Option<Response> {
+        match self.described.validators.evaluate(&Conditions::of(&self.request.headers)) {
+            Verdict::Proceed => None,
+            Verdict::NotModified => Some(self.not_modified()),
+            Verdict::Failed => {
+                Some(respond(StatusCode::PRECONDITION_FAILED, HeaderMap::new(), Body::empty()))
+            }
+        }
     }
 
     fn not_modified(&self) -> Response {

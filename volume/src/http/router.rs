@@ -111,6 +111,11 @@ pub(super) async fn serve(
     // Until it is answered, copies are kept equal, even when the server stops.
     let _write = (!request.method.is_safe()).then(|| state.settings.links.begin_write());
     if matches!(request.method, Method::PUT | Method::POST | Method::DELETE) {
+        let conditions = [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE];
+        if let Some(name) = conditions.iter().find(|name| request.headers.contains_key(*name)) {
+            let text = format!("{name} is not supported on a write to a fid: omit it, or use S3");
+            return refuse(request, body, Problem::new(Code::BadRequest, text)).await;
+        }
         match forward::place_of_write(state, request).await {
             Ok(None) => {}
             Ok(Some(server)) => return forward::pass_on(state, request, body, &server).await,
