@@ -1,1 +1,8 @@
-//! Interfaces of earlier releases.
+//! Released interfaces keep working. `tests/interfaces/README.md` describes the snapshot.
+
+mod client_adapters;
+mod codes;
+mod command_line;
+mod master_routes;
+mod responses;
+mod snapshot;
