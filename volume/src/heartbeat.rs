@@ -37,7 +37,7 @@ use crate::{
     config::check_volume_size_limit,
     masters::{Masters, Outcome},
     reader::on_blocking_pool,
-    store::{Store, StoreError},
+    store::{Store, StoreError, Witness},
     warnings::warnings,
     watch::Watcher,
 };
@@ -224,7 +224,7 @@ impl Reporter {
     }
 
     fn path(&self) -> String {
-        match self.of.store.witness().latest() {
+        match Witness::of(&self.of.store).latest() {
             Some(CatalogPosition { tenure, index }) => {
                 format!("/heartbeat?tenure={tenure}&index={index}")
             }
@@ -235,7 +235,7 @@ impl Reporter {
     async fn record_position(&self, position: CatalogPosition) {
         let store = self.of.store.clone();
         let recorded = on_blocking_pool(move || {
-            store.witness().record(position);
+            Witness::of(&store).record(position);
             Ok(())
         });
         // It finishes in the background, and logs its own errors.

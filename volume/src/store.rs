@@ -25,12 +25,12 @@ use dulse_shared::{
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-pub(crate) use self::restore::IncomingVolume;
 pub use self::{
     copies::Neighbours,
     foreign::{Foreign, ForeignVolumes},
 };
-use self::{level::StoredLevel, side_by_side::side_by_side, witness::Witness};
+use self::{level::StoredLevel, side_by_side::side_by_side};
+pub(crate) use self::{restore::IncomingVolume, witness::Witness};
 use crate::{
     disk::{DataDir, DataDirError, VolumeName},
     engine::{
@@ -116,7 +116,7 @@ impl Store {
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
         let store = Self(Arc::new(Inner {
             level: StoredLevel::of(&dirs),
-            witness: Witness::of(&dirs),
+            witness: Witness::open(&dirs),
             dirs,
             opener,
             volumes: RwLock::default(),
@@ -215,10 +215,6 @@ impl Store {
 
     pub(crate) fn level(&self) -> &StoredLevel {
         &self.0.level
-    }
-
-    pub(crate) fn witness(&self) -> &Witness {
-        &self.0.witness
     }
 
     /// What all volumes share: time, limits, the lease.

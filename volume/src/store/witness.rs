@@ -9,6 +9,7 @@ use bytes::Buf;
 use dulse_shared::wire::CatalogPosition;
 use parking_lot::Mutex;
 
+use super::Store;
 use crate::disk::{DataDir, OpenMode, read_exact_at, write_all_at};
 
 const FILE: &str = "catalog.position";
@@ -23,10 +24,14 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    pub(super) fn of(dirs: &[Arc<DataDir>]) -> Self {
+    pub(super) fn open(dirs: &[Arc<DataDir>]) -> Self {
         let joined = dirs.iter().filter(|dir| dir.identity().cluster.is_some());
         let latest = joined.filter_map(|dir| read(dir)).max_by_key(|position| position.index);
         Self { dirs: dirs.to_vec(), latest: Mutex::new(latest), stored: Mutex::default() }
+    }
+
+    pub(crate) fn of(store: &Store) -> &Self {
+        &store.0.witness
     }
 
     pub(crate) fn latest(&self) -> Option<CatalogPosition> {
