@@ -186,8 +186,8 @@ impl Restore {
                  cluster finalize-upgrade`"
             ));
         }
-        let advice =
-            "restore into a new cluster, or put one volume back with `dulse volume restore`";
+        let advice = "restore into a new cluster, started without --s3-buckets, or restore one \
+                      volume with `dulse volume restore`";
         if !is_catalog_empty(&self.catalog).await.map_err(failed)? {
             return refused(format!("the cluster has S3 data of its own: {advice}"));
         }
