@@ -156,7 +156,9 @@ fn wrong_usage_and_missing_volumes_are_told_apart() {
     }
     let both = run(dulse().args(["volume", "--port", "0", "scrub"]));
     assert_eq!(both.status.code(), Some(2), "{both:?}");
-    for (flag, part) in [("--scrub-rate=0", "--scrub-interval"), ("--scrub-interval=3", "length")] {
+    for (flag, part) in
+        [("--scrub-rate=0", "--scrub-interval"), ("--scrub-interval=3", "invalid duration")]
+    {
         let output = run(dulse().args(["volume", flag]));
         let words = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(2), "{words}");

@@ -290,8 +290,7 @@ impl Files {
         }
         let found = self.dat_len;
         let damage = format!(
-            "the volume file is truncated to {found} of {dat_len} committed bytes: restore it \
-             from a replica or backup"
+            "the volume file is truncated to {found} of {dat_len} bytes: restore it from a backup"
         );
         Ok(Recovered { damage: Some(damage), ..self.as_indexed()? })
     }
@@ -377,10 +376,8 @@ impl Files {
         let (dat_path, idx_path) = (self.name.dat(&self.dir), self.name.idx(&self.dir));
         let is_copy = subject.covered().is_of_copy();
         if subject.facts.is_some() && !is_copy {
-            tracing::warn!(
-                volume = %self.name.id,
-                "the index does not match the checkpoint: rebuilding it from the volume file"
-            );
+            tracing::warn!(volume = %self.name.id,
+                "the index does not match the checkpoint: rebuilding it");
         }
         let new_path = staged_path(&idx_path);
         let new =
@@ -462,15 +459,11 @@ impl Files {
             Some(facts) if facts.own_from <= walked.end => {
                 self.keep_torn(torn.clone(), trash, now_ns)
             }
-            _ => Err("another program wrote them; use `dulse export` to read the valid needles"
-                .to_owned()),
+            _ => Err("another program wrote them; `dulse export` reads the rest".to_owned()),
         };
         if let Err(reason) = kept {
             let len = torn.end - torn.start;
-            return Ok(Some(format!(
-                "the last {len} bytes of the volume file are invalid and were not truncated: \
-                 {reason}"
-            )));
+            return Ok(Some(format!("cannot truncate {len} invalid trailing bytes: {reason}")));
         }
         let cut = self.dat.truncate(walked.end).and_then(|()| self.dat.sync_data());
         cut.map(|()| None).map_err(OpenError::at(&dat_path))
@@ -480,14 +473,11 @@ impl Files {
         let len = torn.end - torn.start;
         let mut bytes = FileRange::new(&*self.dat, torn);
         let kept = trash.keep_torn(&self.name.stem(), now_ns, &mut bytes).map_err(|error| {
-            format!(
-                "cannot save them to the trash ({error}); free disk space and restart the server"
-            )
+            format!("cannot save them to the trash ({error}); free disk space and restart")
         })?;
         tracing::warn!(
             volume = %self.name.id,
-            "truncating a torn tail (incomplete write) of {len} bytes that is in neither the \
-             checkpoint nor the index; saved as {}",
+            "truncating a torn tail (incomplete write) of {len} bytes; saved as {}",
             kept.display(),
         );
         Ok(())
