@@ -48,7 +48,7 @@ fn render(report: &RecoveryReport, is_dry_run: bool) -> String {
         [server.address.clone(), server.volumes.to_string(), server.server.to_string()]
     };
     if !is_dry_run {
-        text += "if the cluster serves S3, run `dulse s3 rebuild` next\n";
+        text += "if the cluster serves S3, run `dulse s3 rebuild --replace` next\n";
     }
     add_table(
         &mut text,
