@@ -10,10 +10,10 @@ use crate::source::RustFile;
 /// More than somebody can hold in mind: such a type is several.
 const MAX_METHODS: usize = 40;
 /// Types that may have more, and why.
-const EXEMPT: [(&str, &str); 1] = [(
-    "State",
-    "the replication protocol's pure state, whose steps the model in tests/model drives",
-)];
+const EXEMPT: [(&str, &str); 2] = [
+    ("Client", "the public API, whose released methods can neither move nor go"),
+    ("State", "the replication protocol's pure state, whose steps the model in tests/model drives"),
+];
 
 /// No type has more than [`MAX_METHODS`] methods over all its `impl` blocks; those of traits are not
 /// counted.
