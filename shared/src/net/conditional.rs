@@ -67,11 +67,6 @@ impl Validators<'_> {
         }
     }
 
-    /// Whether the client's copy is still right, so that 304 is the answer.
-    pub fn is_not_modified(&self, request: &HeaderMap) -> bool {
-        self.evaluate(&Conditions::of(request)) == Verdict::NotModified
-    }
-
     /// Whether a `Range` header counts: without `If-Range` always, else only if the client's part
     /// belongs to this version.
     pub fn range_counts(&self, request: &HeaderMap) -> bool {
@@ -139,6 +134,10 @@ mod tests {
         headers.iter().map(header).collect()
     }
 
+    fn is_not_modified(request: &HeaderMap) -> bool {
+        HERE.evaluate(&Conditions::of(request)) == Verdict::NotModified
+    }
+
     #[test]
     fn tags_are_compared_in_lists_weakly_and_by_star() {
         for (value, is_same) in [
@@ -151,7 +150,7 @@ mod tests {
             ("", false),
         ] {
             let headers = request(&[(header::IF_NONE_MATCH, value)]);
-            assert_eq!(HERE.is_not_modified(&headers), is_same, "{value}");
+            assert_eq!(is_not_modified(&headers), is_same, "{value}");
         }
     }
 
@@ -187,9 +186,9 @@ mod tests {
         let date = http_date(THEN).unwrap();
         let headers =
             request(&[(header::IF_NONE_MATCH, "\"x\""), (header::IF_MODIFIED_SINCE, &date)]);
-        assert!(!HERE.is_not_modified(&headers));
+        assert!(!is_not_modified(&headers));
         let headers = request(&[(header::IF_MODIFIED_SINCE, &date)]);
-        assert!(HERE.is_not_modified(&headers));
+        assert!(is_not_modified(&headers));
     }
 
     #[test]
@@ -197,9 +196,9 @@ mod tests {
         let before = http_date(THEN - 1).unwrap();
         for value in [before.as_str(), "yesterday"] {
             let headers = request(&[(header::IF_MODIFIED_SINCE, value)]);
-            assert!(!HERE.is_not_modified(&headers), "{value}");
+            assert!(!is_not_modified(&headers), "{value}");
         }
-        assert!(!HERE.is_not_modified(&HeaderMap::new()));
+        assert!(!is_not_modified(&HeaderMap::new()));
     }
 
     #[test]
