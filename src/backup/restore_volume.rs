@@ -45,7 +45,7 @@ pub(crate) struct RestoreVolumeArgs {
     /// The backup directory.
     #[arg(long, value_name = "DIR")]
     from: PathBuf,
-    /// Give up replicas on unreachable servers: what was written to them since the backup is lost.
+    /// Discard replicas on unreachable servers; writes to them since the backup are lost.
     #[arg(long)]
     may_lose: bool,
     #[command(flatten)]
@@ -97,7 +97,7 @@ async fn check_origin(client: &Client, backup: &Manifest) -> Result<(), Exit> {
     if own == *origin || descends_from(&S3Catalog::from(client.clone()), backup).await? {
         return Ok(());
     }
-    Err(Exit::Failed(format!("the backup is of another cluster: {origin}, not {own}")))
+    Err(Exit::Failed(format!("the backup belongs to another cluster: {origin}, not {own}")))
 }
 
 pub(super) fn request_for(entry: &VolumeEntry, dir: &Path) -> Result<RestoreVolume, Exit> {

@@ -89,7 +89,7 @@ pub(crate) struct MasterArgs {
     args_conflicts_with_subcommands = true
 )]
 pub(crate) struct VolumeArgs {
-    /// What to do to volumes, instead of running a server of them.
+    /// Administer volumes instead of running a volume server.
     #[command(subcommand)]
     pub(crate) command: Option<VolumeCommand>,
     /// Data directory; repeat for each disk [default: dulse in $XDG_DATA_HOME or ~/.local/share].

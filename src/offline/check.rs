@@ -136,7 +136,7 @@ fn print(checked: &Checked) {
         }
     }
     let needles: u64 = report.volumes.iter().map(|volume| volume.live_needles).sum();
-    let verdict = if report.is_sound() { "sound" } else { "not sound" };
+    let verdict = if report.is_sound() { "no errors" } else { "errors found" };
     println!("{dir}: {} volumes, {needles} live needles: {verdict}", report.volumes.len());
 }
 

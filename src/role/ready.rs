@@ -72,7 +72,7 @@ fn room_of(dir: &DirReport) -> String {
         return format!("cannot be used: {trouble}");
     }
     let (free, kept) = (ByteSize(dir.free_bytes), ByteSize(dir.min_free_bytes));
-    let low = if dir.is_low { ", too little for new data" } else { "" };
+    let low = if dir.is_low { ", below the minimum for new data" } else { "" };
     format!("{free} free, {kept} reserved{low}, {} volumes", dir.volumes)
 }
 

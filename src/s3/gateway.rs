@@ -158,7 +158,11 @@ pub(crate) async fn start_s3(
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
-    let volumes = volume.door().ok_or_else(|| Exit::Failed("no volume server".to_owned()))?;
+    let volumes = volume.door().ok_or_else(|| {
+        Exit::Failed(
+            "cannot start the S3 gateway: the local volume server is not running".to_owned(),
+        )
+    })?;
     let cluster = GatewayConfig::new(
         Arc::new(master.catalog().clone()),
         Arc::new(master.door()),

@@ -54,7 +54,11 @@ impl HttpTransport for Ports {
                     addresses.rotate_left(1);
                 }
             }
-            let text = last.map_or("no server is available".to_owned(), |error| one_line(&error));
+            let text = last.map_or(
+                "the S3 gateway has no server to send the request to: see `dulse status`"
+                    .to_owned(),
+                |error| one_line(&error),
+            );
             Problem::new(Code::VolumeUnavailable, text).into_response()
         })
     }

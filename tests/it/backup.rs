@@ -88,7 +88,7 @@ fn a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
     assert!(back_up_to(&server, older.path()).status.success());
     damage(&server, &data);
     change(volume, &mut needles, &server);
-    for (dir, kept) in [(&older, "an older copy stays"), (&new, "it is kept all the same")] {
+    for (dir, kept) in [(&older, "an older copy stays"), (&new, "it is kept despite the damage")] {
         let done = back_up_to(&server, dir.path());
         let words = String::from_utf8(done.stderr).unwrap();
         assert_eq!(done.status.code(), Some(1), "{words}");

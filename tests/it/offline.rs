@@ -22,7 +22,7 @@ fn a_directory_is_checked_and_the_next_start_mends_it() {
     let sound = run(dulse().arg("check").arg(&dir));
     let stdout = String::from_utf8_lossy(&sound.stdout).into_owned();
     assert_eq!(sound.status.code(), Some(0), "{stdout}");
-    assert!(stdout.ends_with("3 live needles: sound\n"), "{stdout}");
+    assert!(stdout.ends_with("3 live needles: no errors\n"), "{stdout}");
     for idx in with_extension(&dir, "idx") {
         fs::remove_file(idx).unwrap();
     }

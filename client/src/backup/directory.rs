@@ -50,7 +50,7 @@ impl BackupDir {
     pub fn open(path: &Path) -> io::Result<Self> {
         let lock = disk::lock_dir(path).map_err(|error| match error.kind() {
             io::ErrorKind::WouldBlock => {
-                io::Error::other("a server or another backup command uses it")
+                io::Error::other("the directory is in use by a server or another backup command")
             }
             _ => error,
         });

@@ -214,7 +214,7 @@ impl BackupWriter {
             "an older copy stays"
         } else {
             self.stage(VolumeEntry { snapshot: None, ..entry })?;
-            "it is kept all the same"
+            "it is kept despite the damage"
         };
         Err(io::Error::other(format!(
             "{damage}; {kept}; upload again or delete what `dulse volume scrub --volume {id}` names"
@@ -254,8 +254,8 @@ impl BackupWriter {
     /// Fails if the previous backup has a catalog, whose needles newer volumes might lack.
     pub fn allow_volumes_only(&self) -> Result<(), ClientError> {
         if self.previous.as_ref().is_some_and(|previous| previous.catalog.is_some()) {
-            let message =
-                "its backup has an S3 catalog and this one would not: name a new directory";
+            let message = "the existing backup has an S3 catalog and the new one would not: \
+                           specify a new directory";
             return Err(sink(self.dir.path())(io::Error::other(message)));
         }
         Ok(())
@@ -294,7 +294,8 @@ impl BackupWriter {
 /// Opens a directory for a run, with its previous backup. Nobody else's files are overwritten.
 fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Manifest>)> {
     let refused = |why: &str| {
-        let message = format!("{why}: name a new directory, or one with a backup of this cluster");
+        let message =
+            format!("{why}: specify a new directory, or one with a backup of this cluster");
         Err(io::Error::new(io::ErrorKind::AlreadyExists, message))
     };
     disk::create_dir(path)?;

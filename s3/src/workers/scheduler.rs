@@ -129,7 +129,7 @@ impl Scheduler {
             Worker::Collector | Worker::Lifecycle => {
                 let is_current = outdated::is_current(self.storage.store.catalog()).await;
                 // Expected after an election. The lease worker reports a catalog that is unavailable.
-                is_current.inspect_err(|error| tracing::debug!("S3: deletions wait: {error}"))
+                is_current.inspect_err(|error| tracing::debug!("S3: deletions are paused: {error}"))
                     == Ok(true)
             }
         }
