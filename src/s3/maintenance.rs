@@ -261,6 +261,13 @@ fn print_lost_settings(report: &RebuildReport) {
     if report.adopted > 0 {
         say("restored objects are private, and have the tags and locks of their upload");
     }
+    if report.quarantined_garbage > 0 {
+        say(&format!(
+            "{} deleted, overwritten or rejected uploads are in quarantine: if objects are missing, \
+             rebuild again; otherwise run `dulse s3 purge`",
+            report.quarantined_garbage
+        ));
+    }
     if report.was_outdated {
         say(
             "recent changes to access keys, bucket settings, ACLs, tags, locks and delete markers may be \
@@ -295,7 +302,10 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
         steps.push(step.to_owned());
     }
     if report.is_outdated {
-        steps.push("lifecycle rules and garbage collection stay paused: rebuild again".to_owned());
+        steps.push(
+            "lifecycle rules and garbage collection stay paused: rebuild again with --replace"
+                .to_owned(),
+        );
     }
     steps
 }

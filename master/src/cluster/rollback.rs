@@ -68,7 +68,7 @@ async fn record_rollback(cluster: &Cluster) -> Result<(), Problem> {
     if is_news {
         tracing::error!(
             "the S3 catalog is older than the volumes, so lifecycle rules and garbage collection are \
-             paused: run `dulse s3 rebuild`"
+             paused: run `dulse s3 rebuild --replace`"
         );
         skip_volume_ids(cluster, cluster.log.read(|state| state.next_volume_id)).await?;
     }

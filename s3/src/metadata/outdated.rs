@@ -15,7 +15,7 @@ use super::{
 use crate::error::Result;
 
 pub(crate) const MESSAGE: &str = "the S3 catalog is older than the volumes, so lifecycle rules, garbage \
-    collection and purges are paused: run `dulse s3 rebuild`";
+    collection and purges are paused: run `dulse s3 rebuild --replace`";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Marker {}

@@ -59,6 +59,8 @@ pub struct RebuildReport {
     pub created_buckets: BTreeSet<String>,
     /// Buckets whose lifecycle rules were disabled because the catalog was outdated.
     pub disabled_lifecycles: Vec<String>,
+    /// Deleted, overwritten or rejected uploads that an outdated catalog had released.
+    pub quarantined_garbage: u64,
     /// Whether recent uploads were left out because the cluster is at feature level 1.
     pub skipped_open_batches: bool,
     /// Whether the catalog was marked as outdated.
@@ -117,12 +119,21 @@ impl RebuildRun {
             ..RebuildReport::default()
         };
         if let Some(marker) = &self.marker {
-            rebuild_outdated::rescue_parts(storage, marker).await?;
+            match rebuild_outdated::rescue_parts(storage, marker).await {
+                // Garbage may lie on the missing volumes. The pause goes on, so the next run repeats this.
+                Err(error @ Error::Cluster(_)) if self.is_partial => {
+                    report.failures.push(format!("parts of multipart uploads: {error}"))
+                }
+                result => result?,
+            }
         }
         adopt_quarantined(storage, self, &mut report).await?;
         if let Some(marker) = &self.marker {
             report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
-            if !self.skips_open_batches && !self.is_partial {
+            if !self.skips_open_batches && !self.is_partial && report.conflicts.is_empty() {
+                // After the adoptions: most of it was rightly deleted or rejected.
+                report.quarantined_garbage =
+                    rebuild_outdated::rescue_garbage(storage, |_| true).await?;
                 rebuild_outdated::remove_marker(store, marker).await?;
             }
         }

@@ -1,8 +1,8 @@
-//! Removes what an outdated catalog could destroy data with: its stale uploads and its lifecycle rules.
+//! Removes what an outdated catalog could destroy data with: its stale uploads, garbage and lifecycle rules.
 //!
 //! Each step runs while the marker pauses garbage collection, and can be repeated.
 
-use super::{quarantine, rebuild_parts};
+use super::{quarantine, rebuild_parts, references::filter_map};
 use crate::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
@@ -32,20 +32,42 @@ pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> 
             rebuild_parts::commit_once(&mut txn).await?;
         }
     }
-    // Including those that clients have aborted.
+    // Including those that clients have aborted or sent again.
+    rescue_garbage(storage, |needle| needle.record.part.is_some()).await.map(drop)
+}
+
+/// Moves the garbage entries whose needles all match into quarantine, and returns how many.
+pub(super) async fn rescue_garbage(storage: &Storage, matches: fn(&Needle) -> bool) -> Result<u64> {
+    let (store, mut rescued) = (&storage.store, 0);
     for queue in QUEUES {
-        let mut entries = store.walk(queue.prefix());
+        let (mut entries, mut detached) = (store.walk(queue.prefix()), Vec::new());
         while let Some(entry) = entries.next::<Garbage>().await? {
-            if let (Some(upload_id), []) = (&entry.value.upload, &entry.value.needles[..]) {
-                let parts = rebuild_parts::detach_parts(store, upload_id).await?;
-                quarantine::add_detached(storage, parts).await?;
-                let mut txn = store.begin();
-                txn.claim(&entry);
-                rebuild_parts::commit_once(&mut txn).await?;
+            let describe = |fid| async move {
+                match storage.needles.describe(fid).await {
+                    Err(error) if error.is_corruption() => Ok(None),
+                    found => found,
+                }
+            };
+            let needles = filter_map(entry.value.needles.clone(), describe).await?;
+            if !needles.iter().all(matches) {
+                continue;
+            }
+            detached.extend(needles.iter().map(|needle| needle.fid));
+            if let Some(upload_id) = &entry.value.upload {
+                detached.extend(rebuild_parts::detach_parts(store, upload_id).await?);
+            }
+            let mut txn = store.begin();
+            txn.claim(&entry);
+            rebuild_parts::commit_once(&mut txn).await?;
+            rescued += 1;
+            // After an interruption they are unreferenced, and the next scan finds them.
+            if detached.len() >= quarantine::PAGE_NEEDLES {
+                quarantine::add_detached(storage, std::mem::take(&mut detached)).await?;
             }
         }
+        quarantine::add_detached(storage, detached).await?;
     }
-    Ok(())
+    Ok(rescued)
 }
 
 /// Disables all lifecycle rules, and returns the buckets that had enabled ones.

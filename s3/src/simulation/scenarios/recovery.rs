@@ -314,3 +314,46 @@ fn many_slow_downloads_of_one_object_hold_only_that_object() {
     cluster.settle(3, GRACE);
     assert_eq!(cluster.world().needles.len(), 1);
 }
+
+#[test]
+fn a_part_that_is_sent_again_to_a_stale_upload_keeps_the_completed_object() {
+    let mut cluster = Simulation::new(UNVERSIONED);
+    let completion = cluster.upload_parts(A, &["one ", "two"]);
+    let Operation::Complete { upload, .. } = completion.clone() else { unreachable!() };
+    let earlier = cluster.rows();
+    cluster.change(A, completion).unwrap();
+    cluster.roll_back(earlier);
+    cluster.mark_outdated();
+    cluster.change(A, Operation::PutPart { upload, number: 1, body: "six ".to_owned() }).unwrap();
+    cluster.rebuild(OnConflict::Replace);
+    cluster.purge_and_settle();
+    assert_eq!(cluster.get(A).unwrap(), "one two");
+}
+
+#[test]
+fn what_an_outdated_catalog_released_waits_in_quarantine() {
+    let cluster = Simulation::new(UNVERSIONED);
+    cluster.change(A, put("kept")).unwrap();
+    cluster.mark_outdated();
+    cluster.change(A, Operation::Delete).unwrap();
+    assert!(!cluster.rebuild(OnConflict::Replace).is_outdated);
+    cluster.settle(2, 3 * DAY);
+    cluster.get(A).unwrap_err();
+    cluster.rebuild(OnConflict::Keep);
+    assert_eq!(cluster.get(A).unwrap(), "kept");
+}
+
+#[test]
+fn a_conflict_with_an_outdated_catalog_cannot_be_purged() {
+    let mut cluster = Simulation::new(LOCKED);
+    cluster.change(A, put("old")).unwrap();
+    let earlier = cluster.rows();
+    cluster.change(A, put("new")).unwrap();
+    cluster.roll_back(earlier);
+    cluster.mark_outdated();
+    cluster.rebuild(OnConflict::Keep);
+    finish(quarantine::purge(cluster.storage())).unwrap_err();
+    cluster.rebuild(OnConflict::Replace);
+    cluster.purge_and_settle();
+    assert_eq!(cluster.get(A).unwrap(), "new");
+}
