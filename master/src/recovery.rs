@@ -22,7 +22,7 @@ use futures_util::future::{try_join, try_join_all};
 
 use crate::{
     assign::Assigner,
-    cluster::{Cluster, upgrade::restore_level},
+    cluster::{Cluster, rollback::mark_outdated, upgrade::restore_level},
     cluster_state::{Command, Outcome},
     plan::recovery::{RecoveryPlan, plan_recovery},
 };
@@ -56,6 +56,15 @@ pub(crate) async fn recover(
     // What this master has in hand may be old ids, if it was of another cluster until now.
     let granted = cluster.log.read(|state| state.next_key);
     assigner.keys.keep_above(granted.saturating_sub(1));
+    // Volume servers of earlier releases have no catalog position that would show this.
+    let is_unknown = |config: &VolumeConfig| {
+        cluster
+            .log
+            .read(|state| state.volume(config.id).is_none() && !state.deleted.contains(config.id))
+    };
+    if plan.volumes.iter().any(|config| config.collection.is_s3() && is_unknown(config)) {
+        propose(cluster, mark_outdated()).await?;
+    }
     let mut restored = 0;
     for command in commands_of(&plan) {
         restored += propose(cluster, command).await?;

@@ -81,18 +81,24 @@ pub(crate) fn mark_outdated() -> Command {
     Command::ChangeCatalog { commits: vec![Commit { rows, ..Commit::default() }] }
 }
 
-/// The new position for a server that was examined in `tenure`, if it has S3 volumes.
+/// The new position for a server that was examined in `tenure`, if it has S3 volumes. A drained server
+/// gets one too, or it would report the same rollback forever.
 pub(crate) fn position_for(
     cluster: &Cluster,
     tenure: Tenure,
     server: ServerId,
+    has_position: bool,
 ) -> Option<CatalogPosition> {
-    let index = cluster.look(|state, topology| {
+    let (index, has_s3) = cluster.look(|state, topology| {
         let mut volumes = topology.server(server)?.volumes.values();
-        volumes.any(|volume| volume.collection.is_s3()).then_some(state.catalog)
+        Some((state.catalog, volumes.any(|volume| volume.collection.is_s3())))
     })?;
-    cluster.tenure.0.lock().as_mut().filter(|latest| latest.id == tenure.id)?.witnessed =
-        Some(index);
+    let mut latest = cluster.tenure.0.lock();
+    let latest =
+        latest.as_mut().filter(|latest| latest.id == tenure.id && (has_s3 || has_position))?;
+    if has_s3 {
+        latest.witnessed = Some(index);
+    }
     Some(CatalogPosition { tenure: tenure.id, index })
 }
 

@@ -139,12 +139,12 @@ async fn heartbeat(
     level.admit(format_args!("volume server {}", heartbeat.url), caller_level(&headers))?;
     // Before its volumes are picked: assign must not hand out a key that one of them has.
     state.assigner.keys.keep_above(heartbeat.max_key);
-    let server = heartbeat.server;
+    let (server, has_position) = (heartbeat.server, seen.is_ok());
     let tenure = rollback::examine(&state.cluster, seen.ok().map(|seen| seen.0)).await;
     let message = state.cluster.heartbeat(heartbeat).await?;
     let message = WithLevel { message, feature_level: state.cluster.feature_level() };
-    let catalog_position =
-        tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server));
+    let catalog_position = tenure
+        .and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, has_position));
     Ok(Json(WithPosition { message, catalog_position }))
 }
 

@@ -100,3 +100,34 @@ fn a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
     administer(&server, "s3 purge --yes");
     assert_eq!([root.get("/photos/cat").text(), root.get("/photos/2").text()], ["meow", "later"]);
 }
+
+#[test]
+fn a_recovery_pauses_purges_even_without_a_catalog_position() {
+    let mut server = Server::builder().start();
+    store_cat(&server, b"meow");
+    server.terminate();
+    fs::remove_dir_all(server.dir().join("master")).unwrap();
+    fs::remove_file(server.dir().join("catalog.position")).unwrap();
+    server.restart();
+    recover(&server);
+    administer(&server, "cluster wait --healthy");
+    let (is_success, output) = s3(&server, &["purge", "--yes"]);
+    assert!(!is_success && output.contains("older than the volumes"), "{output}");
+}
+
+#[test]
+fn a_server_without_s3_volumes_reports_a_rollback_only_once() {
+    let mut server = Server::builder().start();
+    Caller::of(&server).put("/photos", Vec::new());
+    Needles::default().put(&server, b"not S3");
+    server.terminate();
+    // Format 1, with tenure 7 and index 65,536.
+    let mut position = vec![1, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0];
+    position.extend(crc32c::crc32c(&position).to_le_bytes());
+    let file = server.dir().join("catalog.position");
+    fs::write(&file, &position).unwrap();
+    server.restart();
+    eventually("a new position", LIMIT, || (fs::read(&file).unwrap() != position).then_some(()));
+    assert!(administer(&server, "s3 rebuild").contains("back up into a new directory"));
+    administer(&server, "s3 purge --yes");
+}

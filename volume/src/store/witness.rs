@@ -1,6 +1,6 @@
 //! The S3 catalog's position as a leader last reported it, kept in every data directory.
 //!
-//! The file is tenure, index and their CRC32C, little-endian. It is overwritten in place and never synced: an
+//! The file is version, tenure, index and their CRC32C, little-endian. It is overwritten in place and never synced: an
 //! older or invalid one only hides a rollback of the masters to that moment.
 
 use std::{io, sync::Arc};
@@ -13,7 +13,8 @@ use super::Store;
 use crate::disk::{DataDir, OpenMode, read_exact_at, write_all_at};
 
 const FILE: &str = "catalog.position";
-const FILE_BYTES: usize = 20;
+const FILE_BYTES: usize = 21;
+const VERSION: u8 = 1;
 
 #[derive(Debug)]
 pub(crate) struct Witness {
@@ -54,7 +55,8 @@ impl Witness {
 }
 
 fn encode(position: CatalogPosition) -> Vec<u8> {
-    let mut bytes = [position.tenure.to_le_bytes(), position.index.to_le_bytes()].concat();
+    let mut bytes =
+        [&[VERSION][..], &position.tenure.to_le_bytes(), &position.index.to_le_bytes()].concat();
     bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
     bytes
 }
@@ -63,7 +65,7 @@ fn read(dir: &DataDir) -> Option<CatalogPosition> {
     let file = dir.files().open(&dir.path().join(FILE), OpenMode::Read).ok()?;
     let mut bytes = [0; FILE_BYTES];
     read_exact_at(&*file, &mut bytes, 0).ok()?;
-    let mut fields = &bytes[..];
+    let mut fields = &bytes[1..];
     let position = CatalogPosition { tenure: fields.get_u64_le(), index: fields.get_u64_le() };
     (encode(position) == bytes).then_some(position)
 }
