@@ -123,6 +123,12 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Result<
     for volume in &volumes {
         *states.entry(volume.state_words()).or_default() += 1;
     }
+    // Links may have the column's former title.
+    let renamed = uri
+        .to_string()
+        .replace("sort=Copies", "sort=Replicas")
+        .replace("sort=-Copies", "sort=-Replicas");
+    let uri = renamed.parse().unwrap_or(uri);
     let table = Table::new(volumes, &VOLUME_COLUMNS, &uri, |volume| {
         let VolumeView { id, collection, ttl, disk, .. } = volume;
         let (state, servers) = (volume.state_words(), volume.servers.join(" "));
