@@ -126,7 +126,10 @@ pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<Copie
         return Ok(CopiesChanged { left: if is_dry_run { 0 } else { under_way }, ..said(done) });
     }
     if planned.is_empty() {
-        return Ok(said("the volume servers are balanced".to_owned()));
+        return Ok(said(
+            "the volume servers are balanced: no move would help, or their usage is within 5 %"
+                .to_owned(),
+        ));
     }
     let names = cluster.look(|_, topology| {
         let url = |id| topology.server(id).map_or("?", |server| &*server.url).to_owned();

@@ -99,7 +99,7 @@ fn tell(report: &RecoveryReport) {
         servers.len()
     );
     for what in &report.left_out {
-        tracing::warn!("not recovered: {what}");
+        tracing::warn!("a volume was not recovered: {what}");
     }
 }
 
@@ -122,8 +122,8 @@ async fn plan(
 
 async fn held_by(peers: &PeerClient, given: &str) -> Result<(HeldVolumes, ServerLevels), Problem> {
     let parsed = given.parse::<ServerAddress>();
-    let address =
-        parsed.map_err(|error| Problem::new(Code::BadRequest, format!("--from: {error}")))?;
+    let address = parsed
+        .map_err(|error| Problem::new(Code::BadRequest, format!("invalid --from: {error}")))?;
     let address = address.cluster();
     let held = peers.fetch(&address, "/admin/volumes", HELD_LIMIT);
     try_join(held, fetch_levels(peers, &address)).await.map_err(|error: PeerError| {

@@ -81,7 +81,7 @@ pub(crate) async fn drain(
         (true, _) => said(format!("drain cancelled: {address} accepts new volumes again")),
         (false, 0) => said(format!("{address} is drained and can be shut down")),
         (false, left) => {
-            let mut done = format!("draining {address}: {left} volumes remaining");
+            let mut done = format!("draining {address}: {left} volume(s) remaining");
             if homeless > 0 {
                 done += &format!(
                     "; no other server has capacity for {homeless} of them: add a volume server"

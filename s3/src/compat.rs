@@ -54,7 +54,10 @@ impl<C: Deref<Target: Catalog> + Send + Sync> dulse_catalog::Catalog for Adapter
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
         Box::pin(async {
-            Err(Problem::new(Code::NoRoute, "an export needs a dulse_catalog::Catalog"))
+            Err(Problem::new(
+                Code::NoRoute,
+                "cannot export a dulse_s3::Catalog: implement dulse_catalog::Catalog instead",
+            ))
         })
     }
 

@@ -13,7 +13,7 @@ pub(crate) enum Error {
     NoSuchKey { delete_marker: Option<String> },
     #[error("the version does not exist")]
     NoSuchVersion,
-    #[error("the version is a delete marker")]
+    #[error("the requested version is a delete marker, which can only be deleted")]
     DeleteMarker(String),
     #[error("the multipart upload does not exist: it may have been completed or aborted")]
     NoSuchUpload,
@@ -25,7 +25,7 @@ pub(crate) enum Error {
     BucketAlreadyOwned,
     #[error("the {0} condition does not hold")]
     PreconditionFailed(&'static str),
-    #[error("the version is protected by object lock")]
+    #[error("the object version cannot be deleted or changed: it is protected by object lock")]
     Locked,
     #[error("{0}")]
     InvalidArgument(&'static str),

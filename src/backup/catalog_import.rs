@@ -77,7 +77,7 @@ pub(super) async fn refuse_unfinished_restore(catalog: &dyn Catalog) -> Result<(
 
 fn unfinished(Progress { cluster, started_ms, .. }: &Progress) -> Exit {
     Exit::Failed(format!(
-        "the restore of a backup is unfinished (cluster {cluster}, started_ms {started_ms}): run `dulse \
+        "an earlier restore is unfinished (its backup.json has cluster {cluster} and start time {started_ms}): run `dulse \
          cluster restore` with that backup, or start over on empty directories"
     ))
 }

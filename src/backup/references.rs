@@ -30,7 +30,8 @@ impl ReferenceCheck {
         let (mut spool, mut references) = (ReferenceSpool::new_in(scratch)?, References::default());
         for row in rows {
             let (key, value) = row?;
-            let invalid = |problem| io::Error::other(format!("catalog row {key:?}: {problem}"));
+            let invalid =
+                |problem| io::Error::other(format!("cannot read catalog row {key:?}: {problem}"));
             spool.add(references.add(&key, &value).map_err(invalid)?)?;
         }
         spool.add(references.finish())?;

@@ -55,7 +55,8 @@ pub(crate) struct RestoreVolumeArgs {
 impl RestoreVolumeArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let (dir, manifest) = open_backup(&self.from)?;
-        let absent = |id| Exit::Failed(format!("{} has no volume {id}", dir.path().display()));
+        let absent =
+            |id| Exit::Failed(format!("the backup {} has no volume {id}", dir.path().display()));
         let volumes = self.volumes.iter().map(|id| manifest.volume(*id).ok_or_else(|| absent(id)));
         let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
         let client = self.admin.connect()?;

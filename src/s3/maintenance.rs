@@ -140,8 +140,9 @@ impl Maintenance {
 
     /// S3's volumes on running servers, each with the addresses of those.
     async fn held_volumes(&self) -> Result<Vec<(VolumeId, Vec<String>)>, Exit> {
-        let collection =
-            COLLECTION.parse().map_err(|_| Exit::Failed("invalid collection".to_owned()))?;
+        let collection = COLLECTION.parse().map_err(|_| {
+            Exit::Failed("internal error: the name of the S3 collection is invalid".to_owned())
+        })?;
         self.catalog.held_volumes(&collection).await.map_err(unreachable_cluster)
     }
 

@@ -55,7 +55,7 @@ impl HttpTransport for Ports {
                 }
             }
             let text = last.map_or(
-                "the S3 gateway has no server to send the request to: see `dulse status`"
+                "the S3 gateway cannot forward the request: no volume server is available; see `dulse status`"
                     .to_owned(),
                 |error| one_line(&error),
             );

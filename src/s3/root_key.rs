@@ -91,7 +91,9 @@ fn read_file(file: &Path) -> Result<String, Exit> {
         return Err(Exit::Usage(format!("{name} is empty: write the S3 key into it")));
     }
     if key.contains(char::is_control) {
-        tracing::warn!("{name} has several lines or control characters: all are part of the key");
+        tracing::warn!(
+            "{name} contains line breaks or control characters, which count as part of the key: remove them if clients cannot authenticate"
+        );
     }
     Ok(key.to_owned())
 }

@@ -114,7 +114,7 @@ impl Manifest {
                 Ok(serde_json::from_str(backup.get())?)
             }
             Some(other) => Err(io::Error::other(format!(
-                "format {other} is unknown to this version of dulse: use a newer one"
+                "backup format {other} is unknown to this version of dulse: use a newer one"
             ))),
         }
     }

@@ -182,7 +182,10 @@ impl BackupWriter {
             match transfer {
                 Ok(transfer) => return Ok(transfer),
                 Err(error) => {
-                    last = io::Error::other(format!("copying from {}: {error}", server.url))
+                    last = io::Error::other(format!(
+                        "cannot copy the volume from {}: {error}",
+                        server.url
+                    ))
                 }
             }
         }

@@ -31,11 +31,9 @@ impl Shadow {
     }
 
     fn with<T>(&self, access: impl FnOnce(&mut Attached) -> T) -> io::Result<T> {
-        self.0
-            .lock()
-            .as_mut()
-            .map(access)
-            .ok_or_else(|| io::Error::other("the catalog file is closed"))
+        self.0.lock().as_mut().map(access).ok_or_else(|| {
+            io::Error::other("cannot access the catalog file: it was already closed")
+        })
     }
 }
 

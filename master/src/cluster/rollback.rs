@@ -119,7 +119,10 @@ pub(crate) fn require_verified(cluster: &Cluster) -> Result<(), Problem> {
     {
         return Ok(());
     }
-    Err(Problem::new(Code::NotReady, "no server with S3 volumes has reported to this leader yet"))
+    Err(Problem::new(
+        Code::NotReady,
+        "cannot verify that the S3 catalog is current: no server with S3 volumes has reported to this leader yet",
+    ))
 }
 
 /// The volumes that servers report and the masters have no record of.

@@ -78,6 +78,7 @@ impl Naming {
         Some(format!(
             "cannot initialize the cluster: volume servers {servers} belong to cluster {cluster}, \
              which is unknown to the masters. Their data can still be read from them directly. If \
+             only this master was replaced, wait: it rejoins the others by itself. If \
              they belong to a different cluster, correct their --master. If the masters lost \
              their data directories ({} on this master), restore them from a backup and restart; \
              without a backup, run `dulse cluster recover --from {servers}`, listing all volume \

@@ -42,7 +42,7 @@ async fn requested(cx: &Context) -> S3Result<Acl> {
         _ => {
             return Err(s3_error!(
                 InvalidRequest,
-                "give an ACL either in x-amz-acl or in the body"
+                "the request must have exactly one ACL: in x-amz-acl or in the body"
             ));
         }
     };
@@ -62,7 +62,10 @@ async fn requested(cx: &Context) -> S3Result<Acl> {
     };
     let canned = [Acl::Private, Acl::AuthenticatedRead, Acl::PublicRead, Acl::PublicReadWrite];
     canned.into_iter().find(is_sent).ok_or_else(|| {
-        s3_error!(NotImplemented, "only ACLs that equal a canned ACL are implemented")
+        s3_error!(
+            NotImplemented,
+            "custom ACL grants are not implemented: use a canned ACL such as private or public-read"
+        )
     })
 }
 

@@ -42,7 +42,11 @@ pub(super) async fn create(cx: &Context, input: CreateBucketInput) -> S3Result<C
     // AWS lets an owner repeat the request only in its first region.
     let region = configuration.and_then(|it| it.text_of("LocationConstraint")).unwrap_or_default();
     if !is_new && !["", REGION].contains(&region) {
-        return Err(s3_error!(BucketAlreadyOwnedByYou, "you already own bucket {}", input.bucket));
+        return Err(s3_error!(
+            BucketAlreadyOwnedByYou,
+            "cannot create bucket {}: you already own it",
+            input.bucket
+        ));
     }
     Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
 }

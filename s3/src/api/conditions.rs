@@ -54,7 +54,10 @@ pub(super) fn check_source(head: &Head, source: &Object) -> S3Result<()> {
     }
     match evaluate(head, "x-amz-copy-source-", source) {
         Verdict::Proceed => Ok(()),
-        _ => Err(s3_error!(PreconditionFailed, "a condition on the copy source does not hold")),
+        _ => Err(s3_error!(
+            PreconditionFailed,
+            "the copy source does not meet an x-amz-copy-source-if-* condition"
+        )),
     }
 }
 

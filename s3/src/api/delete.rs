@@ -27,7 +27,10 @@ pub(super) async fn delete_object(
     preconditions: Preconditions,
 ) -> S3Result<DeleteObjectOutput> {
     if input.if_match_last_modified_time.is_some() || input.if_match_size.is_some() {
-        return Err(s3_error!(NotImplemented, "a delete can be conditional only on the ETag"));
+        return Err(s3_error!(
+            NotImplemented,
+            "delete conditions on Size and LastModifiedTime are not implemented: use ETag"
+        ));
     }
     let path = path_of!(input);
     let version = match &input.version_id {

@@ -47,7 +47,12 @@ pub(super) fn metadata_of(
     let retention = match (head.header("x-amz-object-lock-mode"), retain_until) {
         (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
         (None, None) => None,
-        _ => return Err(s3_error!(InvalidRequest, "a retention requires both a mode and a date")),
+        _ => {
+            return Err(s3_error!(
+                InvalidRequest,
+                "x-amz-object-lock-mode and x-amz-object-lock-retain-until-date must be set together"
+            ));
+        }
     };
     Ok(ObjectMetadata {
         headers: stored_headers(head)?,

@@ -46,7 +46,7 @@ pub(super) async fn put(
         if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
             return Err(s3_error!(
                 InvalidArgument,
-                "rule IDs must be unique and at most 255 characters long"
+                "lifecycle rule IDs must be unique and at most 255 characters long"
             ));
         }
     }
@@ -109,7 +109,7 @@ fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
     if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
         return Err(s3_error!(
             NotImplemented,
-            "transitions are not implemented: there is one storage class"
+            "lifecycle transitions are not implemented: there is one storage class"
         ));
     }
     if let Some(action) = &rule.noncurrent_version_expiration {
@@ -128,9 +128,10 @@ fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
         check_days("DaysAfterInitiation", action.days_after_initiation)?;
     }
     match rule.expiration.as_ref().map(|action| (action.days, action.date.clone())) {
-        Some((Some(_), Some(_))) => {
-            Err(s3_error!(MalformedXML, "Expiration takes Days or Date, not both"))
-        }
+        Some((Some(_), Some(_))) => Err(s3_error!(
+            MalformedXML,
+            "a lifecycle rule's Expiration takes Days or Date, not both"
+        )),
         Some((days @ Some(_), None)) => check_days("Days", days),
         Some((None, Some(date))) => {
             match time::OffsetDateTime::from(date).unix_timestamp() % 86_400 {
@@ -147,8 +148,10 @@ fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
 fn check_days(name: &str, days: Option<i32>) -> S3Result<()> {
     match days {
         Some(1..) => Ok(()),
-        Some(_) => Err(s3_error!(InvalidArgument, "{name} must be positive")),
-        None => Err(s3_error!(MalformedXML, "{name} is required")),
+        Some(_) => {
+            Err(s3_error!(InvalidArgument, "invalid lifecycle rule: {name} must be positive"))
+        }
+        None => Err(s3_error!(MalformedXML, "invalid lifecycle rule: {name} is required")),
     }
 }
 
@@ -157,7 +160,7 @@ fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
     let and = filter.and.clone().unwrap_or_default();
     let tags: Vec<&Tag> = filter.tag.iter().chain(and.tags.iter().flatten()).collect();
     if tags.iter().any(|tag| tag.key.as_ref().is_none_or(String::is_empty)) {
-        return Err(s3_error!(MalformedXML, "a Tag in a filter requires a Key"));
+        return Err(s3_error!(MalformedXML, "a Tag in a lifecycle filter requires a Key"));
     }
     let sizes = [
         filter.object_size_greater_than,
@@ -166,7 +169,10 @@ fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
         and.object_size_less_than,
     ];
     if sizes.into_iter().flatten().any(|size| size < 0) {
-        return Err(s3_error!(InvalidArgument, "object sizes in a filter must not be negative"));
+        return Err(s3_error!(
+            InvalidArgument,
+            "object sizes in a lifecycle filter must not be negative"
+        ));
     }
     let has_size = sizes.into_iter().flatten().any(|size| size > 0);
     if rule.abort_incomplete_multipart_upload.is_some() && (has_size || !tags.is_empty()) {

@@ -53,7 +53,9 @@ pub(super) async fn put_retention(cx: &Context, input: PutObjectRetentionInput) 
             Some(parse_retention(mode.as_str(), until)?)
         }
         ObjectLockRetention { mode: None, retain_until_date: None } => None,
-        _ => return Err(s3_error!(MalformedXML, "a retention requires both a mode and a date")),
+        _ => {
+            return Err(s3_error!(MalformedXML, "Retention requires both Mode and RetainUntilDate"));
+        }
     };
     require_enabled(cx.store(), &input.bucket).await?;
     let (now, governance) =
@@ -72,10 +74,9 @@ pub(super) async fn retention(
     require_enabled(cx.store(), &input.bucket).await?;
     let object =
         objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
-    let retention = object
-        .metadata
-        .retention
-        .ok_or_else(|| s3_error!(NoSuchObjectLockConfiguration, "the version has no retention"))?;
+    let retention = object.metadata.retention.ok_or_else(|| {
+        s3_error!(NoSuchObjectLockConfiguration, "the object version has no retention period")
+    })?;
     let retention = ObjectLockRetention {
         mode: Some(mode_of(retention).into()),
         retain_until_date: Some(time_of(retention.until_ms)),

@@ -27,7 +27,7 @@ pub(super) async fn respond(
     {
         return Some(not_implemented(
             "this server is dulse, which does not implement MinIO's admin API: use `dulse status`, \
-             `dulse s3 keys` or /metrics",
+             `dulse s3 keys` or the master's /metrics",
         ));
     }
     if !head.method.is_safe() || head.is_presigned() || head.headers.contains_key("authorization") {

@@ -42,7 +42,10 @@ pub(super) fn expected_size(content: &Content) -> S3Result<u64> {
 
 /// None for an empty body.
 pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<Element>> {
-    let text = content.read(max_bytes).await?.ok_or_else(too_long)?;
+    let text = content.read(max_bytes).await?.ok_or_else(|| match max_bytes {
+        MAX_XML_BYTES => too_long(),
+        _ => s3_error!(IncompleteBody, "the XML body is longer than its declared length"),
+    })?;
     if text.is_empty() {
         return Ok(None);
     }
@@ -63,7 +66,7 @@ fn check_implemented(element: &Element) -> S3Result<()> {
 }
 
 fn too_long() -> S3Error {
-    s3_error!(MaxMessageLengthExceeded, "an XML body must not exceed 8 MiB, or its declared length")
+    s3_error!(MaxMessageLengthExceeded, "the XML body exceeds the limit of 8 MiB")
 }
 
 pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {

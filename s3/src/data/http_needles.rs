@@ -176,9 +176,10 @@ async fn successful(response: Response) -> Result<Response, Problem> {
             Code::Corrupt,
             "a volume server cannot read a needle of the object: see its log",
         ),
-        Err(_) => {
-            Problem::new(Code::VolumeUnavailable, format!("a volume server returned {status}"))
-        }
+        Err(_) => Problem::new(
+            Code::VolumeUnavailable,
+            format!("a storage request failed: a volume server returned {status}"),
+        ),
     })
 }
 

@@ -108,8 +108,8 @@ impl HttpBody for PieceBody {
             return Poll::Ready(None);
         }
         let bytes = ready!(self.source.lock().poll_bytes(self.remaining, context))?;
-        let bytes =
-            bytes.ok_or_else(|| io::Error::other("it is shorter than its declared length"))?;
+        let bytes = bytes
+            .ok_or_else(|| io::Error::other("the upload is shorter than its declared length"))?;
         self.remaining -= bytes.len() as u64;
         if self.remaining == 0 {
             self.consumed.notify_one();
@@ -163,7 +163,7 @@ pub(crate) async fn ingest(
 
     let excess = std::future::poll_fn(|context| source.lock().poll_bytes(1, context)).await;
     if excess.map_err(invalid_body)?.is_some() {
-        return Err(invalid_body("it is longer than its declared length"));
+        return Err(invalid_body("the upload is longer than its declared length"));
     }
     let mut source = source.lock();
     let md5: [u8; 16] = source.md5.finalize_reset().into();

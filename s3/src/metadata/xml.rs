@@ -33,7 +33,7 @@ impl Element {
                     count += 1;
                     if ancestors.len() == MAX_DEPTH || count > MAX_ELEMENTS {
                         return Err(format!(
-                            "more than {MAX_DEPTH} levels or {MAX_ELEMENTS} elements"
+                            "the document exceeds {MAX_DEPTH} levels or {MAX_ELEMENTS} elements"
                         ));
                     }
                     let name = utf8(start.name().as_ref())?.to_owned();

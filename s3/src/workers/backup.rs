@@ -100,7 +100,10 @@ impl GcHold {
 }
 
 fn lost() -> Problem {
-    Problem::new(Code::Conflict, "the hold on garbage collection was lost")
+    Problem::new(
+        Code::Conflict,
+        "the hold on garbage collection was lost because it was not renewed in time",
+    )
 }
 
 /// The number of the latest run of one backup directory.

@@ -35,7 +35,7 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
             format!("needle {fid} not found: it was deleted, has expired or never existed"),
         ),
         ReadError::NoLease(_) | ReadError::Undecided(_) => {
-            Problem::new(Code::NotReady, format!("needle {fid}: {error}"))
+            Problem::new(Code::NotReady, format!("reading needle {fid} failed: {error}"))
         }
         ReadError::Corrupt { .. } => Problem::new(
             Code::Corrupt,
@@ -65,5 +65,5 @@ pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
         WriteError::Overloaded(_) => Code::Overloaded,
         WriteError::Unknown(_) => Code::WriteUnknown,
     };
-    Problem::new(code, format!("needle {fid}: {error}"))
+    Problem::new(code, format!("error writing or deleting needle {fid}: {error}"))
 }

@@ -82,7 +82,7 @@ pub(crate) fn measure(data: impl Read, mut see: impl FnMut(&[u8])) -> io::Result
 }
 
 fn too_long() -> io::Error {
-    let text = format!("it decompresses to more than {MAX_OUTPUT_BYTES} bytes");
+    let text = format!("the gzip data decompresses to more than {MAX_OUTPUT_BYTES} bytes");
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 

@@ -82,7 +82,7 @@ impl<'a> S3Guard<'a> {
                 (Code::NotReady, "this server has not reached the leading master yet: try again")
             }
         };
-        Problem::new(code, format!("needle {}: {reason}", self.fid))
+        Problem::new(code, format!("access to needle {} is denied: {reason}", self.fid))
     }
 }
 

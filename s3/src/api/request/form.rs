@@ -121,7 +121,7 @@ impl Form {
 
     pub(crate) fn required(&self, name: &str) -> S3Result<&str> {
         self.field(name).ok_or_else(|| {
-            s3_error!(InvalidRequest, "the form lacks the field `{name}` before `file`")
+            s3_error!(InvalidRequest, "the POST upload requires the field `{name}` before `file`")
         })
     }
 
@@ -143,7 +143,7 @@ impl Form {
         if !post.key.is_empty() {
             return Err(s3_error!(
                 MethodNotAllowed,
-                "send a POST upload to the bucket, with the key in a field"
+                "a POST upload cannot target an object's URL: send it to the bucket, with a `key` field"
             ));
         }
         let headers = post.headers.keys().map(http::HeaderName::as_str);

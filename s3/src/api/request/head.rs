@@ -114,7 +114,7 @@ impl Head {
             } else if self.headers.insert(name, value.clone()).is_some_and(|other| other != value) {
                 return Err(s3_error!(
                     InvalidRequest,
-                    "{name} differs in the query and the headers"
+                    "{name} has conflicting values in the query and the headers"
                 ));
             }
         }
@@ -204,8 +204,9 @@ pub fn check_bucket_name(name: &str) -> Result<(), String> {
 pub(crate) fn check_key(key: &str) -> S3Result<()> {
     match key.len() {
         0..=MAX_KEY_BYTES => Ok(()),
-        len => {
-            Err(s3_error!(KeyTooLongError, "the key has {len} bytes; the limit is {MAX_KEY_BYTES}"))
-        }
+        len => Err(s3_error!(
+            KeyTooLongError,
+            "the object key has {len} bytes; the limit is {MAX_KEY_BYTES}"
+        )),
     }
 }

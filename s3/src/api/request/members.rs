@@ -109,7 +109,7 @@ pub(crate) fn check_parameters(
                 let method = &head.method;
                 return Err(s3_error!(
                     NotImplemented,
-                    "{method} with the parameter {name:?} is not implemented"
+                    "the S3 subresource or parameter {name:?} is not implemented for this {method} request; docs/s3.md lists the missing features"
                 ));
             }
         } else if head.query.pairs().take(index).any(|(earlier, _)| earlier == name) {

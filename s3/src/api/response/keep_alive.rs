@@ -67,7 +67,9 @@ async fn next(outcome: Option<Outcome>) -> io::Result<Option<(Bytes, Option<Outc
     let Ok(result) = timeout(INTERVAL, &mut outcome).await else {
         return Ok(Some((Bytes::from(" "), Some(outcome))));
     };
-    let result = result.map_err(|_| io::Error::other("the copy was interrupted"))?;
+    let result = result.map_err(|_| {
+        io::Error::other("the copy was interrupted by a shutdown or an internal error")
+    })?;
     let response = result.map_err(|error| io::Error::other(error.message().unwrap_or_default()))?;
     let xml = to_bytes(response.into_body(), usize::MAX).await.map_err(io::Error::other)?;
     Ok(Some((xml.slice_ref(xml.strip_prefix(XML_DECLARATION.as_bytes()).unwrap_or(&xml)), None)))

@@ -47,7 +47,7 @@ impl<'a> Signature<'a> {
             _ => {
                 return Err(s3_error!(
                     InvalidRequest,
-                    "sign a request once: in the Authorization header or in the query"
+                    "the request has several signatures: use the Authorization header or the query, not both"
                 ));
             }
         }))
@@ -131,7 +131,7 @@ fn mismatch(head: &Head) -> S3Error {
     s3_error!(
         SignatureDoesNotMatch,
         "the signature does not match the request: check the secret key, and that no proxy changes \
-         the path or a signed header. The server received Host {:?} and path {:?}",
+         the path or a signed header (SigV2 always signs Content-Type). The server received Host {:?} and path {:?}",
         head.header("host").unwrap_or_default(),
         head.uri.path()
     )

@@ -56,7 +56,9 @@ impl IndexFile {
     }
 
     fn file(&self) -> io::Result<&Arc<dyn VolumeFile>> {
-        self.file.as_ref().ok_or_else(|| io::Error::other("the index file is closed"))
+        self.file.as_ref().ok_or_else(|| {
+            io::Error::other("cannot access the volume's index file: it was already closed")
+        })
     }
 
     /// Cuts off what lies behind the last row.

@@ -30,7 +30,7 @@ const MAX_FRUITLESS: u32 = 4;
 /// The parser holds as much as it may and can make nothing of it.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "its preamble, boundaries and part headers exceed {} KiB; check that the boundary matches the \
+    "the form's preamble, boundaries and part headers exceed {} KiB; check that the boundary matches the \
      Content-Type", MAX_HELD_BYTES >> 10
 )]
 pub(super) struct TooMuchOutsideParts;

@@ -22,7 +22,7 @@ enum State {
 
 /// In an LF form, a CR before a boundary could be data or framing, and so could a missing empty line.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
-#[error("it mixes LF and CRLF line ends, or lacks a line end before a boundary")]
+#[error("the form mixes LF and CRLF line ends, or lacks a line end before a boundary")]
 pub(super) struct AmbiguousForm;
 
 /// Converts one form, piece by piece.
