@@ -276,7 +276,7 @@ fn lookup_names_the_servers_of_a_volume() {
     assert_eq!(json["volumeId"], volume);
     assert_eq!(format!("http://{}", json["locations"][0]["url"].as_str().unwrap()), url);
     desk.refusal_of(&["lookup", "4000000000"], 1, &["4000000000"]);
-    desk.refusal_of(&["lookup", "x"], 2, &["whole number"]);
+    desk.refusal_of(&["lookup", "x"], 2, &["expected an integer"]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::{
     backup::commands::{administer, assert_intact, back_up, copy_of, fails, store_cat, succeeds},
     copies::LIMIT,
-    harness::{Server, eventually},
+    harness::{Server, dulse, eventually, run},
     http::get,
     needles::Needles,
     s3_client::{Caller, s3},
@@ -105,12 +105,14 @@ fn a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
 fn a_recovery_pauses_purges_even_without_a_catalog_position() {
     let mut server = Server::builder().start();
     store_cat(&server, b"meow");
+    let (volumes, master) = (server.volume_address(), server.master_address());
     server.terminate();
     fs::remove_dir_all(server.dir().join("master")).unwrap();
     fs::remove_file(server.dir().join("catalog.position")).unwrap();
-    server.restart();
-    recover(&server);
-    administer(&server, "cluster wait --healthy");
+    server.spawn();
+    let recover = ["cluster", "recover", "--from", &volumes, "--master", &master];
+    eventually("the recovery", LIMIT, || run(dulse().args(recover)).status.success().then_some(()));
+    server.await_ready();
     let (is_success, output) = s3(&server, &["purge", "--yes"]);
     assert!(!is_success && output.contains("older than the volumes"), "{output}");
 }
