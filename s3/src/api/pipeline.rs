@@ -145,7 +145,7 @@ impl Pipeline {
                 self.dispatcher.call(context).await
             }
             BodyKind::None | BodyKind::Copied => {
-                if !in_time(content.is_empty()).await? {
+                if !in_time(content.ends_at_once()).await? {
                     return Err(s3_error!(
                         UnexpectedContent,
                         "{} takes no request body",

@@ -122,7 +122,7 @@ impl Content {
     }
 
     /// Whether there is no content. The Java SDK sends a checksum even then.
-    pub(crate) async fn is_empty(mut self) -> S3Result<bool> {
+    pub(crate) async fn ends_at_once(mut self) -> S3Result<bool> {
         if self.reader.body.length == Some(0) {
             (self.reader.decoder, self.reader.announced, self.size) = (None, Vec::new(), None);
         }
