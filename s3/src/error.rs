@@ -19,11 +19,11 @@ pub(crate) enum Error {
     NoSuchUpload,
     #[error("the bucket has objects or noncurrent versions: delete them first")]
     BucketNotEmpty,
-    #[error("another owner has a bucket with this name")]
+    #[error("cannot create the bucket: another owner has one with this name")]
     BucketAlreadyExists,
-    #[error("you already own this bucket, with different settings")]
+    #[error("cannot create the bucket: you already own it, with different settings")]
     BucketAlreadyOwned,
-    #[error("the {0} condition does not hold")]
+    #[error("the object does not meet the {0} condition")]
     PreconditionFailed(&'static str),
     #[error("the object version cannot be deleted or changed: it is protected by object lock")]
     Locked,
@@ -33,8 +33,8 @@ pub(crate) enum Error {
     InvalidRequest(&'static str),
     #[error("{0}")]
     InvalidBucketState(&'static str),
-    #[error("a part does not exist, or its ETag or checksum does not match")]
-    InvalidPart,
+    #[error("invalid part {number} of the multipart upload: {cause}")]
+    InvalidPart { number: u32, cause: &'static str },
     #[error("parts must be listed in ascending order")]
     InvalidPartOrder,
     #[error("every part but the last must be at least 5 MiB")]
@@ -47,7 +47,9 @@ pub(crate) enum Error {
     Contention,
     #[error("another request is completing this multipart upload")]
     CompletionSuperseded,
-    #[error("the upload's file ids were revoked before it could commit: upload it again")]
+    #[error(
+        "the upload was not stored, because a catalog check or garbage collection reclaimed its storage: retry it"
+    )]
     BatchSealed,
     #[error("the change may or may not have been applied: {0}")]
     OutcomeUnknown(Problem),

@@ -100,7 +100,7 @@ fn code_of(error: &Error) -> S3ErrorCode {
         Error::InvalidArgument(_) => S3ErrorCode::InvalidArgument,
         Error::InvalidRequest(_) => S3ErrorCode::InvalidRequest,
         Error::InvalidBucketState(_) => S3ErrorCode::InvalidBucketState,
-        Error::InvalidPart => S3ErrorCode::InvalidPart,
+        Error::InvalidPart { .. } => S3ErrorCode::InvalidPart,
         Error::InvalidPartOrder => S3ErrorCode::InvalidPartOrder,
         Error::PartTooSmall => S3ErrorCode::EntityTooSmall,
         Error::BadDigest { .. } => S3ErrorCode::BadDigest,

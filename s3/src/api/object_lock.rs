@@ -54,7 +54,10 @@ pub(super) async fn put_retention(cx: &Context, input: PutObjectRetentionInput) 
         }
         ObjectLockRetention { mode: None, retain_until_date: None } => None,
         _ => {
-            return Err(s3_error!(MalformedXML, "Retention requires both Mode and RetainUntilDate"));
+            return Err(s3_error!(
+                MalformedXML,
+                "Retention requires both Mode and RetainUntilDate"
+            ));
         }
     };
     require_enabled(cx.store(), &input.bucket).await?;

@@ -154,14 +154,14 @@ fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result
     // If a number is listed twice, the last entry counts.
     let listed: BTreeMap<u32, &ListedPart> =
         listed.iter().map(|part| (part.number, part)).collect();
-    let is_valid = |listed: &&ListedPart| {
-        uploaded.get(&listed.number).is_some_and(|part| {
-            listed.etag.as_ref().is_none_or(|etag| *etag == part.etag)
-                && checksums::verify(&listed.checksums, &part.checksums).is_ok()
-        })
-    };
-    if !listed.values().all(is_valid) {
-        return Err(Error::InvalidPart);
+    for ListedPart { number, etag, checksums } in listed.values() {
+        let invalid = |cause| Error::InvalidPart { number: *number, cause };
+        let part = uploaded.get(number).ok_or(invalid("it was not uploaded"))?;
+        if etag.as_ref().is_some_and(|etag| *etag != part.etag) {
+            return Err(invalid("its ETag does not match"));
+        }
+        checksums::verify(checksums, &part.checksums)
+            .map_err(|_| invalid("its checksum does not match"))?;
     }
     let (parts, unlisted): (Parts, Parts) =
         uploaded.into_iter().partition(|(number, _)| listed.contains_key(number));

@@ -93,10 +93,9 @@ pub(crate) async fn locate_part(
     object: &Object,
     number: u32,
 ) -> Result<(Range<u64>, Checksums)> {
+    let missing = Error::InvalidPart { number, cause: "the object has no such part" };
     let Some(upload) = &object.upload else {
-        return (number == 1)
-            .then(|| (0..object.size, object.checksums.clone()))
-            .ok_or(Error::InvalidPart);
+        return (number == 1).then(|| (0..object.size, object.checksums.clone())).ok_or(missing);
     };
     let mut parts = uploads::parts(&storage.store, &upload.id).await?;
     if parts.len() != upload.count as usize {
@@ -105,6 +104,6 @@ pub(crate) async fn locate_part(
         ));
     }
     let start = parts.range(..number).map(|(_, part)| part.size).sum();
-    let part = parts.remove(&number).ok_or(Error::InvalidPart)?;
+    let part = parts.remove(&number).ok_or(missing)?;
     Ok((start..start + part.size, part.checksums))
 }

@@ -103,7 +103,7 @@ pub(super) async fn execute(storage: &Storage, request: Request) -> Result<Respo
         | Error::NoSuchVersion
         | Error::DeleteMarker(_)
         | Error::NoSuchUpload => Ok(Response::NotFound),
-        Error::PreconditionFailed(_) | Error::BadDigest { .. } | Error::InvalidPart => {
+        Error::PreconditionFailed(_) | Error::BadDigest { .. } | Error::InvalidPart { .. } => {
             Ok(Response::Rejected)
         }
         Error::Locked => Ok(Response::Locked),
