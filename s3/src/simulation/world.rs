@@ -73,6 +73,8 @@ pub(super) struct World {
     pub(super) coverage: BTreeMap<&'static str, u64>,
     referenced: HashSet<Fid>,
     ever_visible: HashSet<String>,
+    /// Bodies that only a rebuild has made visible, and the needles that it used.
+    adopted: BTreeMap<String, HashSet<Fid>>,
     initiated_ms: BTreeMap<String, u64>,
 }
 
@@ -95,6 +97,7 @@ impl World {
             coverage: BTreeMap::new(),
             referenced: HashSet::new(),
             ever_visible: HashSet::new(),
+            adopted: BTreeMap::new(),
             initiated_ms: BTreeMap::new(),
         }
     }
@@ -215,8 +218,19 @@ impl World {
                     .referenced
                     .intersection(&self.stragglers)
                     .any(|fid| self.needles[fid].0.object.stored_ms() == actual[index].created_ms);
+                // So does the second copy of an uncommitted upload that was retried on another volume,
+                // because adopting the first copy releases nothing.
+                let is_used =
+                    |fid: &Fid| self.needles[fid].0.object.stored_ms() == actual[index].created_ms;
+                let used: HashSet<Fid> = self.referenced.iter().copied().filter(is_used).collect();
+                let is_new = !self.ever_visible.contains(body);
+                let is_second_copy =
+                    self.adopted.get(body).is_some_and(|earlier| earlier.is_disjoint(&used));
+                if is_new || is_second_copy {
+                    self.adopted.entry(body.clone()).or_default().extend(used);
+                }
                 assert!(
-                    is_straggler || !self.ever_visible.contains(body),
+                    is_new || is_straggler || is_second_copy,
                     "violation: {body} was resurrected"
                 );
                 assert!(index > 0 || known.is_empty(), "violation: {body} displaced a version");
