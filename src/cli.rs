@@ -93,7 +93,7 @@ impl Cli {
             return Self::from_arg_matches(&matches).map_err(Exit::Clap);
         };
         let blame = |what: String| {
-            Exit::Usage(format!("the configuration file {}: {what}", path.display()))
+            Exit::Usage(format!("cannot use the configuration file {}: {what}", path.display()))
         };
         let (command, given) = innermost(&matches);
         let flags = config_file::read_flags(path, given).map_err(blame)?;

@@ -84,7 +84,7 @@ fn run_client(command: Command) -> Result<(), Exit> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| Exit::Failed(format!("cannot start the runtime: {error}")))?;
+        .map_err(|error| Exit::Failed(format!("cannot start the async I/O runtime: {error}")))?;
     let outcome = runtime.block_on(async {
         let mut signals = Signals::listen()?;
         if let Command::Put(args) = command {

@@ -42,7 +42,10 @@ pub fn may_be_applied(error: &PeerError) -> bool {
 
 /// The error of a commit that may be applied. No caller of any version retries this code.
 pub fn unknown_outcome(cause: impl fmt::Display) -> Problem {
-    Problem::new(Code::WriteUnknown, format!("the commit's outcome is unknown: {cause}"))
+    Problem::new(
+        Code::WriteUnknown,
+        format!("the outcome of the S3 catalog transaction is unknown: {cause}"),
+    )
 }
 
 /// The response to a commit in the contract's terms.

@@ -223,7 +223,10 @@ pub enum Refusal {
     #[error("volume {id} was deleted, and its ID cannot be reused")]
     VolumeIdDeleted { id: VolumeId },
     /// Another cluster has volumes here.
-    #[error("the masters already belong to cluster {ours}, which has volumes")]
+    #[error(
+        "cannot recover the cluster: the masters already belong to cluster {ours}, which has \
+         volumes"
+    )]
     OtherCluster { ours: ClusterId },
 }
 

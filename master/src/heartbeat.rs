@@ -144,7 +144,8 @@ impl Cluster {
             Ok(_) => self.refresh(),
             // The next heartbeat tries again.
             Err(error) => tracing::warn!(
-                "cannot renew the volume epochs of server {server}, will retry: {error}"
+                "cannot renew the replication epochs of the volumes on server {server}, will \
+                 retry: {error}"
             ),
         }
     }

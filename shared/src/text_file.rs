@@ -21,7 +21,10 @@ pub(crate) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(io::Error::other(format!("the file is larger than {} MiB", MAX_BYTES >> 20)));
+        return Err(io::Error::other(format!(
+            "the file is larger than {} MiB, the limit for a configuration or key file",
+            MAX_BYTES >> 20
+        )));
     }
     match bytes.as_slice() {
         [0xEF, 0xBB, 0xBF, rest @ ..] => Ok(rest.to_vec()),

@@ -135,7 +135,8 @@ async fn while_held<T>(
 
 fn lost_hold(problem: Problem) -> Exit {
     Exit::Failed(format!(
-        "the backup lost its hold on garbage collection and was not published: {problem}"
+        "the backup was not completed because it lost its hold (the lease that pauses S3 garbage \
+         collection): {problem}"
     ))
 }
 

@@ -98,7 +98,9 @@ async fn check_origin(client: &Client, backup: &Manifest) -> Result<(), Exit> {
     if own == *origin || descends_from(&S3Catalog::from(client.clone()), backup).await? {
         return Ok(());
     }
-    Err(Exit::Failed(format!("the backup belongs to another cluster: {origin}, not {own}")))
+    Err(Exit::Failed(format!(
+        "cannot restore the volume: the backup belongs to another cluster: {origin}, not {own}"
+    )))
 }
 
 pub(super) fn request_for(entry: &VolumeEntry, dir: &Path) -> Result<RestoreVolume, Exit> {
@@ -137,7 +139,8 @@ pub(super) async fn await_served(client: &Client, id: VolumeId) -> Result<(), Ex
     while let Err(error) = client.lookup(id).await {
         if Clock::System.since(started) > ADMISSION_LIMIT {
             return Err(Exit::Failed(format!(
-                "volume {id} is not served: {error}; see `dulse status`"
+                "timed out waiting for the restored volume {id} to become available: {error}; see \
+                 `dulse status`"
             )));
         }
         sleep(POLL_INTERVAL).await;

@@ -131,7 +131,8 @@ impl Maintenance {
             self.held_volumes().await?.iter().map(|(id, _)| *id).collect();
         if let Some(id) = known.unknown.iter().find(|id| held.contains(id)) {
             return Err(Exit::Failed(format!(
-                "cannot rebuild: volume {id} is unknown to the masters; run `dulse cluster recover` first"
+                "cannot rebuild the S3 catalog: volume {id} is unknown to the masters; run `dulse \
+                 cluster recover` first"
             )));
         }
         let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());

@@ -106,7 +106,10 @@ pub(super) async fn wait_for_cluster(
     loop {
         match client.health().await {
             Ok(health) => return connect(client, http, masters, &health, Some(tasks)),
-            Err(error) => tracing::warn!("waiting for a master: {}", one_line(&error)),
+            Err(error) => tracing::warn!(
+                "the S3 gateway cannot start yet and is waiting for a master: {}",
+                one_line(&error)
+            ),
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }

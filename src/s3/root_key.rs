@@ -53,7 +53,8 @@ fn minio_keys() -> Result<Option<Keys>, Exit> {
             // Applications use this name for their own keys, which must not gain full permissions.
             if env::var_os("MINIO_ACCESS_KEY").is_some() {
                 tracing::warn!(
-                    "MINIO_ACCESS_KEY is not used: set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD"
+                    "the environment variable MINIO_ACCESS_KEY is ignored: set MINIO_ROOT_USER \
+                     and MINIO_ROOT_PASSWORD"
                 );
             }
             Ok(None)
@@ -78,7 +79,9 @@ fn variable(name: &str) -> Result<Option<String>, Exit> {
     match env::var(name) {
         Ok(value) => Ok(Some(value.trim().to_owned()).filter(|value| !value.is_empty())),
         Err(VarError::NotPresent) => Ok(None),
-        Err(VarError::NotUnicode(_)) => Err(Exit::Usage(format!("{name} is not valid UTF-8"))),
+        Err(VarError::NotUnicode(_)) => {
+            Err(Exit::Usage(format!("the environment variable {name} is not valid UTF-8")))
+        }
     }
 }
 

@@ -347,7 +347,8 @@ impl Reporter {
             let raised = on_blocking_pool(move || Ok(store.level().raise(level))).await;
             for error in raised.map_err(BeatError::Unmeasured)? {
                 tracing::error!(
-                    "feature level {level} is enforced, but could not be saved to disk: {error}"
+                    "cannot save the cluster's upgraded feature level {level} to disk, although \
+                     it is already in effect: {error}"
                 );
             }
         }

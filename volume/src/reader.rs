@@ -55,8 +55,8 @@ pub enum ReadError {
     NotFound,
     /// The leading master did not say lately that this copy still counts.
     #[error(
-        "cannot read volume {0}: this server has no read lease from the master leader; read \
-         another replica, or try again"
+        "cannot read volume {0}: the master leader has not recently confirmed that this replica \
+         is up to date; read another replica, or try again"
     )]
     NoLease(VolumeId),
     /// A newer version of the needle is stored here, and not known to be stored by all.

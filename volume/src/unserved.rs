@@ -22,7 +22,10 @@ pub(crate) struct Unserved(Vec<UnservedVolume>);
 impl Unserved {
     /// Notes a volume and says so in the log.
     pub(crate) fn note(&mut self, name: &VolumeName, reason: &str) {
-        tracing::error!("volume {} is not served: {reason}", name.id);
+        tracing::error!(
+            "volume {} failed to load, so requests for it are not served: {reason}",
+            name.id
+        );
         let (id, collection) = (name.id, name.collection.clone());
         self.0.push(UnservedVolume { id, collection, reason: bounded_sentence(reason) });
     }

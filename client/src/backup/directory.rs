@@ -49,9 +49,10 @@ impl BackupDir {
     /// Locks a directory, and puts the files of its last published backup in place.
     pub fn open(path: &Path) -> io::Result<Self> {
         let lock = disk::lock_dir(path).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => {
-                io::Error::other("the directory is in use by a server or another backup command")
-            }
+            io::ErrorKind::WouldBlock => io::Error::other(
+                "cannot lock the backup directory: it is in use by a server or another backup \
+                     command",
+            ),
             _ => error,
         });
         let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };

@@ -175,7 +175,8 @@ impl BackupWriter {
     ) -> io::Result<Transfer> {
         let holders = self.client.lookup(spec.id).await.map_err(io::Error::other)?;
         let wanted = VolumeEntry::new(spec.id, spec.collection.clone());
-        let mut last = io::Error::other("no server with a replica is reachable");
+        let mut last =
+            io::Error::other("cannot back up the volume: no server with a replica is reachable");
         for server in health.servers.iter().filter(|s| holders.iter().any(|h| h.url == s.url)) {
             let transfer = self.copy(&server.cluster_url, &wanted, verify).await;
             remove(&self.staging().join(PART))?;
@@ -220,7 +221,8 @@ impl BackupWriter {
             "it is kept despite the damage"
         };
         Err(io::Error::other(format!(
-            "{damage}; {kept}; upload again or delete what `dulse volume scrub --volume {id}` names"
+            "{damage}; {kept}; list the corrupt needles with `dulse volume scrub --volume {id}`, \
+             then upload them again or delete them"
         )))
     }
 

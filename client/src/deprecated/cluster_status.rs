@@ -205,7 +205,10 @@ async fn query(client: &Client, server: HealthyServer) -> ServerStatus {
         let response = client.http().fetch(&server.public_url, "/status", STATUS_TIMEOUT).await;
         response.map_err(|error| error.to_string())
     } else {
-        Err(format!("the master reports this server as {}", server.state))
+        Err(format!(
+            "cannot query the server's status: the master reports this server as {}",
+            server.state
+        ))
     };
     let unreachable = response.as_ref().err().cloned();
     let StatusResponse { disk_statuses, mut volumes, unserved } = response.unwrap_or_default();

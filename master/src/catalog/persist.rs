@@ -135,7 +135,8 @@ impl Catalog {
             let state = self.0.state.upgradable_read();
             if state.applied < state.salvage_entry {
                 return Err(io::Error::other(
-                    "cannot install the received catalog: a later salvage supersedes it",
+                    "cannot install the S3 catalog received from another master: it predates the \
+                     latest catalog repair",
                 ));
             }
             let next = state.backlog.front().filter(|(entry, _)| *entry > state.applied);

@@ -51,7 +51,10 @@ impl Catalog {
         let _writing = self.0.writing.lock();
         let mut state = self.0.state.read().clone();
         if state.applied >= entry {
-            return Err(io::Error::other("another salvage completed while this one was running"));
+            return Err(io::Error::other(
+                "cannot salvage the damaged S3 catalog: another salvage completed while this one \
+                 was running",
+            ));
         }
         let (source, flushed) = (self.source(&state.view)?, state.view.header.applied);
         let mut extracted = Extracted::default();

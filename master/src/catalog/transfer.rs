@@ -69,7 +69,7 @@ impl Catalog {
         let _permit = self.0.streams.clone().try_acquire_owned().map_err(|_| {
             io::Error::new(
                 io::ErrorKind::ResourceBusy,
-                "too many catalog exports are running: try again",
+                "cannot export the S3 catalog: too many catalog exports are running: try again",
             )
         })?;
         let copy = |state: &State| (state.all_changed(), state.applied, state.generation);

@@ -261,7 +261,10 @@ fn read_header(redb: &redb::Database) -> Result<Option<HeaderJson>, String> {
         return Ok(None);
     }
     if !names.iter().any(|name| name == META.name()) {
-        return Err(format!("found the unexpected tables {}", names.join(", ")));
+        return Err(format!(
+            "the database was not created by a dulse master: it contains the unexpected tables {}",
+            names.join(", ")
+        ));
     }
     let meta = read.open_table(META).map_err(|error| error.to_string())?;
     let header = read_value::<HeaderJson>(&meta, HEADER).map_err(|error| error.to_string())?;

@@ -128,12 +128,16 @@ impl Raft {
         let busy = |_| {
             Problem::new(
                 Code::Overloaded,
-                "a catalog salvage is already running: wait for it to finish",
+                "a salvage of the damaged S3 catalog is already running: wait for it to finish",
             )
         };
         let _salvaging = self.resync.salvaging.try_lock().map_err(busy)?;
-        let failed =
-            |error| Problem::new(Code::Internal, format!("catalog salvage failed: {error}"));
+        let failed = |error| {
+            Problem::new(
+                Code::Internal,
+                format!("salvaging the damaged S3 catalog failed: {error}"),
+            )
+        };
         // So that a rebuild does not stop at damage which no read has met yet.
         self.scrub_catalog().await.map_err(failed)?;
         let term = self.status.confirmed_term().ok_or(ProposeError::NotLeader { leader: None })?;

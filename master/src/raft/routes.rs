@@ -148,7 +148,10 @@ impl Target {
         match self.node.filter(|node| *node != id) {
             Some(node) => Err(Problem::new(
                 Code::OtherCluster,
-                format!("the request is addressed to node {node}, but this master is node {id}"),
+                format!(
+                    "the Raft request reached the wrong master: it is addressed to node {node}, \
+                     but this master is node {id}"
+                ),
             )),
             None => Ok(()),
         }

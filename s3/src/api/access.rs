@@ -42,7 +42,10 @@ pub(super) async fn check(cx: &Context) -> S3Result<()> {
     let (bucket, name) = (&*cx.head.bucket, cx.operation.name);
     match cx.operation.access {
         Access::Signed | Access::NewBucket if cx.principal.access_key().is_none() => {
-            return Err(s3_error!(AccessDenied, "{name} requires a signed request"));
+            return Err(s3_error!(
+                AccessDenied,
+                "access denied: the operation {name} requires a signed request"
+            ));
         }
         Access::NewBucket
             if !authorize(&cx.principal, Action::CreateBucket, Resource::default()) =>
@@ -105,9 +108,11 @@ async fn check_upload(cx: &Context, need: Need<'_>) -> S3Result<()> {
 
 pub(super) async fn check_owner(cx: &Context, bucket: &str, header: &str) -> S3Result<()> {
     match cx.head.header(header) {
-        Some(owner) if owner != buckets::find(cx.store(), bucket).await?.owner => {
-            Err(s3_error!(AccessDenied, "{header} is not the owner of bucket {bucket}"))
-        }
+        Some(owner) if owner != buckets::find(cx.store(), bucket).await?.owner => Err(s3_error!(
+            AccessDenied,
+            "access denied: the account ID in the {header} header does not match the owner of \
+                 bucket {bucket}"
+        )),
         _ => Ok(()),
     }
 }

@@ -29,7 +29,8 @@ pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
         Verdict::Proceed => Ok(()),
         Verdict::Failed => Err(s3_error!(
             PreconditionFailed,
-            "the If-Match or If-Unmodified-Since condition does not hold"
+            "precondition failed: the object does not meet the request's If-Match or \
+             If-Unmodified-Since condition"
         )),
         Verdict::NotModified => {
             let stored = |name| (name, object.metadata.headers.get(name).cloned());
@@ -49,7 +50,7 @@ pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
 pub(super) fn check_source(head: &Head, source: &Object) -> S3Result<()> {
     for name in ["x-amz-copy-source-if-modified-since", "x-amz-copy-source-if-unmodified-since"] {
         if head.header(name).is_some_and(|date| parse_http_date(date).is_none()) {
-            return Err(s3_error!(InvalidArgument, "{name} must be an HTTP date"));
+            return Err(s3_error!(InvalidArgument, "the header {name} must be an HTTP date"));
         }
     }
     match evaluate(head, "x-amz-copy-source-", source) {

@@ -98,7 +98,8 @@ pub(super) async fn preflight(gateway: &Gateway, head: &Head) -> S3Result<Respon
     let asked = CorsRequest::of(head).ok_or_else(|| {
         s3_error!(
             InvalidRequest,
-            "a preflight request requires Origin and Access-Control-Request-Method"
+            "a CORS preflight request requires the Origin and Access-Control-Request-Method \
+             headers"
         )
     })?;
     let mut headers = HeaderMap::new();

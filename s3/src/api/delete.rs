@@ -110,7 +110,10 @@ async fn delete_listed(
     if_match: Option<EtagPattern>,
 ) -> S3Result<DeleteObjectOutput> {
     if input.key.is_empty() && input.version_id.is_none() {
-        return Err(s3_error!(InvalidArgument, "a key to delete must not be empty"));
+        return Err(s3_error!(
+            InvalidArgument,
+            "an object key in a DeleteObjects request must not be empty"
+        ));
     }
     // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.
     if let Err(error) = check_key(&input.key)

@@ -118,7 +118,7 @@ pub(super) async fn copy_part(
     };
     let size = range.end - range.start;
     if size > MAX_BODY_BYTES {
-        return Err(s3_error!(InvalidRequest, "a part must not exceed 5 GiB"));
+        return Err(s3_error!(InvalidRequest, "a multipart upload part must not exceed 5 GiB"));
     }
     let payload = Payload::new(read(storage, from, &source, range).await?, size);
     cx.additions.accept(None)?;

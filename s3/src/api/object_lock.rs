@@ -124,7 +124,11 @@ pub(super) fn parse_retention(mode: &str, until: Timestamp) -> S3Result<Retentio
     let is_compliance = is_compliance(mode)?;
     let until = u64::try_from(time::OffsetDateTime::from(until).unix_timestamp());
     let until = until.map_err(|error| {
-        s3_error!(error, InvalidArgument, "the retain-until date is before 1970")
+        s3_error!(
+            error,
+            InvalidArgument,
+            "the object lock retain-until date must not be before 1970"
+        )
     })?;
     Ok(Retention { until_ms: until * 1_000, is_compliance })
 }

@@ -87,7 +87,8 @@ impl S3Port {
         if head.headers.contains_key("service-worker") {
             return Err(s3_error!(
                 AccessDenied,
-                "an object cannot be a service worker: it would see other users' requests"
+                "access denied: an object cannot be loaded as a browser service worker, which \
+                 could intercept other users' requests"
             ));
         }
         if head.method == Method::OPTIONS {

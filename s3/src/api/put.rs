@@ -57,7 +57,8 @@ pub(super) async fn copy_object(
     if source.size > MAX_BODY_BYTES {
         return Err(s3_error!(
             InvalidRequest,
-            "the source exceeds 5 GiB: copy it by a multipart upload"
+            "the source object exceeds the CopyObject limit of 5 GiB: copy it with a multipart \
+             upload"
         ));
     }
     if !replaces_tags {

@@ -103,7 +103,10 @@ fn add_headers(cx: &Context, object: &Object) -> S3Result<()> {
     {
         let Some(name) = parameter.strip_prefix("response-") else { continue };
         if cx.principal.access_key().is_none() {
-            return Err(s3_error!(InvalidRequest, "{parameter} requires a signed request"));
+            return Err(s3_error!(
+                InvalidRequest,
+                "the query parameter {parameter} requires a signed request"
+            ));
         }
         header_of(parameter, value)?;
         cx.additions.set_header(name, Some(value.trim_ascii()))?;
@@ -127,7 +130,7 @@ async fn select(cx: &Context, object: &Object, part: Option<i32>) -> S3Result<Se
         Some(range::Selection::Unsatisfiable) => {
             let error = s3_error!(
                 InvalidRange,
-                "the range lies outside the object, which has {size} bytes"
+                "the requested byte range lies outside the object, which has {size} bytes"
             );
             Err(with_headers(error, [("content-range", format!("bytes */{size}"))]))
         }

@@ -92,7 +92,11 @@ pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Res
     if completed.is_err()
         && let Err(error) = uploads::reopen(store, closed).await
     {
-        tracing::warn!("S3: reopening an upload of {} failed: {error}", request.path);
+        tracing::warn!(
+            "S3: cannot reopen the multipart upload of {} after CompleteMultipartUpload failed: \
+             {error}",
+            request.path
+        );
     }
     release_on_error(storage, completed).await
 }

@@ -168,13 +168,14 @@ async fn successful(response: Response) -> Result<Response, Problem> {
     }
     Err(match json::<ProblemBody>(response).await {
         Ok(body) => Problem::new(body.code, body.error),
-        Err(_) if status == StatusCode::NOT_FOUND => {
-            Problem::new(Code::NotFound, "a needle of the object is missing: run `dulse s3 check`")
-        }
+        Err(_) if status == StatusCode::NOT_FOUND => Problem::new(
+            Code::NotFound,
+            "part of the object's data is missing from its volume: run `dulse s3 check`",
+        ),
         // The response to a HEAD has no body that could say more.
         Err(_) if status == StatusCode::INTERNAL_SERVER_ERROR => Problem::new(
             Code::Corrupt,
-            "a volume server cannot read a needle of the object: see its log",
+            "a volume server cannot read part of the object's data: see its log",
         ),
         Err(_) => Problem::new(
             Code::VolumeUnavailable,

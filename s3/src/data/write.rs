@@ -132,7 +132,9 @@ pub(super) async fn release_on_error<T>(storage: &Storage, result: Result<T>) ->
     if !matches!(result, Ok(_) | Err(Error::Cluster(_) | Error::OutcomeUnknown(_)))
         && let Err(error) = storage.fids.release_rejected(&storage.store).await
     {
-        tracing::warn!("S3: releasing a rejected upload failed and will be retried: {error}");
+        tracing::warn!(
+            "S3: cannot free the storage used by a rejected upload, will retry: {error}"
+        );
     }
     result
 }

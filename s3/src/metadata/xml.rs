@@ -33,12 +33,13 @@ impl Element {
                     count += 1;
                     if ancestors.len() == MAX_DEPTH || count > MAX_ELEMENTS {
                         return Err(format!(
-                            "the document exceeds {MAX_DEPTH} levels or {MAX_ELEMENTS} elements"
+                            "the XML document exceeds the limit of {MAX_DEPTH} nesting levels or \
+                             {MAX_ELEMENTS} elements"
                         ));
                     }
                     let name = utf8(start.name().as_ref())?.to_owned();
                     if name.len() > MAX_NAME_BYTES {
-                        return Err(format!("an element name exceeds {MAX_NAME_BYTES} bytes"));
+                        return Err(format!("an XML element name exceeds {MAX_NAME_BYTES} bytes"));
                     }
                     ancestors
                         .push(std::mem::replace(&mut current, Self { name, ..Self::default() }));
@@ -84,7 +85,11 @@ impl Element {
         let known = names.iter().filter(|name| self.child(name).is_some()).count();
         match known == self.children.len() && self.text.trim().is_empty() {
             true => Ok(()),
-            false => Err(format!("{} can only contain {}, once each", self.name, names.join(", "))),
+            false => Err(format!(
+                "the XML element {} can only contain {}, once each",
+                self.name,
+                names.join(", ")
+            )),
         }
     }
 

@@ -60,7 +60,9 @@ impl GcHold {
         match self.touch().await {
             Ok(true) => {}
             Ok(false) => return Err(lost()),
-            Err(error) => tracing::warn!("renewing the hold on garbage collection failed: {error}"),
+            Err(error) => {
+                tracing::warn!("cannot renew the lease that pauses S3 garbage collection: {error}")
+            }
         }
         Ok(())
     }
@@ -80,7 +82,8 @@ impl GcHold {
         txn.writes.delete(self.key.clone());
         if let Err(error) = txn.commit().await {
             tracing::warn!(
-                "releasing the hold on garbage collection failed; it will lapse: {error}"
+                "cannot release the lease that pauses S3 garbage collection, so the pause lasts \
+                 until it expires: {error}"
             );
         }
         Ok(())
@@ -102,7 +105,7 @@ impl GcHold {
 fn lost() -> Problem {
     Problem::new(
         Code::Conflict,
-        "the hold on garbage collection was lost because it was not renewed in time",
+        "the lease that pauses S3 garbage collection expired because it was not renewed in time",
     )
 }
 

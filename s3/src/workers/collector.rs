@@ -136,7 +136,8 @@ impl Collector {
                 txn.claim(&hold);
                 if txn.commit().await? {
                     tracing::warn!(
-                        "S3: a hold on garbage collection was not renewed and has lapsed"
+                        "S3: a lease that paused garbage collection expired because it was not \
+                         renewed"
                     );
                     continue;
                 }

@@ -167,7 +167,9 @@ async fn serve_connection<A: Answer>(
 ) {
     let stream = match TcpStream::from_std(stream) {
         Ok(stream) => stream,
-        Err(error) => return tracing::warn!("cannot serve a connection: {error}"),
+        Err(error) => {
+            return tracing::warn!("cannot set up the socket of an accepted connection: {error}");
+        }
     };
     let peer = A::NEEDS_REQUEST_INFO.then(|| stream.peer_addr().ok()).flatten();
     // A token of its own: looking at the one that all share takes a lock that all take.

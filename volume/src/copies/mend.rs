@@ -47,7 +47,8 @@ pub(super) async fn send_record(
     let no_such = || {
         Problem::new(
             Code::NotFound,
-            "cannot supply the needle for repair: this replica has no intact record of it",
+            "cannot send the needle to repair another replica: this replica has no intact copy of \
+             it",
         )
     };
     let record = sound.ok_or_else(no_such)?;

@@ -200,7 +200,8 @@ impl Sending {
         self.line.parcels.close();
         match self.line.parcels.try_recv() {
             Ok(_) => Err(io::Error::other(
-                "the idle replication stream closed while new writes were being queued",
+                "cannot replicate new writes: they were queued while the idle replication \
+                 connection was closing",
             )),
             Err(_) => Ok(None),
         }

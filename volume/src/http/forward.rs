@@ -176,7 +176,9 @@ async fn ask_others(
         let answer = send(state, &server, passed(request, Body::empty()));
         match timeout(read_limit(request), answer).await {
             Ok(Ok(answer)) if !answer.status().is_server_error() => return Some(answer),
-            Ok(Err(error)) => tracing::warn!("cannot forward a read: {error}"),
+            Ok(Err(error)) => {
+                tracing::warn!("cannot forward a read to another volume server: {error}")
+            }
             _ => {}
         }
     }

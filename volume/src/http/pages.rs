@@ -55,10 +55,11 @@ pub(super) fn answer(state: &PublicPort, request: &Parts) -> Option<Result<Respo
 
 fn ready(state: &PublicPort) -> Result<Response, Problem> {
     if state.settings.tasks.is_stopping() {
-        return Err(Problem::new(Code::NotReady, "the server is stopping"));
+        return Err(Problem::new(Code::NotReady, "the volume server is not ready: it is stopping"));
     }
     if state.settings.store.cluster().is_none() {
-        let text = "not connected to a master yet: check --master and that the master is running";
+        let text = "the volume server is not connected to a master yet: check --master and that \
+                    the master is running";
         return Err(Problem::new(Code::NotReady, text));
     }
     Ok(StatusCode::OK.into_response())

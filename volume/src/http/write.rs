@@ -181,8 +181,10 @@ impl Options {
             None => "assign without ttl".to_owned(),
         };
         let (id, ttl) = (volume.id(), volume.ttl());
-        let text =
-            format!("the needle would outlive volume {id}, which has a ttl of {ttl}: {remedy}");
+        let text = format!(
+            "the upload's TTL is too long: the needle would outlive volume {id}, which has a \
+                 ttl of {ttl}: {remedy}"
+        );
         Err(Problem::new(Code::BadRequest, text))
     }
 

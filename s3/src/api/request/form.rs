@@ -82,7 +82,7 @@ impl Form {
             IncompleteFieldData { .. } | IncompleteHeaders | IncompleteStream if is_cut => {
                 s3_error!(
                     MaxPostPreDataLengthExceededError,
-                    "the form fields before `file` exceed 64 KiB"
+                    "invalid POST upload: the form fields before `file` exceed 64 KiB"
                 )
             }
             _ => malformed(error),
@@ -132,7 +132,8 @@ impl Form {
         if uses > 0 && !(1..=2_048).contains(&(uses * self.file_name.len())) {
             return Err(s3_error!(
                 InvalidArgument,
-                "{VARIABLE} must expand to between 1 and 2048 bytes in a field"
+                "invalid POST upload: the variable {VARIABLE} must expand to between 1 and 2048 \
+                 bytes per form field"
             ));
         }
         Ok(value.replace(VARIABLE, &self.file_name))
@@ -168,7 +169,7 @@ impl Form {
         if self.field("bucket").is_some_and(|bucket| bucket != post.bucket) {
             return Err(s3_error!(
                 InvalidPolicyDocument,
-                "the field `bucket` differs from the bucket in the URL"
+                "invalid POST upload: the field `bucket` differs from the bucket in the URL"
             ));
         }
         let key = self.expand(self.required("key")?)?;

@@ -114,7 +114,7 @@ impl Head {
             } else if self.headers.insert(name, value.clone()).is_some_and(|other| other != value) {
                 return Err(s3_error!(
                     InvalidRequest,
-                    "{name} has conflicting values in the query and the headers"
+                    "the parameter {name} has conflicting values in the query and the headers"
                 ));
             }
         }
@@ -157,7 +157,7 @@ pub(crate) fn header_of(name: &str, value: &str) -> S3Result<(HeaderName, Header
     header.ok_or_else(|| {
         s3_error!(
             InvalidArgument,
-            "{name:?} or its value has a character that a header cannot hold"
+            "the name or value of {name:?} contains a character that is invalid in an HTTP header"
         )
     })
 }

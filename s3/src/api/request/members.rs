@@ -113,7 +113,7 @@ pub(crate) fn check_parameters(
                 ));
             }
         } else if head.query.pairs().take(index).any(|(earlier, _)| earlier == name) {
-            return Err(s3_error!(InvalidRequest, "the parameter {name} is given twice"));
+            return Err(s3_error!(InvalidRequest, "the request parameter {name} is given twice"));
         } else if !value.is_empty() {
             check_value(name, value)?;
         }

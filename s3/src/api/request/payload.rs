@@ -102,7 +102,7 @@ impl Content {
         if size > MAX_BODY_BYTES {
             return Err(s3_error!(
                 EntityTooLarge,
-                "the body exceeds 5 GiB: use a multipart upload"
+                "the request body exceeds 5 GiB: use a multipart upload"
             ));
         }
         let trailing = reader.trailing.clone();
@@ -140,7 +140,10 @@ impl Content {
             content.extend_from_slice(&data);
         }
         if self.size.is_some_and(|size| size != content.len() as u64) {
-            return Err(s3_error!(IncompleteBody, "the body is shorter than its declared length"));
+            return Err(s3_error!(
+                IncompleteBody,
+                "the request body is shorter than its declared length"
+            ));
         }
         if let Some(md5) = &self.md5 {
             checksums::verify_one("Content-MD5", md5, &BASE64.encode(md5::Md5::digest(&content)))?;

@@ -49,7 +49,10 @@ pub(crate) async fn respond(
     let (finish, outcome) = oneshot::channel();
     tasks.spawn_contained(async move {
         if let Err(Err(error)) = finish.send(work.await) {
-            tracing::error!("an S3 copy failed after its client had left with status 200: {error}");
+            tracing::error!(
+                "an S3 copy failed after the client had received status 200 and disconnected: \
+                 {error}"
+            );
         }
     });
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
@@ -68,7 +71,9 @@ async fn next(outcome: Option<Outcome>) -> io::Result<Option<(Bytes, Option<Outc
         return Ok(Some((Bytes::from(" "), Some(outcome))));
     };
     let result = result.map_err(|_| {
-        io::Error::other("the copy was interrupted by a shutdown or an internal error")
+        io::Error::other(
+            "the S3 copy was aborted on the server before it returned a result: retry the request",
+        )
     })?;
     let response = result.map_err(|error| io::Error::other(error.message().unwrap_or_default()))?;
     let xml = to_bytes(response.into_body(), usize::MAX).await.map_err(io::Error::other)?;

@@ -116,7 +116,7 @@ pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Resul
         true => Ok(Principal::Key { access_key: access_key.to_owned(), identity }),
         false => Err(s3_error!(
             SignatureDoesNotMatch,
-            "the signature does not match the policy: check the secret key"
+            "the signature does not match the POST policy: check the secret key"
         )),
     }
 }

@@ -117,7 +117,8 @@ fn signed_query(head: &Head) -> S3Result<String> {
         if name.contains(['&', '=']) || embedded.any(is_covered) {
             return Err(s3_error!(
                 InvalidRequest,
-                "the parameter {name:?} is ambiguous in SigV2: use SigV4"
+                "cannot verify the signature because an encoded & or = makes the parameter \
+                 {name:?} ambiguous in SigV2: use SigV4"
             ));
         }
         text.push(if text.is_empty() { '?' } else { '&' });

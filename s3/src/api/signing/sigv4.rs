@@ -33,7 +33,7 @@ impl<'a> Credential<'a> {
         if timestamp.get(..8) != Some(date) {
             return Err(s3_error!(
                 SignatureDoesNotMatch,
-                "the credential's date differs from x-amz-date"
+                "invalid SigV4 request: the credential's date differs from x-amz-date"
             ));
         }
         Ok(Self { access_key, scope: &text[access_key.len() + 1..] })
@@ -146,7 +146,10 @@ impl<'a> Signature<'a> {
         match names
             .find(|name| self.signed_headers.binary_search(name).is_err() && must_be_signed(name))
         {
-            Some(name) => Err(s3_error!(AccessDenied, "the header {name} is not signed")),
+            Some(name) => Err(s3_error!(
+                AccessDenied,
+                "the header {name} is not signed: add it to the SigV4 SignedHeaders list"
+            )),
             None => Ok(()),
         }
     }

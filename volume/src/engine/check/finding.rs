@@ -38,7 +38,10 @@ pub enum Finding {
     #[error("the index does not match the checkpoint: the server rebuilds it at the next start")]
     Checkpoint,
     /// A leftover of something that was interrupted.
-    #[error("{0} remains from an interrupted operation: the server cleans it up at the next start")]
+    #[error(
+        "the file {0} remains from an interrupted operation: the server cleans it up at the next \
+         start"
+    )]
     Stray(String),
 }
 

@@ -264,7 +264,10 @@ impl<'a> Copy<'a> {
     fn choose(&mut self, record: &Scanned, size: RowSize) -> Result<(), CompactionError> {
         let at = self.len + self.pending.bytes;
         let offset = Offset::from_bytes(at).ok_or_else(|| {
-            io::Error::other("the compacted file exceeds the maximum volume file size")
+            io::Error::other(
+                "cannot complete the vacuum: the compacted file exceeds the maximum volume file \
+                 size",
+            )
         })?;
         if record.offset >= self.source.own_from {
             self.own_from.get_or_insert(at);

@@ -101,8 +101,8 @@ impl Volume {
                 if let Err(error) = self.checkpoint() {
                     tracing::warn!(
                         volume = %self.id(),
-                        "cannot write a checkpoint after a vacuum: {error}; the next start may \
-                         take longer"
+                        "cannot write the volume's recovery checkpoint after a vacuum: {error}; \
+                         the next start may take longer"
                     );
                 }
             }

@@ -56,7 +56,9 @@ impl Volume {
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
         let mut log = self.log_soon()?;
         if self.obstacle.condition() == Some(Condition::Deleted) {
-            return Err(io::Error::other("the volume was deleted"));
+            return Err(io::Error::other(
+                "the volume was deleted and can no longer be reconfigured",
+            ));
         }
         let now = self.clock().boot();
         let is_recent = log.configured_at.is_some_and(|at| now.since(at) < REPEATED);

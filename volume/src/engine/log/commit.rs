@@ -29,18 +29,20 @@ use crate::{
 /// How a step came to nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Failure {
-    #[error("this replica is not currently the volume's primary")]
+    #[error("the write was rejected because this replica is not currently the volume's primary")]
     Refused,
-    #[error("the disk is out of space")]
+    #[error("the write failed because the disk is out of space")]
     NoRoom,
     /// The file is as it was before.
     #[error("the disk write failed and was rolled back")]
     TakenBack,
     /// The same.
-    #[error("the received data failed verification")]
+    #[error("the write was rolled back because the received data failed an integrity check")]
     Mangled,
     /// Nobody knows what the file holds.
-    #[error("a disk error left the volume file in an unknown state")]
+    #[error(
+        "writing to the volume file failed with a disk error, and the data may be partly written"
+    )]
     Disk,
 }
 
@@ -196,7 +198,7 @@ impl Log {
         self.write_sidecar(volume).map_err(|error: io::Error| {
             tracing::error!(
                 volume = %volume.id(),
-                "cannot write the sidecar file: {error}; nothing was stored"
+                "cannot write the volume's metadata file: {error}; nothing was stored"
             );
             if is_out_of_room(&error) { Failure::NoRoom } else { Failure::TakenBack }
         })

@@ -44,10 +44,10 @@ pub(super) enum Unread {
     #[error(transparent)]
     Disk(#[from] io::Error),
     /// They have another key.
-    #[error("the index points to a different or destroyed record")]
+    #[error("the needle's record is not at the offset stored in the volume index")]
     Other,
     /// This is its head, and not all of it verifies.
-    #[error("the stored record is corrupt")]
+    #[error("the needle's record in the volume file is corrupt")]
     Damaged([u8; HEAD_LEN]),
 }
 

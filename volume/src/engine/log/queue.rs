@@ -78,7 +78,7 @@ pub(super) enum Next {
 
 /// A write that was not queued: too much waits, or the volume is closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("cannot queue the write: the volume is closed or its write queue is full")]
+#[error("cannot queue the write: the volume is not accepting more writes at the moment")]
 pub struct NotQueued;
 
 impl Queue {

@@ -254,7 +254,8 @@ impl Log {
         let kept = volume.dir.trash().keep_torn(&volume.name.stem(), now_ns, &mut bytes)?;
         tracing::warn!(
             volume = %volume.id(),
-            "truncating the last {} bytes, which no other replica has; saved as {}",
+            "truncating the last {} bytes of the volume file, which no other replica has; saved \
+             as {}",
             self.end - len, kept.display()
         );
         Ok(())

@@ -259,7 +259,8 @@ fn checkpoint_if_due(volume: &Volume) {
     if is_due && let Err(error) = volume.checkpoint() {
         tracing::warn!(
             volume = %volume.id(),
-            "cannot write a checkpoint: {error}; the next start may take longer"
+            "cannot write the volume's recovery checkpoint: {error}; the next start may take \
+             longer"
         );
     }
 }
@@ -269,8 +270,8 @@ fn rest(volume: &Volume) {
     if let Err(error) = volume.rest() {
         tracing::warn!(
             volume = %volume.id(),
-            "cannot trim and checkpoint the volume files: {error}; they are recovered at the next \
-             start"
+            "cannot truncate the preallocated space and write a checkpoint for the volume files: \
+             {error}; they are recovered at the next start"
         );
     }
 }

@@ -108,8 +108,8 @@ pub enum WriteError {
     Overloaded(VolumeId),
     /// The disk failed, or another copy did not answer.
     #[error(
-        "the outcome of the write to volume {0} is unknown: the disk failed or another replica \
-         did not respond; repeat the request, or upload to a new fid"
+        "the outcome of the write to volume {0} is unknown: not every replica confirmed that it \
+         was stored; repeat the request, or upload to a new fid"
     )]
     Unknown(VolumeId),
 }

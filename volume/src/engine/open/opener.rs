@@ -346,7 +346,10 @@ pub fn read_sidecar(
         }
         Found::Absent(reason) => {
             if let Some(reason) = reason {
-                tracing::warn!("ignoring invalid sidecar file {}: {reason}", path.display());
+                tracing::warn!(
+                    "ignoring invalid volume metadata file {}: {reason}",
+                    path.display()
+                );
             }
             Ok(None)
         }

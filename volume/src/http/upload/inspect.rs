@@ -74,8 +74,10 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
 }
 
 fn unreadable(error: &io::Error) -> Problem {
-    let text =
-        format!("the upload cannot be read back: {error}; nothing was stored: check the disk");
+    let text = format!(
+        "the upload cannot be read back from its temporary file: {error}; nothing was stored: \
+             check the disk"
+    );
     Problem::new(Code::Internal, text)
 }
 

@@ -22,7 +22,10 @@ enum State {
 
 /// In an LF form, a CR before a boundary could be data or framing, and so could a missing empty line.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the form mixes LF and CRLF line ends, or lacks a line end before a boundary")]
+#[error(
+    "the multipart form has ambiguous line ends: use CRLF after each header and before each \
+     boundary"
+)]
 pub(super) struct AmbiguousForm;
 
 /// Converts one form, piece by piece.
