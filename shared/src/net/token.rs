@@ -111,28 +111,36 @@ impl TokenKey {
     ) -> Result<(), Problem> {
         let wanted = wanted.into();
         let shown = jwt.filter(|jwt| !jwt.is_empty()).or_else(|| in_headers(headers));
-        if shown.is_some_and(|token| self.admits(token, wanted, now_secs) == Some(true)) {
-            return Ok(());
-        }
+        let cause = match shown.map(|token| self.verified_claims(token)) {
+            None => "is missing",
+            Some(None) => "has an invalid signature or format",
+            Some(Some(claims)) if !claims.cover(wanted) => "does not cover this request",
+            Some(Some(claims)) if now_secs < claims.nbf => "is not valid yet",
+            Some(Some(claims)) if now_secs >= claims.exp => "has expired",
+            Some(Some(_)) => return Ok(()),
+        };
         let Claim { fid, may_list, .. } = wanted;
         let by = if may_list { "/dir/assign?cm=true" } else { "/dir/assign" };
         let text = format!(
-            "wrong jwt: the token for {fid} is missing, invalid or expired; get one from {by} for \
+            "wrong jwt: the token for {fid} {cause}; get one from {by} for \
              a new file, or from /dir/lookup?fileId={fid} for an existing file (add &read=yes to \
              read it)"
         );
         Err(Problem::new(Code::Unauthorized, text))
     }
 
-    fn admits(&self, token: &str, wanted: Claim, now_secs: u64) -> Option<bool> {
+    fn verified_claims(&self, token: &str) -> Option<Claims> {
         let (signed, signature) = token.rsplit_once('.')?;
         hmac::verify(&self.key, signed.as_bytes(), &BASE64.decode(signature).ok()?).ok()?;
         let claims = BASE64.decode(signed.split_once('.')?.1).ok()?;
-        let Claims { claim, exp, nbf } = serde_json::from_slice(&claims).ok()?;
-        let is_for_it = claim.fid == wanted.fid
-            && claim.more >= wanted.more
-            && (claim.may_list || !wanted.may_list);
-        Some(is_for_it && (nbf..exp).contains(&now_secs))
+        serde_json::from_slice(&claims).ok()
+    }
+}
+
+impl Claims {
+    fn cover(&self, wanted: Claim) -> bool {
+        let claim = self.claim;
+        claim.fid == wanted.fid && claim.more >= wanted.more && (claim.may_list || !wanted.may_list)
     }
 }
 

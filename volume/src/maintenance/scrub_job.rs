@@ -83,8 +83,12 @@ impl Worker {
         self.metrics.corrupt.inc_by(findings.len());
         match findings.len() {
             0 => tracing::info!(volume = %volume.id(), "scrub found no errors"),
-            1 => tracing::error!(volume = %volume.id(), "scrub found 1 corrupt record"),
-            count => tracing::error!(volume = %volume.id(), "scrub found {count} corrupt records"),
+            1 => {
+                tracing::error!(volume = %volume.id(), "scrub found 1 corrupt record in the volume file: see `dulse volume scrub`")
+            }
+            count => {
+                tracing::error!(volume = %volume.id(), "scrub found {count} corrupt records in the volume file: see `dulse volume scrub`")
+            }
         }
         let (completed_at_secs, _) = volume.scrubbed().last();
         self.file.lock().complete(volume.id(), completed_at_secs, findings);
