@@ -13,18 +13,20 @@ use syn::{
 use crate::source::RustFile;
 
 /// Each crate's directory and the crates of ours that it may name.
-const LAYERS: [(&str, &[&str]); 6] = [
+const LAYERS: [(&str, &[&str]); 7] = [
     ("shared", &[]),
+    ("codec", &[]),
     ("catalog", &["dulse_shared"]),
     ("s3", &["dulse_shared", "dulse_catalog"]),
     ("master", &["dulse_shared", "dulse_catalog"]),
-    ("volume", &["dulse_shared"]),
+    ("volume", &["dulse_shared", "dulse_codec"]),
     ("client", &["dulse_shared", "dulse_catalog"]),
 ];
 /// All crates of ours.
-const OURS: [&str; 7] = [
+const OURS: [&str; 8] = [
     "dulse",
     "dulse_catalog",
+    "dulse_codec",
     "dulse_s3",
     "dulse_shared",
     "dulse_master",

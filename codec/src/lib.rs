@@ -1,0 +1,25 @@
+//! Reed-Solomon coding: any k of k+m shards determine the others. `FORMAT.md` fixes the mathematics.
+//!
+//! The codec recovers shards that are known to be missing. It does not detect corruption, so callers
+//! verify checksums first.
+//!
+//! ```
+//! let code = dulse_codec::Code::new(2, 2)?;
+//! let mut parity = [[0; 3]; 2];
+//! code.encoder().apply(&[b"sea", b"red"], &mut parity)?;
+//!
+//! let mut recovered = [[0; 3]];
+//! code.coder(&[2, 3], &[0])?.apply(&parity, &mut recovered)?;
+//! assert_eq!(&recovered[0], b"sea");
+//! # Ok::<(), dulse_codec::CodecError>(())
+//! ```
+
+mod code;
+mod error;
+mod field;
+mod kernel;
+
+pub use code::{Code, Coder};
+pub use error::CodecError;
+pub use field::MAX_SHARDS;
+pub use kernel::Kernel;
