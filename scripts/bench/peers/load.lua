@@ -1,0 +1,113 @@
+-- One round on one wrk thread. After SECONDS, or when every path has been PUT, no new request is sent, and the round
+-- ends with the last response. So the servers do no work for a request that is not counted.
+--
+-- PATHS names a file of request targets. PUT uses each once, in order; GET picks them at random.
+-- A PUT body is the first SIZE bytes of the file BODY, with NONCE and the request's number in every block.
+
+dofile(debug.getinfo(1, "S").source:match("^@(.*/)") .. "../report.lua")
+
+local ffi = require("ffi")
+ffi.cdef([[
+  typedef struct { long seconds, nanoseconds; } timespec;
+  int clock_gettime(int clock, timespec *time);
+  int getpid(void);
+  int kill(int pid, int signal);
+]])
+
+local CLOCK_MONOTONIC, SIGINT = 1, 2
+local NEVER_MS = 3600 * 1000
+-- Smaller than any block that a store deduplicates.
+local BLOCK_BYTES = 4096
+
+local method = os.getenv("METHOD")
+local size, seconds = tonumber(os.getenv("SIZE")), tonumber(os.getenv("SECONDS"))
+local connections, nonce = tonumber(os.getenv("CONNECTIONS")), tonumber(os.getenv("NONCE"))
+
+local clock = ffi.new("timespec")
+local function now()
+  ffi.C.clock_gettime(CLOCK_MONOTONIC, clock)
+  return tonumber(clock.seconds) + tonumber(clock.nanoseconds) / 1e9
+end
+
+local paths, buffers, headers, body, started = {}, {}, nil, nil, nil
+local admitted, sent, parked = 0, 0, 0
+
+function init()
+  for path in io.lines(os.getenv("PATHS")) do
+    paths[#paths + 1] = "/" .. path
+  end
+  math.randomseed(nonce)
+  headers = " HTTP/1.1\r\nHost: " .. wrk.host .. ":" .. wrk.port .. "\r\n"
+  if method == "PUT" then
+    body = io.open(os.getenv("BODY"), "rb"):read(size)
+    headers = headers .. "Content-Type: application/octet-stream\r\nContent-Length: " .. size .. "\r\n"
+  end
+  headers = headers .. "\r\n"
+  -- Globals, for done().
+  elapsed, not_2xx, wrong_length, first_failure = 0, 0, 0, ""
+end
+
+-- wrk calls this before each request of a connection.
+function delay()
+  started = started or now()
+  if now() - started < seconds and (method == "GET" or admitted < #paths) then
+    admitted = admitted + 1
+    return 0
+  end
+  parked = parked + 1
+  if parked == connections then
+    elapsed = now() - started
+    wrk.thread:stop()
+    -- Wakes wrk's main thread, which otherwise sleeps for the whole of --duration.
+    ffi.C.kill(ffi.C.getpid(), SIGINT)
+  end
+  return NEVER_MS
+end
+
+-- Overwrites a string in place, because allocating 16 MiB per request would take CPU from the servers.
+-- wrk copies the string before it asks for the next one.
+local function put_request(head)
+  buffers[#head] = buffers[#head] or head .. body
+  local bytes = ffi.cast("char *", buffers[#head])
+  ffi.copy(bytes, head, #head)
+  for offset = 0, size - 8, BLOCK_BYTES do
+    local stamp = ffi.cast("uint32_t *", bytes + #head + offset)
+    stamp[0], stamp[1] = nonce, sent
+  end
+  return buffers[#head]
+end
+
+function request()
+  -- wrk parses one request before it connects, and never sends that one.
+  if method == "GET" or not started then
+    return "GET " .. paths[math.random(#paths)] .. (started and headers or " HTTP/1.1\r\n\r\n")
+  end
+  sent = sent + 1
+  return put_request("PUT " .. paths[math.min(sent, #paths)] .. headers)
+end
+
+-- With this function defined, wrk copies every response body into Lua.
+if os.getenv("INSPECT") == "1" then
+  function response(status, _, content)
+    if status < 200 or status > 299 then
+      not_2xx = not_2xx + 1
+      if not_2xx == 1 then
+        first_failure = status .. " " .. content:sub(1, 200):gsub('[^ -~]', " "):gsub('["\\]', "'")
+      end
+    elseif method == "GET" and #content ~= size then
+      wrong_length = wrong_length + 1
+    end
+  end
+end
+
+local worker
+
+function setup(thread)
+  worker = thread
+end
+
+function done(summary, latency)
+  write_report(summary, latency, string.format(
+    ',"elapsed":%f,"not_2xx":%d,"wrong_length":%d,"first_failure":"%s"',
+    worker:get("elapsed"), worker:get("not_2xx"), worker:get("wrong_length"), worker:get("first_failure")))
+end

@@ -1,0 +1,141 @@
+"""One round of load on one store: what it cost, and whether every response was correct."""
+
+import contextlib
+import ctypes
+import itertools
+import json
+import math
+import os
+import random
+import subprocess
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from results import KIB, Round
+from store import Store
+
+from process import ScriptError
+from servers import request
+
+# For the requests in flight at the end of a round.
+TIMEOUT_S = 30
+# Servers are idle once they use less than this share of a core for one interval.
+IDLE_SHARE, IDLE_INTERVAL_S, IDLE_LIMIT_S = 0.1, 0.1, 3
+# wrk checks each response up to this size. Above it, copying the bodies would take CPU from the servers.
+MAX_INSPECTED_BYTES = 128 * KIB
+# Dates and request ids vary in length.
+HEADER_SLACK_BYTES = 16
+
+_nonces = itertools.count(1)
+
+
+@dataclass(frozen=True)
+class Load:
+    address: str
+    method: str
+    targets: list[str]
+    size_bytes: int
+    connections: int
+    seconds: float
+
+
+def measure(store: Store, load: Load) -> Round:
+    min_response_bytes = _spot_check(load) if load.method == "GET" else 0
+    leader = store.leader()
+    store.reset_peak_memory()
+    before = store.cpu_seconds()
+    report = _run_wrk(load)
+    at_last_response = store.cpu_seconds()
+    after = wait_until_idle(store)
+    store.counted_cpu_seconds += after - before
+    errors = list(_errors(report, min_response_bytes))
+    if store.leader() != leader:
+        errors.append("the Raft leader changed")
+    cpu, deferred = after - before, after - at_last_response
+    result = Round(report["requests"], report["elapsed"], cpu, deferred, report["p99_ms"], store.peak_bytes(), errors)
+    if load.method == "PUT":
+        _flush(store.directory)
+    return result
+
+
+def wait_until_idle(store: Store) -> float:
+    """Waits for deferred work, and returns the store's CPU seconds."""
+    deadline, current = time.monotonic() + IDLE_LIMIT_S, store.cpu_seconds()
+    while True:
+        time.sleep(IDLE_INTERVAL_S)
+        previous, current = current, store.cpu_seconds()
+        if current - previous < IDLE_SHARE * IDLE_INTERVAL_S or time.monotonic() > deadline:
+            return current
+
+
+def _flush(directory: Path) -> None:
+    """Writes back what a store did not sync, so that the next store does not wait for it."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    ctypes.CDLL(None).syncfs(descriptor)
+    os.close(descriptor)
+
+
+def _spot_check(load: Load) -> int:
+    """Reads one object. Returns the fewest bytes that a correct response has, with its headers."""
+    status, headers, body = request(load.address, "GET", "/" + random.choice(load.targets), timeout=TIMEOUT_S)
+    if status != 200 or len(body) != load.size_bytes:
+        raise ScriptError(f"a GET returned status {status} and {len(body)} bytes, expected {load.size_bytes}")
+    return len(body) + sum(len(f"{name}: {value}\r\n") for name, value in headers.items()) - HEADER_SLACK_BYTES
+
+
+def _run_wrk(load: Load) -> Any:
+    scratch = Path(os.environ["SCRATCH"])
+    paths, body, report = scratch / "paths", scratch / f"body-{load.size_bytes}", scratch / "report"
+    paths.write_text("\n".join(load.targets) + "\n")
+    if not body.exists():
+        body.write_bytes(os.urandom(load.size_bytes))
+    settings = {
+        "METHOD": load.method,
+        "PATHS": paths,
+        "BODY": body,
+        "REPORT": report,
+        "SIZE": load.size_bytes,
+        "SECONDS": load.seconds,
+        "CONNECTIONS": load.connections,
+        "NONCE": next(_nonces),
+        "INSPECT": int(load.method == "PUT" or load.size_bytes <= MAX_INSPECTED_BYTES),
+    }
+    limit_s = math.ceil(load.seconds) + TIMEOUT_S
+    command = ["wrk", "-t1", f"-c{load.connections}", f"-d{limit_s}s", f"--timeout={TIMEOUT_S}s"]
+    command += ["-s", str(Path(__file__).with_name("load.lua")), f"http://{load.address}"]
+    env = os.environ | {name: str(value) for name, value in settings.items()}
+    done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=limit_s + 60, check=False)
+    if done.returncode or done.stderr:
+        raise ScriptError(f"wrk failed: {done.stderr.strip() or done.returncode}")
+    return json.loads(report.read_text())
+
+
+def _errors(report: Any, min_response_bytes: int) -> Iterator[str]:
+    if failed := max(report["not_2xx"], report["bad_status"]):
+        example = f" (first: {report['first_failure']})" if report["first_failure"] else ""
+        yield f"{failed} of {report['requests']} responses were not 2xx{example}"
+    elif report["wrong_length"]:
+        yield f"{report['wrong_length']} responses had the wrong length"
+    elif report["bytes"] < report["requests"] * min_response_bytes:
+        yield f"{report['requests']} responses had only {report['bytes']} bytes"
+    if report["errors"]:
+        yield f"{report['errors']} socket errors or timeouts"
+    if not report["elapsed"] or not report["requests"]:
+        yield f"requests were still in flight {TIMEOUT_S} s after the round"
+
+
+@contextlib.contextmanager
+def profiled(store: Store, output: Path) -> Iterator[None]:
+    """Samples the store's processes with perf."""
+    pids = ",".join(str(process.pid) for process in store.processes)
+    # perf starts cat once it is recording, and stops when cat exits.
+    command = ["perf", "record", "--quiet", "-F", "4999", "-o", str(output), "-p", pids, "--", "cat"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as perf:
+        assert perf.stdin and perf.stdout
+        perf.stdin.write(b"\n")
+        if not perf.stdout.readline():
+            raise ScriptError("perf record failed: check kernel.perf_event_paranoid")
+        yield

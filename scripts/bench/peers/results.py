@@ -1,0 +1,120 @@
+"""What a run measured, and its JSON form. A figure with an error in any round has no value."""
+
+import json
+import statistics
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Literal, NamedTuple, Self
+
+KIB, MIB = 1 << 10, 1 << 20
+LABELS = {
+    "dulse": "dulse",
+    "before": "dulse (before)",
+    "first-release": "dulse (first release)",
+    "seaweedfs": "SeaweedFS",
+    "minio": "MinIO",
+    "garage": "Garage",
+}
+DULSE_BUILDS = ("dulse", "before", "first-release")
+
+Metric = Literal["throughput", "cpu_us", "efficiency", "deferred_share", "p99_ms", "peak_mib"]
+
+
+def size_label(size_bytes: int) -> str:
+    return f"{size_bytes // MIB} MiB" if size_bytes % MIB == 0 else f"{size_bytes // KIB} KiB"
+
+
+def servers_label(servers: int) -> str:
+    return "one server" if servers == 1 else "three servers"
+
+
+class Case(NamedTuple):
+    workload: str
+    servers: int
+    operation: str
+    size_bytes: int
+
+    def __str__(self) -> str:
+        api = "fid" if self.workload == "fid" else "S3"
+        return f"{api} {self.operation} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
+
+
+@dataclass
+class Round:
+    requests: int
+    seconds: float
+    # Includes deferred_cpu_seconds, which the servers used after the last response.
+    cpu_seconds: float
+    deferred_cpu_seconds: float
+    p99_ms: float
+    peak_bytes: int
+    errors: list[str]
+
+    def value(self, metric: Metric) -> float:
+        return {
+            "throughput": self.requests / self.seconds,
+            "cpu_us": self.cpu_seconds / self.requests * 1e6,
+            "efficiency": self.requests / self.cpu_seconds,
+            "deferred_share": self.deferred_cpu_seconds / self.cpu_seconds,
+            "p99_ms": self.p99_ms,
+            "peak_mib": self.peak_bytes / MIB,
+        }[metric]
+
+
+@dataclass
+class Figure:
+    system: str
+    case: Case
+    rounds: list[Round] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
+
+    def value(self, metric: Metric) -> float | None:
+        """The median of the rounds, or the maximum for peak memory. None if the figure is invalid."""
+        if self.errors or not self.rounds:
+            return None
+        values = [each.value(metric) for each in self.rounds]
+        return max(values) if metric == "peak_mib" else statistics.median(values)
+
+
+@dataclass
+class SystemInfo:
+    version: str
+    sync: str
+    redundancy: str
+    # CPU of the S3 deployments inside and outside the rounds: the latter bounds what the rounds miss.
+    counted_cpu_seconds: float = 0
+    background_cpu_seconds: float = 0
+
+
+@dataclass
+class Results:
+    machine: str
+    seconds: float
+    rounds: int
+    systems: dict[str, SystemInfo]
+    figures: list[Figure] = field(default_factory=list)
+    duration_seconds: float = 0
+
+    def add(self, system: str, case: Case) -> Figure:
+        self.figures.append(Figure(system, case))
+        return self.figures[-1]
+
+    def find(self, system: str, case: Case) -> Figure | None:
+        return next((each for each in self.figures if (each.system, each.case) == (system, case)), None)
+
+    def value(self, system: str, case: Case, metric: Metric) -> float | None:
+        figure = self.find(system, case)
+        return figure.value(metric) if figure else None
+
+    def save(self, path: Path) -> None:
+        path.write_text(json.dumps(asdict(self), indent=1) + "\n")
+
+    @classmethod
+    def load(cls, path: Path) -> Self:
+        saved = json.loads(path.read_text())
+        saved["systems"] = {name: SystemInfo(**info) for name, info in saved["systems"].items()}
+        saved["figures"] = [
+            Figure(each["system"], Case(*each["case"]), [Round(**one) for one in each["rounds"]], each["errors"])
+            for each in saved["figures"]
+        ]
+        return cls(**saved)

@@ -1,0 +1,125 @@
+"""The processes of one system under test, and their CPU and memory as the kernel reports them."""
+
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import ClassVar
+
+from process import ScriptError
+from s3_client import S3
+from s3_deployment import wait_until
+from servers import free_port
+
+BUCKET = "bench"
+# In the only format that Garage imports.
+ACCESS_KEY, SECRET_KEY = f"GK{secrets.token_hex(12)}", secrets.token_hex(32)
+READY_LIMIT_S = 60
+
+_ports: set[int] = set()
+
+
+def reserve_port() -> int:
+    """A free port that no other store was given, even one that does not listen yet."""
+    while (port := free_port()) in _ports:
+        pass
+    _ports.add(port)
+    return int(port)
+
+
+class Store(ABC):
+    """One system on one or three servers. Without `s3`, it serves only the fid API."""
+
+    # Whether it syncs before it acknowledges a PUT, as strace shows for the releases that programs.py installs.
+    SYNC: ClassVar[str]
+    REDUNDANCY: ClassVar[str]
+
+    def __init__(self, name: str, program: str, servers: int, s3: bool = True) -> None:
+        self.name, self.program, self.servers, self.s3 = name, program, servers, s3
+        self.directory = Path(os.environ["SCRATCH"], name)
+        self.processes: list[subprocess.Popen[bytes]] = []
+        # The addresses that receive the load.
+        self.s3_address = self.master = self.volume = ""
+        self.counted_cpu_seconds = 0.0
+
+    @abstractmethod
+    def launch(self) -> None:
+        """Starts the processes without waiting for them."""
+
+    @abstractmethod
+    def form_cluster(self) -> None:
+        """Waits until all servers have joined."""
+
+    def prepare(self) -> None:
+        self.form_cluster()
+        if self.s3:
+            self.wait("the bucket exists", lambda: self.client().call("PUT", BUCKET, timeout=10)[0] in (200, 409))
+            self.wait("a PUT succeeds", lambda: self.client().call("PUT", f"{BUCKET}/ready", b"ready")[0] == 200)
+
+    def client(self) -> S3:
+        return S3(self.s3_address, ACCESS_KEY, SECRET_KEY)
+
+    def leader(self) -> str | None:
+        """For a system whose figures depend on which server leads."""
+        return None
+
+    def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
+        with (self.directory / f"{len(self.processes)}.log").open("wb") as log:
+            command = [self.program, *arguments]
+            process = subprocess.Popen(command, env=self.environment(env), cwd=self.directory, stdout=log, stderr=log)
+        self.processes.append(process)
+
+    def run(self, *arguments: str) -> str:
+        """The output of an administrative command."""
+        command = [self.program, *arguments]
+        done = subprocess.run(command, env=self.environment(), capture_output=True, text=True, timeout=60, check=False)
+        if done.returncode:
+            raise ScriptError(f"{self.name} {' '.join(arguments)}: {done.stderr[-500:].strip()}")
+        return done.stdout.strip()
+
+    def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:
+        """Leaves out the caller's settings, proxies and credentials."""
+        return {"HOME": str(self.directory), "PATH": os.environ["PATH"], **(extra or {})}
+
+    def wait(self, what: str, probe: Callable[[], object]) -> None:
+        wait_until(f"{self.name}: {what}", lambda: self.has_exited() or probe(), READY_LIMIT_S)
+        self.require_running()
+
+    def has_exited(self) -> bool:
+        return any(process.poll() is not None for process in self.processes)
+
+    def require_running(self) -> None:
+        if self.has_exited():
+            raise ScriptError(f"a server of {self.name} exited")
+
+    def log_tails(self) -> str:
+        logs = sorted(self.directory.glob("*.log"))
+        return "\n".join(f"== {self.name} {log.name}\n{log.read_text(errors='replace')[-1500:]}" for log in logs)
+
+    def stop(self) -> None:
+        """Kills the servers and removes their data."""
+        for process in self.processes:
+            process.kill()
+        for process in self.processes:
+            process.wait()
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+    def cpu_seconds(self) -> float:
+        """User and system time of all servers. /proc/PID/stat has it only in ticks of 10 ms."""
+        self.require_running()
+        # The clock id is that of clock_getcpuclockid(3), which Python lacks.
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
+
+    def reset_peak_memory(self) -> None:
+        for process in self.processes:
+            Path(f"/proc/{process.pid}/clear_refs").write_text("5")
+
+    def peak_bytes(self) -> int:
+        """The sum of the servers' VmHWM."""
+        statuses = "".join(Path(f"/proc/{process.pid}/status").read_text() for process in self.processes)
+        return sum(int(kib) << 10 for kib in re.findall(r"VmHWM:\s*(\d+)", statuses))

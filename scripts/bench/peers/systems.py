@@ -1,0 +1,198 @@
+"""How each system is deployed: with its defaults, except for addresses, keys, redundancy and telemetry."""
+
+import json
+import secrets
+import subprocess
+from pathlib import Path
+from typing import Any
+
+from store import ACCESS_KEY, BUCKET, SECRET_KEY, Store, reserve_port
+
+from s3_client import S3
+from servers import get_json, request
+
+LOOPBACK = "127.0.0.1"
+# In a container, distributed MinIO rejects 127.0.0.0/8. This address is added to the namespace's loopback interface.
+LOOPBACK_ALIAS = "192.0.2.1"
+
+
+def _addresses(count: int, host: str = LOOPBACK) -> list[str]:
+    return [f"{host}:{reserve_port()}" for _ in range(count)]
+
+
+def _port(address: str) -> int:
+    return int(address.split(":")[1])
+
+
+def _write_private(path: Path, text: str) -> Path:
+    path.touch(0o600)
+    path.write_text(text)
+    return path
+
+
+def _cluster_status(master: str) -> Any:
+    return get_json(master, "/cluster/status", timeout=5)
+
+
+def _volume_server_count(master: str) -> int:
+    centers = get_json(master, "/dir/status", timeout=5)["Topology"].get("DataCenters") or []
+    return sum(len(rack.get("DataNodes") or []) for center in centers for rack in center.get("Racks") or [])
+
+
+class Dulse(Store):
+    SYNC = "Yes: data and metadata"
+    REDUNDANCY = "Two replicas; metadata in Raft on all three. The load goes to a follower"
+
+    def launch(self) -> None:
+        self.masters, self.gateways = _addresses(self.servers), _addresses(self.servers)
+        volumes = _addresses(self.servers)
+        self.master, self.volume, self.s3_address = self.masters[0], volumes[0], self.gateways[0]
+        flags = []
+        if self.s3:
+            secret_key = _write_private(self.directory / "secret-key", SECRET_KEY)
+            flags += [f"--s3-access-key={ACCESS_KEY}", f"--s3-secret-key-file={secret_key}"]
+        if self.servers > 1:
+            secret = self.directory / "cluster-secret"
+            self.run("cluster", "new-secret", str(secret))
+            flags += [f"--peers={','.join(self.masters)}", f"--cluster-secret-file={secret}", f"--ip={LOOPBACK}"]
+        has_gateway = "--s3-port" in self.run("server", "--help")
+        for number, (master, volume, gateway) in enumerate(zip(self.masters, volumes, self.gateways, strict=True)):
+            ports = [f"--master-port={_port(master)}", f"--volume-port={_port(volume)}"]
+            if has_gateway:
+                ports.append(f"--s3-port={_port(gateway)}")
+            self.spawn(["server", f"--dir={self.directory / str(number)}", *ports, *flags])
+
+    def form_cluster(self) -> None:
+        self.wait("all masters know the leader", lambda: all(_cluster_status(each)["Leader"] for each in self.masters))
+        self.wait("all servers have joined", lambda: _volume_server_count(self.leader() or self.master) == self.servers)
+
+    def leader(self) -> str | None:
+        if self.servers == 1:
+            return None
+        return next((master for master in self.masters if _cluster_status(master)["IsLeader"]), None)
+
+    def client(self) -> S3:
+        self.s3_address = self.gateways[1 if self.leader() == self.masters[0] else 0]
+        return super().client()
+
+
+class SeaweedFs(Store):
+    SYNC = "No: neither volume files nor the filer store"
+    REDUNDANCY = "Replication 001 (two replicas); three masters, and three filers with LevelDB"
+
+    def launch(self) -> None:
+        masters = _addresses(self.servers)
+        self.master, self.ports = masters[0], [_port(master) for master in masters]
+        flags = [f"-ip={LOOPBACK}", f"-ip.bind={LOOPBACK}", "-master.telemetry=false", "-volume.max=1000"]
+        if self.servers > 1:
+            flags += [f"-master.peers={','.join(masters)}", "-master.defaultReplication=001"]
+        if self.s3:
+            credentials = [{"accessKey": ACCESS_KEY, "secretKey": SECRET_KEY}]
+            identities = [{"name": "bench", "credentials": credentials, "actions": ["Admin"]}]
+            config = _write_private(self.directory / "s3.json", json.dumps({"identities": identities}))
+            flags += ["-filer", "-s3", f"-s3.config={config}", "-s3.port.iceberg=0", "-s3.port.lance=0"]
+        self.gateways = _addresses(self.servers)
+        for number, (master, gateway) in enumerate(zip(masters, self.gateways, strict=True)):
+            volume, filer = _addresses(2)
+            self.volume, self.s3_address = volume, gateway
+            self.ports += map(_port, (volume, filer, gateway))
+            data = self.directory / str(number)
+            data.mkdir()
+            ports = {"master": master, "volume": volume, "filer": filer, "s3": gateway}
+            self.spawn(["server", f"-dir={data}", *flags, *(f"-{role}.port={_port(at)}" for role, at in ports.items())])
+
+    def form_cluster(self) -> None:
+        self.wait("all servers have joined", lambda: _volume_server_count(self.master) == self.servers)
+        if self.s3:
+            self.wait("all gateways listen", lambda: all(request(each, "GET", "/") for each in self.gateways))
+
+    def stop(self) -> None:
+        super().stop()
+        # It also listens on Unix sockets, which it names after its HTTP and gRPC ports.
+        for port in getattr(self, "ports", []):
+            for number in (port, port + 10000):
+                for socket in Path("/tmp").glob(f"seaweedfs-*-{number}.sock"):
+                    socket.unlink(missing_ok=True)
+
+
+class Minio(Store):
+    SYNC = "Yes: data and metadata files, but not their directories"
+    REDUNDANCY = "One erasure set of three drives: two data shards and one parity shard"
+
+    def launch(self) -> None:
+        subprocess.run(["ip", "address", "replace", f"{LOOPBACK_ALIAS}/32", "dev", "lo"], check=True)
+        self.nodes = _addresses(self.servers, LOOPBACK_ALIAS)
+        self.s3_address = self.nodes[0]
+        drives = [f"http://{node}{self.directory}/{number}" for number, node in enumerate(self.nodes)]
+        env = {
+            "MINIO_ROOT_USER": ACCESS_KEY,
+            "MINIO_ROOT_PASSWORD": SECRET_KEY,
+            "MINIO_BROWSER": "off",
+            "MINIO_UPDATE": "off",
+            "MINIO_CALLHOME_ENABLE": "off",
+        }
+        if self.servers == 1:
+            drives = [str(self.directory / "0")]
+        else:
+            # The first permits drives on the root file system.
+            env |= {"MINIO_ROOTDRIVE_THRESHOLD_SIZE": "1MiB", "MINIO_STORAGE_CLASS_STANDARD": "EC:1"}
+        for node in self.nodes:
+            self.spawn(["server", f"--address={node}", *drives], env)
+
+    def form_cluster(self) -> None:
+        # With `maintenance`, a node is healthy only if the other two have a write quorum without it.
+        path = "/minio/health/cluster" + ("?maintenance=true" if self.servers > 1 else "")
+        self.wait("all drives are online", lambda: all(request(node, "GET", path)[0] == 200 for node in self.nodes))
+
+
+class Garage(Store):
+    SYNC = "No: `data_fsync` and `metadata_fsync` are off by default"
+    REDUNDANCY = "`replication_factor = 2`, with LMDB"
+
+    def launch(self) -> None:
+        self.configs: list[str] = []
+        rpc_secret = secrets.token_hex(32)
+        for number in range(self.servers):
+            rpc, self.s3_address = _addresses(2)
+            settings = f"""
+                metadata_dir = "{self.directory}/{number}/meta"
+                data_dir = "{self.directory}/{number}/data"
+                db_engine = "lmdb"
+                replication_factor = {min(self.servers, 2)}
+                rpc_bind_addr = "{rpc}"
+                rpc_public_addr = "{rpc}"
+                rpc_secret = "{rpc_secret}"
+                [s3_api]
+                s3_region = "us-east-1"
+                api_bind_addr = "{self.s3_address}"
+            """
+            self.configs.append(f"--config={_write_private(self.directory / f'{number}.toml', settings)}")
+            # By default it logs every request, which the other systems do not.
+            self.spawn([self.configs[-1], "server"], {"RUST_LOG": "warn"})
+
+    def form_cluster(self) -> None:
+        self.wait("all nodes listen", lambda: all(self.run(config, "status") for config in self.configs))
+        nodes = [self.run(config, "node", "id", "--quiet") for config in self.configs]
+        admin = self.configs[-1]
+        for node in nodes[:-1]:
+            self.run(admin, "node", "connect", node)
+        for number, node in enumerate(nodes):
+            self.run(admin, "layout", "assign", f"--zone=zone{number}", "--capacity=100G", node.split("@")[0])
+        self.run(admin, "layout", "apply", "--version=1")
+        self.wait(
+            "all nodes have the layout",
+            lambda: all("layout version: 1" in self.run(config, "layout", "show") for config in self.configs),
+        )
+        self.run(admin, "key", "import", "--yes", ACCESS_KEY, SECRET_KEY)
+        self.run(admin, "bucket", "create", BUCKET)
+        self.run(admin, "bucket", "allow", "--read", "--write", "--owner", BUCKET, f"--key={ACCESS_KEY}")
+
+
+STORES: dict[str, type[Store]] = {
+    "dulse": Dulse,
+    "before": Dulse,
+    "first-release": Dulse,
+    "seaweedfs": SeaweedFs,
+    "minio": Minio,
+    "garage": Garage,
+}

@@ -1,0 +1,54 @@
+"""Many large S3 uploads at once. They are streamed from here, because wrk would hold every body in memory."""
+
+import contextlib
+import http.client
+import os
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+from measurement import wait_until_idle
+from results import MIB, Case, Round
+from store import BUCKET, Store
+
+from s3_client import S3
+
+UPLOADS = 64
+MEMORY_CASE = Case("memory", 1, "PUT", 100 * MIB)
+TIMEOUT_S = 300
+
+
+def measure_uploads(store: Store) -> Round:
+    client, block, barrier = store.client(), os.urandom(MIB), threading.Barrier(UPLOADS)
+    before, started = store.cpu_seconds(), time.monotonic()
+    with ThreadPoolExecutor(UPLOADS) as pool:
+        outcomes = list(pool.map(lambda number: _upload(client, f"{BUCKET}/{number}", block, barrier), range(UPLOADS)))
+    seconds, at_last_response = time.monotonic() - started, store.cpu_seconds()
+    after = wait_until_idle(store)
+    failures = [outcome for outcome in outcomes if outcome]
+    errors = [f"{len(failures)} of {UPLOADS} uploads failed (first: {failures[0]})"] if failures else []
+    # Of 64 requests that start together, the 99th percentile is the last.
+    return Round(UPLOADS, seconds, after - before, after - at_last_response, seconds * 1e3, store.peak_bytes(), errors)
+
+
+def _upload(client: S3, path: str, block: bytes, barrier: threading.Barrier) -> str | None:
+    """Returns what went wrong, if anything."""
+    length = str(MEMORY_CASE.size_bytes)
+    target = "/" + next(client.links("PUT", [path]))
+    barrier.wait(TIMEOUT_S)
+    try:
+        with contextlib.closing(http.client.HTTPConnection(client.address, timeout=TIMEOUT_S)) as connection:
+            connection.request("PUT", target, _body(block), {"Content-Length": length})
+            if (status := connection.getresponse().status) != 200:
+                return f"status {status}"
+        stored = client.call("HEAD", path)[1]["Content-Length"]
+    except (OSError, http.client.HTTPException) as error:
+        return repr(error)
+    return None if stored == length else f"the object has {stored} bytes"
+
+
+def _body(block: bytes) -> Iterator[bytes | memoryview]:
+    for _ in range(MEMORY_CASE.size_bytes // len(block)):
+        yield os.urandom(16)
+        yield memoryview(block)[16:]
