@@ -12,7 +12,7 @@ from tables import number
 # From the Okabe-Ito palette, which colour-blind readers can tell apart.
 COLOURS = {"dulse": "#0072b2", "seaweedfs": "#009e73", "minio": "#cc79a7", "garage": "#e69f00"}
 MARGIN, HEADER_HEIGHT, TITLE_HEIGHT = 20, 76, 30
-PANEL_WIDTH, SIZE_WIDTH, NAME_WIDTH, BAR_WIDTH = 420, 58, 78, 215
+PANEL_WIDTH, SIZE_WIDTH, NAME_WIDTH, BAR_WIDTH = 430, 66, 80, 215
 ROW_HEIGHT, GROUP_GAP = 16, 12
 STYLE = """
 text { font: 12px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }

@@ -55,6 +55,14 @@ class Client(ABC):
 class S3Client(Client):
     def __init__(self, store: Store, size_bytes: int, round_limit_bytes: int) -> None:
         super().__init__(store, size_bytes, s3_connections(size_bytes), round_limit_bytes)
+        self.bytes_at_start: tuple[float, float] | None = None
+
+    def run(self, method: str, seconds: float) -> Round:
+        self.bytes_at_start = self.bytes_at_start or self.store.volume_bytes()
+        result = super().run(method, seconds)
+        local, total = (now - start for now, start in zip(self.store.volume_bytes(), self.bytes_at_start, strict=True))
+        result.local_share = local / total if total else None
+        return result
 
     def new_names(self, count: int) -> list[str]:
         return [f"{BUCKET}/{random.getrandbits(96):024x}" for _ in range(count)]

@@ -29,6 +29,7 @@ import argparse
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -139,6 +140,8 @@ def load(path: Path) -> Results:
 
 
 def main() -> None:
+    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     options = parse_options()
     results = load(options.from_json) if options.from_json else run(options)
     print(markdown(results))

@@ -1,5 +1,6 @@
 """Finds or installs the peers' binaries, and reads their versions."""
 
+import hashlib
 import os
 import re
 import shutil
@@ -57,4 +58,8 @@ def read_version(system: str, program: str) -> str:
     output = subprocess.run([program, flag], capture_output=True, text=True, timeout=60, check=False).stdout
     pattern = {"seaweedfs": r"version \S+ (\S+)", "minio": r"version (\S+)", "garage": r"garage (\S+)"}
     found = re.search(pattern.get(system, r"dulse (.+)"), output)
-    return found[1] if found else "unknown"
+    version = found[1] if found else "unknown"
+    if system in pattern:
+        return version
+    # Builds of dulse share a version number.
+    return f"{version}, SHA-256 {hashlib.sha256(Path(program).read_bytes()).hexdigest()[:8]}"

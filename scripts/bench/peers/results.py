@@ -49,6 +49,8 @@ class Round:
     p99_ms: float
     peak_bytes: int
     errors: list[str]
+    # Of the objects of this size, the share that has a replica on the server that receives the load.
+    local_share: float | None = None
 
     def value(self, metric: Metric) -> float:
         return {

@@ -68,6 +68,10 @@ class Store(ABC):
         """For a system whose figures depend on which server leads."""
         return None
 
+    def volume_bytes(self) -> tuple[float, float]:
+        """Bytes on the server that receives the load, and in one replica of everything. Zero where not reported."""
+        return 0, 0
+
     def spawn(self, arguments: Sequence[str], env: Mapping[str, str] | None = None) -> None:
         with (self.directory / f"{len(self.processes)}.log").open("wb") as log:
             command = [self.program, *arguments]

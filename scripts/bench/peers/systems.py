@@ -45,7 +45,7 @@ class Dulse(Store):
 
     def launch(self) -> None:
         self.masters, self.gateways = _addresses(self.servers), _addresses(self.servers)
-        volumes = _addresses(self.servers)
+        self.volumes = volumes = _addresses(self.servers)
         self.master, self.volume, self.s3_address = self.masters[0], volumes[0], self.gateways[0]
         flags = []
         if self.s3:
@@ -74,6 +74,12 @@ class Dulse(Store):
     def client(self) -> S3:
         self.s3_address = self.gateways[1 if self.leader() == self.masters[0] else 0]
         return super().client()
+
+    def volume_bytes(self) -> tuple[float, float]:
+        if self.servers == 1:
+            return super().volume_bytes()
+        sizes = [sum(volume["Size"] for volume in get_json(each, "/status")["Volumes"] or []) for each in self.volumes]
+        return sizes[self.gateways.index(self.client().address)], sum(sizes) / 2
 
 
 class SeaweedFs(Store):

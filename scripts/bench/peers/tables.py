@@ -42,6 +42,7 @@ def _blocks(results: Results) -> Iterator[str]:
         figures.sort(key=lambda each: (each.case.operation == "GET", each.case, list(LABELS).index(each.system)))
         yield f"### {_title(workload, servers)}"
         yield _table(FIGURE_COLUMNS, map(_figure_row, figures))
+        yield from _placement(figures)
     if "before" in results.systems and "dulse" in results.systems:
         cases = [figure.case for figure in results.figures if figure.system == "before"]
         yield "### dulse over dulse (before)"
@@ -100,6 +101,21 @@ def _figure_row(figure: Figure) -> list[str]:
         number(p99_ms),
         number(peak_mib),
     ]
+
+
+def _placement(figures: Sequence[Figure]) -> Iterator[str]:
+    shares: dict[str, dict[int, float]] = {}
+    for figure in figures:
+        if figure.rounds and (share := figure.rounds[-1].local_share) is not None:
+            shares.setdefault(figure.system, {})[figure.case.size_bytes] = share
+    if shares:
+        sizes = sorted({size for row in shares.values() for size in row})
+        yield (
+            "Share of the objects with a replica on the server that receives the load. It varies between runs, and"
+            " a local replica saves a transfer, so compare figures only at similar shares."
+        )
+        rows = [[LABELS[name], *(f"{row[s]:.0%}" if s in row else "" for s in sizes)] for name, row in shares.items()]
+        yield _table(["System", *map(size_label, sizes)], rows)
 
 
 def _change_row(results: Results, case: Case) -> list[str]:

@@ -26,26 +26,29 @@ def measure_uploads(store: Store) -> Round:
         outcomes = list(pool.map(lambda number: _upload(client, f"{BUCKET}/{number}", block, barrier), range(UPLOADS)))
     seconds, at_last_response = time.monotonic() - started, store.cpu_seconds()
     after = wait_until_idle(store)
-    failures = [outcome for outcome in outcomes if outcome]
+    failures = [outcome for outcome in outcomes if isinstance(outcome, str)]
     errors = [f"{len(failures)} of {UPLOADS} uploads failed (first: {failures[0]})"] if failures else []
-    # Of 64 requests that start together, the 99th percentile is the last.
-    return Round(UPLOADS, seconds, after - before, after - at_last_response, seconds * 1e3, store.peak_bytes(), errors)
+    # Of fewer than 100 requests, the 99th percentile is the slowest.
+    p99_ms = 1e3 * max((outcome for outcome in outcomes if isinstance(outcome, float)), default=0)
+    return Round(UPLOADS, seconds, after - before, after - at_last_response, p99_ms, store.peak_bytes(), errors)
 
 
-def _upload(client: S3, path: str, block: bytes, barrier: threading.Barrier) -> str | None:
-    """Returns what went wrong, if anything."""
+def _upload(client: S3, path: str, block: bytes, barrier: threading.Barrier) -> float | str:
+    """Returns the latency in seconds, or what went wrong."""
     length = str(MEMORY_CASE.size_bytes)
     target = "/" + next(client.links("PUT", [path]))
     barrier.wait(TIMEOUT_S)
+    started = time.monotonic()
     try:
         with contextlib.closing(http.client.HTTPConnection(client.address, timeout=TIMEOUT_S)) as connection:
             connection.request("PUT", target, _body(block), {"Content-Length": length})
             if (status := connection.getresponse().status) != 200:
                 return f"status {status}"
+        latency = time.monotonic() - started
         stored = client.call("HEAD", path)[1]["Content-Length"]
     except (OSError, http.client.HTTPException) as error:
         return repr(error)
-    return None if stored == length else f"the object has {stored} bytes"
+    return latency if stored == length else f"the object has {stored} bytes"
 
 
 def _body(block: bytes) -> Iterator[bytes | memoryview]:
