@@ -267,10 +267,13 @@ fn surplus_copies(
                 && is_same_kind(config, report)
                 && report.epoch == config.epoch
                 && members.all(|member| {
-                    // What one of them cannot read may be whole here.
+                    // What one of them cannot read may be intact here. A report from an earlier epoch may
+                    // predate the transfer that brought the corruption.
                     let member = topology.live_report(member, report.id);
                     member.is_some_and(|(server, copy)| {
-                        !copy.has_bad_needles && has_sound_copy(server, copy.id)
+                        copy.epoch >= config.epoch
+                            && !copy.has_bad_needles
+                            && has_sound_copy(server, copy.id)
                     })
                 })
         })
@@ -299,4 +302,46 @@ fn rejected(rejection: Rejection) -> Problem {
         Rejection::TooMany => Code::Overloaded,
     };
     Problem::new(code, rejection.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use dulse_shared::{clock::Clock, wire::Incarnation};
+
+    use super::*;
+    use crate::testing::{LIMIT, LoneLog, heartbeat, plain_layout, report_of, server, volume};
+
+    #[test]
+    fn a_surplus_replica_stays_until_every_member_reports_no_corruption_in_this_epoch() {
+        let (log, layout) = (Arc::new(LoneLog::founded(true)), plain_layout());
+        log.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: "001".parse().unwrap(),
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
+        });
+        let surplus = |second: fn(&mut VolumeReport)| {
+            let cluster = Cluster::new(log.clone(), Some(LIMIT), Clock::manual(1));
+            for n in 1..=3 {
+                let mut report =
+                    cluster.look(|state, _| report_of(state.volume(volume(1)).unwrap()));
+                if n == 2 {
+                    second(&mut report);
+                }
+                let beat = heartbeat(n, vec![report]);
+                cluster.update_topology(|topology, now| {
+                    ((), topology.receive(beat, now).unwrap().change)
+                });
+            }
+            cluster.look(|state, topology| {
+                surplus_copies(state, topology, topology.server(server(3)).unwrap())
+            })
+        };
+        assert_eq!(surplus(|_| {}), [(volume(1), Epoch(1))]);
+        assert_eq!(surplus(|report| report.has_bad_needles = true), []);
+        assert_eq!(surplus(|report| report.epoch = Epoch(0)), []);
+    }
 }
