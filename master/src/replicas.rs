@@ -408,12 +408,17 @@ fn copies<'a>(
     topology.servers().filter(is_concerned)
 }
 
-/// The servers of a volume, and where they are reached.
+/// The servers of a volume, and where they are reached. One that had it when it was last writable may have
+/// intact records in its trash.
 pub(crate) fn neighbours<'a>(
     config: &'a VolumeConfig,
     topology: &'a Topology,
 ) -> impl Iterator<Item = Neighbour> + 'a {
-    let servers = copies(config, topology);
+    let servers = topology.servers().filter(|server| {
+        config.names(server.id)
+            || server.volumes.contains_key(&config.id)
+            || config.holders().any(|holder| holder.server == server.id)
+    });
     servers.map(|server| Neighbour {
         server: server.id,
         url: server.url.clone(),

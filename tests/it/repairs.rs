@@ -66,6 +66,35 @@ fn what_a_disk_spoils_is_mended_from_the_other_copy() {
 }
 
 #[test]
+fn a_replica_that_lost_its_sidecar_repairs_the_one_that_replaces_it() {
+    for is_rebuilt_elsewhere in [false, true] {
+        let (master, mut servers) = cluster(2);
+        let data = body(1, 5_000);
+        let fid = Needles::default().put(&master, &data).fid;
+        let file = volume_file(&servers[1], fid.split(',').next().unwrap());
+        if is_rebuilt_elsewhere {
+            servers.push(Server::builder().role(Role::Volume).master_of(&master).start());
+        }
+        let away = address(&servers[1]);
+        assert!(ask(&master, &["cluster", "maintenance", &away, "--for", "1m"]).status.success());
+        lose(&master, &mut servers[1]);
+        damage(&servers[0], &data);
+        std::fs::remove_file(file.with_extension("dulse")).unwrap();
+        servers[1].restart();
+        let rebuilt = servers.last().unwrap();
+        let file = rebuilt.dir().join(file.file_name().unwrap());
+        eventually("the new replica has the needle", LIMIT, || {
+            // The old file has no sidecar.
+            let bytes =
+                std::fs::read(file.with_extension("dulse")).and(std::fs::read(&file)).ok()?;
+            bytes.windows(data.len()).any(|window| window == data).then_some(())
+        });
+        wait_until_whole(&master);
+        assert_eq!(get(&format!("{}/{fid}", rebuilt.volume_url())).body, data);
+    }
+}
+
+#[test]
 fn copies_that_differ_are_told_and_the_volume_goes_on_with_the_one_that_is_named() {
     let (master, mut servers) = cluster(2);
     let mut needles = Needles::default();

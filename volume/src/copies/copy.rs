@@ -71,7 +71,7 @@ async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
     let volume = links.store.volume(id).ok_or_else(gone)?;
     let source = links.store.neighbours().find(from).ok_or_else(gone)?;
     let epoch: Epoch = volume.config().epoch;
-    let path = format!("/replica/file?volume={id}");
+    let path = format!("/replica/file?volume={id}&pending_rows=true");
     let body = links.peers.download(&source.cluster_url, &path).await.map_err(io::Error::other)?;
     let mut frames = Frames::new(body.into_data_stream());
     let len = frames.take(LEN_BYTES).await?;
@@ -123,8 +123,9 @@ where
 }
 
 /// A volume as [`fetch`] reads it.
-pub(super) fn whole(volume: &Volume, rate: Arc<Pacer>) -> io::Result<Body> {
-    let (snapshot, [dat, idx]) = volume.snapshot()?;
+pub(super) fn whole(volume: &Volume, pending_rows: bool, rate: Arc<Pacer>) -> io::Result<Body> {
+    let (snapshot, [dat, idx]) =
+        if pending_rows { volume.snapshot_with_pending_rows()? } else { volume.snapshot()? };
     let head = serde_json::to_vec(&snapshot)?;
     let mut first = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
     first.extend(head);

@@ -12,10 +12,11 @@ use dulse_shared::{
 };
 use serde::Deserialize;
 
-use super::{copy::stream_files, frame::Frames, receive::find, send::Links};
+use super::{copy::stream_files, frame::Frames, send::Links};
 use crate::{
     engine::{
         log::{self, BadRecord, bad_record, sound_record},
+        salvage::trashed_record,
         volume::Volume,
     },
     reader::on_blocking_pool,
@@ -36,13 +37,17 @@ pub(super) struct Wanted {
     epoch: Epoch,
 }
 
-/// Sends the record as it is here, if that is the same one.
+/// Sends an intact copy of the record, from the replica here or from one in the trash.
 pub(super) async fn send_record(
     State(links): State<Links>,
     Query(Wanted { volume, key, len, ts, epoch }): Query<Wanted>,
 ) -> Result<Body, Problem> {
-    let (volume, bad) = (find(&links.store, volume)?, BadRecord { key, len, ts, epoch });
-    let sound = on_blocking_pool(move || sound_record(&volume, &bad)).await;
+    let (store, bad) = (links.store.clone(), BadRecord { key, len, ts, epoch });
+    let search = move || match store.volume(volume).map_or(Ok(None), |v| sound_record(&v, &bad)) {
+        Ok(Some(record)) => Ok(Some(record)),
+        missed => trashed_record(store.data_dirs(), volume, &bad).map_or(missed, |r| Ok(Some(r))),
+    };
+    let sound = on_blocking_pool(search).await;
     let sound = sound.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
     let no_such = || {
         Problem::new(

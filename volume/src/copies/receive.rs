@@ -98,13 +98,21 @@ async fn epoch(
     Ok(Json(find(&store, which.volume)?.config().epoch))
 }
 
+#[derive(Deserialize)]
+struct FileQuery {
+    volume: VolumeId,
+    /// Whether the index is to include the uncommitted records.
+    #[serde(default)]
+    pending_rows: bool,
+}
+
 /// Sends a whole volume.
 async fn send_file(
     State(links): State<Links>,
-    Query(which): Query<Which>,
+    Query(FileQuery { volume, pending_rows }): Query<FileQuery>,
 ) -> Result<Body, Problem> {
-    let volume = find(&links.store, which.volume)?;
-    let whole = on_blocking_pool(move || copy::whole(&volume, links.rate)).await;
+    let volume = find(&links.store, volume)?;
+    let whole = on_blocking_pool(move || copy::whole(&volume, pending_rows, links.rate)).await;
     whole.map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }
 

@@ -18,4 +18,4 @@ pub use file::{
 pub use names::VolumeName;
 pub use open_dirs::{cluster_of, open_data_dirs};
 pub use real::{RealDisk, RealFile};
-pub use trash::Trash;
+pub use trash::{Trash, TrashedVolume};

@@ -14,6 +14,7 @@ use std::{
     sync::Arc,
 };
 
+pub use self::deleted_volume::TrashedVolume;
 use super::file::{Disk, OpenMode, VolumeFile, write_all_at};
 
 const TRASH: &str = "trash";

@@ -6,6 +6,7 @@
 //! - [`open`]: from files to a volume, after whatever happened to them.
 //! - [`map`]: where needles are, in memory. [`records`]: walking a volume file.
 //! - [`compact`], [`scrub`], [`check`]: what is done to a volume while it is served.
+//! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 
 pub mod check;
 pub mod clock_trust;
@@ -21,6 +22,7 @@ mod obstacle;
 pub mod open;
 mod published;
 pub mod records;
+pub mod salvage;
 pub mod scrub;
 pub mod verified;
 pub mod volume;

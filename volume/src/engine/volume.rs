@@ -241,7 +241,7 @@ impl Volume {
             modified_at_secs: counters.modified_at_secs,
             log_end,
             digest: counters.digest,
-            has_bad_needles: self.scrubbed.has_bad_needles(),
+            has_bad_needles: self.scrubbed.may_have_bad_needles(),
             condition: self.condition(),
             trouble: trouble(self),
         }

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use super::{Store, StoreError, side_by_side::side_by_side};
 use crate::engine::{
     log::{Snapshot, close},
+    salvage::repair_staged,
     volume::Volume,
 };
 
@@ -70,6 +71,8 @@ impl Neighbours {
 impl Store {
     /// Puts what was copied from another server in the place of the copy here, if that is still wanted
     /// in `epoch`. Reading all of it takes a while, in which the volume is not here.
+    ///
+    /// The received files are first verified and repaired from `old`, which stays if that fails.
     pub fn replace_copy(
         &self,
         old: &Arc<Volume>,
@@ -78,6 +81,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         let id = old.id();
         let cluster = self.cluster().ok_or(StoreError::NoCluster)?;
+        repair_staged(old, &self.0.dirs, &snapshot).map_err(|error| StoreError::of(id, &error))?;
         let config = {
             let _changing = self.0.changing.lock();
             let config = (*old.config()).clone();
@@ -102,7 +106,7 @@ impl Store {
         self.0.changed.send_replace(());
         let adopted = adopted?;
         let accepted = adopted.accept_config(cluster, config);
-        // A copy is as damaged as what it was made from.
+        // Another server may have the records that are still corrupt.
         adopted.ask_to_mend(None);
         accepted.map(drop).map_err(|error| StoreError::of(id, &error))
     }

@@ -5,7 +5,7 @@
 //! after it. A volume file without its sidecar, which would be taken for another program's, is never
 //! left. All files of one deletion carry the same time.
 
-use std::io;
+use std::{io, path::PathBuf};
 
 use dulse_shared::id::VolumeId;
 
@@ -20,6 +20,14 @@ const BESIDE: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 /// Whether files of a deleted volume end so.
 pub(super) fn is_file_of_one(kind: &str) -> bool {
     kind == VOLUME_FILE || BESIDE.contains(&kind)
+}
+
+/// The files of one replica in the trash.
+#[derive(Clone, Debug)]
+pub struct TrashedVolume {
+    pub dat: PathBuf,
+    pub idx: PathBuf,
+    pub vif: PathBuf,
 }
 
 impl Trash {
@@ -66,6 +74,21 @@ impl Trash {
         let names = of_volumes
             .filter_map(|kept| VolumeName::parse_dat(&format!("{}.{VOLUME_FILE}", kept.what)));
         Ok(names.map(|name| name.id).collect())
+    }
+
+    /// The replicas of one volume that are here.
+    pub fn replicas_of(&self, id: VolumeId) -> io::Result<Vec<TrashedVolume>> {
+        let kept = self.names()?;
+        let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));
+        let of_it = parsed.filter(|kept| {
+            let name = VolumeName::parse_dat(&format!("{}.{}", kept.what, kept.kind));
+            name.is_some_and(|name| name.id == id)
+        });
+        let replicas = of_it.map(|kept| {
+            let path = |kind| self.path.join(kept_name(kept.what, kept.since_ns, kind));
+            TrashedVolume { dat: path(VOLUME_FILE), idx: path("idx"), vif: path("vif") }
+        });
+        Ok(replicas.collect())
     }
 
     /// Sends the other files after the volume file, once its move is durable.

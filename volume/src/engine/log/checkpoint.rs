@@ -157,6 +157,11 @@ impl Log {
             return self.checkpoint;
         }
         let published = volume.published();
+        // Until a received file is repaired, every start has to find its corrupt records again: the masters
+        // keep the replica that it succeeds only while they are reported.
+        if self.checkpoint.is_of_copy() && volume.scrubbed.may_have_bad_needles() {
+            return Checkpoint::of_copy(published.end);
+        }
         Checkpoint::covering(
             published.end,
             self.indexed,

@@ -2,13 +2,17 @@
 
 use std::{io, sync::Arc};
 
+use dulse_shared::id::LogIndex;
 use serde::{Deserialize, Serialize};
 
-use super::sidecar::{Checkpoint, FileFacts};
+use super::{
+    sidecar::{Checkpoint, FileFacts},
+    volume_log::Log,
+};
 use crate::{
     disk::{OpenMode, VolumeFile},
-    engine::volume::Volume,
-    format::OffsetWidth,
+    engine::{verified::Place, volume::Volume},
+    format::{IndexRow, OffsetWidth},
     replica::LogExtent,
 };
 
@@ -27,10 +31,31 @@ pub struct Snapshot {
     pub mended: u64,
 }
 
+impl Snapshot {
+    pub(in crate::engine) fn width(&self) -> OffsetWidth {
+        if self.is_large { OffsetWidth::Five } else { OffsetWidth::Four }
+    }
+}
+
 impl Volume {
     /// The volume at this moment, and its files: their bytes up to those lengths stay as they are.
     pub fn snapshot(&self) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
+        self.snapshot_of(&self.log())
+    }
+
+    /// The same, with index rows for the uncommitted records too. Without its row, the receiver cannot
+    /// tell the key and the length of a record whose header is corrupt.
+    pub fn snapshot_with_pending_rows(&self) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
         let log = self.log();
+        let (mut snapshot, [dat, file]) = self.snapshot_of(&log)?;
+        let mut rows = Vec::new();
+        log.pending_rows().for_each(|row| row.write_to(&mut rows, self.width));
+        let idx = ExtendedIndex { file, file_len: snapshot.idx_len, rows };
+        snapshot.idx_len = idx.len()?;
+        Ok((snapshot, [dat, Arc::new(idx)]))
+    }
+
+    fn snapshot_of(&self, log: &Log) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
         let published = self.published();
         // A record that does not verify stays where it is: all copies have as many.
         let checkpoint = Checkpoint::of_copy(log.end);
@@ -45,5 +70,46 @@ impl Volume {
         };
         let idx = self.dir.files().open(&self.name.idx(self.dir.path()), OpenMode::Read)?;
         Ok((snapshot, [published.dat.clone(), idx]))
+    }
+}
+
+impl Log {
+    /// The index rows that the uncommitted records will get.
+    pub(in crate::engine) fn pending_rows(&self) -> impl Iterator<Item = IndexRow> {
+        self.pending.records().map(|record| record.row)
+    }
+
+    /// The index and the place of the first record that `other` does not share, if both logs show it.
+    pub(in crate::engine) fn parting_from(
+        &mut self,
+        volume: &Volume,
+        other: &LogExtent,
+    ) -> Option<(LogIndex, Place)> {
+        let index = other.parting(self.replica.log())?;
+        let offset = self.place_of(volume, index).ok()?;
+        Some((index, Place { revision: volume.published().revision, offset }))
+    }
+}
+
+/// The first `file_len` bytes of an index file, followed by rows in memory.
+#[derive(Debug)]
+struct ExtendedIndex {
+    file: Arc<dyn VolumeFile>,
+    file_len: u64,
+    rows: Vec<u8>,
+}
+
+impl VolumeFile for ExtendedIndex {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let distance = usize::try_from(offset.abs_diff(self.file_len)).unwrap_or(usize::MAX);
+        if offset < self.file_len {
+            let len = buffer.len().min(distance);
+            return self.file.read_at(&mut buffer[..len], offset);
+        }
+        io::Read::read(&mut self.rows.get(distance..).unwrap_or_default(), buffer)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file_len + self.rows.len() as u64)
     }
 }

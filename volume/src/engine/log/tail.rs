@@ -209,7 +209,7 @@ impl Log {
     }
 
     /// Where the record with this index begins. The rows of the index are in the order of the log.
-    fn place_of(&mut self, volume: &Volume, index: LogIndex) -> io::Result<u64> {
+    pub(super) fn place_of(&mut self, volume: &Volume, index: LogIndex) -> io::Result<u64> {
         if index >= self.indexed {
             let number = usize::try_from(index.0 - self.indexed.0).unwrap_or(usize::MAX);
             let record = self.pending.records().nth(number);

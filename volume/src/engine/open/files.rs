@@ -11,7 +11,9 @@ use std::{
 };
 
 use crate::{
-    disk::{Disk, NoFile, OpenMode, VolumeFile, VolumeName, read_exact_at, read_small_file},
+    disk::{
+        Disk, NoFile, OpenMode, VolumeFile, VolumeName, read_exact_at, read_small_file, staged_path,
+    },
     engine::log::{end_of_data, load_rows},
     format::{
         HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, SUPERBLOCK_LEN, Superblock, record_len,
@@ -61,7 +63,31 @@ impl Files {
         default_width: OffsetWidth,
         mode: OpenMode,
     ) -> Result<Self, OpenError> {
-        let (dat_path, idx_path) = (name.dat(dir), name.idx(dir));
+        let paths = [name.dat(dir), name.idx(dir)];
+        let mut files = Self::at(disk, dir, name, paths, default_width, mode)?;
+        files.width = files.find_width(default_width)?;
+        Ok(files)
+    }
+
+    /// Opens the files that were received from another server and are not installed yet.
+    pub(in crate::engine) fn staged(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        name: &VolumeName,
+        width: OffsetWidth,
+    ) -> Result<Self, OpenError> {
+        let paths = [staged_path(&name.dat(dir)), staged_path(&name.idx(dir))];
+        Self::at(disk, dir, name, paths, width, OpenMode::Write)
+    }
+
+    fn at(
+        disk: &Arc<dyn Disk>,
+        dir: &Path,
+        name: &VolumeName,
+        [dat_path, idx_path]: [PathBuf; 2],
+        width: OffsetWidth,
+        mode: OpenMode,
+    ) -> Result<Self, OpenError> {
         let dat = disk.open(&dat_path, mode).map_err(OpenError::at(&dat_path))?;
         let reads = mode == OpenMode::Read;
         let idx = disk.open(&idx_path, if reads { mode } else { OpenMode::WriteOrCreate });
@@ -75,18 +101,16 @@ impl Files {
             .map_err(|error| format!("{error}; the file was not modified"))
             .map_err(OpenError::at(&dat_path))?;
         let dat_len = dat.len().map_err(OpenError::at(&dat_path))?;
-        let mut files = Self {
+        Ok(Self {
             name: name.clone(),
             disk: disk.clone(),
             dat,
             dat_len,
             idx,
             superblock,
-            width: default_width,
+            width,
             dir: dir.to_owned(),
-        };
-        files.width = files.find_width(default_width)?;
-        Ok(files)
+        })
     }
 
     /// The width that `.vif` names, or the only one under which `.idx` makes sense.

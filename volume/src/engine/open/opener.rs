@@ -119,8 +119,8 @@ impl Opener {
         let name = VolumeName { collection: config.collection.clone(), id: config.id };
         let (disk, path) = (&**dir.files(), dir.path());
         let (dat, idx) = (name.dat(path), name.idx(path));
-        let Snapshot { file, log, is_large, .. } = snapshot;
-        let width = if is_large { OffsetWidth::Five } else { OffsetWidth::Four };
+        let width = snapshot.width();
+        let Snapshot { file, log, .. } = snapshot;
         let sidecar = Sidecar { history: log.history, ..Sidecar::new(cluster, config, file) };
         let placed = sidecar
             .write(disk, path, &name)

@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
 use dulse_shared::{id::NeedleKey, wire::ScrubFinding};
@@ -28,6 +28,8 @@ const MAX_BAD: usize = 10_000;
 #[derive(Debug, Default)]
 pub struct ScrubBook {
     bad_count: AtomicUsize,
+    /// A bad needle was left out because the book was full.
+    has_overflowed: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -67,6 +69,16 @@ impl ScrubBook {
     /// Whether some live needle is known to be bad.
     pub fn has_bad_needles(&self) -> bool {
         self.bad_count.load(Ordering::Acquire) > 0
+    }
+
+    /// The same, or more were found than the book holds and no scrub has listed them all since.
+    pub(in crate::engine) fn may_have_bad_needles(&self) -> bool {
+        self.has_bad_needles() || self.has_overflowed.load(Ordering::Acquire)
+    }
+
+    /// A scrub has read every live needle, and found so many bad.
+    pub(super) fn note_all_read(&self, bad: u64) {
+        self.has_overflowed.store(bad > MAX_BAD as u64, Ordering::Release);
     }
 
     /// Why a read of the record at `place` must not be attempted, if so.
@@ -134,6 +146,8 @@ impl ScrubBook {
         let mut state = self.state.lock();
         if state.bad.len() < MAX_BAD || state.bad.contains_key(&place) {
             state.bad.insert(place, (key, badness));
+        } else {
+            self.has_overflowed.store(true, Ordering::Release);
         }
         self.count(&state);
     }

@@ -64,7 +64,8 @@ impl Volume {
         match halt {
             Err(Halt::Replaced) => return ScrubEnd::Replaced,
             Err(Halt::Stopped) => return ScrubEnd::Stopped,
-            Ok(()) | Err(Halt::Unreadable) => {}
+            Err(Halt::Unreadable) => {}
+            Ok(()) => self.scrubbed.note_all_read(findings.len()),
         }
         self.scrubbed.complete(findings.clone(), self.clock().wall_secs());
         ScrubEnd::Complete(findings)

@@ -1,0 +1,139 @@
+//! A local replica as a source of intact records. It is only read.
+//!
+//! A donor may be out of date or corrupt. Its index only says where to look: every record is verified
+//! before it is used.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    io,
+    sync::Arc,
+};
+
+use dulse_shared::id::{NeedleKey, VolumeId};
+
+use crate::{
+    disk::{DataDir, OpenMode, TrashedVolume, VolumeFile, read_small_file},
+    engine::{
+        log::{BadRecord, Records, load_rows},
+        records::{Scanned, Scanner},
+        volume::Volume,
+    },
+    format::{CURRENT_VERSION, IndexRow, OffsetWidth, Version, vif},
+};
+
+/// A volume file, and where it has the versions of some needles.
+pub(super) struct Donor {
+    pub(super) dat: Arc<dyn VolumeFile>,
+    /// The body length of each version, by key and offset.
+    versions: BTreeMap<(NeedleKey, u64), u32>,
+}
+
+impl Donor {
+    /// An open replica. Its uncommitted records count: the primary may have acknowledged them.
+    pub(super) fn of_replica(volume: &Volume, keys: &HashSet<NeedleKey>) -> Self {
+        let log = volume.log();
+        let published = volume.published();
+        let mut donor = Self { dat: published.dat.clone(), versions: BTreeMap::new() };
+        for key in keys {
+            let entry = published.map.lookup(*key);
+            let row = entry.map(|e| IndexRow { key: *key, offset: e.offset, size: e.size });
+            row.into_iter().for_each(|row| donor.enter(row, keys));
+        }
+        drop(published);
+        log.pending_rows().for_each(|row| donor.enter(row, keys));
+        // Only the index knows a version that a write in a diverged tail has replaced.
+        let idx = volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read);
+        drop(log);
+        if let Err(error) = idx.and_then(|idx| donor.read_index(&*idx, volume.width, keys)) {
+            tracing::warn!(volume = %volume.id(), "cannot read the index for a repair: {error}");
+        }
+        donor
+    }
+
+    /// The readable replicas of a volume in the trash of `dirs`, opened one at a time.
+    pub(super) fn in_trash(
+        dirs: &[Arc<DataDir>],
+        id: VolumeId,
+        keys: &HashSet<NeedleKey>,
+    ) -> impl Iterator<Item = Self> {
+        trashed_replicas(dirs, id).into_iter().filter_map(move |(dir, files)| {
+            let opened = Self::of_trashed(&dir, &files, keys).inspect_err(|error| {
+                tracing::warn!("cannot read {} for a repair: {error}", files.dat.display());
+            });
+            opened.ok()
+        })
+    }
+
+    fn of_trashed(
+        dir: &DataDir,
+        files: &TrashedVolume,
+        keys: &HashSet<NeedleKey>,
+    ) -> io::Result<Self> {
+        let disk = dir.files();
+        let width = read_small_file(&**disk, &files.vif)?.and_then(|text| vif::offset_width(&text));
+        let dat = disk.open(&files.dat, OpenMode::Read)?;
+        let mut donor = Self { dat, versions: BTreeMap::new() };
+        let idx = disk.open(&files.idx, OpenMode::Read)?;
+        donor.read_index(&*idx, width.unwrap_or_default(), keys)?;
+        Ok(donor)
+    }
+
+    fn read_index(
+        &mut self,
+        idx: &dyn VolumeFile,
+        width: OffsetWidth,
+        keys: &HashSet<NeedleKey>,
+    ) -> io::Result<()> {
+        load_rows(idx, width, 0..idx.len()?, |row| self.enter(row, keys)).map(drop)
+    }
+
+    fn enter(&mut self, row: IndexRow, keys: &HashSet<NeedleKey>) {
+        if keys.contains(&row.key) {
+            self.versions.entry((row.key, row.offset.as_bytes())).or_insert(row.size.body_len());
+        }
+    }
+
+    /// The offset and body length of each version of a needle, newest first.
+    pub(super) fn versions(&self, key: NeedleKey) -> impl Iterator<Item = (u64, u32)> {
+        let versions = self.versions.range((key, 0)..=(key, u64::MAX)).rev();
+        versions.map(|((_, offset), size)| (*offset, *size))
+    }
+
+    /// The record at `offset`, if it is readable and verifies. `is_own` includes its padding checksums.
+    pub(super) fn intact(&self, offset: u64, version: Version, is_own: bool) -> Option<Scanned> {
+        let own_from = if is_own { 0 } else { u64::MAX };
+        let scanner = Scanner::new(&*self.dat, version, own_from, offset, self.dat.len().ok()?);
+        scanner.in_small_steps().record_at(offset).ok()?.ok()
+    }
+}
+
+/// The replicas of a volume in the trash of `dirs`.
+pub(super) fn trashed_replicas(
+    dirs: &[Arc<DataDir>],
+    id: VolumeId,
+) -> Vec<(Arc<DataDir>, TrashedVolume)> {
+    let mut found = Vec::new();
+    for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
+        match dir.trash().replicas_of(id) {
+            Ok(replicas) => found.extend(replicas.into_iter().map(|files| (dir.clone(), files))),
+            Err(error) => {
+                tracing::warn!("cannot list the trash of {}: {error}", dir.path().display());
+            }
+        }
+    }
+    found
+}
+
+/// An intact copy of another replica's corrupt record, from the trash. Only the timestamp identifies a
+/// version there.
+pub fn trashed_record(dirs: &[Arc<DataDir>], id: VolumeId, bad: &BadRecord) -> Option<Records> {
+    let wanted = (bad.key, bad.len, bad.ts?);
+    let keys = HashSet::from([bad.key]);
+    Donor::in_trash(dirs, id, &keys).find_map(|donor| {
+        let record = donor
+            .versions(bad.key)
+            .filter_map(|(offset, _)| donor.intact(offset, CURRENT_VERSION, true))
+            .find(|record| (record.key, record.len, record.ts) == wanted)?;
+        Some(Records { dat: donor.dat, range: record.offset..record.offset + record.len })
+    })
+}
