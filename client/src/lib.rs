@@ -34,6 +34,7 @@ mod masters_work;
 mod needle_info;
 mod retry;
 mod source;
+mod tracked_upload;
 mod upload;
 mod volume_work;
 

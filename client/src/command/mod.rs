@@ -17,6 +17,7 @@ mod outcome;
 mod progress;
 mod put;
 mod recover;
+mod request_bar;
 mod say;
 mod scrub;
 mod status;
@@ -39,8 +40,10 @@ pub use outcome::Outcome;
 pub use progress::Bar;
 pub use put::{PutRequest, put};
 pub use recover::recover;
+pub use request_bar::RequestBar;
 pub use scrub::scrub;
 pub use status::status;
+pub use table::add_table;
 pub use vacuum::vacuum;
 
 pub use crate::backup::Verify;

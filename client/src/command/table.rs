@@ -3,11 +3,7 @@
 use std::fmt::Write;
 
 /// Columns as wide as their widest cell; nothing for a table without rows.
-pub(super) fn add_table<const N: usize>(
-    text: &mut String,
-    head: [&str; N],
-    rows: Vec<[String; N]>,
-) {
+pub fn add_table<const N: usize>(text: &mut String, head: [&str; N], rows: Vec<[String; N]>) {
     if rows.is_empty() {
         return;
     }
