@@ -355,7 +355,7 @@ impl World {
             return;
         };
         let epoch = here.config().epoch;
-        let (snapshot, [dat, idx]) = source.snapshot().unwrap();
+        let (snapshot, [dat, idx]) = source.snapshot_with_pending_rows().unwrap();
         let (dir, name) = (Path::new(DIR), here.name());
         let disk = &self.machines[n].disk;
         disk.put(

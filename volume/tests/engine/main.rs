@@ -18,6 +18,7 @@ mod offline;
 mod old_formats;
 mod recovery;
 mod reference;
+mod replacement;
 mod scrub;
 mod sequence;
 mod steps;
