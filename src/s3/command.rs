@@ -176,26 +176,43 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
 
 async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Exit> {
     let catalog = S3Catalog::from(admin.connect()?);
+    await_first_start(&catalog, endpoint.is_none()).await;
+    let endpoint = match endpoint {
+        Some(endpoint) => endpoint,
+        None => find_endpoint(&catalog, admin).await?,
+    };
+    let Keys { access_key, secret_key } = find_full_access_key(&catalog).await?;
+    say(&format!(
+        "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
+         AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1"
+    ));
+    Ok(())
+}
+
+/// Waits for a new cluster's first access key and gateway. The lookups report whatever is still missing.
+pub(crate) async fn await_first_start(catalog: &S3Catalog, needs_gateway: bool) {
     let first_start = async {
-        while list_access_keys(&catalog).await.is_ok_and(|keys| keys.is_empty())
-            || (endpoint.is_none() && matches!(gc_lease_holder(&catalog).await, Ok(None)))
+        while list_access_keys(catalog).await.is_ok_and(|keys| keys.is_empty())
+            || (needs_gateway && matches!(gc_lease_holder(catalog).await, Ok(None)))
         {
             tokio::time::sleep(POLL_PAUSE).await;
         }
     };
-    // Whatever is still missing is reported below.
     let _ = tokio::time::timeout(FIRST_START_LIMIT, first_start).await;
-    let callers = list_access_keys(&catalog).await.map_err(failed)?;
-    let endpoint = match endpoint {
-        Some(endpoint) => endpoint,
-        None => {
-            let gateway = gc_lease_holder(&catalog).await.map_err(failed)?;
-            let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
-            let gateway = gateway.ok_or_else(none)?;
-            check_that_it_answers(&gateway).await?;
-            admin.http()?.url(&gateway, "")
-        }
-    };
+}
+
+/// The URL of a reachable gateway.
+pub(crate) async fn find_endpoint(catalog: &S3Catalog, admin: &AdminArgs) -> Result<String, Exit> {
+    let gateway = gc_lease_holder(catalog).await.map_err(failed)?;
+    let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
+    let gateway = gateway.ok_or_else(none)?;
+    check_that_it_answers(&gateway).await?;
+    Ok(admin.http()?.url(&gateway, ""))
+}
+
+/// A stored access key with every permission on every bucket.
+pub(crate) async fn find_full_access_key(catalog: &S3Catalog) -> Result<Keys, Exit> {
+    let callers = list_access_keys(catalog).await.map_err(failed)?;
     let may_all = |(_, identity): &(String, Identity)| {
         identity.rights.contains(&("*".to_owned(), Permission::All))
     };
@@ -204,12 +221,7 @@ async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Ex
          --right all`";
         return Err(Exit::Failed(text.to_owned()));
     };
-    say(&format!(
-        "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={} \
-                 AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1",
-        identity.secret_key
-    ));
-    Ok(())
+    Ok(Keys { access_key, secret_key: identity.secret_key })
 }
 
 fn parse_endpoint(text: &str) -> Result<String, String> {
