@@ -21,6 +21,7 @@ pub(crate) use self::{
 };
 use crate::{
     administration::CollectionCommand,
+    benchmark::BenchmarkArgs,
     cluster::ClusterCommand,
     config_file,
     exit::Exit,
@@ -68,6 +69,7 @@ pub(crate) enum Command {
     Cluster(ClusterCommand),
     #[command(subcommand)]
     Collection(CollectionCommand),
+    Benchmark(BenchmarkArgs),
     Check(CheckArgs),
     Export(ExportArgs),
     /// Print a shell completion script.

@@ -6,6 +6,7 @@
 
 mod administration;
 mod backup;
+mod benchmark;
 mod cli;
 mod cli_values;
 mod cluster;
@@ -56,6 +57,7 @@ fn run(cli: Cli) -> Result<(), Exit> {
         Command::Master(args) => role::run_master(args),
         Command::Volume(args) if args.command.is_none() => role::run_volume(args),
         Command::S3(args) if args.command.is_none() => s3::run_gateway(*args),
+        Command::Benchmark(args) => benchmark::run(&args),
         Command::Check(args) => args.run(),
         Command::Export(args) => args.run(),
         Command::Completions { shell } => {
@@ -149,6 +151,7 @@ async fn dispatch(command: Command) -> Result<(), Exit> {
         | Command::Master(_)
         | Command::Put(_)
         | Command::Volume(VolumeArgs { command: None, .. })
+        | Command::Benchmark(_)
         | Command::Check(_)
         | Command::Export(_)
         | Command::Completions { .. }

@@ -7,7 +7,7 @@ mod remote;
 mod root_key;
 
 pub(crate) use self::{
-    command::administer,
+    command::{administer, await_first_start, find_endpoint, find_full_access_key},
     gateway::{S3Args, S3GatewayArgs, S3Settings, run_gateway, start_s3},
     maintenance::quarantine_orphans,
 };

@@ -13,6 +13,7 @@
 mod backup;
 mod bad_requests;
 mod bad_starts;
+mod benchmark;
 mod cluster_commands;
 mod cluster_port;
 mod cluster_secret;

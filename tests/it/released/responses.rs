@@ -88,6 +88,8 @@ const COMMANDS: &[&str] = &[
     "volume vacuum --volume={volume} --garbage-threshold=0",
     "s3 add-key --bucket=photos",
     "s3 keys",
+    "benchmark --count=1",
+    "benchmark --count=1 --s3 --keep",
 ];
 /// A file that the volume server cannot open, which fills the fields that report problems.
 const INVALID_VOLUME: (&str, &str) = ("900.dat", "this is not a volume file");

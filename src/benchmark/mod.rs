@@ -1,0 +1,19 @@
+//! `dulse benchmark`: writes objects to a running cluster, reads them back, deletes them, and reports
+//! throughput and latency.
+//!
+//! The cluster may hold real data. A run writes only under fids that were assigned to it or into a bucket
+//! that it created, and deletes only those.
+
+mod args;
+mod command;
+mod fid_target;
+mod histogram;
+mod payload;
+mod report;
+mod s3_target;
+mod sigv4;
+mod statistics;
+mod target;
+mod workload;
+
+pub(crate) use self::{args::BenchmarkArgs, command::run};
