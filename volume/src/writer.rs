@@ -30,7 +30,8 @@ pub async fn put(
     needle: NewNeedle<NeedleData>,
     is_time_given: bool,
 ) -> Result<PutOutcome, WriteError> {
-    if reader::is_unchanged(volume, &needle, is_time_given).await {
+    let is_known = volume.locate(needle.key).is_some();
+    if is_known && Box::pin(reader::is_unchanged(volume, &needle, is_time_given)).await {
         return Ok(PutOutcome::Unchanged);
     }
     needle.body_size()?;

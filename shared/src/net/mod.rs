@@ -8,6 +8,7 @@ pub mod conditional;
 pub mod connection_threads;
 pub mod feature_level;
 pub mod gateway;
+mod head_timer;
 pub mod incoming;
 pub mod listening;
 pub mod metrics;

@@ -5,8 +5,8 @@
 //! nothing of this.
 
 use std::{
-    convert::Infallible, future::Future, io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc,
-    time::Duration,
+    convert::Infallible, future::Future, io, net::SocketAddr, panic::AssertUnwindSafe, pin::pin,
+    sync::Arc, time::Duration,
 };
 
 use axum::{
@@ -18,7 +18,7 @@ use axum::{
 use futures_util::FutureExt;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use rustix::process::{Resource, getrlimit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -29,8 +29,8 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
-    connection_threads::note_request, metrics::RequestMetrics, secure_transport::SecureTransport,
-    tasks::Tasks, write_limit::WriteLimited,
+    connection_threads::note_request, head_timer::HeadTimer, metrics::RequestMetrics,
+    secure_transport::SecureTransport, tasks::Tasks, write_limit::WriteLimited,
 };
 use crate::{
     clock::Clock,
@@ -64,6 +64,14 @@ pub struct RequestId(u64);
 impl std::fmt::Display for RequestId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:016X}", self.0)
+    }
+}
+
+impl RequestId {
+    /// As [`Display`](std::fmt::Display) writes it, without the cost of a formatter.
+    fn header_value(self) -> Option<HeaderValue> {
+        let digit = |place: usize| b"0123456789ABCDEF"[(self.0 >> (60 - 4 * place)) as usize & 15];
+        HeaderValue::from_bytes(&std::array::from_fn::<u8, 16, _>(digit)).ok()
     }
 }
 
@@ -207,7 +215,7 @@ async fn talk<A: Answer>(
         builder.max_headers(most);
     }
     let connection = builder
-        .timer(TokioTimer::new())
+        .timer(HeadTimer::new(HEAD_LIMIT))
         .header_read_timeout(HEAD_LIMIT)
         .title_case_headers(A::HAS_TITLES)
         .max_buf_size(A::MAX_HEAD_BYTES)
@@ -237,7 +245,8 @@ async fn answer<A: Answer>(
         request.extensions_mut().insert(RequestInfo { id, peer });
     }
     let verb = request.method().clone();
-    let answer = shared.answer.answer(request.map(Body::new));
+    // Pinned here, or each wrapper would hold and copy it once more.
+    let answer = pin!(shared.answer.answer(request.map(Body::new)));
     let response = match AssertUnwindSafe(answer).catch_unwind().await {
         Ok(response) => response,
         Err(_) => Problem::new(Code::Internal, "internal server error: see the server log")
@@ -267,7 +276,7 @@ fn finish(mut response: Response, id: RequestId, verb: &Method) -> Response {
         response.headers_mut().remove(header::CONTENT_LENGTH);
     }
     let headers = response.headers_mut();
-    if let Ok(id) = HeaderValue::try_from(id.to_string()) {
+    if let Some(id) = id.header_value() {
         headers.insert(AMZ_REQUEST_ID, id.clone());
         headers.insert(REQUEST_ID, id);
     }

@@ -65,7 +65,11 @@ pub(super) struct Described<'a> {
 
 /// The ETag of data with this checksum, with its quotes.
 pub(super) fn etag(checksum: u32) -> String {
-    format!("\"{checksum:08x}\"")
+    let digit =
+        |place: u32| char::from(b"0123456789abcdef"[(checksum >> (28 - 4 * place)) as usize & 15]);
+    let mut etag = String::with_capacity(10);
+    etag.extend(['"'].into_iter().chain((0..8).map(digit)).chain(['"']));
+    etag
 }
 
 impl Described<'_> {
@@ -73,7 +77,7 @@ impl Described<'_> {
     pub(super) fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
         add_pairs(&self.meta.pairs, &mut headers);
-        headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+        headers.insert(header::ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
         headers.insert(header::CONTENT_TYPE, self.content_type());
         if let Some(disposition) = self.content_disposition() {
             headers.entry(header::CONTENT_DISPOSITION).or_insert(disposition);
@@ -115,7 +119,7 @@ impl Described<'_> {
         let guessed = name.as_deref().and_then(type_of_extension);
         let guessed = guessed.or_else(|| type_of_extension(self.path.base));
         let guessed = guessed.and_then(|mime| HeaderValue::try_from(mime).ok());
-        guessed.unwrap_or(HeaderValue::from_static(OCTET_STREAM))
+        guessed.unwrap_or(const { HeaderValue::from_static(OCTET_STREAM) })
     }
 
     /// The name in the path, else the stored one.

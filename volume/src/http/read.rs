@@ -54,8 +54,11 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
     let (key, cookie) = (path.fid.key, path.fid.cookie);
     let mut found = read_needle(&volume, key, cookie).await;
-    if matches!(found, Err(ReadError::NoLease(_))) && state.settings.links.confirm(&volume).await {
-        found = read_as_counting(&volume, key, cookie, true).await;
+    // Rare branches are boxed: the future of every other read would be as large.
+    if matches!(found, Err(ReadError::NoLease(_)))
+        && Box::pin(state.settings.links.confirm(&volume)).await
+    {
+        found = Box::pin(read_as_counting(&volume, key, cookie, true)).await;
     }
     let found = found.map_err(|error| read_problem(path.fid, &error))?;
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
@@ -67,13 +70,13 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     };
     let query = Query::new(request.uri.query());
     if let Some(transform) = Transform::parse(query)? {
-        // In a box: the future of every other read would be as large.
         return Box::pin(read_image(state, request, path, found, &etag, transform)).await;
     }
     if found.meta().is_chunk_manifest && !query.means_list() {
-        let manifest = Manifest::of(&found).await?;
+        let manifest = Box::pin(Manifest::of(&found)).await?;
         let meta = manifest.describe(found.meta());
-        return Answer::new(request, path, &meta, &etag).with_chunks(state, manifest).await;
+        return Box::pin(Answer::new(request, path, &meta, &etag).with_chunks(state, manifest))
+            .await;
     }
     match found {
         Found::Whole(needle) => {
@@ -81,7 +84,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         }
         Found::Large(needle) => {
             let meta = needle.meta().clone();
-            Answer::new(request, path, &meta, &etag).with_stream(needle).await
+            Box::pin(Answer::new(request, path, &meta, &etag).with_stream(needle)).await
         }
     }
 }
@@ -138,6 +141,10 @@ impl<'a> Answer<'a> {
         if self.takes_gzip(&mut headers) {
             return self.content(headers, data);
         }
+        Box::pin(self.with_unzipped(headers, data)).await
+    }
+
+    async fn with_unzipped(&self, headers: HeaderMap, data: Bytes) -> Result<Response, Problem> {
         let zipped = data.clone();
         let unzip = move || {
             let is_short = answer_memory::is_short();

@@ -98,7 +98,7 @@ fn count(state: &PublicPort, request: &Parts, begun: BootTime, answer: &Result<R
 
 /// Whoever is still sending would not see the answer.
 async fn refuse(request: &Parts, body: Body, problem: Problem) -> Result<Response, Problem> {
-    Incoming::new(&request.headers, body).discard().await;
+    Box::pin(Incoming::new(&request.headers, body).discard()).await;
     Err(problem)
 }
 
@@ -108,40 +108,41 @@ pub(super) async fn serve(
     request: &Parts,
     body: Body,
 ) -> Result<Response, Problem> {
-    // Until it is answered, copies are kept equal, even when the server stops.
-    let _write = (!request.method.is_safe()).then(|| state.settings.links.begin_write());
-    if matches!(request.method, Method::PUT | Method::POST | Method::DELETE) {
-        let conditions = [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE];
-        if let Some(name) = conditions.iter().find(|name| request.headers.contains_key(*name)) {
-            let text = format!("{name} is not supported on a write to a fid: omit it, or use S3");
-            return refuse(request, body, Problem::new(Code::BadRequest, text)).await;
-        }
-        match forward::place_of_write(state, request).await {
-            Ok(None) => {}
-            Ok(Some(server)) => return forward::pass_on(state, request, body, &server).await,
-            Err(problem) => return refuse(request, body, problem).await,
-        }
+    // What a read rarely needs is boxed: a future is as large as its largest branch, and is copied whole.
+    if !matches!(request.method, Method::GET | Method::HEAD) {
+        return Box::pin(change(state, request, body)).await;
     }
-    match request.method {
-        Method::GET | Method::HEAD => match read::read(state, request).await {
-            Err(problem) if problem.code == Code::VolumeNotFound => {
-                forward::read_from_holder(state, request).await?.ok_or(problem)
-            }
-            Err(problem) if matches!(problem.code, Code::Corrupt | Code::Internal) => {
-                forward::read_elsewhere(state, request).await.ok_or(problem)
-            }
-            // Without a body: some clients take whatever comes for the file.
-            Err(problem) if problem.code == Code::NotFound => {
-                Ok(StatusCode::NOT_FOUND.into_response())
-            }
-            answer => answer,
-        },
-        Method::PUT | Method::POST => write::write(state, request, body).await,
-        Method::DELETE => delete::delete(state, request).await,
-        ref other => {
-            let text = format!("unsupported method {other}: use GET, HEAD, PUT, POST or DELETE");
-            Err(Problem::new(Code::BadRequest, text))
+    match read::read(state, request).await {
+        Err(problem) if problem.code == Code::VolumeNotFound => {
+            Box::pin(forward::read_from_holder(state, request)).await?.ok_or(problem)
         }
+        Err(problem) if matches!(problem.code, Code::Corrupt | Code::Internal) => {
+            Box::pin(forward::read_elsewhere(state, request)).await.ok_or(problem)
+        }
+        // Without a body: some clients take whatever comes for the file.
+        Err(problem) if problem.code == Code::NotFound => Ok(StatusCode::NOT_FOUND.into_response()),
+        answer => answer,
+    }
+}
+
+async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Response, Problem> {
+    let method = &request.method;
+    if !matches!(*method, Method::PUT | Method::POST | Method::DELETE) {
+        let text = format!("unsupported method {method}: use GET, HEAD, PUT, POST or DELETE");
+        return Err(Problem::new(Code::BadRequest, text));
+    }
+    // Until it is answered, copies are kept equal, even when the server stops.
+    let _write = state.settings.links.begin_write();
+    let conditions = [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE];
+    if let Some(name) = conditions.iter().find(|name| request.headers.contains_key(*name)) {
+        let text = format!("{name} is not supported on a write to a fid: omit it, or use S3");
+        return refuse(request, body, Problem::new(Code::BadRequest, text)).await;
+    }
+    match forward::place_of_write(state, request).await {
+        Ok(None) if method == Method::DELETE => Box::pin(delete::delete(state, request)).await,
+        Ok(None) => write::write(state, request, body).await,
+        Ok(Some(server)) => Box::pin(forward::pass_on(state, request, body, &server)).await,
+        Err(problem) => refuse(request, body, problem).await,
     }
 }
 

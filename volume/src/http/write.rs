@@ -90,7 +90,7 @@ async fn guard_s3(
     request: &Parts,
 ) -> Result<(), Problem> {
     match S3Guard::of(state, volume, fid) {
-        Some(guard) => guard.check_write(&request.headers).await,
+        Some(guard) => Box::pin(guard.check_write(&request.headers)).await,
         None => Ok(()),
     }
 }

@@ -38,7 +38,8 @@ pub(in crate::http) async fn receive<'a>(
     dir: &'a DataDir,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
     if is_form(parts) {
-        multipart::receive(budget, &parts.headers, body, dir).await
+        // Boxed, or the future of every raw upload would be as large.
+        Box::pin(multipart::receive(budget, &parts.headers, body, dir)).await
     } else {
         raw::receive(budget, &parts.headers, body, base, dir).await
     }

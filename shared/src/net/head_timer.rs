@@ -1,0 +1,79 @@
+//! The timer for a connection's request heads.
+//!
+//! hyper starts a timeout for every request, and nearly all are cancelled. So a connection has one alarm,
+//! which is moved only when it rings too early.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::{Duration, Instant},
+};
+
+use hyper::rt::{Sleep, Timer};
+use parking_lot::Mutex;
+
+/// For one timeout at a time.
+#[derive(Clone)]
+pub(super) struct HeadTimer(Arc<Mutex<Pin<Box<tokio::time::Sleep>>>>);
+
+impl HeadTimer {
+    /// For timeouts of `limit` or longer.
+    pub(super) fn new(limit: Duration) -> Self {
+        Self(Arc::new(Mutex::new(Box::pin(tokio::time::sleep(limit)))))
+    }
+}
+
+impl Timer for HeadTimer {
+    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
+        self.sleep_until(self.now() + duration)
+    }
+
+    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
+        Box::pin(Timeout { timer: self.clone(), deadline: deadline.into() })
+    }
+
+    fn now(&self) -> Instant {
+        tokio::time::Instant::now().into()
+    }
+}
+
+struct Timeout {
+    timer: HeadTimer,
+    deadline: tokio::time::Instant,
+}
+
+impl Sleep for Timeout {}
+
+impl Future for Timeout {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        let mut alarm = self.timer.0.lock();
+        loop {
+            ready!(alarm.as_mut().poll(context));
+            if alarm.deadline() >= self.deadline {
+                return Poll::Ready(());
+            }
+            alarm.as_mut().reset(self.deadline);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_timeout_ends_at_its_own_deadline_and_not_at_that_of_a_cancelled_one() {
+        let limit = Duration::from_millis(40);
+        let timer = HeadTimer::new(limit);
+        assert!(timer.sleep(limit * 100).now_or_never().is_none());
+        tokio::time::sleep(limit / 2).await;
+        let deadline = timer.now() + limit;
+        tokio::time::timeout(limit * 99, timer.sleep_until(deadline)).await.unwrap();
+        assert!(timer.now() >= deadline);
+    }
+}
