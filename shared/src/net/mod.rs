@@ -18,6 +18,7 @@ pub mod peer;
 pub mod port;
 pub mod public_tls;
 pub mod range;
+pub mod reply;
 mod secure_transport;
 pub mod server;
 pub mod table;

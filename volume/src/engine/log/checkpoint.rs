@@ -9,6 +9,7 @@ use std::{io, time::Duration};
 
 use dulse_shared::{
     id::ClusterId,
+    net::reply::send_all,
     wire::{Condition, LogReport, VolumeConfig},
 };
 
@@ -16,7 +17,6 @@ use super::{
     commit::Brought,
     fill::FillAhead,
     sidecar::{Checkpoint, FileFacts, Sidecar},
-    thread::answer,
     volume_log::Log,
 };
 use crate::{
@@ -88,7 +88,7 @@ impl Volume {
         *self.served.write() = served;
         let (report, answers) = (log.replica.report(), std::mem::take(&mut log.answers));
         drop(log);
-        answer(answers);
+        send_all(answers);
         Ok(report)
     }
 }

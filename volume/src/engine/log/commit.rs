@@ -8,6 +8,7 @@ use std::io;
 
 use dulse_shared::{
     id::{LogIndex, VolumeId},
+    net::reply::send_all,
     wire::{Condition, VolumeState},
 };
 
@@ -17,7 +18,6 @@ use super::{
     judge::Batch,
     lay::{RecordBytes, is_out_of_room},
     queue::{Client, Heard, Outcome, Queued},
-    thread::answer,
     volume_log::Log,
     write::{Write, WriteError, Written},
 };
@@ -72,14 +72,14 @@ impl Volume {
         let queued = writes.into_iter().zip(clients);
         let queued = queued.map(|(write, client)| Queued { write, client, at }).collect();
         let told = self.log().take(self, queued);
-        answer(told);
+        send_all(told);
         answers
     }
 
     /// Takes what other members say.
     pub fn hear(&self, heard: Vec<Heard>) {
         let told = self.log().hear(self, heard);
-        answer(told);
+        send_all(told);
     }
 }
 

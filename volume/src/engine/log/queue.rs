@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use dulse_shared::{clock::BootTime, id::ServerId};
+use dulse_shared::{clock::BootTime, id::ServerId, net::reply::Reply};
 use parking_lot::{Condvar, Mutex, MutexGuard};
-use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     lay::RecordBytes,
@@ -43,20 +42,8 @@ pub(super) struct Queued {
     pub(super) at: BootTime,
 }
 
-/// Who waits for a write, and on which runtime, if on one.
-#[derive(Debug)]
-pub(in crate::engine) struct Client {
-    pub(super) answer: oneshot::Sender<Outcome>,
-    pub(super) runtime: Option<Handle>,
-}
-
-impl Client {
-    /// One that is told by what comes with it.
-    pub(super) fn new(runtime: Option<Handle>) -> (Self, oneshot::Receiver<Outcome>) {
-        let (answer, answered) = oneshot::channel();
-        (Self { answer, runtime }, answered)
-    }
-}
+/// Who waits for a write.
+pub(in crate::engine) type Client = Reply<Outcome>;
 
 /// What another member of the volume said.
 #[derive(Debug)]

@@ -8,7 +8,11 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use dulse_shared::{clock::BootTime, id::LogIndex, net::connection_threads::is_alone};
+use dulse_shared::{
+    clock::BootTime,
+    id::LogIndex,
+    net::{connection_threads::is_alone, reply::send_all},
+};
 use parking_lot::MutexGuard;
 use tokio::{
     runtime::Handle,
@@ -41,9 +45,6 @@ const PAUSE: Duration = Duration::from_millis(1);
 /// A thread without work ends after this long, having brought the volume's files to rest.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// What a client is told, and how.
-type Answer = (oneshot::Sender<Outcome>, Outcome);
-
 /// Hands a write to the volume's thread and waits for what became of it.
 ///
 /// A client that is alone has its write committed right here, if no other member has to store it: waking
@@ -51,7 +52,7 @@ type Answer = (oneshot::Sender<Outcome>, Outcome);
 /// connects to this thread meanwhile. The volume's thread stays, and brings the files to rest as ever.
 pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
     let is_only_copy = volume.config().members.len() == 1;
-    let is_quick = is_only_copy && !write.is_spooled() && is_alone();
+    let is_quick = is_only_copy && !write.is_large() && is_alone();
     let answered = if is_quick && volume.queue.is_idle() {
         commit_here(volume, write)
     } else {
@@ -78,7 +79,7 @@ fn commit_here(
     let at = volume.clock().boot();
     let answers = log.take(volume, vec![Queued { write, client, at }]);
     drop(log);
-    answer(answers);
+    send_all(answers);
     Ok(answered)
 }
 
@@ -127,7 +128,7 @@ pub fn close(volume: &Volume) {
     log.disappoint(volume, LogIndex::default());
     let answers = std::mem::take(&mut log.answers);
     drop(log);
-    answer(answers);
+    send_all(answers);
     rest(volume);
 }
 
@@ -170,7 +171,7 @@ fn run(volume: &Volume) {
                 observe_waits(volume, &batch, start);
                 let bytes: u64 = batch.iter().map(|queued| queued.write.weight()).sum();
                 let answers = volume.log().take(volume, batch);
-                answer(answers);
+                send_all(answers);
                 let commit = volume.clock().since(start);
                 pace = Pace::after(len + volume.queue.len(), bytes, commit);
                 note_silence(volume);
@@ -211,32 +212,6 @@ fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
     let waits = &volume.shared.metrics.queue_wait_seconds;
     for queued in batch {
         waits.observe(taken_at.since(queued.at).as_secs_f64());
-    }
-}
-
-/// Answers the clients of a batch, all those of one runtime with one message to it: waking them
-/// from here one by one would cost a system call each.
-pub(super) fn answer(outcomes: Vec<(Client, Outcome)>) {
-    let mut by_runtime: Vec<(Handle, Vec<Answer>)> = Vec::new();
-    for (Client { answer, runtime }, outcome) in outcomes {
-        let Some(runtime) = runtime else {
-            drop(answer.send(outcome));
-            continue;
-        };
-        let known = by_runtime.iter_mut().find(|(other, _)| other.id() == runtime.id());
-        match known {
-            Some((_, answers)) => answers.push((answer, outcome)),
-            None => by_runtime.push((runtime, vec![(answer, outcome)])),
-        }
-    }
-    for (runtime, answers) in by_runtime {
-        // It waits for nothing, so nobody has to wait for it.
-        drop(runtime.spawn(async move {
-            for (answer, outcome) in answers {
-                // A client that went away does not hear of it; the write stands.
-                drop(answer.send(outcome));
-            }
-        }));
     }
 }
 

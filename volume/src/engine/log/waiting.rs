@@ -1,8 +1,8 @@
 //! The order in which writes that wait are taken.
 //!
-//! Small writes go in batches, in the order they came. A spooled one goes alone, because copying
+//! Small writes go in batches, in the order they came. A large one goes alone, because writing
 //! and syncing it takes a while that no other write should wait for twice: small ones that came
-//! meanwhile go before the next spooled one, and that before the small ones after them. So neither
+//! meanwhile go before the next large one, and that before the small ones after them. So neither
 //! kind keeps the other from its turn.
 
 use std::collections::VecDeque;
@@ -17,19 +17,19 @@ const BATCH_BYTES: u64 = 32 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     small: VecDeque<Queued>,
-    spooled: VecDeque<Queued>,
-    /// The last batch was a spooled write.
+    large: VecDeque<Queued>,
+    /// The last batch was a large write.
     is_turn_of_small: bool,
 }
 
 impl Waiting {
     pub(super) fn push(&mut self, queued: Queued) {
-        let line = if queued.write.is_spooled() { &mut self.spooled } else { &mut self.small };
+        let line = if queued.write.is_large() { &mut self.large } else { &mut self.small };
         line.push_back(queued);
     }
 
     pub(super) fn len(&self) -> usize {
-        self.small.len() + self.spooled.len()
+        self.small.len() + self.large.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -43,12 +43,12 @@ impl Waiting {
     /// What is to be committed together next; empty if nothing waits.
     pub(super) fn take_batch(&mut self) -> Vec<Queued> {
         let takes_small =
-            !self.small.is_empty() && (self.is_turn_of_small || self.spooled.is_empty());
+            !self.small.is_empty() && (self.is_turn_of_small || self.large.is_empty());
         self.is_turn_of_small = !takes_small;
         if takes_small {
             take_small(&mut self.small)
         } else {
-            self.spooled.pop_front().into_iter().collect()
+            self.large.pop_front().into_iter().collect()
         }
     }
 }
@@ -74,7 +74,6 @@ mod tests {
         clock::BootTime,
         id::{Cookie, NeedleKey},
     };
-    use tokio::sync::oneshot;
 
     use super::{
         super::{queue::Client, write::Write},
@@ -90,8 +89,7 @@ mod tests {
         let key = NeedleKey::new(key).unwrap();
         let meta = NeedleMeta::default();
         let needle = NewNeedle { key, cookie: Cookie(1), data, checksum: 0, meta };
-        let (answer, _) = oneshot::channel();
-        let client = Client { answer, runtime: None };
+        let (client, _) = Client::new(None);
         Queued { write: Write::Put(needle), client, at: BootTime::default() }
     }
 

@@ -10,6 +10,9 @@ use crate::{
     needle_data::NeedleData,
 };
 
+/// About a millisecond of a disk's time.
+const LARGE_ABOVE_BYTES: u64 = 1 << 20;
+
 /// One write, as it comes from a client.
 #[derive(Clone, Debug)]
 pub enum Write {
@@ -42,6 +45,11 @@ impl Write {
     /// Whether its data lies in a file and has to be copied first.
     pub fn is_spooled(&self) -> bool {
         matches!(self, Self::Put(needle) if needle.data.is_spooled())
+    }
+
+    /// Whether writing and syncing it takes long enough to delay others.
+    pub(super) fn is_large(&self) -> bool {
+        self.is_spooled() || self.weight() > LARGE_ABOVE_BYTES
     }
 
     pub(super) fn cookie(&self) -> Cookie {
