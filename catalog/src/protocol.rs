@@ -4,7 +4,7 @@ use std::fmt;
 
 use dulse_shared::{
     net::peer::PeerError,
-    wire::{Code, Problem},
+    wire::{Code, Problem, ProblemBody},
 };
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,9 @@ pub const ROWS: &str = "/leader/catalog/rows";
 pub const SCAN: &str = "/leader/catalog/scan";
 /// `POST` a commit; returns whether its conditions held.
 pub const COMMIT: &str = "/leader/catalog/commit";
+/// `POST` several commits; returns a [`CommitResult`] for each, in their order. They are independent of
+/// each other. An error of the whole call means what it means for [`COMMIT`].
+pub const COMMITS: &str = "/leader/catalog/commits";
 /// `GET` a [row stream](crate::row_stream).
 pub const EXPORT: &str = "/leader/catalog/export";
 /// `POST` nothing; returns the cluster's feature level.
@@ -57,6 +60,9 @@ pub fn commit_outcome(response: Result<bool, Problem>) -> Result<CommitOutcome, 
         Err(problem) => Err(problem),
     }
 }
+
+/// What [`COMMIT`] would have returned for one commit of [`COMMITS`].
+pub type CommitResult = Result<bool, ProblemBody>;
 
 /// What was recovered from a damaged catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

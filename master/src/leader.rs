@@ -112,16 +112,27 @@ where
     F: Future<Output = Result<A, Problem>>,
 {
     let body = &body;
-    let there = |leader: ServerAddress| async move {
-        let (address, body) = (leader.cluster(), body());
-        tokio::select! {
-            answer = peers.post(&address, path, &body, limit) => {
-                answer.map_err(|error| not_answered(&leader, error))
-            }
-            () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
-        }
-    };
+    let there =
+        |leader| async move { ask_leader(cluster, peers, leader, path, &body(), limit).await };
     route_to_leader(cluster, here, there).await
+}
+
+/// One attempt of a request that is safe to repeat. It ends as soon as another master leads.
+pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    leader: ServerAddress,
+    path: &str,
+    body: &Q,
+    limit: Duration,
+) -> Result<A, Problem> {
+    let address = leader.cluster();
+    tokio::select! {
+        answer = peers.post(&address, path, body, limit) => {
+            answer.map_err(|error| not_answered(&leader, error))
+        }
+        () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
+    }
 }
 
 /// Calls `here` if this master leads, else `there` with the leader. Retries across an election for as

@@ -95,11 +95,12 @@ impl Master {
             beside: config.beside.clone(),
             options,
         };
-        let client = PeerClient::new(identity);
+        let (client, forwarding) = (PeerClient::new(identity), PeerClient::new(identity));
         let raft = Raft::start(raft_config, tasks).await?;
         raft.register_metrics(&metrics);
         let http = serving(config, options, &raft, client, clock, metrics, tasks);
-        let (agreed, peers) = (http.cluster.clone(), http.peers.clone());
+        // Its own connections, which then live on the threads that use them.
+        let (agreed, peers) = (http.cluster.clone(), forwarding);
         let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
         spawn_loops(&http, tasks);
         spawn_follower(http.cluster.clone(), raft.clone(), tasks);

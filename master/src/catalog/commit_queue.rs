@@ -2,15 +2,18 @@
 //!
 //! Each is proposed once. Any failure after which it may still be applied is `WriteUnknown`.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use dulse_catalog::protocol::unknown_outcome;
 use dulse_shared::{
-    net::tasks::Tasks,
+    net::{
+        batcher::{BatchError, Batcher, Limits},
+        tasks::Tasks,
+    },
     wire::{Code, Commit, Problem},
 };
-use tokio::sync::{mpsc, oneshot};
 
+use super::commit_size::{json_bytes, text_bytes};
 use crate::{
     cluster_state::{Command, Outcome},
     raft::{ProposeError, Raft},
@@ -18,93 +21,63 @@ use crate::{
 
 /// Keys and values of the largest commit.
 pub(super) const MAX_COMMIT_BYTES: usize = 128 << 10;
-/// Commits that wait; one more is refused.
-const MAX_WAITING: usize = 4_096;
-/// The largest batch as JSON, well within a log entry. A larger commit is proposed alone.
-const BATCH_BYTES: usize = 192 << 10;
+/// The weight is JSON bytes, well within a log entry and a request body.
+pub(super) const LIMITS: Limits = Limits {
+    queued: 4_096,
+    batch_weight: 192 << 10,
+    in_flight: 1,
+    patience: Duration::from_millis(2),
+};
 /// Between two checks of whether the catalog file has caught up.
 const CROWDED_PAUSE: Duration = Duration::from_millis(20);
 
-struct Waiting {
-    commit: Commit,
-    json_bytes: usize,
-    reply: oneshot::Sender<Result<bool, Problem>>,
-}
+/// Whether a commit's conditions held.
+pub(super) type Held = Result<bool, Problem>;
 
-pub(super) struct CommitQueue(mpsc::Sender<Waiting>);
+pub(super) struct CommitQueue(Batcher<Commit, Held>);
 
 impl CommitQueue {
     pub(super) fn start(raft: Raft, tasks: &Tasks) -> Self {
-        let (queue, waiting) = mpsc::channel(MAX_WAITING);
         let inner = tasks.clone();
-        tasks.spawn("catalog", async move {
-            tokio::select! {
-                () = propose_batches(raft, waiting) => {}
-                () = inner.stopped() => {}
-            }
-        });
-        Self(queue)
+        Self(Batcher::new(LIMITS, tasks, move |commits| {
+            propose(raft.clone(), inner.clone(), commits)
+        }))
     }
 
-    /// Returns whether the commit's conditions held.
-    pub(super) async fn submit(&self, commit: Commit) -> Result<bool, Problem> {
-        if text_bytes(&commit) > MAX_COMMIT_BYTES {
-            return Err(Problem::new(
-                Code::TooLarge,
-                "the S3 catalog transaction exceeds the size limit: change fewer objects per \
-                 request",
-            ));
-        }
-        let json_bytes = serde_json::to_vec(&commit)
-            .map_err(|error| Problem::new(Code::Internal, error.to_string()))?
-            .len();
-        let (reply, replied) = oneshot::channel();
-        self.0.try_send(Waiting { commit, json_bytes, reply }).map_err(|_| {
-            Problem::new(
-                Code::Overloaded,
-                "the S3 catalog's commit queue is full: reduce the write rate and try again",
-            )
-        })?;
-        replied.await.map_err(|_| unknown_outcome(ProposeError::Stopped))?
+    pub(super) async fn submit(&self, commit: Commit) -> Held {
+        submit_to(&self.0, commit).await
     }
 }
 
-/// The size of its keys and values.
-pub(crate) fn text_bytes(commit: &Commit) -> usize {
-    let Commit { expect, expect_none, rows } = commit;
-    let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
-    expect.iter().map(|(key, _)| key.len()).sum::<usize>()
-        + expect_none.iter().map(|(from, to)| from.len() + to.len()).sum::<usize>()
-        + rows.iter().map(|(key, value)| key.len() + length(value)).sum::<usize>()
-}
-
-async fn propose_batches(raft: Raft, mut waiting: mpsc::Receiver<Waiting>) {
-    let mut left_over = None;
-    loop {
-        let first = if left_over.is_some() { left_over.take() } else { waiting.recv().await };
-        let Some(Waiting { commit, mut json_bytes, reply }) = first else { return };
-        let (mut commits, mut replies) = (vec![commit], vec![reply]);
-        while let Ok(next) = waiting.try_recv() {
-            json_bytes += next.json_bytes;
-            if json_bytes > BATCH_BYTES {
-                left_over = Some(next);
-                break;
-            }
-            commits.push(next.commit);
-            replies.push(next.reply);
-        }
-        while raft.catalog.is_crowded() {
-            tokio::time::sleep(CROWDED_PAUSE).await;
-        }
-        let proposed = raft.proposals.propose(Command::ChangeCatalog { commits }).await;
-        for (position, reply) in replies.into_iter().enumerate() {
-            // A caller that left has reported an unknown outcome.
-            let _ = reply.send(outcome_at(&proposed, position));
-        }
+/// Adds a commit to the next batch, unless it is too large.
+pub(super) async fn submit_to(batcher: &Batcher<Commit, Held>, commit: Commit) -> Held {
+    if text_bytes(&commit) > MAX_COMMIT_BYTES {
+        return Err(Problem::new(
+            Code::TooLarge,
+            "the S3 catalog transaction exceeds the size limit: change fewer objects per request",
+        ));
     }
+    let weight = json_bytes(&commit);
+    batcher.call(commit, weight).await.map_err(|error| match error {
+        BatchError::Full => Problem::new(
+            Code::Overloaded,
+            "the S3 catalog's commit queue is full: reduce the write rate and try again",
+        ),
+        BatchError::Aborted => unknown_outcome(error),
+    })?
 }
 
-fn outcome_at(proposed: &Result<Outcome, ProposeError>, position: usize) -> Result<bool, Problem> {
+async fn propose(raft: Raft, tasks: Tasks, commits: Vec<Commit>) -> Vec<Held> {
+    // The flushes that would end the wait stop with the process.
+    while raft.catalog.is_crowded() && !tasks.is_stopping() {
+        tokio::time::sleep(CROWDED_PAUSE).await;
+    }
+    let count = commits.len();
+    let proposed = raft.proposals.propose(Command::ChangeCatalog { commits }).await;
+    (0..count).map(|position| outcome_at(&proposed, position)).collect()
+}
+
+fn outcome_at(proposed: &Result<Outcome, ProposeError>, position: usize) -> Held {
     match proposed {
         Ok(Outcome::Committed { made }) if position < made.len() => Ok(made[position]),
         Ok(_) => Err(unknown_outcome("the leader could not evaluate its conditions")),

@@ -8,8 +8,10 @@
 
 mod checked_file;
 mod commit_queue;
+mod commit_size;
 mod corruption;
 mod file;
+mod forwarder;
 mod merge;
 mod persist;
 mod routes;
@@ -23,7 +25,7 @@ mod tests;
 mod transfer;
 mod view;
 
-pub(crate) use commit_queue::text_bytes;
+pub(crate) use commit_size::text_bytes;
 pub(crate) use corruption::is_corrupt;
 pub(crate) use rows::{CATALOG_FILE, Catalog};
 pub use service::CatalogService;

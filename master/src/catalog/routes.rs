@@ -8,11 +8,14 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
-use dulse_catalog::protocol::{COMMIT, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage};
+use dulse_catalog::protocol::{
+    COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
+};
 use dulse_shared::{
     net::feature_level::caller_level,
-    wire::{Code, FeatureLevel, Page, Problem, Row},
+    wire::{Code, FeatureLevel, Page, Problem, ProblemBody, Row},
 };
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
 use super::{commit_queue::MAX_COMMIT_BYTES, service::CatalogService};
@@ -26,6 +29,7 @@ impl CatalogService {
             .route(ROWS, post(rows))
             .route(SCAN, post(scan))
             .route(COMMIT, post(commit))
+            .route(COMMITS, post(commits))
             .route(EXPORT, get(export))
             .route(LEVEL, post(level))
             .route(SALVAGE, post(salvage))
@@ -58,6 +62,12 @@ async fn scan(State(service): State<CatalogService>, body: Bytes) -> Answer<Page
 
 async fn commit(State(service): State<CatalogService>, body: Bytes) -> Answer<bool> {
     service.commit_here(parsed(&body)?).await.map(Json)
+}
+
+async fn commits(State(service): State<CatalogService>, body: Bytes) -> Answer<Vec<CommitResult>> {
+    let each = parsed::<Vec<_>>(&body)?.into_iter().map(|commit| service.commit_here(commit));
+    let body = |Problem { code, message }| ProblemBody { error: message, code, request_id: None };
+    Ok(Json(join_all(each).await.into_iter().map(|held| held.map_err(body)).collect()))
 }
 
 async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> {

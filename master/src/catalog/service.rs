@@ -3,12 +3,12 @@
 //! Reads are linearizable because the leader first confirms that it still leads. A commit is retried
 //! only while it has certainly reached no log.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use axum::body::Body;
 use dulse_catalog::{
     CommitOutcome, Export,
-    protocol::{self, COMMIT, EXPORT, ROWS, SCAN, unknown_outcome},
+    protocol::{self, EXPORT, SCAN},
     row_stream::read_export,
 };
 use dulse_shared::{
@@ -17,17 +17,16 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use super::{commit_queue::CommitQueue, corruption::is_corrupt};
+use super::{
+    commit_queue::CommitQueue,
+    corruption::is_corrupt,
+    forwarder::{Forwarder, READ_LIMIT},
+};
 use crate::{
     cluster::{Cluster, rollback},
-    leader::{at_leader, not_answered, route_to_leader, successor_leads},
+    leader::{at_leader, not_answered, route_to_leader},
     raft::Raft,
 };
-
-/// The leader returns a read within this time.
-const READ_LIMIT: Duration = Duration::from_secs(5);
-/// And a commit, which may wait for others.
-const COMMIT_LIMIT: Duration = Duration::from_secs(10);
 
 /// The catalog as any master has it. Cheap to clone.
 #[derive(Clone)]
@@ -38,6 +37,7 @@ struct Parts {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     queue: CommitQueue,
+    forwarder: Forwarder,
 }
 
 impl CatalogService {
@@ -48,13 +48,14 @@ impl CatalogService {
         tasks: &Tasks,
     ) -> Self {
         let queue = CommitQueue::start(raft.clone(), tasks);
-        Self(Arc::new(Parts { raft, cluster, peers, queue }))
+        let forwarder = Forwarder::new(cluster.clone(), peers.clone(), tasks);
+        Self(Arc::new(Parts { raft, cluster, peers, queue, forwarder }))
     }
 
     /// The rows that have these keys, in their order, all from one state.
     pub async fn rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         let here = || self.rows_here(keys);
-        at_leader(&self.0.cluster, &self.0.peers, ROWS, || keys, READ_LIMIT, here).await
+        route_to_leader(&self.0.cluster, here, |_| Box::pin(self.0.forwarder.rows(keys))).await
     }
 
     /// Rows in the order of their keys.
@@ -67,21 +68,7 @@ impl CatalogService {
     /// [`Code::WriteUnknown`] it may still be applied; after any other error it never is.
     pub async fn commit(&self, commit: &Commit) -> Result<bool, Problem> {
         let here = || self.commit_here(commit.clone());
-        route_to_leader(&self.0.cluster, here, |leader| self.commit_at(leader, commit)).await
-    }
-
-    async fn commit_at(&self, leader: ServerAddress, commit: &Commit) -> Result<bool, Problem> {
-        let address = leader.cluster();
-        let response = tokio::select! {
-            response = self.0.peers.post(&address, COMMIT, commit, COMMIT_LIMIT) => response,
-            () = successor_leads(&self.0.cluster, &leader) => {
-                return Err(unknown_outcome("the leader changed"));
-            }
-        };
-        response.map_err(|error| match protocol::may_be_applied(&error) {
-            true => unknown_outcome(error),
-            false => not_answered(&leader, error),
-        })
+        route_to_leader(&self.0.cluster, here, |_| self.0.forwarder.commit(commit)).await
     }
 
     async fn export_at(&self, leader: ServerAddress) -> Result<Body, Problem> {

@@ -39,6 +39,9 @@ use crate::{
 /// How often an unnamed cluster is checked for whether it may be named.
 const NAMING_PAUSE: Duration = Duration::from_millis(200);
 
+/// The node's metrics change several times per log entry, and each look at them wakes a thread.
+const WATCH_PAUSE: Duration = Duration::from_millis(20);
+
 /// Where a master keeps its state and who the masters are.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftConfig {
@@ -123,7 +126,7 @@ impl Raft {
         }
         // Others are asked if they have not answered for that long.
         let heard_lately = LinearizerOption::new(Some(LEASE), true);
-        self.core.ensure_linearizable(heard_lately).await?;
+        Box::pin(self.core.ensure_linearizable(heard_lately)).await?;
         Ok(())
     }
 
@@ -234,6 +237,9 @@ impl Raft {
                 && let Err(error) = bootstrap::name_cluster(self).await
             {
                 tracing::warn!("cannot assign the cluster ID, will retry: {error}");
+            }
+            if self.applied.is_named() {
+                tokio::time::sleep(WATCH_PAUSE).await;
             }
             tokio::select! {
                 changed = metrics.changed() => if changed.is_err() {

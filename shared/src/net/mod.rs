@@ -1,6 +1,7 @@
 //! Listening, calling peers, background tasks, telemetry.
 
 pub mod address;
+pub mod batcher;
 pub mod cluster_identity;
 pub mod cluster_secret;
 mod cluster_trust;

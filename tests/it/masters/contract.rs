@@ -9,8 +9,9 @@ use dulse_master::{Master, MasterConfig};
 use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
-    wire::{Code, Masters},
+    wire::{Code, Commit, Masters},
 };
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use reqwest::Method;
 use tokio::net::TcpListener;
@@ -75,6 +76,38 @@ fn a_commit_whose_response_is_lost_is_not_resent() {
         assert!(matches!(outcome, Ok(CommitOutcome::Unknown(_))), "{outcome:?}");
     }
     assert_eq!(quorum.rows().len(), 2);
+    quorum.runtime.block_on(follower.stop());
+    tasks.stop();
+}
+
+#[test]
+fn calls_that_a_follower_sends_together_each_get_their_own_result() {
+    let (mut quorum, tasks) = (Quorum::start(3, &[]), Tasks::new());
+    let follower = embed_follower(&mut quorum, &tasks);
+    let catalog: &dyn Catalog = follower.catalog();
+    let create =
+        |key: &str, value: &str| Commit { expect: vec![(key.into(), 0)], ..put(key, value) };
+    // Too large as text, and as JSON, in which a control character takes six bytes.
+    let oversized =
+        [create("text", &"x".repeat(200_000)), create("json", &"\u{1}".repeat(100_000))];
+    let rivals = (0..300).map(|n| create(&format!("key{}", n / 2), &n.to_string()));
+    let commits: Vec<Commit> = oversized.into_iter().chain(rivals).collect();
+    let outcomes = quorum.runtime.block_on(join_all(commits.iter().map(|it| catalog.commit(it))));
+    assert!(outcomes[..2].iter().all(Result::is_err), "{:?}", &outcomes[..2]);
+
+    let keys: Vec<_> =
+        (0..150).map(|n| ["text".into(), format!("key{n}"), "key0".into()]).collect();
+    let reads = quorum.runtime.block_on(join_all(keys.iter().map(|keys| catalog.get(keys))));
+    let winner = |n: usize| match &outcomes[2 + 2 * n..][..2] {
+        [Ok(CommitOutcome::Committed), Ok(CommitOutcome::Conflict)] => (2 * n).to_string(),
+        [Ok(CommitOutcome::Conflict), Ok(CommitOutcome::Committed)] => (2 * n + 1).to_string(),
+        other => panic!("key{n}: {other:?}"),
+    };
+    for (n, rows) in reads.into_iter().enumerate() {
+        let values: Vec<_> =
+            rows.unwrap().into_iter().map(|row| Some(row?.value.to_string())).collect();
+        assert_eq!(values, [None, Some(winner(n)), Some(winner(0))]);
+    }
     quorum.runtime.block_on(follower.stop());
     tasks.stop();
 }

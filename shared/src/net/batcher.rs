@@ -1,0 +1,304 @@
+//! Combines concurrent calls into batches, so that they share a round trip or a sync.
+//!
+//! Invariants: a call is in at most one batch, and that batch begins after the call did, so a batched read
+//! is as linearizable as a single one. A queued call is executed even if its caller leaves.
+//!
+//! A lone call is executed at once. Calls that arrive while a batch is in flight form the next one. Callers
+//! that were just answered tend to call again, so the next batch waits for as many as were seen last, but
+//! never longer than the last batch took.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use tokio::{
+    runtime::Handle,
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    reply::{Reply, send_all},
+    tasks::Tasks,
+};
+
+/// A batch that has been in flight for this long is on a slow link, and the next one does not wait for it.
+const OVERLAP_AFTER: Duration = Duration::from_millis(10);
+
+/// The bounds of a [`Batcher`].
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Calls that may wait for a batch.
+    pub queued: usize,
+    /// The sum of the weights in a batch. A heavier call is executed alone.
+    pub batch_weight: usize,
+    /// Batches in flight. Above 1, they may be executed out of order.
+    pub in_flight: usize,
+    /// The longest that calls are held back for others to join them.
+    pub patience: Duration,
+}
+
+/// Why a call has no result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BatchError {
+    /// The call was not executed.
+    #[error("too many requests are queued")]
+    Full,
+    /// The call may have been executed.
+    #[error("the request's batch was aborted")]
+    Aborted,
+}
+
+/// Returns one result per request, in their order.
+type Execute<Q, A> = dyn Fn(Vec<Q>) -> BoxFuture<'static, Vec<A>> + Send + Sync;
+
+/// Batches requests `Q` with results `A`.
+pub struct Batcher<Q, A>(Arc<Shared<Q, A>>);
+
+struct Shared<Q, A> {
+    limits: Limits,
+    execute: Box<Execute<Q, A>>,
+    tasks: Tasks,
+    state: Mutex<State<Q, A>>,
+    gathered: Notify,
+}
+
+struct State<Q, A> {
+    queue: VecDeque<Call<Q, A>>,
+    queued_weight: usize,
+    /// Whether a task executes the queue. It runs only while there are calls.
+    has_driver: bool,
+    /// The calls of the last batch, and those that were queued when it ended.
+    expected: usize,
+}
+
+struct Call<Q, A> {
+    request: Q,
+    weight: usize,
+    reply: Reply<A>,
+}
+
+impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
+    /// `execute` returns one result per request, in their order. `tasks` waits for batches in flight.
+    pub fn new<F>(
+        limits: Limits,
+        tasks: &Tasks,
+        execute: impl Fn(Vec<Q>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Vec<A>> + Send + 'static,
+    {
+        let state =
+            State { queue: VecDeque::new(), queued_weight: 0, has_driver: false, expected: 0 };
+        Self(Arc::new(Shared {
+            limits,
+            execute: Box::new(move |requests| Box::pin(execute(requests))),
+            tasks: tasks.clone(),
+            state: Mutex::new(state),
+            gathered: Notify::new(),
+        }))
+    }
+
+    /// The result of `request`, from the batch that it joins.
+    pub async fn call(&self, request: Q, weight: usize) -> Result<A, BatchError> {
+        let (reply, result) = Reply::new(Some(Handle::current()));
+        let (needs_driver, is_gathered) = {
+            let mut state = self.0.state.lock();
+            if state.queue.len() >= self.0.limits.queued {
+                return Err(BatchError::Full);
+            }
+            state.queue.push_back(Call { request, weight, reply });
+            state.queued_weight += weight;
+            (!std::mem::replace(&mut state.has_driver, true), self.0.is_gathered(&state))
+        };
+        if needs_driver {
+            self.0.tasks.spawn_contained(Driver(Some(self.0.clone())).run());
+        } else if is_gathered {
+            self.0.gathered.notify_waiters();
+        }
+        result.await.map_err(|_| BatchError::Aborted)
+    }
+}
+
+impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
+    fn is_gathered(&self, state: &State<Q, A>) -> bool {
+        state.queue.len() >= state.expected || state.queued_weight >= self.limits.batch_weight
+    }
+
+    /// Waits for the expected calls, after a batch that took `last`.
+    async fn gather(&self, last: Duration) {
+        let gathered = self.gathered.notified();
+        let patience = last.min(self.limits.patience);
+        if !patience.is_zero() && !self.is_gathered(&self.state.lock()) {
+            drop(timeout(patience, gathered).await);
+        }
+    }
+
+    /// Executes the calls, and returns how long that took.
+    async fn run(&self, calls: Vec<Call<Q, A>>) -> Duration {
+        let (requests, replies): (Vec<_>, Vec<_>) =
+            calls.into_iter().map(|call| (call.request, call.reply)).unzip();
+        let begun = Instant::now();
+        let results = (self.execute)(requests).await;
+        {
+            let mut state = self.state.lock();
+            state.expected = replies.len() + state.queue.len();
+        }
+        send_all(replies.into_iter().zip(results));
+        begun.elapsed()
+    }
+}
+
+impl<Q, A> State<Q, A> {
+    fn take_batch(&mut self, max_weight: usize) -> Vec<Call<Q, A>> {
+        let (mut calls, mut weight) = (Vec::new(), 0);
+        while let Some(call) =
+            self.queue.pop_front_if(|call| calls.is_empty() || weight + call.weight <= max_weight)
+        {
+            weight += call.weight;
+            calls.push(call);
+        }
+        self.queued_weight -= weight;
+        calls
+    }
+}
+
+/// The task that executes the queue. `None` once it has found the queue empty and resigned.
+struct Driver<Q, A>(Option<Arc<Shared<Q, A>>>);
+
+impl<Q: Send + 'static, A: Send + 'static> Driver<Q, A> {
+    async fn run(mut self) {
+        let Some(shared) = self.0.clone() else { return };
+        let mut in_flight = FuturesUnordered::new();
+        loop {
+            {
+                let mut state = shared.state.lock();
+                if state.queue.is_empty() && in_flight.is_empty() {
+                    (state.has_driver, self.0) = (false, None);
+                    return;
+                }
+                if !state.queue.is_empty() {
+                    in_flight.push(shared.run(state.take_batch(shared.limits.batch_weight)));
+                }
+            }
+            let mut overlap = std::pin::pin!(sleep(OVERLAP_AFTER));
+            loop {
+                let may_overlap = in_flight.len() < shared.limits.in_flight;
+                tokio::select! {
+                    biased;
+                    took = in_flight.next() => if in_flight.is_empty() {
+                        break shared.gather(took.unwrap_or_default()).await;
+                    },
+                    () = &mut overlap, if may_overlap => break,
+                }
+            }
+        }
+    }
+}
+
+/// After a panic, or the end of its runtime, nobody may be left waiting.
+impl<Q, A> Drop for Driver<Q, A> {
+    fn drop(&mut self) {
+        if let Some(shared) = self.0.take() {
+            let mut state = shared.state.lock();
+            state.queue.clear();
+            (state.queued_weight, state.has_driver) = (0, false);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::{FutureExt, future::join_all};
+    use tokio::sync::{mpsc, oneshot};
+
+    use super::*;
+
+    const SERIAL: Limits =
+        Limits { queued: 100, batch_weight: 10, in_flight: 1, patience: Duration::ZERO };
+
+    /// A batch that has begun, and what lets it end.
+    type Begun = (Vec<u32>, oneshot::Sender<()>);
+
+    /// Doubles numbers. A batch panics if its sender is dropped.
+    fn doubler(limits: Limits) -> (Batcher<u32, u32>, mpsc::UnboundedReceiver<Begun>) {
+        let (begin, begun) = mpsc::unbounded_channel();
+        let batcher = Batcher::new(limits, &Tasks::new(), move |numbers: Vec<u32>| {
+            let (end, ended) = oneshot::channel();
+            begin.send((numbers.clone(), end)).unwrap();
+            async move {
+                ended.await.unwrap();
+                numbers.iter().map(|number| number * 2).collect()
+            }
+        });
+        (batcher, begun)
+    }
+
+    /// Queues a call, and returns the future of its result.
+    fn queue(batcher: &Batcher<u32, u32>, number: u32) -> BoxFuture<'_, Result<u32, BatchError>> {
+        let mut call = batcher.call(number, number as usize).boxed();
+        assert!((&mut call).now_or_never().is_none());
+        call
+    }
+
+    async fn finish(begun: &mut mpsc::UnboundedReceiver<Begun>) -> Vec<u32> {
+        let (numbers, end) = begun.recv().await.unwrap();
+        end.send(()).unwrap();
+        numbers
+    }
+
+    #[tokio::test]
+    async fn a_call_never_joins_a_batch_that_began_before_it_and_weights_bound_a_batch() {
+        let (batcher, mut begun) = doubler(SERIAL);
+        let first = queue(&batcher, 1);
+        let (numbers, end) = begun.recv().await.unwrap();
+        assert_eq!(numbers, [1]);
+        let later = [2, 3, 5, 4, 11, 1].map(|number| queue(&batcher, number));
+        end.send(()).unwrap();
+        for expected in [&[2, 3, 5][..], &[4], &[11], &[1]] {
+            assert_eq!(finish(&mut begun).await, expected);
+        }
+        assert_eq!(first.await, Ok(2));
+        assert_eq!(join_all(later).await, [4, 6, 10, 8, 22, 2].map(Ok));
+    }
+
+    #[tokio::test]
+    async fn a_call_is_executed_once_although_its_caller_left() {
+        let (batcher, mut begun) = doubler(SERIAL);
+        drop(queue(&batcher, 1));
+        let staying = queue(&batcher, 2);
+        assert_eq!(finish(&mut begun).await, [1, 2]);
+        assert_eq!(staying.await, Ok(4));
+        assert!(begun.try_recv().is_err());
+    }
+
+    #[tokio::test]
+    async fn a_full_queue_refuses_and_a_panic_leaves_nobody_waiting() {
+        let (batcher, mut begun) = doubler(Limits { queued: 1, ..SERIAL });
+        let executed = queue(&batcher, 1);
+        let (_, end) = begun.recv().await.unwrap();
+        let queued = queue(&batcher, 2);
+        assert_eq!(batcher.call(3, 1).await, Err(BatchError::Full));
+        drop(end);
+        assert_eq!([executed.await, queued.await], [Err(BatchError::Aborted); 2]);
+        let later = queue(&batcher, 4);
+        assert_eq!(finish(&mut begun).await, [4]);
+        assert_eq!(later.await, Ok(8));
+    }
+
+    #[tokio::test]
+    async fn a_slow_batch_is_overtaken_up_to_the_limit() {
+        let (batcher, mut begun) = doubler(Limits { in_flight: 2, ..SERIAL });
+        let slow = queue(&batcher, 1);
+        let (_, end_slow) = begun.recv().await.unwrap();
+        let second = queue(&batcher, 2);
+        let (_, end_second) = begun.recv().await.unwrap();
+        let third = queue(&batcher, 3);
+        assert!(timeout(OVERLAP_AFTER * 3, begun.recv()).await.is_err());
+        end_second.send(()).unwrap();
+        assert_eq!(finish(&mut begun).await, [3]);
+        assert_eq!([second.await, third.await], [Ok(4), Ok(6)]);
+        end_slow.send(()).unwrap();
+        assert_eq!(slow.await, Ok(2));
+    }
+}
