@@ -3,18 +3,27 @@
 //! redb's reads ignore its page checksums, and row checksums cover neither a child pointer nor a lost
 //! write. So this keeps a checksum of every page in memory, as found at the open or written since.
 
-use std::{fs::File, io, os::unix::fs::FileExt, path::Path};
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::FileExt,
+    path::Path,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use crc32c::crc32c;
 use parking_lot::RwLock;
 
 const PAGE_BYTES: usize = 4096;
+/// A flush writes up to hundreds of megabytes. Synced at once, they would stall every other sync on the disk.
+const MAX_UNSYNCED_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct CheckedFile {
     file: File,
     /// By page number. `None` if the page was unreadable, or written in part as redb's header is.
     checksums: RwLock<Vec<Option<u32>>>,
+    unsynced_bytes: AtomicUsize,
 }
 
 impl CheckedFile {
@@ -28,7 +37,7 @@ impl CheckedFile {
             .step_by(PAGE_BYTES)
             .map(|offset| file.read_exact_at(&mut page, offset).ok().map(|()| crc32c(&page)))
             .collect();
-        Ok(Self { file, checksums: RwLock::new(checksums) })
+        Ok(Self { file, checksums: RwLock::new(checksums), unsynced_bytes: AtomicUsize::new(0) })
     }
 }
 
@@ -56,6 +65,7 @@ impl redb::StorageBackend for CheckedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.unsynced_bytes.store(0, Ordering::Relaxed);
         self.file.sync_data()
     }
 
@@ -67,6 +77,9 @@ impl redb::StorageBackend for CheckedFile {
                 checksums.resize(number + 1, None);
             }
             checksums[number] = checksum;
+        }
+        if self.unsynced_bytes.fetch_add(data.len(), Ordering::Relaxed) >= MAX_UNSYNCED_BYTES {
+            self.sync_data()?;
         }
         Ok(())
     }
