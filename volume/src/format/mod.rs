@@ -7,6 +7,7 @@
 #![doc = include_str!("../../FORMAT.md")]
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
+mod data_checksum;
 #[cfg(test)]
 #[expect(
     clippy::indexing_slicing,
@@ -20,6 +21,7 @@ mod offset;
 mod superblock;
 pub mod vif;
 
+pub(crate) use data_checksum::append_crc;
 pub use index_entry::{IndexRow, RowSize};
 pub use needle::{
     CURRENT_VERSION, DataLen, DecodeError, EncodeError, HEAD_LEN, HEADER_LEN, Head, MAX_BODY_LEN,

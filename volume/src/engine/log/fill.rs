@@ -13,6 +13,8 @@ use crate::disk::{VolumeFile, read_exact_at};
 
 /// Zeros that are written at once, at most: as long as a sync hardly takes longer for them.
 const MAX_FILL_BYTES: u64 = 512 << 10;
+/// After an append this long, writing its bytes twice costs more than the file system's metadata.
+const UNFILLED_FROM_BYTES: u64 = 128 << 10;
 /// The file then ends at a multiple of this.
 const PAGE_BYTES: u64 = 4 << 10;
 /// Zeros in memory, written as often as needed.
@@ -35,7 +37,7 @@ impl FillAhead {
     /// How many zeros shall follow records that are to lie from `start` to `end`.
     pub(super) fn zeros_behind(&self, start: u64, end: u64) -> u64 {
         let appended = end.saturating_sub(start);
-        if end <= self.filled_to || appended >= MAX_FILL_BYTES {
+        if end <= self.filled_to || appended >= UNFILLED_FROM_BYTES {
             return 0;
         }
         let written = end.saturating_sub(self.busy_from);
@@ -110,7 +112,7 @@ mod tests {
     #[test]
     fn a_large_append_writes_none() {
         let fill = FillAhead::at_rest(8);
-        assert_eq!(fill.zeros_behind(8, 8 + MAX_FILL_BYTES), 0);
+        assert_eq!(fill.zeros_behind(8, 8 + UNFILLED_FROM_BYTES), 0);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::io::{self, IoSlice};
 use super::fill::push_zeros;
 use crate::{
     disk::{VolumeFile, write_all_at},
-    format::{DataLen, Record, TOMBSTONE_LEN},
+    format::{DataLen, Record, TOMBSTONE_LEN, append_crc},
     needle_data::{NeedleData, Spool},
 };
 
@@ -136,7 +136,7 @@ impl End<'_> {
             let left = usize::try_from(spool.len() - copied).unwrap_or(usize::MAX);
             let piece = &mut buffer[..left.min(PIECE_BYTES)];
             spool.read_exact_at(piece, copied).map_err(LayError::Spool)?;
-            sum = crc32c::crc32c_append(sum, piece);
+            sum = append_crc(sum, piece);
             copied += piece.len() as u64;
             self.write(&mut vec![IoSlice::new(piece)])?;
             if self.position - begun_to >= STRETCH_BYTES {

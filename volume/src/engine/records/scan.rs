@@ -212,7 +212,7 @@ impl<'a> Scanner<'a> {
         while done < len {
             let piece =
                 usize::try_from(len - done).unwrap_or(usize::MAX).min(self.window_bytes / 2);
-            crc = crc32c::crc32c_append(crc, self.bytes(start + done, piece)?);
+            crc = crate::format::append_crc(crc, self.bytes(start + done, piece)?);
             done += piece as u64;
         }
         Ok(crc)

@@ -192,7 +192,7 @@ impl Needle {
         let tail = data.split_off(head.tail_start() as usize);
         let data = data.split_off(head.data_start() as usize);
         let tail = head.parse_tail(tail, own)?;
-        let computed = crc32c::crc32c(&data);
+        let computed = crate::format::append_crc(0, &data);
         if !tail.checksum_matches(computed) {
             return Err(DecodeError::CHECKSUM);
         }

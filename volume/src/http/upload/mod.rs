@@ -8,6 +8,7 @@ mod collector;
 mod form_body;
 mod headers;
 mod inspect;
+mod large_buffer;
 mod line_ends;
 mod multipart;
 mod raw;

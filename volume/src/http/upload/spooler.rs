@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 
 use crate::{
     disk::{DataDir, VolumeFile, write_all_at},
+    format::append_crc,
     needle_data::{NeedleData, Spool},
     reader::on_blocking_pool,
 };
@@ -84,7 +85,7 @@ impl Spooler {
         self.handed_over += std::mem::take(&mut self.pending_bytes) as u64;
         self.writing = Some(tokio::task::spawn_blocking(move || {
             for chunk in &piece {
-                checksum = crc32c::crc32c_append(checksum, chunk);
+                checksum = append_crc(checksum, chunk);
             }
             let mut slices: Vec<_> = piece.iter().map(|chunk| IoSlice::new(chunk)).collect();
             write_all_at(&*file, &mut slices, offset).map(|()| checksum)

@@ -1,0 +1,35 @@
+//! The CRC-32C of a needle's data, which may be long.
+
+use crc_fast::{CrcAlgorithm, Digest};
+
+/// From this length on, carry-less multiplication is faster than the CRC instruction alone.
+const FOLDED_FROM_BYTES: usize = 4 << 10;
+
+/// The checksum of the data whose checksum is `crc`, followed by `bytes`. That of no data is 0.
+pub(crate) fn append_crc(crc: u32, bytes: &[u8]) -> u32 {
+    if bytes.len() < FOLDED_FROM_BYTES {
+        return crc32c::crc32c_append(crc, bytes);
+    }
+    let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, u64::from(!crc));
+    digest.update(bytes);
+    digest.finalize() as u32
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn both_implementations_agree_at_any_length_and_alignment(
+            crc: u32,
+            bytes in prop::collection::vec(any::<u8>(), 4_000..9_000),
+            skipped in 0..64_usize,
+        ) {
+            let (_, bytes) = bytes.split_at(skipped);
+            prop_assert_eq!(append_crc(crc, bytes), crc32c::crc32c_append(crc, bytes));
+        }
+    }
+}
