@@ -12,15 +12,17 @@ use tokio::task::JoinHandle;
 
 use crate::{
     answer_memory::{self, Held},
-    disk::read_exact_at,
     engine::volume::{Located, Volume},
-    format::{DataLen, Head, NeedleMeta, Tail},
+    file_read::{Cached, FileRead},
+    format::{DataLen, Head, NeedleMeta, Tail, append_crc},
     needle_data::NeedleData,
     reader::{Context, ReadError, on_blocking_pool},
 };
 
-/// Bytes of a chunk; a stream holds three of them: one on its way out, one held back, one being read.
+/// Bytes of a chunk from the disk. A stream holds two: one on its way out, one being read.
 const CHUNK_BYTES: usize = 512 << 10;
+/// Bytes of a chunk from the page cache: it stays in the processor's cache from the read to the socket.
+const CACHED_CHUNK_BYTES: usize = 128 << 10;
 
 /// A needle whose head and tail were read and verified, its data not yet.
 #[derive(Clone, Debug)]
@@ -74,7 +76,7 @@ impl LargeNeedle {
 
     /// All of the data.
     pub fn stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-        let walk = Walk { needle: self, position: 0, crc: 0, held_back: None, reading: None };
+        let walk = Walk { needle: self, position: 0, crc: 0, reading: None };
         stream::try_unfold(walk, Walk::next)
     }
 
@@ -108,7 +110,7 @@ impl LargeNeedle {
         let (mut position, mut crc) = (0, 0);
         while position < self.data_len {
             let chunk = self.chunk(position, self.data_len).await.map_err(|e| context.io(e))?;
-            crc = crc32c::crc32c_append(crc, &chunk);
+            crc = append_crc(crc, &chunk);
             position += chunk.len() as u64;
         }
         if !self.tail.checksum_matches(crc) {
@@ -140,23 +142,13 @@ impl LargeNeedle {
     }
 
     async fn chunk(&self, position: u64, end: u64) -> io::Result<Bytes> {
-        on_blocking_pool(self.reading(position, end)).await
+        self.read(position, end, CHUNK_BYTES).finish().await
     }
 
-    /// What reads a chunk. The buffer is allocated on the thread that frees it: the allocator would keep it
-    /// for the blocking thread, which may be idle.
-    fn reading(
-        &self,
-        position: u64,
-        end: u64,
-    ) -> impl FnOnce() -> io::Result<Bytes> + Send + 'static {
-        let (dat, offset) = (self.located.dat.clone(), self.data_start + position);
-        let len = answer_memory::share(CHUNK_BYTES).min((end - position) as usize);
-        let (held, mut buffer) = (Held::piece(len), vec![0; len]);
-        move || {
-            read_exact_at(&*dat, &mut buffer, offset)?;
-            Ok(held.with(buffer))
-        }
+    /// The read of the chunk at `position`.
+    fn read(&self, position: u64, end: u64, longest: usize) -> FileRead {
+        let len = answer_memory::share(longest).min((end - position) as usize);
+        FileRead::new(self.located.dat.clone(), self.data_start + position, Held::piece(len), len)
     }
 
     /// What is wrong with the data, which is mended if there is another copy.
@@ -174,33 +166,20 @@ struct Walk {
     needle: LargeNeedle,
     position: u64,
     crc: u32,
-    held_back: Option<Bytes>,
-    /// The chunk at `position`: it is read while the one before it goes out, unless memory is short.
+    /// The chunk at `position`. While chunks come from the disk, each is read while the one before it goes
+    /// out, unless memory is short.
     reading: Option<JoinHandle<io::Result<Bytes>>>,
 }
 
 impl Walk {
-    fn read_on(&self) -> JoinHandle<io::Result<Bytes>> {
-        tokio::task::spawn_blocking(self.needle.reading(self.position, self.needle.data_len))
-    }
-
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        while self.position < self.needle.data_len {
-            let reading = self.reading.take().unwrap_or_else(|| self.read_on());
-            let chunk = reading.await.map_err(io::Error::other)??;
-            self.position += chunk.len() as u64;
-            if self.position < self.needle.data_len && !answer_memory::is_short() {
-                self.reading = Some(self.read_on());
-            }
-            self.crc = crc32c::crc32c_append(self.crc, &chunk);
-            if let Some(before) = self.held_back.replace(chunk) {
-                return Ok(Some((before, self)));
-            }
-        }
-        let Some(last) = self.held_back.take() else {
+        let len = self.needle.data_len;
+        if self.position >= len {
             return Ok(None);
-        };
-        if !self.needle.tail.checksum_matches(self.crc) {
+        }
+        let chunk = self.take_chunk().await?;
+        self.crc = append_crc(self.crc, &chunk);
+        if self.position == len && !self.needle.tail.checksum_matches(self.crc) {
             let reason = self.needle.mismatch(self.crc);
             tracing::error!(
                 volume = %self.needle.volume.id(), key = %self.needle.key,
@@ -208,6 +187,27 @@ impl Walk {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         }
-        Ok(Some((last, self)))
+        Ok(Some((chunk, self)))
+    }
+
+    async fn take_chunk(&mut self) -> io::Result<Bytes> {
+        let len = self.needle.data_len;
+        let reading = match self.reading.take() {
+            Some(reading) => reading,
+            None => match self.needle.read(self.position, len, CACHED_CHUNK_BYTES).try_cached()? {
+                Cached::Hit(chunk) => {
+                    self.position += chunk.len() as u64;
+                    tokio::task::coop::consume_budget().await;
+                    return Ok(chunk);
+                }
+                Cached::Miss(read) => read.spawn(),
+            },
+        };
+        let chunk = reading.await.map_err(io::Error::other)??;
+        self.position += chunk.len() as u64;
+        if self.position < len && !answer_memory::is_short() {
+            self.reading = Some(self.needle.read(self.position, len, CHUNK_BYTES).spawn());
+        }
+        Ok(chunk)
     }
 }

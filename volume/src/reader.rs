@@ -1,8 +1,7 @@
 //! Reading a needle: find it, read it with no lock held, verify it, and only then let it go.
 //!
-//! A small needle that the page cache holds is read right on the runtime's thread, without
-//! waiting; everything else on the blocking pool. A needle over a megabyte is streamed, its last
-//! chunk held back until the checksum of the whole is right.
+//! A needle over a megabyte is streamed, its last chunk held back until the checksum of the whole is
+//! right.
 
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
@@ -11,8 +10,8 @@ use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use crate::{
     answer_memory::{self, Held},
-    disk::read_exact_at,
     engine::volume::{Located, Volume},
+    file_read::FileRead,
     format::{DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, record_len},
     large_needle::LargeNeedle,
     needle_data::NeedleData,
@@ -21,9 +20,6 @@ use crate::{
 
 /// A body up to this long is read whole and verified before its first byte leaves.
 pub const WHOLE_BODY_BYTES: u32 = 1 << 20;
-/// A record up to this long is read on the runtime's thread if it is cached: its checksum takes
-/// some ten microseconds.
-const INLINE_RECORD_BYTES: u64 = 128 << 10;
 /// How long a read waits for what becomes of a newer version, and how often it looks.
 const NEWER_LIMIT: Duration = Duration::from_millis(500);
 const NEWER_PAUSE: Duration = Duration::from_millis(1);
@@ -109,7 +105,7 @@ pub(crate) async fn read_as_counting(
     context.refuse_known_bad(&located)?;
     let is_small = located.body_len() <= answer_memory::SMALL_BYTES;
     if located.body_len() > WHOLE_BODY_BYTES || (!is_small && answer_memory::is_short()) {
-        return read_large(context, located, Some(cookie)).await.map(Found::Large);
+        return Box::pin(read_large(context, located, Some(cookie))).await.map(Found::Large);
     }
     let len = record_len(located.body_len(), volume.version());
     let record = read_record(&located, 0..len).await.map_err(|error| context.io(error))?;
@@ -139,7 +135,7 @@ async fn locate(
         if volume.clock().since(begun) >= NEWER_LIMIT {
             return Err(ReadError::Undecided(id));
         }
-        tokio::time::sleep(NEWER_PAUSE).await;
+        Box::pin(tokio::time::sleep(NEWER_PAUSE)).await;
     }
 }
 
@@ -225,16 +221,8 @@ async fn read_large(
 async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
     let len = part.end.saturating_sub(part.start);
     let capacity = usize::try_from(len).map_err(io::Error::other)?;
-    let (held, mut buffer) = (Held::new(capacity), vec![0; capacity]);
-    let (dat, offset) = (located.dat.clone(), located.offset + part.start);
-    if len <= INLINE_RECORD_BYTES && dat.read_cached_at(&mut buffer, offset)? == Some(capacity) {
-        return Ok(held.with(buffer));
-    }
-    on_blocking_pool(move || {
-        read_exact_at(&*dat, &mut buffer, offset)?;
-        Ok(held.with(buffer))
-    })
-    .await
+    let offset = located.offset + part.start;
+    FileRead::new(located.dat.clone(), offset, Held::new(capacity), capacity).finish().await
 }
 
 /// Runs what may wait for a disk off the runtime's threads.

@@ -1,14 +1,16 @@
 //! Messages as bytes: the length of the message and of its records, the message as JSON, the records.
 
-use std::{io, ops::Range, time::Duration};
+use std::{io, ops::Range, sync::Arc, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt};
 use tokio::time::timeout;
 
 use crate::{
+    answer_memory::Held,
     disk::{DataDir, VolumeFile, read_exact_at},
     engine::log::RecordBytes,
+    file_read::FileRead,
     http::Collector,
     replica::Message,
 };
@@ -37,6 +39,13 @@ pub(super) fn piece(dat: &dyn VolumeFile, range: &mut Range<u64>) -> io::Result<
     read_exact_at(dat, &mut bytes, range.start)?;
     range.start += len;
     Ok(bytes.into())
+}
+
+/// The same from a runtime's thread. New records are in the page cache.
+pub(super) fn next_piece(dat: Arc<dyn VolumeFile>, range: &mut Range<u64>) -> FileRead {
+    let (offset, len) = (range.start, (range.end - range.start).min(PIECE_BYTES));
+    range.start += len;
+    FileRead::new(dat, offset, Held::new(0), len as usize)
 }
 
 /// Who sends nothing for so long is gone: repairs that wait for their turn say something before.

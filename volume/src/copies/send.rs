@@ -154,8 +154,7 @@ struct Sending {
 impl Sending {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         if let Some(Records { dat, mut range }) = self.records.take() {
-            let read = move || frame::piece(&*dat, &mut range).map(|piece| (piece, dat, range));
-            let (piece, dat, range) = on_blocking_pool(read).await?;
+            let piece = frame::next_piece(dat.clone(), &mut range).finish().await?;
             self.records = (!range.is_empty()).then_some(Records { dat, range });
             return Ok(Some((piece, self)));
         }

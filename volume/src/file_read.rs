@@ -1,0 +1,63 @@
+//! One read of a volume file from a runtime's thread, which never waits for the disk.
+//!
+//! What the page cache holds is read at once, because a handover to the blocking pool costs more than the
+//! copy. The bytes are not verified here.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use tokio::task::JoinHandle;
+
+use crate::{
+    answer_memory::Held,
+    disk::{VolumeFile, read_exact_at},
+    read_buffer::ReadBuffer,
+};
+
+/// A read that has its buffer. That is allocated on the thread that frees it: the allocator would keep it
+/// for the blocking thread, which may be idle.
+pub(crate) struct FileRead {
+    file: Arc<dyn VolumeFile>,
+    offset: u64,
+    held: Held,
+    buffer: ReadBuffer,
+}
+
+pub(crate) enum Cached {
+    Hit(Bytes),
+    Miss(FileRead),
+}
+
+impl FileRead {
+    /// Of `len` bytes, for which `held` accounts.
+    pub(crate) fn new(file: Arc<dyn VolumeFile>, offset: u64, held: Held, len: usize) -> Self {
+        Self { file, offset, held, buffer: ReadBuffer::new(len) }
+    }
+
+    pub(crate) fn try_cached(mut self) -> io::Result<Cached> {
+        let read = self.file.read_cached_at(self.buffer.as_mut_slice(), self.offset)?;
+        Ok(match read == Some(self.buffer.as_ref().len()) {
+            true => Cached::Hit(self.held.with(self.buffer)),
+            false => Cached::Miss(self),
+        })
+    }
+
+    /// Starts the read on the blocking pool.
+    pub(crate) fn spawn(mut self) -> JoinHandle<io::Result<Bytes>> {
+        tokio::task::spawn_blocking(move || {
+            read_exact_at(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
+            Ok(self.held.with(self.buffer))
+        })
+    }
+
+    pub(crate) async fn finish(self) -> io::Result<Bytes> {
+        match self.try_cached()? {
+            Cached::Hit(bytes) => {
+                // A loop of cached reads must let the thread's other connections run.
+                tokio::task::coop::consume_budget().await;
+                Ok(bytes)
+            }
+            Cached::Miss(read) => read.spawn().await.map_err(io::Error::other)?,
+        }
+    }
+}
