@@ -60,7 +60,7 @@ pub(super) async fn place_of_write(
     match store.volume(id) {
         Some(_) if times_passed_on(request) >= MOST_TIMES => Ok(None),
         Some(volume) => Ok(store.neighbours().sequencer(&volume).map(neighbour_ports)),
-        None => Ok(find(state, request).await?.into_iter().next().map(holder_ports)),
+        None => Ok(Box::pin(find(state, request)).await?.into_iter().next().map(holder_ports)),
     }
 }
 
@@ -94,6 +94,11 @@ pub(super) async fn read_from_holder(
     request: &Parts,
 ) -> Result<Option<Response>, Problem> {
     let mode = state.settings.read_mode;
+    if mode == ReadMode::Proxy
+        && let Some(answer) = read_from_last_holder(state, request).await
+    {
+        return Ok(Some(answer));
+    }
     let holders = if mode == ReadMode::Local { Vec::new() } else { find(state, request).await? };
     let Some(first) = holders.first() else {
         return Ok(None);
@@ -105,10 +110,26 @@ pub(super) async fn read_from_holder(
         return Ok(target.ok().map(|to| (StatusCode::TEMPORARY_REDIRECT, to).into_response()));
     }
     let answer = ask_others(state, request, holders.into_iter().map(holder_ports)).await;
-    answer.map(Some).ok_or_else(|| {
+    let (server, answer) = answer.ok_or_else(|| {
         let text = "no replica of this volume is reachable: retry later".to_owned();
         Problem::new(Code::VolumeUnavailable, text)
-    })
+    })?;
+    if let Some(fid) = fid_of(request).filter(|_| answer.status().is_success()) {
+        state.holders.note(fid.volume, server, state.settings.clock.boot());
+    }
+    Ok(Some(answer))
+}
+
+/// `None` unless that server has the needle: the volume may have left it since.
+async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Response> {
+    let volume = fid_of(request).filter(|_| times_passed_on(request) == 0)?.volume;
+    let server = state.holders.find(volume, state.settings.clock.boot())?;
+    let answer = ask_others(state, request, [server].into_iter()).await;
+    let answer = answer.map(|(_, answer)| answer).filter(|answer| answer.status().is_success());
+    if answer.is_none() {
+        state.holders.forget(volume);
+    }
+    answer
 }
 
 /// An image may have to wait for a worker before its first byte.
@@ -163,19 +184,20 @@ pub(super) async fn read_elsewhere(state: &PublicPort, request: &Parts) -> Optio
         return None;
     }
     let others = store.neighbours().others(&volume).0;
-    ask_others(state, request, others.into_iter().map(neighbour_ports)).await
+    let (_, answer) = ask_others(state, request, others.into_iter().map(neighbour_ports)).await?;
+    Some(answer)
 }
 
-/// The first answer that is no failure of its server.
+/// The first answer that is no failure of its server, and that server.
 async fn ask_others(
     state: &PublicPort,
     request: &Parts,
     servers: impl Iterator<Item = ServerPorts>,
-) -> Option<Response> {
+) -> Option<(ServerPorts, Response)> {
     for server in servers {
         let answer = send(state, &server, passed(request, Body::empty()));
         match timeout(read_limit(request), answer).await {
-            Ok(Ok(answer)) if !answer.status().is_server_error() => return Some(answer),
+            Ok(Ok(answer)) if !answer.status().is_server_error() => return Some((server, answer)),
             Ok(Err(error)) => {
                 tracing::warn!("cannot forward a read to another volume server: {error}")
             }

@@ -10,6 +10,7 @@ mod delete;
 mod error;
 mod forward;
 pub(crate) mod gunzip;
+mod holders;
 mod image;
 mod manifest;
 mod needle_path;

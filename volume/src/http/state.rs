@@ -19,7 +19,7 @@ use dulse_shared::{
     traffic::TrafficCounter,
 };
 
-use super::upload::UploadBudget;
+use super::{holders::Holders, upload::UploadBudget};
 use crate::{
     config::ReadMode, copies::Links, maintenance::Maintenance, masters::Masters, store::Store,
 };
@@ -68,6 +68,7 @@ pub struct PublicPort {
     pub(super) http: PeerClient,
     /// Calls other servers for a gateway.
     pub(super) gateway: Arc<GatewayClient>,
+    pub(super) holders: Arc<Holders>,
     /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
     pub(super) caller: Caller,
     /// Whether public callers are refused all needles.
@@ -81,7 +82,8 @@ impl PublicPort {
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
         let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
-        Self { settings, uploads, started, http, gateway, caller: Caller::Public, s3_only: false }
+        let (holders, caller) = (Arc::default(), Caller::Public);
+        Self { settings, uploads, started, http, gateway, holders, caller, s3_only: false }
     }
 
     pub(crate) fn with_s3_only(self, s3_only: bool) -> Self {

@@ -1,0 +1,37 @@
+//! The server that last served a read of each volume that this server lacks, so that most forwarded reads
+//! need no lookup at a master.
+//!
+//! An entry is only a hint. A replica checks its own lease, and only its successes are believed.
+
+use std::{collections::HashMap, time::Duration};
+
+use dulse_shared::{clock::BootTime, id::VolumeId, net::gateway::ServerPorts};
+use parking_lot::Mutex;
+
+/// Shorter than the time in which the masters notice a silent server.
+const TTL: Duration = Duration::from_secs(1);
+/// Beyond this the cache starts over.
+const MAX_ENTRIES: usize = 16 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Holders(Mutex<HashMap<VolumeId, (BootTime, ServerPorts)>>);
+
+impl Holders {
+    pub(super) fn find(&self, volume: VolumeId, now: BootTime) -> Option<ServerPorts> {
+        let entries = self.0.lock();
+        let (noted, server) = entries.get(&volume)?;
+        (now.since(*noted) < TTL).then(|| server.clone())
+    }
+
+    pub(super) fn note(&self, volume: VolumeId, server: ServerPorts, now: BootTime) {
+        let mut entries = self.0.lock();
+        if entries.len() >= MAX_ENTRIES {
+            entries.clear();
+        }
+        entries.insert(volume, (now, server));
+    }
+
+    pub(super) fn forget(&self, volume: VolumeId) {
+        self.0.lock().remove(&volume);
+    }
+}
