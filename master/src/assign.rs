@@ -18,7 +18,7 @@ use crate::{
     executor::{Executor, Progress},
     key_range::{KeyRange, MAX_GRANT},
     placement::LocationWish,
-    plan::growth::{Need, expected_need_of, idle_server, need_of},
+    plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
     volume_layout::{ExpectedBytes, LayoutKey, Place, RoomyVolume, Turn, VolumeLayout, Wanted},
 };
 
@@ -44,6 +44,9 @@ pub(crate) struct AssignRequest {
     pub(crate) data_bytes: u64,
     /// How many volumes the layout gets if it has to grow; the layout knows best if nobody says.
     pub(crate) volumes_to_grow: Option<usize>,
+    /// The volume server in the asking gateway's process, which it would like to be the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) near: Option<String>,
 }
 
 /// What was handed out.
@@ -84,10 +87,14 @@ impl Assigner {
             );
             return Err(Problem::new(Code::BadRequest, message));
         }
-        let (volume, place) = match self.pick(request, avoid) {
-            Some(picked) => picked,
-            None => self.wait_for_writable(request, avoid).await?,
-        };
+        let (volume, place) =
+            match self.pick_near(request, avoid).or_else(|| self.pick(request, avoid)) {
+                Some(picked) => picked,
+                None => {
+                    let anywhere = self.wait_for_writable(request, avoid).await?;
+                    self.pick_near(request, avoid).unwrap_or(anywhere)
+                }
+            };
         let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
             Problem::new(
                 Code::Internal,
@@ -102,6 +109,30 @@ impl Assigner {
     /// Who makes new volumes.
     pub(crate) fn executor(&self) -> &Executor {
         &self.executor
+    }
+
+    /// A volume whose primary is the server `near`. If the layout has none, one is created for later calls.
+    fn pick_near(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<Place>)> {
+        let (key, url) = (&request.key, request.near.as_ref()?);
+        if !self.cluster.look(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
+            return None;
+        }
+        let wish = LocationWish { data_node: Some(url.clone()), ..request.wish.clone() };
+        let request = AssignRequest { wish, volumes_to_grow: Some(1), ..request.clone() };
+        let layouts = self.cluster.layouts();
+        let layout = layouts.layouts.get(key)?;
+        // A layout without writable volumes grows anyway, and returning ones need no replacement.
+        if layout.writable.stock(&request.wish).volumes == 0
+            && layout.returning == 0
+            && !layout.writable.ids().is_empty()
+        {
+            self.grow_ahead(&request);
+        }
+        self.pick(&request, avoid)
     }
 
     fn pick(&self, request: &AssignRequest, avoid: &[VolumeId]) -> Option<(VolumeId, Arc<Place>)> {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use dulse_catalog::Catalog;
 use dulse_shared::{
     clock::Clock,
-    net::{metrics::Metrics, tasks::Tasks, token::TokenKeys},
+    net::{gateway::LocalVolumes, metrics::Metrics, tasks::Tasks, token::TokenKeys},
     wire::Problem,
 };
 use rand::{SeedableRng, rngs::StdRng};
@@ -34,6 +34,9 @@ pub struct GatewayConfig {
     pub master: Arc<dyn HttpTransport>,
     /// A volume server, which forwards requests for other servers' volumes.
     pub volumes: Arc<dyn HttpTransport>,
+    /// The same server, if it is in this process. Small objects are preferably written to its volumes, and
+    /// are read from it directly.
+    pub local_volumes: Option<Arc<dyn LocalVolumes>>,
     /// The gateway's `host:port`.
     pub name: String,
     /// Whether no other gateway has this name, so that earlier runs under it are known to be dead.
@@ -59,6 +62,7 @@ impl GatewayConfig {
             catalog,
             master,
             volumes,
+            local_volumes: None,
             name: String::new(),
             has_unique_name: false,
             keys: None,
@@ -91,7 +95,8 @@ impl Gateway {
             config.gc_grace,
             StdRng::from_seed(rand::random()),
         );
-        let needles = Arc::new(HttpNeedles { master, volumes, tokens, clock });
+        let local = config.local_volumes;
+        let needles = Arc::new(HttpNeedles { master, volumes, local, tokens, clock });
         Self {
             storage: Arc::new(Storage::new(store, needles, name, Sizes::STANDARD)),
             identities: Arc::new(Identities::new(config.keys)),

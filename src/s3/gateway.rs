@@ -163,11 +163,12 @@ pub(crate) async fn start_s3(
             "cannot start the S3 gateway: the local volume server is not running".to_owned(),
         )
     })?;
-    let cluster = GatewayConfig::new(
+    let mut cluster = GatewayConfig::new(
         Arc::new(master.catalog().clone()),
         Arc::new(master.door()),
-        Arc::new(volumes),
+        Arc::new(volumes.clone()),
     );
+    cluster.local_volumes = Some(Arc::new(volumes));
     let address = serve(settings, (cluster, true), at, metrics, tasks).await?;
     master.note_s3(address.port());
     Ok(address)

@@ -54,6 +54,7 @@ mod s3;
 mod s3_client;
 mod s3_garbage;
 mod s3_lifecycle;
+mod s3_locality;
 mod s3_only;
 mod s3_protocol;
 mod s3_rebuild;

@@ -32,7 +32,10 @@ pub(super) async fn assign(
     state.check_fid_api(caller)?;
     refuse_multipart(&head.headers)?;
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
-    let wanted = params.assign_request(&state)?;
+    let mut wanted = params.assign_request(&state)?;
+    if caller == Caller::Gateway {
+        wanted.near = params.value("near").map(str::to_owned);
+    }
     require_known_place(&state, &wanted.wish)?;
     let assignment = state.assign(caller, &wanted, &[]).await?;
     let now_secs = state.cluster.clock.wall_secs();

@@ -101,6 +101,7 @@ impl Params {
             wish: self.location_wish(),
             data_bytes: state.max_needle_bytes.min(data_bytes),
             volumes_to_grow,
+            near: None,
         })
     }
 

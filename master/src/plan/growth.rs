@@ -93,6 +93,20 @@ pub(crate) fn idle_server<'a>(
     idle.max_by_key(|server| server.free_bytes(disk))
 }
 
+/// Whether the gateway beside the volume server at `url` may keep its small writes there. Not once that
+/// server has less than half of the average free space, so that one busy gateway does not fill it.
+pub(crate) fn may_be_preferred(
+    state: &ClusterState,
+    topology: &Topology,
+    disk: &DiskType,
+    url: &str,
+) -> bool {
+    let usable = || topology.alive().filter(|server| takes_volumes(state, server));
+    let free: u128 = usable().map(|server| u128::from(server.free_bytes(disk))).sum();
+    let average = free / usable().count().max(1) as u128;
+    usable().any(|server| server.url == url && u128::from(server.free_bytes(disk)) * 2 >= average)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -171,5 +185,23 @@ mod tests {
         assert_eq!(idle(&state, &[1, 2]), None);
         state.leaving.insert(server(2));
         assert_eq!(idle(&state, &[1]), None);
+    }
+
+    #[test]
+    fn a_server_is_preferred_until_it_has_half_the_average_free_space_or_leaves() {
+        let mut topology = Topology::default();
+        for (n, free_gib) in [(1, 10), (2, 25), (3, 85)] {
+            let mut beat = heartbeat(n, vec![]);
+            beat.dirs[0].free_bytes = free_gib << 30;
+            topology.receive(beat, BootTime::default()).unwrap();
+        }
+        let preferred = |state: &ClusterState| {
+            [1, 2, 3, 4]
+                .map(|n| may_be_preferred(state, &topology, &DiskType::default(), &place(n).url))
+        };
+        let mut state = ClusterState::default();
+        assert_eq!(preferred(&state), [false, true, true, false]);
+        state.leaving.insert(server(3));
+        assert_eq!(preferred(&state), [true, true, false, false]);
     }
 }

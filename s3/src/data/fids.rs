@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::needles::NeedleStore;
+use super::needles::{NeedleStore, Placement};
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -23,8 +23,11 @@ use crate::{
     },
 };
 
-/// Batches in use at a time, so that uploads spread over volumes.
-const ACTIVE_BATCHES: usize = 4;
+/// Batches that large needles use in turn.
+const SPREAD_BATCHES: usize = 4;
+/// Small needles use one batch until it is spent. The next is opened when this many fids are left, so that
+/// no upload but one waits for it.
+const NEAR_RESERVE: u64 = 200;
 /// Retired batches that await a commit. Beyond this they are abandoned, as by a crash.
 const MAX_RETIRED: usize = 1_000;
 /// A batch is retired long before the collector presumes its owner dead.
@@ -32,6 +35,7 @@ const MAX_BATCH_AGE_SECS: u64 = 3_600;
 
 struct OpenBatch {
     fence: Stored<Batch>,
+    placement: Placement,
     opened_at: BootTime,
     usage: Mutex<Usage>,
 }
@@ -96,7 +100,7 @@ pub(crate) struct Fids {
     /// Distinguishes this run from earlier ones of the same gateway.
     pub(crate) run: u64,
     pool: Mutex<Pool>,
-    /// Lets one request open a batch while the others wait for it.
+    /// Lets one request open a batch. The others use what is left, or wait for it.
     opening: tokio::sync::Semaphore,
 }
 
@@ -122,13 +126,33 @@ impl Pool {
         });
     }
 
-    fn take(&mut self, now: BootTime) -> Option<NewNeedle> {
+    fn active_for(&self, placement: Placement) -> impl Iterator<Item = &Arc<OpenBatch>> {
+        self.active.iter().filter(move |batch| batch.placement == placement)
+    }
+
+    /// Whether another batch should be opened.
+    fn is_low(&mut self, placement: Placement, now: BootTime) -> bool {
         self.retire_spent(now);
-        if self.active.len() < ACTIVE_BATCHES {
-            return None;
+        let batches = self.active_for(placement);
+        match placement {
+            Placement::Spread => batches.count() < SPREAD_BATCHES,
+            Placement::Near => {
+                let left = |batch: &Arc<OpenBatch>| {
+                    batch.fence.value.count.saturating_sub(batch.usage.lock().handed_out)
+                };
+                let left: Vec<u64> = batches.map(left).collect();
+                matches!(left[..], [] | [..=NEAR_RESERVE])
+            }
         }
-        self.turn = (self.turn + 1) % ACTIVE_BATCHES;
-        let batch = &self.active[self.turn];
+    }
+
+    fn take(&mut self, placement: Placement) -> Option<NewNeedle> {
+        let mut position = 0;
+        if placement == Placement::Spread {
+            self.turn = self.turn.wrapping_add(1);
+            position = self.turn.checked_rem(self.active_for(placement).count())?;
+        }
+        let batch = self.active_for(placement).nth(position)?;
         let mut usage = batch.usage.lock();
         let fid = batch.fence.value.fid(usage.handed_out)?;
         usage.handed_out += 1;
@@ -146,26 +170,43 @@ impl Fids {
         Self { gateway, run, pool: Mutex::default(), opening: tokio::sync::Semaphore::new(1) }
     }
 
-    pub(crate) async fn take(&self, store: &Store, needles: &dyn NeedleStore) -> Result<NewNeedle> {
+    pub(crate) async fn take(
+        &self,
+        store: &Store,
+        needles: &dyn NeedleStore,
+        placement: Placement,
+    ) -> Result<NewNeedle> {
         loop {
-            if let Some(needle) = self.pool.lock().take(store.clock.boot()) {
-                return Ok(needle);
+            {
+                let mut pool = self.pool.lock();
+                let is_being_opened = self.opening.available_permits() == 0;
+                if (!pool.is_low(placement, store.clock.boot()) || is_being_opened)
+                    && let Some(needle) = pool.take(placement)
+                {
+                    return Ok(needle);
+                }
             }
             let _permit = self.opening.acquire().await.map_err(Error::internal)?;
-            if self.pool.lock().active.len() < ACTIVE_BATCHES {
-                let (first, count) = needles.assign().await?;
-                let (opened_at, opened_secs) =
-                    (store.clock.boot(), store.now().await?.trusted_ms / 1_000);
-                let batch =
-                    Batch { first, count, opened_secs, owner: (self.gateway.clone(), self.run) };
-                let fence = batches::open(store, &batch).await?;
-                self.pool.lock().active.push(Arc::new(OpenBatch {
-                    fence,
-                    opened_at,
-                    usage: Mutex::default(),
-                }));
+            if self.pool.lock().is_low(placement, store.clock.boot()) {
+                // Boxed, or the future of every upload would be as large.
+                Box::pin(self.open(store, needles, placement)).await?;
             }
         }
+    }
+
+    async fn open(
+        &self,
+        store: &Store,
+        needles: &dyn NeedleStore,
+        placement: Placement,
+    ) -> Result<()> {
+        let (first, count) = needles.assign(placement).await?;
+        let (opened_at, opened_secs) = (store.clock.boot(), store.now().await?.trusted_ms / 1_000);
+        let batch = Batch { first, count, opened_secs, owner: (self.gateway.clone(), self.run) };
+        let fence = batches::open(store, &batch).await?;
+        let batch = OpenBatch { fence, placement, opened_at, usage: Mutex::default() };
+        self.pool.lock().active.push(Arc::new(batch));
+        Ok(())
     }
 
     /// Stops using a volume that refused a write.

@@ -7,10 +7,12 @@ use axum::{
     body::{Body, to_bytes},
     response::Response,
 };
+use bytes::Bytes;
 use dulse_shared::{
     clock::Clock,
     id::Fid,
     net::{
+        gateway::LocalVolumes,
         server::Answer,
         token::{Claim, TokenKeys},
     },
@@ -18,10 +20,11 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header, request::Builder};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 
 use super::{
-    needles::{Needle, NeedleStore},
+    needles::{Needle, NeedleStore, Placement},
     record::Record,
 };
 use crate::error::{Error, Result};
@@ -54,6 +57,7 @@ impl<A: Answer> HttpTransport for A {
 pub(crate) struct HttpNeedles {
     pub(crate) master: Arc<dyn HttpTransport>,
     pub(crate) volumes: Arc<dyn HttpTransport>,
+    pub(crate) local: Option<Arc<dyn LocalVolumes>>,
     pub(crate) tokens: TokenKeys,
     pub(crate) clock: Clock,
 }
@@ -73,9 +77,12 @@ impl HttpNeedles {
 
 #[async_trait]
 impl NeedleStore for HttpNeedles {
-    async fn assign(&self) -> Result<(Fid, u64)> {
-        let request =
-            Request::get(format!("/dir/assign?count={BATCH_FIDS}&collection={COLLECTION}"));
+    async fn assign(&self, placement: Placement) -> Result<(Fid, u64)> {
+        let mut path = format!("/dir/assign?count={BATCH_FIDS}&collection={COLLECTION}");
+        if let Some(local) = self.local.as_ref().filter(|_| placement == Placement::Near) {
+            path += &format!("&near={}", utf8_percent_encode(local.url(), NON_ALPHANUMERIC));
+        }
+        let request = Request::get(path);
         let AssignResponse { fid, count, .. } = json(send(&*self.master, request).await?).await?;
         Ok((fid, count))
     }
@@ -119,6 +126,11 @@ impl NeedleStore for HttpNeedles {
             )
         };
         Ok((record_of(&response).ok_or_else(missing)?, response.into_body()))
+    }
+
+    async fn read_small(&self, fid: Fid) -> Option<(Record, Bytes)> {
+        let needle = self.local.as_ref()?.read_whole(fid).await?;
+        Some((Record::from_pairs(str::from_utf8(&needle.pairs).ok()?)?, needle.data))
     }
 
     async fn manifest(&self, fid: Fid) -> Result<ChunkList> {

@@ -10,18 +10,19 @@ use std::{
 use axum::body::{Body, HttpBody, to_bytes};
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
+use fast_md5::Md5;
 use futures_util::{
     StreamExt,
     stream::{BoxStream, FuturesOrdered},
 };
 use hyper::body::{Frame, SizeHint};
-use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
     checksums::{self, Hasher},
     fids::NewNeedle,
+    needles::Placement,
     record::Record,
     storage::Storage,
 };
@@ -166,7 +167,7 @@ pub(crate) async fn ingest(
         return Err(invalid_body("the upload is longer than its declared length"));
     }
     let mut source = source.lock();
-    let md5: [u8; 16] = source.md5.finalize_reset().into();
+    let md5 = std::mem::replace(&mut source.md5, Md5::new()).finalize();
     let computed = std::mem::replace(&mut source.hasher, Hasher::new(|_| false)).finish();
     if let Some(trailer) = trailer {
         checksums::verify(&trailer()?, &computed)?;
@@ -244,7 +245,10 @@ async fn store_needle(
 ) -> Result<NewNeedle> {
     let mut failed = Vec::new();
     loop {
-        let mut needle = storage.fids.take(&storage.store, &*storage.needles).await?;
+        // The masters may not know yet that the near volume has failed, and would assign it again.
+        let is_near = size <= storage.sizes.near_bytes && failed.is_empty();
+        let placement = if is_near { Placement::Near } else { Placement::Spread };
+        let mut needle = storage.fids.take(&storage.store, &*storage.needles, placement).await?;
         let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
             needle.mark_written(failed);
             return Ok(needle);
@@ -253,6 +257,21 @@ async fn store_needle(
         failed.push(needle);
         if failed.len() == MAX_ATTEMPTS || !can_retry() {
             return Err(error);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use md5::Digest;
+    use proptest::{collection::vec, prelude::*};
+
+    proptest! {
+        #[test]
+        fn the_assembly_md5_agrees_with_the_portable_one(chunks in vec(vec(any::<u8>(), 0..300), 0..8)) {
+            let mut md5 = super::Md5::new();
+            chunks.iter().for_each(|chunk| md5.update(chunk));
+            prop_assert_eq!(md5.finalize(), <[u8; 16]>::from(md5::Md5::digest(chunks.concat())));
         }
     }
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use axum::body::Body;
+use bytes::Bytes;
 use dulse_shared::{id::Fid, wire::ChunkList};
 use serde::{Deserialize, Serialize};
 
@@ -19,10 +20,20 @@ pub(crate) struct Needle {
     pub(crate) record: Record,
 }
 
+/// Which volumes suit a needle.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Placement {
+    /// One volume, preferably with its primary in this process: small needles share its syncs, and are
+    /// not forwarded.
+    Near,
+    /// Several volumes anywhere, so that large needles use many disks.
+    Spread,
+}
+
 #[async_trait]
 pub(crate) trait NeedleStore: Send + Sync {
     /// The first of some consecutive unused fids, and their number.
-    async fn assign(&self) -> Result<(Fid, u64)>;
+    async fn assign(&self, placement: Placement) -> Result<(Fid, u64)>;
 
     /// Stores a needle durably. After an error it may exist, or appear later.
     async fn put(&self, fid: Fid, record: &Record, body: Body, size: u64) -> Result<()>;
@@ -31,6 +42,11 @@ pub(crate) trait NeedleStore: Send + Sync {
 
     /// The bytes of a needle, or of the needles that a manifest lists.
     async fn read(&self, fid: Fid, range: Option<Range<u64>>) -> Result<(Record, Body)>;
+
+    /// A short cut for a small needle that is at hand. `None` says nothing about the needle: `read` does.
+    async fn read_small(&self, _fid: Fid) -> Option<(Record, Bytes)> {
+        None
+    }
 
     async fn manifest(&self, fid: Fid) -> Result<ChunkList>;
 

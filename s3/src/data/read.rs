@@ -3,6 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use axum::body::Body;
+use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::BodyExt;
 
@@ -15,6 +16,9 @@ use crate::{
         uploads,
     },
 };
+
+/// Volume servers read a needle of this size whole, with its record.
+const SMALL_BYTES: u64 = 960 << 10;
 
 /// The requested bytes of one needle.
 struct Slice {
@@ -34,6 +38,36 @@ pub(crate) async fn read(
     if object.data.iter().map(|piece| piece.size).sum::<u64>() != object.size {
         return Err(mismatch(path));
     }
+    if let Some(data) = read_small(&*storage.needles, path, object, &range).await {
+        return Ok(data.into());
+    }
+    // Boxed, or the future of every read would be as large.
+    Box::pin(stream(storage, path, object, range)).await
+}
+
+/// A range of an object that is one small needle at hand. Any failure is left to [`stream`] to report.
+async fn read_small(
+    needles: &dyn NeedleStore,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: &Range<u64>,
+) -> Option<Bytes> {
+    let [piece] = object.data[..] else { return None };
+    if range.is_empty() || piece.size > SMALL_BYTES || object.upload.is_some() {
+        return None;
+    }
+    let (record, data) = needles.read_small(piece.fid).await?;
+    let is_intact = record.belongs_to(path, object, 0) && data.len() as u64 == piece.size;
+    (is_intact && range.end <= piece.size)
+        .then(|| data.slice(range.start as usize..range.end as usize))
+}
+
+async fn stream(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: Range<u64>,
+) -> Result<Body> {
     let mut slices = slices(object, &range).into_iter();
     let Some(first) = slices.next() else { return Ok(Body::empty()) };
     let download = storage.downloads.begin(object.data[0].fid, storage.store.clock.boot());

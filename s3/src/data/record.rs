@@ -66,7 +66,12 @@ impl Record {
 
     /// From a needle's name-value pairs, as volume servers list them.
     pub(crate) fn from_pairs(pairs: &str) -> Option<Self> {
-        Self::decode(serde_json::from_str::<serde_json::Value>(pairs).ok()?.get("S3")?.as_str()?)
+        #[derive(Deserialize)]
+        struct Pairs {
+            #[serde(rename = "S3")]
+            record: String,
+        }
+        Self::decode(&serde_json::from_str::<Pairs>(pairs).ok()?.record)
     }
 
     /// As a header: JSON in ASCII.

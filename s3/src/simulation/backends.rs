@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     data::{
-        needles::{Needle, NeedleStore},
+        needles::{Needle, NeedleStore, Placement},
         record::Record,
     },
     error::Result,
@@ -156,7 +156,7 @@ impl Catalog for Network {
 
 #[async_trait]
 impl NeedleStore for Network {
-    async fn assign(&self) -> Result<(Fid, u64)> {
+    async fn assign(&self, _: Placement) -> Result<(Fid, u64)> {
         let assign = |world: &mut World| {
             world.assigned += 1;
             Ok((first_of_batch(world.assigned), BATCH_FIDS))

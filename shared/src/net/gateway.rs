@@ -6,6 +6,8 @@
 use std::{collections::HashSet, sync::Arc};
 
 use axum::{Router, body::Body, extract::Request, response::Response, routing::any};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Uri, header, request::Parts, uri::PathAndQuery};
 use parking_lot::Mutex;
 
@@ -14,7 +16,10 @@ use super::{
     peer::{CallError, LEVEL_HEADER, PeerClient, PeerError},
     server::Answer,
 };
-use crate::wire::{Code, FeatureLevel, Problem};
+use crate::{
+    id::Fid,
+    wire::{Code, FeatureLevel, Problem},
+};
 
 /// Cluster ports serve the fid API to gateways under this path.
 const GATEWAY_PREFIX: &str = "/gateway";
@@ -56,6 +61,25 @@ pub fn gateway_routes(service: impl Answer) -> Router {
         response
     };
     Router::new().nest_service(GATEWAY_PREFIX, any(handler))
+}
+
+/// The volume server in a gateway's own process.
+pub trait LocalVolumes: Send + Sync {
+    /// Its advertised `host:port`.
+    fn url(&self) -> &str;
+
+    /// A needle of up to about a megabyte, verified as for a GET, without the cost of HTTP. `None` in every
+    /// other case, errors included: the caller then sends the GET.
+    fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>>;
+}
+
+/// A needle that is neither compressed nor a manifest.
+#[derive(Clone, Debug)]
+pub struct WholeNeedle {
+    /// Its name-value pairs, as a JSON object.
+    pub pairs: Bytes,
+    /// Its data.
+    pub data: Bytes,
 }
 
 /// The two ports of a master or volume server, each as `host:port`.

@@ -12,6 +12,7 @@ mod forward;
 pub(crate) mod gunzip;
 mod holders;
 mod image;
+mod local;
 mod manifest;
 mod needle_path;
 mod pages;
