@@ -60,7 +60,9 @@ pub(super) async fn check(cx: &Context) -> S3Result<()> {
                 require(cx, bucket, need).await?;
             }
         }
-        Access::Upload(permission) => check_upload(cx, Need::key(name, permission)).await?,
+        Access::Upload(permission) => {
+            Box::pin(check_upload(cx, Need::key(name, permission))).await?
+        }
         Access::ObjectAcl => {}
     }
     check_owner(cx, bucket, "x-amz-expected-bucket-owner").await
@@ -108,11 +110,13 @@ async fn check_upload(cx: &Context, need: Need<'_>) -> S3Result<()> {
 
 pub(super) async fn check_owner(cx: &Context, bucket: &str, header: &str) -> S3Result<()> {
     match cx.head.header(header) {
-        Some(owner) if owner != buckets::find(cx.store(), bucket).await?.owner => Err(s3_error!(
-            AccessDenied,
-            "access denied: the account ID in the {header} header does not match the owner of \
+        Some(owner) if owner != Box::pin(buckets::find(cx.store(), bucket)).await?.owner => {
+            Err(s3_error!(
+                AccessDenied,
+                "access denied: the account ID in the {header} header does not match the owner of \
                  bucket {bucket}"
-        )),
+            ))
+        }
         _ => Ok(()),
     }
 }
@@ -126,7 +130,7 @@ pub(super) async fn require(cx: &Context, name: &str, need: Need<'_>) -> S3Resul
     ) {
         return Ok(());
     }
-    let Bucket { owner, acl, .. } = buckets::find(cx.store(), name).await?;
+    let Bucket { owner, acl, .. } = Box::pin(buckets::find(cx.store(), name)).await?;
     let owned = Resource { bucket: name, owner: Some(&owner), acl: Acl::Private };
     let is_allowed = authorize(&cx.principal, Action::Use(need.permission), owned)
         || need.by_acl.is_some_and(|granted| is_granted_by(acl, &cx.principal, granted));

@@ -69,6 +69,11 @@ pub(super) fn range_applies(head: &Head, object: &Object) -> bool {
 }
 
 fn evaluate(head: &Head, prefix: &str, object: &Object) -> Verdict {
+    let is_condition =
+        |name: &str| name.strip_prefix(prefix).is_some_and(|it| it.starts_with("if-"));
+    if !head.headers.keys().any(|name| is_condition(name.as_str())) {
+        return Verdict::Proceed;
+    }
     let header = |name| head.header(&[prefix, name].concat());
     let tags =
         |list: &str| list.split(',').map(str::trim).map(quoted).collect::<Vec<_>>().join(",");

@@ -44,11 +44,10 @@ impl Dispatcher {
     }
 }
 
-/// Conditions and `response-*` parameters are left to the handlers: `s3s` refuses valid spellings of them.
+/// Conditions are left to the handlers: `s3s` refuses valid spellings of them.
 fn rebuild(context: Context) -> http::Result<s3s::HttpRequest> {
     let Context { head, operation, document, .. } = &context;
-    let is_parsed = |name: &str| operation.takes_parameter(name) && !name.starts_with("response-");
-    let query = canonical(head.query.pairs().filter(|(name, _)| is_parsed(name)));
+    let query = canonical(head.query.pairs().filter(|(name, _)| operation.takes_parameter(name)));
     let uri = match &*head.bucket {
         "" => format!("/?{query}"),
         bucket => format!("/{bucket}/{}?{query}", utf8_percent_encode(&head.key, PATH)),

@@ -81,7 +81,21 @@ pub(super) async fn get(
     })
 }
 
-/// Sets `x-amz-expiration` for a current version.
+/// The value of `x-amz-expiration` for a current version.
+pub(super) fn expiration(
+    rules: &lifecycle::RuleCache,
+    bucket: &Bucket,
+    key: &str,
+    object: &Object,
+) -> Option<String> {
+    let rules = rules.of(bucket)?;
+    let matching = rules.iter().filter(|rule| rule.matches(key, object));
+    let (at_ms, id) =
+        matching.filter_map(|rule| Some((rule.expiration_ms(object)?, &rule.id))).min()?;
+    let (date, id) = (http_date(at_ms.div_ceil(1_000))?, utf8_percent_encode(id, COMPONENT));
+    Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
+}
+
 pub(super) fn add_expiration(
     additions: &Additions,
     rules: &lifecycle::RuleCache,
@@ -89,14 +103,7 @@ pub(super) fn add_expiration(
     key: &str,
     object: &Object,
 ) -> Result<()> {
-    let rules = rules.of(bucket).unwrap_or_default();
-    let matching = rules.iter().filter(|rule| rule.matches(key, object));
-    let first = matching.filter_map(|rule| Some((rule.expiration_ms(object)?, &rule.id))).min();
-    let value = first.and_then(|(at_ms, id)| {
-        let (date, id) = (http_date(at_ms.div_ceil(1_000))?, utf8_percent_encode(id, COMPONENT));
-        Some(format!("expiry-date=\"{date}\", rule-id=\"{id}\""))
-    });
-    additions.set_header("x-amz-expiration", value.as_deref())
+    additions.set_header("x-amz-expiration", expiration(rules, bucket, key, object).as_deref())
 }
 
 fn check_actions(rule: &LifecycleRule) -> S3Result<()> {

@@ -1,4 +1,4 @@
-//! The handler of each operation in `request::routes`.
+//! The handler of each operation in `request::routes`, except for those in `read`.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use s3s::{S3, S3Request, S3Response, S3Result, dto::*, s3_error};
 
 use super::{
     acl, attributes, buckets, conditions::preconditions, context::Context, cors, delete,
-    fields::path_of, lifecycle, listing, multipart, object_lock, put, read, settings, tagging,
+    fields::path_of, lifecycle, listing, multipart, object_lock, put, settings, tagging,
     xml_body::document,
 };
 use crate::metadata;
@@ -86,12 +86,6 @@ operations! { cx, input:
     }
     copy_object(CopyObjectInput) -> CopyObjectOutput {
         put::copy_object(cx, input).await?
-    }
-    get_object(GetObjectInput) -> GetObjectOutput {
-        read::get(cx, input).await?
-    }
-    head_object(HeadObjectInput) -> HeadObjectOutput {
-        read::head(cx, input).await?
     }
     get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput {
         attributes::attributes(cx, input).await?

@@ -11,6 +11,7 @@ use super::{
     context::Context,
     dispatch::Dispatcher,
     post::Success,
+    read,
     request::{
         body::{Budget, RequestBody, in_time},
         form::{Form, is_form},
@@ -62,7 +63,11 @@ impl Pipeline {
         entry.operation = operation.name;
         let (principal, verifier) = authenticate(&self.gateway, &head, operation).await?;
         let context = self.admit(head, operation, principal, entry).await?;
-        self.execute(context, body.clone(), verifier).await
+        if matches!(operation.name, "GetObject" | "HeadObject") {
+            return read::get_or_head(&context).await;
+        }
+        // Boxed, or the future of every GET would be as large.
+        Box::pin(self.execute(context, body.clone(), verifier)).await
     }
 
     async fn serve_form(

@@ -93,7 +93,7 @@ impl S3Port {
         }
         if head.method == Method::OPTIONS {
             entry.operation = "Preflight";
-            return cors::preflight(&self.pipeline.gateway, &head).await;
+            return Box::pin(cors::preflight(&self.pipeline.gateway, &head)).await;
         }
         self.pipeline.serve(head, body, entry).await
     }
@@ -112,9 +112,11 @@ impl Answer for S3Port {
         let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let head = Head::parse(parts, &self.domains);
+        // Rare branches are boxed here and below: a future is as large as its largest, and is copied whole.
         if let Ok(head) = &head
+            && probes::may_respond(head)
             && let Some(response) =
-                probes::respond(gateway, self.served_metrics.as_ref(), head).await
+                Box::pin(probes::respond(gateway, self.served_metrics.as_ref(), head)).await
         {
             return response;
         }
@@ -128,7 +130,7 @@ impl Answer for S3Port {
 
         // Without a 100 Continue, botocore takes the next response on the connection for part of this one.
         let must_close = (expects_continue && body.received_bytes() == 0)
-            || (result.is_err() && !body.discard().await);
+            || (result.is_err() && !Box::pin(body.discard()).await);
         let mut response = result.unwrap_or_else(|error| {
             refuse(&body.take_failure().unwrap_or(error), &mut observation)
         });
@@ -136,7 +138,7 @@ impl Answer for S3Port {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         if let Some(origin) = origin {
-            cors::allow(gateway, &origin, response.headers_mut()).await;
+            Box::pin(cors::allow(gateway, &origin, response.headers_mut())).await;
         }
         observation.attach(response)
     }

@@ -15,6 +15,19 @@ use crate::{error::Error, gateway::Gateway, metadata::buckets};
 const MINIO_APIS: [&str; 4] =
     ["/minio/admin/", "/minio/kms/", "/minio/metrics/", "/minio/v2/metrics/"];
 
+/// Whether [`respond`] has to see the request.
+pub(super) fn may_respond(head: &Head) -> bool {
+    is_minio_api(head.uri.path()) || is_unsigned_read(head)
+}
+
+fn is_minio_api(path: &str) -> bool {
+    MINIO_APIS.iter().any(|prefix| path.starts_with(prefix))
+}
+
+fn is_unsigned_read(head: &Head) -> bool {
+    head.method.is_safe() && !head.is_presigned() && !head.headers.contains_key("authorization")
+}
+
 /// None if the request is for S3.
 pub(super) async fn respond(
     gateway: &Gateway,
@@ -22,7 +35,7 @@ pub(super) async fn respond(
     head: &Head,
 ) -> Option<Response> {
     let path = Some(head.uri.path()).filter(|_| !head.is_virtual_hosted)?;
-    if MINIO_APIS.iter().any(|prefix| path.starts_with(prefix))
+    if is_minio_api(path)
         && buckets::find(gateway.store(), "minio").await == Err(Error::NoSuchBucket)
     {
         return Some(not_implemented(
@@ -30,7 +43,7 @@ pub(super) async fn respond(
              `dulse s3 keys` or the master's /metrics",
         ));
     }
-    if !head.method.is_safe() || head.is_presigned() || head.headers.contains_key("authorization") {
+    if !is_unsigned_read(head) {
         return None;
     }
     let has_query = head.uri.query().is_some();

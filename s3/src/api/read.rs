@@ -1,24 +1,23 @@
 //! The operations GetObject and HeadObject.
+//!
+//! They have no XML and few inputs, so they bypass `s3s`, which would take a third of a small GET's CPU time.
 
 use std::ops::Range;
 
+use axum::{body::Body, response::Response};
 use dulse_shared::net::range::{self, content_range};
-use s3s::{
-    S3Result,
-    dto::{ETag, GetObjectInput, GetObjectOutput, HeadObjectInput, HeadObjectOutput},
-    s3_error,
-};
+use http::{HeaderMap, Method, StatusCode, header};
+use s3s::{S3Result, s3_error};
 
 use super::{
     access::find_readable,
-    checksums::{set_checksums, type_of},
     conditions,
     context::Context,
     errors::with_headers,
-    fields::{part_number, time_of},
-    lifecycle::add_expiration,
-    object_lock::mode_of,
+    fields::part_number,
+    lifecycle::expiration,
     request::head::header_of,
+    response::object_headers::{self, insert},
 };
 use crate::{
     data::read::{locate_part, read},
@@ -32,72 +31,48 @@ use crate::{
 struct Selection {
     range: Range<u64>,
     has_content_range: bool,
-    checksums: Checksums,
+    /// Those of a part or a range, which replace the object's.
+    checksums: Option<Checksums>,
 }
 
-/// Sets the fields that both responses have.
-macro_rules! describe {
-    ($object:expr, $selection:expr, $input:expr, $output:expr) => {
-        let (object, metadata) = (&$object, &$object.metadata);
-        let Selection { range, has_content_range, checksums } = &$selection;
-        $output.metadata = Some(metadata.user_defined.clone().into_iter().collect());
-        $output.object_lock_mode = metadata.retention.map(|retention| mode_of(retention).into());
-        $output.object_lock_retain_until_date =
-            metadata.retention.map(|retention| time_of(retention.until_ms));
-        $output.object_lock_legal_hold_status =
-            metadata.has_legal_hold.then(|| "ON".to_owned().into());
-        $output.accept_ranges = Some("bytes".to_owned());
-        $output.content_length = Some((range.end - range.start).cast_signed());
-        $output.content_range = has_content_range.then(|| content_range(range, object.size));
-        $output.e_tag = Some(ETag::Strong(object.etag.clone()));
-        $output.last_modified = Some(time_of(object.stored_ms()));
-        $output.version_id = object.version_id();
-        $output.parts_count = object.upload.as_ref().map(|upload| upload.count.cast_signed());
-        if $input.checksum_mode.is_some() {
-            set_checksums!(checksums, $output);
-            $output.checksum_type = type_of(&object.checksums);
-        }
-    };
-}
-
-pub(super) async fn get(cx: &Context, input: GetObjectInput) -> S3Result<GetObjectOutput> {
-    let (object, selection) = prepare(cx, input.part_number).await?;
-    let body = read(&cx.gateway.storage, cx.path(), &object, selection.range.clone()).await?;
-    let body = Some(s3s::Body::http_body_unsync(body).into());
-    let mut output = GetObjectOutput { body, ..GetObjectOutput::default() };
-    describe!(object, selection, input, output);
-    Ok(output)
-}
-
-pub(super) async fn head(cx: &Context, input: HeadObjectInput) -> S3Result<HeadObjectOutput> {
-    let (object, selection) = prepare(cx, input.part_number).await?;
-    let mut output = HeadObjectOutput::default();
-    describe!(object, selection, input, output);
-    Ok(output)
-}
-
-async fn prepare(cx: &Context, part: Option<i32>) -> S3Result<(Object, Selection)> {
+pub(super) async fn get_or_head(cx: &Context) -> S3Result<Response> {
+    let part = cx.head.query.get("partNumber").map(|text| {
+        text.parse::<i32>()
+            .map_err(|_| s3_error!(InvalidArgument, "partNumber must be between 1 and 10000"))
+    });
+    let part = part.transpose()?;
     let Found { bucket, version } = find_readable(cx, cx.path(), cx.version_id()).await?;
-    let object = version.value;
-    add_headers(cx, &object)?;
-    conditions::check_read(&cx.head, &object)?;
-    if cx.version_id().is_none() {
-        add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, &bucket, &cx.head.key, &object)?;
+    let object = &version.value;
+    let mut headers = object_headers::describe(object)?;
+    override_headers(cx, &mut headers)?;
+    conditions::check_read(&cx.head, object)?;
+    if cx.version_id().is_none()
+        && let Some(text) = expiration(&cx.gateway.lifecycle_rules, &bucket, &cx.head.key, object)
+    {
+        insert(&mut headers, "x-amz-expiration", text)?;
     }
-    let selection = select(cx, &object, part).await?;
-    Ok((object, selection))
+    let Selection { range, has_content_range, checksums } = select(cx, object, part).await?;
+    headers.insert(header::CONTENT_LENGTH, (range.end - range.start).into());
+    if has_content_range {
+        insert(&mut headers, header::CONTENT_RANGE, content_range(&range, object.size))?;
+    }
+    if cx.head.header("x-amz-checksum-mode").is_some() {
+        let selected = checksums.as_ref().unwrap_or(&object.checksums);
+        object_headers::add_checksums(&mut headers, object, selected)?;
+    }
+    let mut response = Response::new(match cx.head.method {
+        Method::HEAD => Body::empty(),
+        _ => read(&cx.gateway.storage, cx.path(), object, range).await?,
+    });
+    *response.headers_mut() = headers;
+    if has_content_range {
+        *response.status_mut() = StatusCode::PARTIAL_CONTENT;
+    }
+    Ok(response)
 }
 
-/// Stored headers are opaque text, and so are the `response-*` parameters that override them.
-fn add_headers(cx: &Context, object: &Object) -> S3Result<()> {
-    cx.additions.set_header("content-type", Some("binary/octet-stream"))?;
-    for (name, value) in &object.metadata.headers {
-        cx.additions.set_header(name, Some(value))?;
-    }
-    if !object.metadata.tags.is_empty() {
-        cx.additions
-            .set_header("x-amz-tagging-count", Some(&object.metadata.tags.len().to_string()))?;
-    }
+/// The `response-*` parameters are opaque text, like the stored headers that they override.
+fn override_headers(cx: &Context, headers: &mut HeaderMap) -> S3Result<()> {
     for (parameter, value) in
         cx.head.query.pairs().filter(|(name, _)| cx.operation.takes_parameter(name))
     {
@@ -108,8 +83,8 @@ fn add_headers(cx: &Context, object: &Object) -> S3Result<()> {
                 "the query parameter {parameter} requires a signed request"
             ));
         }
-        header_of(parameter, value)?;
-        cx.additions.set_header(name, Some(value.trim_ascii()))?;
+        let (_, value) = header_of(parameter, value)?;
+        insert(headers, name, value)?;
     }
     Ok(())
 }
@@ -121,7 +96,8 @@ async fn select(cx: &Context, object: &Object, part: Option<i32>) -> S3Result<Se
             return Err(s3_error!(InvalidRequest, "Range and partNumber cannot be combined"));
         }
         let (range, checksums) =
-            locate_part(&cx.gateway.storage, object, part_number(number)?).await?;
+            Box::pin(locate_part(&cx.gateway.storage, object, part_number(number)?)).await?;
+        let checksums = Some(checksums);
         return Ok(Selection { has_content_range: !range.is_empty(), range, checksums });
     }
     let (header, size) =
@@ -137,12 +113,8 @@ async fn select(cx: &Context, object: &Object, part: Option<i32>) -> S3Result<Se
         Some(range::Selection::Parts(parts)) if parts.len() == 1 => Ok(Selection {
             range: parts[0].clone(),
             has_content_range: true,
-            checksums: Checksums::new(),
+            checksums: Some(Checksums::new()),
         }),
-        _ => Ok(Selection {
-            range: 0..size,
-            has_content_range: false,
-            checksums: object.checksums.clone(),
-        }),
+        _ => Ok(Selection { range: 0..size, has_content_range: false, checksums: None }),
     }
 }

@@ -77,7 +77,8 @@ impl Identities {
         {
             return Ok(Some(identity.clone()));
         }
-        let identity = access_keys::find(store.catalog(), access_key).await?.map(Arc::new);
+        let identity =
+            Box::pin(access_keys::find(store.catalog(), access_key)).await?.map(Arc::new);
         if let Some(identity) = &identity {
             let mut cache = self.cache.lock();
             if cache.len() >= MAX_CACHED {

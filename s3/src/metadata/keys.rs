@@ -39,6 +39,14 @@ impl Table {
         format!("{}{name}", char::from(self as u8))
     }
 
+    /// With one allocation, for the keys that every request needs.
+    fn joined(self, parts: &[&str]) -> String {
+        let mut key = String::with_capacity(1 + parts.iter().map(|part| part.len()).sum::<usize>());
+        key.push(char::from(self as u8));
+        key.extend(parts.iter().copied());
+        key
+    }
+
     /// The prefix of one bucket's objects, versions or uploads.
     pub(crate) fn in_bucket(self, bucket: &str) -> String {
         self.key(format_args!("{bucket}\0"))
@@ -87,11 +95,11 @@ pub(crate) fn name_of(key: &str) -> &str {
 }
 
 pub(crate) fn bucket(name: &str) -> String {
-    Table::Buckets.key(name)
+    Table::Buckets.joined(&[name])
 }
 
 pub(crate) fn object(path: ObjectPath<'_>) -> String {
-    Table::Objects.in_bucket(path.bucket) + path.key
+    Table::Objects.joined(&[path.bucket, "\0", path.key])
 }
 
 /// The prefix of an object's noncurrent versions and delete markers.

@@ -49,7 +49,11 @@ async fn read_newest<'a>(
     let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     let current = current.decode()?;
     let noncurrent = match bucket.versioning {
-        Some(_) => txn.first(keys::versions(path), count - usize::from(current.is_some())).await?,
+        // Boxed, or the future of every read would be as large.
+        Some(_) => {
+            Box::pin(txn.first(keys::versions(path), count - usize::from(current.is_some())))
+                .await?
+        }
         None => Vec::new(),
     };
     Ok(History { path, bucket, current, noncurrent, null: None })
@@ -182,7 +186,7 @@ pub(crate) async fn find_with_bucket(
             delete_marker: marker.map(|marker| marker.value.version()),
         });
     };
-    let (bucket, version) = lookup_version(store, path, id).await?;
+    let (bucket, version) = Box::pin(lookup_version(store, path, id)).await?;
     match version {
         None => Err(Error::NoSuchVersion),
         Some(version) if version.value.is_marker => Err(Error::DeleteMarker(id.to_owned())),

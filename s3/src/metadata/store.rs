@@ -85,7 +85,7 @@ impl Store {
     /// The time. Only the first call reads the catalog.
     pub(crate) async fn now(&self) -> Result<Time> {
         if self.trusted.lock().is_none() {
-            self.observe(&mut self.begin()).await?;
+            Box::pin(self.observe(&mut self.begin())).await?;
         }
         let now = self.clock.read();
         let trusted_ms = self.trusted.lock().as_ref().map(|clock| clock.trusted_ms(now));

@@ -120,9 +120,9 @@ impl Head {
         }
         let (is_v2, is_presigned) = (self.query.has("Signature"), self.is_presigned());
         self.query.0.retain(|(name, _)| {
-            let name = name.to_ascii_lowercase();
-            let is_signature = SIGNATURE_FIELDS.contains(&&*name) || (is_v2 && name == "expires");
-            !is_signature && !is_header(&name, is_presigned)
+            let is_signature = is_among(name, &SIGNATURE_FIELDS)
+                || (is_v2 && name.eq_ignore_ascii_case("expires"));
+            !is_signature && !is_header(name, is_presigned)
         });
         Ok(())
     }
@@ -131,7 +131,7 @@ impl Head {
     pub(crate) fn headers_in_query(&self) -> S3Result<HeaderMap> {
         let (mut headers, is_presigned) = (HeaderMap::new(), self.is_presigned());
         for (name, value) in self.query.pairs() {
-            if is_header(&name.to_ascii_lowercase(), is_presigned) {
+            if is_header(name, is_presigned) {
                 let (name, value) = header_of(name, value)?;
                 headers.append(name, value);
             }
@@ -141,8 +141,14 @@ impl Head {
 }
 
 fn is_header(parameter: &str, is_presigned: bool) -> bool {
-    (is_presigned && CONTENT_HEADERS.contains(&parameter))
-        || (parameter.starts_with("x-amz-") && !SIGNATURE_FIELDS.contains(&parameter))
+    match parameter.get(..6).is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-")) {
+        true => !is_among(parameter, &SIGNATURE_FIELDS),
+        false => is_presigned && is_among(parameter, &CONTENT_HEADERS),
+    }
+}
+
+fn is_among(name: &str, names: &[&str]) -> bool {
+    names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 fn is_checksum(name: &str) -> bool {

@@ -1,11 +1,16 @@
 //! Query strings, and S3's percent-encoding.
 
+use std::borrow::Cow;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 /// Everything but the unreserved characters of RFC 3986.
 pub(crate) const COMPONENT: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 pub(crate) const PATH: &AsciiSet = &COMPONENT.remove(b'/');
+
+/// Enough for a presigned URL.
+const USUAL_PARAMETERS: usize = 8;
 
 /// Decoded names and values, in the order in which they were sent.
 #[derive(Clone, Debug, Default)]
@@ -14,14 +19,16 @@ pub(crate) struct Query(pub(crate) Vec<(String, String)>);
 impl Query {
     /// None unless it is percent-encoded UTF-8.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let decode = |text: &str| {
-            Some(percent_decode_str(&text.replace('+', " ")).decode_utf8().ok()?.into_owned())
+        let decode = |text: &str| match text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
+            true => String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok(),
+            false => Some(text.to_owned()),
         };
-        let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
+        let mut pairs = Vec::with_capacity(if text.is_empty() { 0 } else { USUAL_PARAMETERS });
+        for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            Some((decode(name)?, decode(value)?))
-        });
-        pairs.collect::<Option<_>>().map(Self)
+            pairs.push((decode(name)?, decode(value)?));
+        }
+        Some(Self(pairs))
     }
 
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
@@ -39,10 +46,18 @@ impl Query {
 
 /// Encoded and sorted, as SigV4 signs a query.
 pub(crate) fn canonical<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
-    let encode = |text| utf8_percent_encode(text, COMPONENT).to_string();
-    let mut pairs: Vec<_> = pairs.map(|(name, value)| (encode(name), encode(value))).collect();
+    let encode = |text| Cow::from(utf8_percent_encode(text, COMPONENT));
+    let encoded = pairs.map(|(name, value)| (encode(name), encode(value)));
+    let mut pairs = Vec::with_capacity(USUAL_PARAMETERS);
+    pairs.extend(encoded);
     pairs.sort_unstable();
-    pairs.into_iter().map(|(name, value)| name + "=" + &value).collect::<Vec<_>>().join("&")
+    let mut text =
+        String::with_capacity(pairs.iter().map(|(name, value)| name.len() + value.len() + 2).sum());
+    for (name, value) in &pairs {
+        text.extend([name, "=", value, "&"]);
+    }
+    text.pop();
+    text
 }
 
 /// Whether a parameter is one that S3 leaves to clients, or jQuery's against caches.

@@ -2,7 +2,7 @@
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use parking_lot::Mutex;
 
 use crate::error::{Error, Result};
@@ -68,12 +68,8 @@ impl Additions {
     pub(crate) fn apply(&self, response: s3s::HttpResponse) -> Response {
         let State { headers, xml_edit, .. } = std::mem::take(&mut *self.0.lock());
         let (mut parts, body) = response.into_parts();
-        // The type of an object is among the additions, so that its bytes are never taken for a document.
         let xml = body.bytes().filter(|_| parts.headers.contains_key(header::CONTENT_TYPE));
         parts.headers.extend(headers);
-        if parts.headers.contains_key(header::CONTENT_RANGE) {
-            parts.status = StatusCode::PARTIAL_CONTENT;
-        }
         let body = match (xml, xml_edit) {
             (Some(xml), Some(edit)) => {
                 escape_controls(edit(&String::from_utf8_lossy(&xml)).into()).into()

@@ -3,4 +3,5 @@
 pub(super) mod access_log;
 pub(super) mod additions;
 pub(super) mod keep_alive;
+pub(super) mod object_headers;
 pub(super) mod observation;

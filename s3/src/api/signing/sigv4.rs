@@ -1,11 +1,13 @@
 //! Signature Version 4 of requests, chunks and POST policies. Pure.
 
+use std::{borrow::Cow, cell::RefCell, collections::VecDeque};
+
 use dulse_shared::net::conditional::parse_http_date;
 use percent_encoding::{percent_decode_str, percent_encode};
 use ring::hmac;
 use s3s::{S3Error, S3Result, s3_error};
 use sha2::{Digest, Sha256};
-use time::{OffsetDateTime, format_description::well_known::Iso8601};
+use time::{Date, Month, OffsetDateTime, format_description::well_known::Iso8601};
 
 use super::validity::{check_period, check_skew};
 use crate::api::request::{
@@ -17,6 +19,21 @@ pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
 pub(crate) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+
+/// Per thread, newest first.
+const MAX_SIGNING_KEYS: usize = 16;
+
+thread_local! {
+    static SIGNING_KEYS: RefCell<VecDeque<SigningKey>> = const { RefCell::new(VecDeque::new()) };
+}
+
+/// A derived key, with everything that it was derived from.
+struct SigningKey {
+    access_key: String,
+    scope: String,
+    secret_key: String,
+    key: hmac::Key,
+}
 
 pub(super) struct Credential<'a> {
     pub(super) access_key: &'a str,
@@ -39,7 +56,28 @@ impl<'a> Credential<'a> {
         Ok(Self { access_key, scope: &text[access_key.len() + 1..] })
     }
 
+    /// A key is valid for a day, and deriving it costs more than verifying a signature.
     pub(super) fn signing_key(&self, secret_key: &str) -> hmac::Key {
+        SIGNING_KEYS.with_borrow_mut(|cached| {
+            // Secrets are compared last, and so only with earlier secrets of the same access key.
+            let is_meant = |it: &&SigningKey| {
+                it.access_key == self.access_key
+                    && it.scope == self.scope
+                    && it.secret_key == secret_key
+            };
+            if let Some(found) = cached.iter().find(is_meant) {
+                return found.key.clone();
+            }
+            let key = self.derive_key(secret_key);
+            let [access_key, scope, secret_key] =
+                [self.access_key, self.scope, secret_key].map(str::to_owned);
+            cached.truncate(MAX_SIGNING_KEYS - 1);
+            cached.push_front(SigningKey { access_key, scope, secret_key, key: key.clone() });
+            key
+        })
+    }
+
+    fn derive_key(&self, secret_key: &str) -> hmac::Key {
         let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
         let first = key(format!("AWS4{secret_key}").as_bytes());
         self.scope
@@ -108,24 +146,24 @@ impl<'a> Signature<'a> {
     /// None if the signature does not match.
     pub(super) fn verify(&self, head: &Head, secret_key: &str) -> Option<ChunkVerifier> {
         let key = self.credential.signing_key(secret_key);
-        let context = format!("{}\n{}", self.timestamp, self.credential.scope);
+        let context = [&self.timestamp, "\n", self.credential.scope].concat();
         let query = canonical(head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature"));
         let (headers, names) = (self.canonical_headers(head), self.signed_headers.join(";"));
         let matches = |path: &str, headers: &[u8]| {
             self.payload_hashes.iter().any(|payload| {
-                let request = Sha256::new()
-                    .chain_update(format!("{}\n{path}\n{query}\n", head.method))
-                    .chain_update(headers)
-                    .chain_update(format!("\n{names}\n{payload}"));
-                is_signed(
-                    &key,
-                    &format!("{ALGORITHM}\n{context}\n{:x}", request.finalize()),
-                    self.value,
-                )
+                let mut request = Sha256::new();
+                let lines = [head.method.as_str(), path, &query].map(str::as_bytes);
+                for line in lines.into_iter().chain([headers, names.as_bytes()]) {
+                    request.update(line);
+                    request.update("\n");
+                }
+                let digest = request.chain_update(payload).finalize();
+                let digest = hex_simd::encode_to_string(digest, hex_simd::AsciiCase::Lower);
+                is_signed(&key, &[ALGORITHM, "\n", &context, "\n", &digest].concat(), self.value)
             })
         };
-        let decoded: Vec<u8> = percent_decode_str(head.uri.path()).collect();
-        let path = percent_encode(&decoded, PATH).to_string();
+        let decoded = Cow::from(percent_decode_str(head.uri.path()));
+        let path = Cow::from(percent_encode(&decoded, PATH));
         // Some clients sign the path as they send it. Some sign headers in UTF-8 and send them in Latin-1.
         let is_valid = matches(&path, &headers)
             || matches(head.uri.path(), &headers)
@@ -236,6 +274,9 @@ fn sorted(names: &str) -> Vec<&str> {
 
 /// The date as it is signed, and in seconds since 1970.
 fn parse_date(text: &str) -> S3Result<(String, u64)> {
+    if let Some(secs) = parse_basic_date(text) {
+        return Ok((text.to_owned(), secs));
+    }
     let as_http_date =
         || OffsetDateTime::from_unix_timestamp(parse_http_date(text)?.cast_signed()).ok();
     let date = OffsetDateTime::parse(text, &Iso8601::DEFAULT).ok().or_else(as_http_date);
@@ -248,6 +289,51 @@ fn parse_date(text: &str) -> S3Result<(String, u64)> {
     Ok((timestamp, date.unix_timestamp().cast_unsigned()))
 }
 
+/// The form that nearly all clients send, `20300131T120000Z`, without the general parser's cost.
+fn parse_basic_date(text: &str) -> Option<u64> {
+    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
+    let number = |digits: &str, len| {
+        let is_valid = digits.len() == len && digits.bytes().all(|byte| byte.is_ascii_digit());
+        digits.parse::<u32>().ok().filter(|_| is_valid)
+    };
+    let (date, time) = (number(date, 8)?, number(time, 6)?);
+    let field = |number: u32, unit: u32| (number / unit % 100) as u8;
+    let month = Month::try_from(field(date, 100)).ok()?;
+    let day =
+        Date::from_calendar_date((date / 10_000).cast_signed(), month, field(date, 1)).ok()?;
+    let moment = day.with_hms(field(time, 10_000), field(time, 100), field(time, 1)).ok()?;
+    moment.assume_utc().unix_timestamp().try_into().ok()
+}
+
 fn malformed(cause: &str) -> S3Error {
     s3_error!(InvalidRequest, "invalid SigV4 request: {cause}")
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_cached_signing_key_is_not_used_for_another_secret_or_scope() {
+        let tag = |key: hmac::Key| hmac::sign(&key, b"text").as_ref().to_vec();
+        for round in 0..3 * MAX_SIGNING_KEYS {
+            let text = format!("key/20300131/region{}/s3/aws4_request", round / 4);
+            let credential = Credential::parse(&text, "20300131T120000Z").unwrap();
+            let secret = ["old", "new"][round % 2];
+            assert_eq!(tag(credential.signing_key(secret)), tag(credential.derive_key(secret)));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_basic_date_means_what_the_general_parser_says(
+            text in "(19|20)[0-9]{2}[01][0-9][0-3][0-9]T[0-2][0-9][0-6][0-9][0-5][0-9]Z",
+        ) {
+            let general = OffsetDateTime::parse(&text, &Iso8601::DEFAULT).ok();
+            let general = general.and_then(|date| u64::try_from(date.unix_timestamp()).ok());
+            prop_assert_eq!(parse_basic_date(&text), general);
+        }
+    }
 }
