@@ -4,8 +4,8 @@
 //! is as linearizable as a single one. A queued call is executed even if its caller leaves.
 //!
 //! A lone call is executed at once. Calls that arrive while a batch is in flight form the next one. Callers
-//! that were just answered tend to call again, so the next batch waits for as many as were seen last, but
-//! never longer than the last batch took.
+//! that were just answered tend to call again, so the next batch waits for as many as were seen last, for
+//! at most about as long as the last batch took.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -18,12 +18,16 @@ use tokio::{
 };
 
 use super::{
+    connection_threads::begin_shared_work,
     reply::{Reply, send_all},
     tasks::Tasks,
 };
 
 /// A batch that has been in flight for this long is on a slow link, and the next one does not wait for it.
 const OVERLAP_AFTER: Duration = Duration::from_millis(10);
+
+/// Timers round up to a millisecond, which would multiply the latency of anything much shorter.
+const MIN_PATIENCE: Duration = Duration::from_micros(500);
 
 /// The bounds of a [`Batcher`].
 #[derive(Clone, Copy, Debug)]
@@ -112,7 +116,12 @@ impl<Q: Send + 'static, A: Send + 'static> Batcher<Q, A> {
             (!std::mem::replace(&mut state.has_driver, true), self.0.is_gathered(&state))
         };
         if needs_driver {
-            self.0.tasks.spawn_contained(Driver(Some(self.0.clone())).run());
+            // On the caller's thread, which saves two handovers and must not block meanwhile.
+            let (driver, shared_work) = (Driver(Some(self.0.clone())), begin_shared_work());
+            self.0.tasks.spawn_contained(async move {
+                driver.run().await;
+                drop(shared_work);
+            });
         } else if is_gathered {
             self.0.gathered.notify_waiters();
         }
@@ -129,7 +138,8 @@ impl<Q: Send + 'static, A: Send + 'static> Shared<Q, A> {
     async fn gather(&self, last: Duration) {
         let gathered = self.gathered.notified();
         let patience = last.min(self.limits.patience);
-        if !patience.is_zero() && !self.is_gathered(&self.state.lock()) {
+        let is_early = |state: &State<Q, A>| state.expected > 1 && !self.is_gathered(state);
+        if patience >= MIN_PATIENCE && is_early(&self.state.lock()) {
             drop(timeout(patience, gathered).await);
         }
     }
@@ -211,8 +221,10 @@ impl<Q, A> Drop for Driver<Q, A> {
 mod tests {
     use futures_util::{FutureExt, future::join_all};
     use tokio::sync::{mpsc, oneshot};
+    use tokio_util::task::TaskTracker;
 
     use super::*;
+    use crate::net::connection_threads::{ConnectionThreads, is_alone, note_request};
 
     const SERIAL: Limits =
         Limits { queued: 100, batch_weight: 10, in_flight: 1, patience: Duration::ZERO };
@@ -284,6 +296,25 @@ mod tests {
         let later = queue(&batcher, 4);
         assert_eq!(finish(&mut begun).await, [4]);
         assert_eq!(later.await, Ok(8));
+    }
+
+    #[test]
+    fn a_thread_that_drives_a_batch_may_not_block() {
+        let threads = ConnectionThreads::start(1).unwrap();
+        let (seen, observations) = std::sync::mpsc::channel();
+        threads.spawn(&TaskTracker::new(), async move {
+            (0..100).for_each(|_| note_request(1));
+            let (batcher, mut begun) = doubler(Limits { patience: OVERLAP_AFTER, ..SERIAL });
+            let before = is_alone();
+            let call = queue(&batcher, 1);
+            let during = is_alone();
+            let (_, end) = begun.recv().await.unwrap();
+            sleep(MIN_PATIENCE).await;
+            end.send(()).unwrap();
+            call.await.unwrap();
+            seen.send([before, during, is_alone()]).unwrap();
+        });
+        assert_eq!(observations.recv(), Ok([true, false, true]));
     }
 
     #[tokio::test]

@@ -33,6 +33,13 @@ thread_local! {
     /// The connection whose request came last to this thread, and how many came in a row. None on
     /// other threads.
     static LAST: Cell<Option<(u64, u32)>> = const { Cell::new(None) };
+    /// Each task of this thread that other threads wait for has a clone.
+    static SHARED_WORK: Arc<()> = Arc::default();
+}
+
+/// For as long as this is held, the calling thread runs a task that other threads wait for.
+pub(super) fn begin_shared_work() -> Arc<()> {
+    SHARED_WORK.with(Arc::clone)
 }
 
 /// Notes that a request of `connection` came.
@@ -47,6 +54,7 @@ pub(super) fn note_request(connection: u64) {
 /// nobody else waiting.
 pub fn is_alone() -> bool {
     LAST.get().is_some_and(|(_, count)| count >= ALONE_AFTER)
+        && SHARED_WORK.with(Arc::strong_count) == 1
 }
 
 /// The threads. They end with [`ConnectionThreads::end`], or when the last clone is dropped.
