@@ -17,7 +17,7 @@ pub const SCAN: &str = "/leader/catalog/scan";
 /// `POST` a commit; returns whether its conditions held.
 pub const COMMIT: &str = "/leader/catalog/commit";
 /// `POST` several commits; returns a [`CommitResult`] for each, in their order. They are independent of
-/// each other. An error of the whole call means what it means for [`COMMIT`].
+/// each other. An error of the whole call means what it means for [`COMMIT`]. From feature level 2 on.
 pub const COMMITS: &str = "/leader/catalog/commits";
 /// `GET` a [row stream](crate::row_stream).
 pub const EXPORT: &str = "/leader/catalog/export";

@@ -9,10 +9,10 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         batcher::{Batcher, Limits},
-        peer::{PeerClient, PeerError},
+        peer::PeerClient,
         tasks::Tasks,
     },
-    wire::{Code, Commit, OUTDATED_KEY, Problem, Row},
+    wire::{Code, Commit, FeatureLevel, OUTDATED_KEY, Problem, Row},
 };
 use futures_util::future::join_all;
 
@@ -140,21 +140,20 @@ impl Link {
             true => unknown_outcome(error),
             false => not_answered(leader, error),
         };
-        let failure = match peers
-            .post::<_, Vec<CommitResult>>(&address, COMMITS, &commits, COMMIT_LIMIT)
-            .await
-        {
+        // Until the upgrade is finalized, the leader may be of a release that lacks the route for several.
+        if self.0.0.feature_level() < FeatureLevel::PROTECTED_S3 {
+            let each = commits.iter().map(|it| peers.post(&address, COMMIT, it, COMMIT_LIMIT));
+            return join_all(each).await.into_iter().map(|held| held.map_err(failed)).collect();
+        }
+        let response =
+            peers.post::<_, Vec<CommitResult>>(&address, COMMITS, &commits, COMMIT_LIMIT);
+        let failure = match response.await {
             Ok(results) if results.len() == commits.len() => {
                 let held =
                     |result: CommitResult| result.map_err(|it| Problem::new(it.code, it.error));
                 return results.into_iter().map(held).collect();
             }
             Ok(_) => unknown_outcome("the leader's response is incomplete"),
-            // A leader of an earlier release lacks the route, so it has applied nothing.
-            Err(PeerError::Refused { code: Some(Code::NoRoute), .. }) => {
-                let each = commits.iter().map(|it| peers.post(&address, COMMIT, it, COMMIT_LIMIT));
-                return join_all(each).await.into_iter().map(|held| held.map_err(failed)).collect();
-            }
             Err(error) => failed(error),
         };
         vec![Err(failure); commits.len()]
