@@ -122,25 +122,33 @@ impl Assigner {
             return None;
         }
         let wish = LocationWish { data_node: Some(url.clone()), ..request.wish.clone() };
-        let request = AssignRequest { wish, volumes_to_grow: Some(1), ..request.clone() };
         let layouts = self.cluster.layouts();
         let layout = layouts.layouts.get(key)?;
         // A layout without writable volumes grows anyway, and returning ones need no replacement.
-        if layout.writable.stock(&request.wish).volumes == 0
+        if layout.writable.stock(&wish).volumes == 0
             && layout.returning == 0
             && !layout.writable.ids().is_empty()
         {
-            self.grow_ahead(&request);
+            self.executor.grow_ahead(key, &wish, Some(1));
         }
-        self.pick(&request, avoid)
+        self.pick_at(request, &wish, avoid)
     }
 
     fn pick(&self, request: &AssignRequest, avoid: &[VolumeId]) -> Option<(VolumeId, Arc<Place>)> {
-        let AssignRequest { key, wish, .. } = request;
+        self.pick_at(request, &request.wish, avoid)
+    }
+
+    /// `wish` may be narrower than the request's, which alone decides about growth.
+    fn pick_at(
+        &self,
+        request: &AssignRequest,
+        wish: &LocationWish,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<Place>)> {
         let layouts = self.cluster.layouts();
         let now = self.cluster.clock.boot();
-        let layout = layouts.layouts.get(key)?;
-        let stock = layout.writable.stock(wish);
+        let layout = layouts.layouts.get(&request.key)?;
+        let stock = layout.writable.stock(&request.wish);
         if need_of(stock) == Need::Soon {
             self.grow_ahead(request);
         }

@@ -3,12 +3,9 @@
 //! A needle ends in one of three ways. A commit references it; or its upload fails for certain, and it is
 //! released; or nobody knows, and its batch is sealed and examined. A crash is the third case.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use dulse_shared::{
-    clock::BootTime,
-    id::{Fid, VolumeId},
-};
+use dulse_shared::{clock::BootTime, id::Fid};
 use parking_lot::Mutex;
 
 use super::needles::{NeedleStore, Placement};
@@ -28,6 +25,8 @@ const SPREAD_BATCHES: usize = 4;
 /// Small needles use one batch until it is spent. The next is opened when this many fids are left, so that
 /// no upload but one waits for it.
 const NEAR_RESERVE: u64 = 200;
+/// After the near volume failed, the masters would assign it again until they have noticed.
+const NEAR_PAUSE: Duration = Duration::from_secs(3);
 /// Retired batches that await a commit. Beyond this they are abandoned, as by a crash.
 const MAX_RETIRED: usize = 1_000;
 /// A batch is retired long before the collector presumes its owner dead.
@@ -109,6 +108,7 @@ struct Pool {
     active: Vec<Arc<OpenBatch>>,
     retired: Vec<Arc<OpenBatch>>,
     turn: usize,
+    near_paused_until: BootTime,
 }
 
 impl Pool {
@@ -174,8 +174,11 @@ impl Fids {
         &self,
         store: &Store,
         needles: &dyn NeedleStore,
-        placement: Placement,
+        mut placement: Placement,
     ) -> Result<NewNeedle> {
+        if store.clock.boot() < self.pool.lock().near_paused_until {
+            placement = Placement::Spread;
+        }
         loop {
             {
                 let mut pool = self.pool.lock();
@@ -209,9 +212,13 @@ impl Fids {
         Ok(())
     }
 
-    /// Stops using a volume that refused a write.
-    pub(crate) fn avoid(&self, volume: VolumeId) {
-        self.pool.lock().retire(|batch| batch.fence.value.first.volume == volume);
+    /// Stops using the volume that refused this needle.
+    pub(crate) fn avoid(&self, needle: &NewNeedle, now: BootTime) {
+        let mut pool = self.pool.lock();
+        pool.retire(|batch| batch.fence.value.first.volume == needle.fid.volume);
+        if needle.batch.placement == Placement::Near {
+            pool.near_paused_until = now.plus(NEAR_PAUSE);
+        }
     }
 
     /// Commits a transaction that references new needles, fenced by their batches.

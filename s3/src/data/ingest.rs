@@ -243,17 +243,16 @@ async fn store_needle(
     body: impl Fn() -> Body,
     can_retry: impl Fn() -> bool,
 ) -> Result<NewNeedle> {
+    let is_small = size <= storage.sizes.near_bytes;
+    let placement = if is_small { Placement::Near } else { Placement::Spread };
     let mut failed = Vec::new();
     loop {
-        // The masters may not know yet that the near volume has failed, and would assign it again.
-        let is_near = size <= storage.sizes.near_bytes && failed.is_empty();
-        let placement = if is_near { Placement::Near } else { Placement::Spread };
         let mut needle = storage.fids.take(&storage.store, &*storage.needles, placement).await?;
         let Err(error) = storage.needles.put(needle.fid, record, body(), size).await else {
             needle.mark_written(failed);
             return Ok(needle);
         };
-        storage.fids.avoid(needle.fid.volume);
+        storage.fids.avoid(&needle, storage.store.clock.boot());
         failed.push(needle);
         if failed.len() == MAX_ATTEMPTS || !can_retry() {
             return Err(error);
