@@ -1,4 +1,4 @@
-//! Needles of some megabytes, which a server spools before it stores them.
+//! Needles of some megabytes, which a server buffers or spools before it stores them.
 
 use std::{
     io::{Read, Write},
@@ -13,8 +13,10 @@ use crate::{
     needles::{Needles, assign, body},
 };
 
-/// Far more than is kept in memory.
+/// Buffered in memory.
 const LEN: usize = 5_000_003;
+/// Too long for that.
+const SPOOLED_LEN: usize = (32 << 20) + 3;
 
 fn form(data: &[u8]) -> Vec<u8> {
     let head = "--XX\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a.bin\"\r\n\r\n";
@@ -25,7 +27,8 @@ fn form(data: &[u8]) -> Vec<u8> {
 fn begin_upload(url: &str, sent: &[u8]) -> TcpStream {
     let (address, fid) = url.trim_start_matches("http://").split_once('/').unwrap();
     let mut stream = TcpStream::connect(address).unwrap();
-    let head = format!("PUT /{fid} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {LEN}\r\n\r\n");
+    let head =
+        format!("PUT /{fid} HTTP/1.1\r\nHost: {address}\r\nContent-Length: {SPOOLED_LEN}\r\n\r\n");
     stream.write_all(head.as_bytes()).unwrap();
     stream.write_all(sent).unwrap();
     stream
@@ -91,9 +94,10 @@ fn a_client_that_goes_away_in_mid_upload_leaves_nothing_open() {
     drop(upload);
     eventually("the file is closed", limit, || (unnamed_files(&server) == 0).then_some(()));
     assert_eq!(http::get(&target.url).status, 404);
-    let mut upload = begin_upload(&target.url, &body(1, LEN));
+    let whole = body(1, SPOOLED_LEN);
+    let mut upload = begin_upload(&target.url, &whole);
     let mut status = [0; 12];
     upload.read_exact(&mut status).unwrap();
     assert_eq!(&status, b"HTTP/1.1 201");
-    assert!(http::get(&target.url).body == body(1, LEN));
+    assert!(http::get(&target.url).body == whole);
 }

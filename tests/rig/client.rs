@@ -27,7 +27,7 @@ use crate::{
 
 /// Long enough that the servers have processors left, short beside an election.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Bodies up to here are kept in memory by a volume server, larger ones spooled.
+/// Bodies up to here are batched by a volume server; the large ones are written alone and streamed.
 const SMALL: usize = 64 << 10;
 const LARGE: usize = (3 << 20) / 2;
 /// One body in so many is large.

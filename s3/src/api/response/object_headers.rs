@@ -110,7 +110,11 @@ mod tests {
     use async_trait::async_trait;
     use futures_util::FutureExt;
     use proptest::prelude::*;
-    use s3s::{S3, S3Request, S3Response, S3Result, dto::*, service::S3ServiceBuilder};
+    use s3s::{
+        S3, S3Request, S3Response, S3Result,
+        dto::{ETag, HeadObjectInput, HeadObjectOutput},
+        service::S3ServiceBuilder,
+    };
 
     use super::*;
     use crate::metadata::rows::{CompletedUpload, Retention};

@@ -1,4 +1,4 @@
-//! Signature Version 4 of requests, chunks and POST policies. Pure.
+//! Signature Version 4 of requests, chunks and POST policies. Pure, but for a cache of derived keys.
 
 use std::{borrow::Cow, cell::RefCell, collections::VecDeque};
 

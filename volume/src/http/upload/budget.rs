@@ -20,7 +20,8 @@ use tokio::{
 
 use crate::disk::DataDir;
 
-/// An upload up to this is kept in memory: about as much as a large one holds there anyway.
+/// An upload up to this is always kept in memory: about as much as a spooled one holds there anyway. A
+/// larger one is counted as spooled, even if `large_buffer` finds memory for it.
 pub(super) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
 /// Bytes of small uploads in memory at a time: hundreds of the longest, many thousands of usual
 /// ones.
@@ -29,8 +30,8 @@ const MEMORY_BYTES: u64 = 256 << 20;
 /// the largest by default, and so many of unknown length. They lie in the page cache, which has to
 /// hold their copies as well.
 const SPOOL_BYTES: u64 = 2 << 30;
-/// A large upload counts as this much at least: it holds up to two megabytes of memory however
-/// short it is, so 64 at a time are 128 MiB.
+/// A large upload counts as this much at least: spooling holds up to two megabytes of memory however
+/// short the upload is, so 64 at a time are 128 MiB.
 const MIN_SPOOL_BYTES: u64 = 32 << 20;
 /// Uploads that outgrew memory and wait for room on a disk with their first megabyte still in it:
 /// half of the memory, so that small uploads keep the rest. One more is refused at once.
