@@ -20,7 +20,9 @@ use crate::{
 };
 
 /// Keys and values of the largest commit.
-pub(super) const MAX_COMMIT_BYTES: usize = 128 << 10;
+const MAX_COMMIT_BYTES: usize = 128 << 10;
+/// The longest request to the leader, which closes the connection of a longer one.
+pub(super) const MAX_REQUEST_BYTES: usize = 4 * MAX_COMMIT_BYTES;
 /// The weight is JSON bytes, well within a log entry and a request body.
 pub(super) const LIMITS: Limits = Limits {
     queued: 4_096,
@@ -51,13 +53,13 @@ impl CommitQueue {
 
 /// Adds a commit to the next batch, unless it is too large.
 pub(super) async fn submit_to(batcher: &Batcher<Commit, Held>, commit: Commit) -> Held {
-    if text_bytes(&commit) > MAX_COMMIT_BYTES {
+    let weight = json_bytes(&commit);
+    if text_bytes(&commit) > MAX_COMMIT_BYTES || weight >= MAX_REQUEST_BYTES {
         return Err(Problem::new(
             Code::TooLarge,
             "the S3 catalog transaction exceeds the size limit: change fewer objects per request",
         ));
     }
-    let weight = json_bytes(&commit);
     batcher.call(commit, weight).await.map_err(|error| match error {
         BatchError::Full => Problem::new(
             Code::Overloaded,

@@ -18,7 +18,7 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
-use super::{commit_queue::MAX_COMMIT_BYTES, service::CatalogService};
+use super::{commit_queue::MAX_REQUEST_BYTES, service::CatalogService};
 
 type Answer<T> = Result<Json<T>, Problem>;
 
@@ -34,7 +34,7 @@ impl CatalogService {
             .route(LEVEL, post(level))
             .route(SALVAGE, post(salvage))
             .route_layer(middleware::from_fn_with_state(self.clone(), refuse_outdated))
-            .layer(DefaultBodyLimit::max(4 * MAX_COMMIT_BYTES))
+            .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self.clone())
     }
 }
