@@ -30,7 +30,8 @@ fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
         .map(|server| Caller { host: server.s3_url().replace("http://", ""), ..first.clone() })
         .collect();
     for server in &servers {
-        let path = format!("/vol/grow?collection=s3&count=1&dataNode={}", server.volume_address());
+        let address = server.volume_url().replace("http://", "");
+        let path = format!("/vol/grow?collection=s3&count=1&dataNode={address}");
         eventually("a volume on each server", LIMIT, || {
             (get(&format!("{}{path}", server.master_url())).status == 200).then_some(())
         });
