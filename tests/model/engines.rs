@@ -31,7 +31,7 @@ use dulse_volume::{
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
-        log::{Errand, Heard, Outbox, Outcome, Parcel, RecordBytes, Write},
+        log::{Errand, Heard, Outbox, Outcome, Parcel, RecordBytes, Snapshot, Write},
         metrics::EngineMetrics,
         open::Opener,
         volume::{Shared, Volume},
@@ -355,7 +355,7 @@ impl World {
             return;
         };
         let epoch = here.config().epoch;
-        let (snapshot, [dat, idx]) = source.snapshot_with_pending_rows().unwrap();
+        let (snapshot, [dat, idx]) = Snapshot::with_pending_rows(&source).unwrap();
         let (dir, name) = (Path::new(DIR), here.name());
         let disk = &self.machines[n].disk;
         disk.put(

@@ -64,7 +64,7 @@ impl Pipeline {
         let (principal, verifier) = authenticate(&self.gateway, &head, operation).await?;
         let context = self.admit(head, operation, principal, entry).await?;
         if matches!(operation.name, "GetObject" | "HeadObject") {
-            return read::get_or_head(&context).await;
+            return read::respond(&context).await;
         }
         // Boxed, or the future of every GET would be as large.
         Box::pin(self.execute(context, body.clone(), verifier)).await

@@ -35,7 +35,7 @@ struct Selection {
     checksums: Option<Checksums>,
 }
 
-pub(super) async fn get_or_head(cx: &Context) -> S3Result<Response> {
+pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
     let part = cx.head.query.get("partNumber").map(|text| {
         text.parse::<i32>()
             .map_err(|_| s3_error!(InvalidArgument, "partNumber must be between 1 and 10000"))

@@ -125,7 +125,7 @@ where
 /// A volume as [`fetch`] reads it.
 pub(super) fn whole(volume: &Volume, pending_rows: bool, rate: Arc<Pacer>) -> io::Result<Body> {
     let (snapshot, [dat, idx]) =
-        if pending_rows { volume.snapshot_with_pending_rows()? } else { volume.snapshot()? };
+        if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };
     let head = serde_json::to_vec(&snapshot)?;
     let mut first = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
     first.extend(head);

@@ -15,7 +15,7 @@ use dulse_volume::{
         staged_path, write_all_at,
     },
     engine::{
-        log::{Errand, Heard, Line, Outbox, RecordBytes, Write, bad_record, close, mend},
+        log::{Errand, Heard, Line, Outbox, RecordBytes, Snapshot, Write, bad_record, close, mend},
         open::Opener,
         volume::{Shared, Volume},
     },
@@ -207,7 +207,7 @@ impl Pair {
         self.next_epoch(VolumeState::Repairing { target }, vec![self.primary.member()]);
         self.exchange();
         assert!(std::mem::take(&mut self.follower.wants_file));
-        let (snapshot, files) = self.primary.volume().snapshot_with_pending_rows().unwrap();
+        let (snapshot, files) = Snapshot::with_pending_rows(&self.primary.volume()).unwrap();
         let idx = name().idx(SIMULATED_DIR.as_ref());
         let paths = [(dat(), snapshot.dat_len), (idx, snapshot.idx_len)];
         for ((path, len), file) in paths.into_iter().zip(files) {

@@ -32,6 +32,35 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Like [`Volume::snapshot`], with index rows for the uncommitted records too. Without its row, the
+    /// receiver cannot tell the key and the length of a record whose header is corrupt.
+    pub fn with_pending_rows(volume: &Volume) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
+        let log = volume.log();
+        let (mut snapshot, [dat, file]) = Self::of(volume, &log)?;
+        let mut rows = Vec::new();
+        log.pending_rows().for_each(|row| row.write_to(&mut rows, volume.width));
+        let idx = ExtendedIndex { file, file_len: snapshot.idx_len, rows };
+        snapshot.idx_len = idx.len()?;
+        Ok((snapshot, [dat, Arc::new(idx)]))
+    }
+
+    fn of(volume: &Volume, log: &Log) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
+        let published = volume.published();
+        // A record that does not verify stays where it is: all copies have as many.
+        let checkpoint = Checkpoint::of_copy(log.end);
+        let (revision, own_from) = (published.revision, published.own_from);
+        let snapshot = Self {
+            dat_len: log.end,
+            idx_len: log.idx.len(),
+            is_large: volume.width == OffsetWidth::Five,
+            file: FileFacts { revision, own_from, log: log.start, checkpoint },
+            log: log.replica.log().clone(),
+            mended: log.mended,
+        };
+        let idx = volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read)?;
+        Ok((snapshot, [published.dat.clone(), idx]))
+    }
+
     pub(in crate::engine) fn width(&self) -> OffsetWidth {
         if self.is_large { OffsetWidth::Five } else { OffsetWidth::Four }
     }
@@ -40,36 +69,7 @@ impl Snapshot {
 impl Volume {
     /// The volume at this moment, and its files: their bytes up to those lengths stay as they are.
     pub fn snapshot(&self) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
-        self.snapshot_of(&self.log())
-    }
-
-    /// The same, with index rows for the uncommitted records too. Without its row, the receiver cannot
-    /// tell the key and the length of a record whose header is corrupt.
-    pub fn snapshot_with_pending_rows(&self) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
-        let log = self.log();
-        let (mut snapshot, [dat, file]) = self.snapshot_of(&log)?;
-        let mut rows = Vec::new();
-        log.pending_rows().for_each(|row| row.write_to(&mut rows, self.width));
-        let idx = ExtendedIndex { file, file_len: snapshot.idx_len, rows };
-        snapshot.idx_len = idx.len()?;
-        Ok((snapshot, [dat, Arc::new(idx)]))
-    }
-
-    fn snapshot_of(&self, log: &Log) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
-        let published = self.published();
-        // A record that does not verify stays where it is: all copies have as many.
-        let checkpoint = Checkpoint::of_copy(log.end);
-        let (revision, own_from) = (published.revision, published.own_from);
-        let snapshot = Snapshot {
-            dat_len: log.end,
-            idx_len: log.idx.len(),
-            is_large: self.width == OffsetWidth::Five,
-            file: FileFacts { revision, own_from, log: log.start, checkpoint },
-            log: log.replica.log().clone(),
-            mended: log.mended,
-        };
-        let idx = self.dir.files().open(&self.name.idx(self.dir.path()), OpenMode::Read)?;
-        Ok((snapshot, [published.dat.clone(), idx]))
+        Snapshot::of(self, &self.log())
     }
 }
 
