@@ -7,9 +7,9 @@ use reqwest::Method;
 use crate::{
     harness::{Server, dulse, eventually, run},
     http::{Answer, attempt, send},
-    masters::{Addresses, ready},
     needles::body,
     s3_client::{Caller, PART_BYTES, elements, s3},
+    s3_locality::three_gateways,
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -165,15 +165,8 @@ fn a_locked_version_stays_however_it_was_uploaded() {
 
 #[test]
 fn one_of_many_conditional_writes_wins_whichever_gateway_it_goes_to() {
-    let addresses = Addresses::choose();
-    let servers =
-        ready((0..3).map(|n| addresses.both(n, &["--default-replication=000"])).collect());
-    let first = Caller::of(&servers[0]);
-    let callers: Vec<Caller> = servers
-        .iter()
-        .map(|server| Caller { host: server.s3_url().replace("http://", ""), ..first.clone() })
-        .collect();
-    first.put("/race", Vec::new());
+    let (_servers, callers) = three_gateways(&["--default-replication=000"]);
+    callers[0].put("/race", Vec::new());
     for round in 0..20 {
         let target = format!("/race/{round}");
         let attempt = |n: usize| {

@@ -12,23 +12,30 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(30);
 
+/// Three servers with these flags, and a client of each.
+pub fn three_gateways(flags: &[&str]) -> (Vec<Server>, Vec<Caller>) {
+    let addresses = Addresses::choose();
+    let servers = ready((0..3).map(|n| addresses.both(n, flags)).collect());
+    let first = Caller::of(&servers[0]);
+    let at =
+        |server: &Server| Caller { host: server.s3_url().replace("http://", ""), ..first.clone() };
+    let callers = servers.iter().map(at).collect();
+    (servers, callers)
+}
+
+fn volumes(server: &Server) -> Vec<serde_json::Value> {
+    let status = get(&format!("{}/status", server.volume_url())).json();
+    status["Volumes"].as_array().cloned().unwrap_or_default()
+}
+
 /// The needles in a server's volumes.
 fn needles(server: &Server) -> u64 {
-    let status = get(&format!("{}/status", server.volume_url())).json();
-    let volumes = status["Volumes"].as_array().cloned().unwrap_or_default();
-    volumes.iter().map(|volume| volume["FileCount"].as_u64().unwrap()).sum()
+    volumes(server).iter().map(|volume| volume["FileCount"].as_u64().unwrap()).sum()
 }
 
 #[test]
 fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
-    let addresses = Addresses::choose();
-    let servers =
-        ready((0..3).map(|n| addresses.both(n, &["--default-replication=000"])).collect());
-    let first = Caller::of(&servers[0]);
-    let callers: Vec<Caller> = servers
-        .iter()
-        .map(|server| Caller { host: server.s3_url().replace("http://", ""), ..first.clone() })
-        .collect();
+    let (servers, callers) = three_gateways(&["--default-replication=000"]);
     for server in &servers {
         let address = server.volume_url().replace("http://", "");
         let path = format!("/vol/grow?collection=s3&count=1&dataNode={address}");
@@ -36,7 +43,7 @@ fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
             (get(&format!("{}{path}", server.master_url())).status == 200).then_some(())
         });
     }
-    first.put("/bucket", Vec::new());
+    callers[0].put("/bucket", Vec::new());
     let key = |gateway: usize, n: usize| format!("/bucket/{gateway}-{n}");
     // Distinct counts, so that objects on the wrong server cannot cancel out.
     let counts = [3, 5, 9];
@@ -56,4 +63,30 @@ fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
             }
         }
     }
+}
+
+#[test]
+fn a_gateway_reads_from_another_replica_while_its_own_is_being_copied() {
+    let flags = ["--default-replication=001", "--repair-delay=1s", "--repair-rate=1MB"];
+    let (mut servers, callers) = three_gateways(&flags);
+    callers[0].put("/bucket", Vec::new());
+    // They share a volume, which takes seconds to copy.
+    for n in 0..60 {
+        callers[0].put(&format!("/bucket/{n}"), body(n, 60_000));
+    }
+    let find = |count| servers.iter().position(|server| needles(server) == count);
+    let (holder, target) = eventually("two replicas", LIMIT, || find(60).zip(find(0)));
+    let volume = volumes(&servers[holder]).into_iter().find(|volume| volume["FileCount"] == 60);
+    let id = volume.unwrap()["Id"].clone();
+    servers[holder].kill9();
+    let copied = || volumes(&servers[target]).into_iter().find(|volume| volume["Id"] == id);
+    eventually("the copy begins", LIMIT, copied);
+    let mut reads = 0;
+    eventually("the copy ends", LIMIT, || {
+        let answer = callers[target].get("/bucket/59");
+        assert!(answer.body == body(59, 60_000), "read {reads}: {}", answer.text());
+        reads += 1;
+        copied().filter(|volume| volume["FileCount"] == 60)
+    });
+    assert!(reads > 1, "the copy ended before a read");
 }

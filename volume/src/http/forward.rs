@@ -124,8 +124,7 @@ pub(super) async fn read_from_holder(
 async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Response> {
     let volume = fid_of(request).filter(|_| times_passed_on(request) == 0)?.volume;
     let server = state.holders.find(volume, state.settings.clock.boot())?;
-    let answer = ask_others(state, request, [server].into_iter()).await;
-    let answer = answer.map(|(_, answer)| answer).filter(|answer| answer.status().is_success());
+    let answer = first_success(state, request, [server].into_iter()).await;
     if answer.is_none() {
         state.holders.forget(volume);
     }
@@ -186,6 +185,27 @@ pub(super) async fn read_elsewhere(state: &PublicPort, request: &Parts) -> Optio
     let others = store.neighbours().others(&volume).0;
     let (_, answer) = ask_others(state, request, others.into_iter().map(neighbour_ports)).await?;
     Some(answer)
+}
+
+/// A needle that the replica here may not serve now, for example because it is still being copied.
+pub(super) async fn read_from_other_replica(
+    state: &PublicPort,
+    request: &Parts,
+) -> Option<Response> {
+    let store = &state.settings.store;
+    let volume = store.volume(fid_of(request).filter(|_| times_passed_on(request) == 0)?.volume)?;
+    let others = store.neighbours().others(&volume).0;
+    first_success(state, request, others.into_iter().map(neighbour_ports)).await
+}
+
+/// For servers that may have lost the volume: their 404 says nothing about the needle.
+async fn first_success(
+    state: &PublicPort,
+    request: &Parts,
+    servers: impl Iterator<Item = ServerPorts>,
+) -> Option<Response> {
+    let (_, answer) = ask_others(state, request, servers).await?;
+    answer.status().is_success().then_some(answer)
 }
 
 /// The first answer that is no failure of its server, and that server.
