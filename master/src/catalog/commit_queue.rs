@@ -28,7 +28,8 @@ pub(super) const LIMITS: Limits = Limits {
     queued: 4_096,
     batch_weight: 192 << 10,
     in_flight: 1,
-    patience: Duration::from_millis(2),
+    // On one server, waiting for a fuller batch costs throughput and saves no CPU.
+    patience: Duration::ZERO,
 };
 /// Between two checks of whether the catalog file has caught up.
 const CROWDED_PAUSE: Duration = Duration::from_millis(20);
