@@ -63,7 +63,7 @@ def _group(results: Results, systems: list[str], case: Case, x: int, y: int) -> 
         length = BAR_WIDTH * value / best if value else 0
         yield _text(x + SIZE_WIDTH, top + 11, LABELS[name], style)
         yield f'<rect x="{left}" y="{top}" width="{length:.1f}" height="{ROW_HEIGHT - 3}" fill="{COLOURS[name]}"/>'
-        yield _text(left + round(length) + 5, top + 11, number(value) if value else "invalid", style)
+        yield _text(left + round(length) + 5, top + 11, number(value) if value else "not measured", style)
 
 
 def _text(x: int, y: int, content: str, style: str = "") -> str:
