@@ -77,6 +77,8 @@ class Load:
             f"{self.bucket}: {len(self.writes)} writes acknowledged, none lost; {len(self.failures)} requests failed; "
             f"median write latency {latency * 1000:.0f} ms; longest time without a write {pause:.1f} s"
         )
+        for failure in self.failures[:5]:
+            say(f"{self.bucket}: failed: {failure}")
 
     def _run(self, writer: int) -> None:
         for number in itertools.count():
