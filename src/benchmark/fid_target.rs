@@ -13,7 +13,7 @@ use dulse_shared::{id::Fid, wire::Code};
 
 use super::{
     payload::Verifier,
-    target::{Deletion, Leftovers, Target},
+    target::{Deletion, ObjectLocation, Target},
 };
 use crate::exit::one_line;
 
@@ -82,12 +82,12 @@ impl Target for FidTarget {
         Ok(())
     }
 
-    fn leftovers(&self, fids: &[Fid]) -> Option<Leftovers> {
+    fn location(&self, fids: &[Fid]) -> Option<ObjectLocation> {
         (!fids.is_empty()).then(|| match self.write_fid_file(fids) {
-            Ok(()) => Leftovers::FidFile(self.fid_file.clone()),
+            Ok(()) => ObjectLocation::FidFile(self.fid_file.clone()),
             Err(error) => {
                 tracing::warn!("cannot write {}: {error}", self.fid_file);
-                Leftovers::Fids(fids.to_vec())
+                ObjectLocation::Fids(fids.to_vec())
             }
         })
     }

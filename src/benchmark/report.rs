@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     statistics::Summary,
-    target::{Leftovers, Target},
+    target::{ObjectLocation, Target},
     workload::{MAX_OBJECTS, Workload},
 };
 
@@ -37,7 +37,7 @@ struct Remaining {
     /// An upper bound: a failed request may or may not have taken effect.
     objects: usize,
     #[serde(flatten)]
-    leftovers: Leftovers,
+    location: ObjectLocation,
     #[serde(skip)]
     is_kept: bool,
 }
@@ -45,8 +45,7 @@ struct Remaining {
 impl Report {
     pub(super) fn new<T: Target>(workload: &Workload<T>, interrupted: bool) -> Self {
         let (plan, phases, keys) = (workload.plan, workload.finish(), workload.remaining_keys());
-        let remaining =
-            |leftovers| Remaining { objects: keys.len(), leftovers, is_kept: plan.keep };
+        let remaining = |location| Remaining { objects: keys.len(), location, is_kept: plan.keep };
         let is_at_limit =
             phases.first().is_some_and(|write| write.requests == u64::from(MAX_OBJECTS));
         Self {
@@ -56,7 +55,7 @@ impl Report {
             phases,
             interrupted,
             error: workload.first_error(),
-            remaining: workload.target.leftovers(&keys).map(remaining),
+            remaining: workload.target.location(&keys).map(remaining),
             is_cut_short: plan.duration.is_some() && is_at_limit,
         }
     }
@@ -89,14 +88,14 @@ impl Remaining {
         } else {
             format!("the clean-up is incomplete: up to {objects} objects remain")
         };
-        match &self.leftovers {
-            Leftovers::Bucket(bucket) => format!(
+        match &self.location {
+            ObjectLocation::Bucket(bucket) => format!(
                 "{what} in the bucket {bucket}; remove it with: aws s3 rb --force s3://{bucket}"
             ),
-            Leftovers::FidFile(file) => {
+            ObjectLocation::FidFile(file) => {
                 format!("{what}; remove them with: xargs dulse delete < {file}")
             }
-            Leftovers::Fids(fids) => fids.iter().fold(
+            ObjectLocation::Fids(fids) => fids.iter().fold(
                 format!("{what}; remove them by passing these fids to `dulse delete`:"),
                 |note, fid| note + "\n" + &fid.to_string(),
             ),

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use super::{
     payload::Verifier,
     sigv4::signed_request,
-    target::{Deletion, Leftovers, Target},
+    target::{Deletion, ObjectLocation, Target},
 };
 use crate::exit::one_line;
 
@@ -184,9 +184,9 @@ impl Target for S3Target {
         }
     }
 
-    fn leftovers(&self, _keys: &[u32]) -> Option<Leftovers> {
+    fn location(&self, _keys: &[u32]) -> Option<ObjectLocation> {
         let may_exist = self.bucket_may_exist.load(Ordering::Relaxed);
-        may_exist.then(|| Leftovers::Bucket(self.bucket.clone()))
+        may_exist.then(|| ObjectLocation::Bucket(self.bucket.clone()))
     }
 }
 

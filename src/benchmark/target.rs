@@ -46,13 +46,13 @@ pub(super) trait Target: Send + Sync + 'static {
     fn tear_down(&self) -> impl Future<Output = Result<(), String>>;
 
     /// Records where the objects that remain can be found; `None` if nothing remains.
-    fn leftovers(&self, keys: &[Self::Key]) -> Option<Leftovers>;
+    fn location(&self, keys: &[Self::Key]) -> Option<ObjectLocation>;
 }
 
 /// Where to find what a run did not delete.
 #[derive(PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Leftovers {
+pub(super) enum ObjectLocation {
     Bucket(String),
     /// A file with one fid per line.
     FidFile(String),

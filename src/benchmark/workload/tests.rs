@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::body::Bytes;
 
 use super::*;
-use crate::benchmark::target::Leftovers;
+use crate::benchmark::target::ObjectLocation;
 
 const PLAN: Plan = Plan { size_bytes: 64, count: 100, duration: None, concurrency: 4, keep: false };
 
@@ -67,7 +67,7 @@ impl Target for Memory {
         Ok(())
     }
 
-    fn leftovers(&self, _keys: &[u32]) -> Option<Leftovers> {
+    fn location(&self, _keys: &[u32]) -> Option<ObjectLocation> {
         None
     }
 }
