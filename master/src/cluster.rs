@@ -212,8 +212,14 @@ impl Cluster {
         self.look(|state, topology| match state.volumes.get(&id) {
             Some(config) => {
                 let mut members = config.members.iter();
+                // A member serves an admitted replica before its next heartbeat reports that.
+                let is_admitting = |member: &Member| {
+                    let server = topology.server(member.server).filter(|server| server.is_alive);
+                    server.is_some_and(|server| server.foreign.iter().any(|file| file.id == id))
+                };
                 // The layouts may not show it yet, or its server not have reported it here.
                 (is_follower && state.unmade.contains(&id))
+                    || config.members.iter().any(is_admitting)
                     || (is_new && members.any(|member| !topology.has_heard(member.server)))
             }
             // The leader may have handed out a fid of a volume that this one is about to hear of.

@@ -645,6 +645,19 @@ async fn a_follower_waits_for_a_volume_that_it_has_only_just_heard_of() {
 }
 
 #[tokio::test]
+async fn a_lookup_waits_for_a_member_that_is_readmitting_its_replica() {
+    let rig = Rig::new().await;
+    rig.join(20).await;
+    rig.log.apply(&creation(""));
+    let own = dulse_shared::wire::ForeignVolume { is_own: true, ..foreign(1, "000") };
+    rig.beat(&Heartbeat { foreign: vec![own], ..rig.heartbeat(2, 20) }).await.unwrap();
+    let reported = Heartbeat { volumes: vec![report(1)], ..rig.heartbeat(3, 20) };
+    let (found, heard) = tokio::join!(rig.fetch("/dir/lookup?volumeId=1"), rig.beat(&reported));
+    heard.unwrap();
+    assert_eq!(found.unwrap()["volumeId"], "1");
+}
+
+#[tokio::test]
 async fn lookup_says_exactly_what_strict_clients_accept() {
     let rig = Rig::new().await;
     rig.join(20).await;
