@@ -6,6 +6,7 @@
 //! What changes the members of a volume is in the module `volume_change`.
 
 mod deleted_ids;
+mod recoding;
 mod recovery;
 mod restore;
 mod volume_change;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     deleted_ids::DeletedIds,
+    recoding::Recoding,
     recovery::Recovery,
     restore::RestoredVolume,
     volume_change::{NextEpoch, VolumeChange},
@@ -70,6 +72,12 @@ pub struct ClusterState {
     /// The formats and rules that are in force. It never decreases.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_initial")]
     pub feature_level: FeatureLevel,
+    /// Whether full volumes are coded without a flag that says so. Upgraded clusters have to ask.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub codes_by_default: bool,
+    /// Volumes that an operator has decoded. They are exempt from automatic coding.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub replicated: BTreeSet<VolumeId>,
 }
 
 fn is_zero(number: &u64) -> bool {
@@ -166,6 +174,10 @@ pub enum Command {
     RaiseFeatureLevel { level: FeatureLevel },
     /// Invalidates every master's catalog in favour of the one that the proposer salvages.
     SalvageCatalog,
+    /// Makes automatic erasure coding the default of a new cluster.
+    CodeByDefault,
+    /// Changes the coding state of a volume, unless its epoch moved on.
+    RecodeVolume(Recoding),
 }
 
 /// One volume that is deleted.
@@ -246,6 +258,8 @@ impl Default for ClusterState {
             forgotten: BTreeMap::new(),
             catalog: 0,
             feature_level: FeatureLevel::INITIAL,
+            codes_by_default: false,
+            replicated: BTreeSet::new(),
         }
     }
 }
@@ -333,6 +347,11 @@ impl ClusterState {
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
             Command::ChangeCatalog { .. } => Ok(Outcome::Committed { made: Vec::new() }),
+            Command::CodeByDefault => {
+                self.codes_by_default = true;
+                Ok(Outcome::Changed { ids: Vec::new() })
+            }
+            Command::RecodeVolume(recoding) => Ok(self.recode_volume(recoding)),
             Command::SalvageCatalog => Ok(Outcome::Changed { ids: Vec::new() }),
             Command::RaiseFeatureLevel { level } => {
                 self.feature_level = self.feature_level.max(*level);
@@ -447,6 +466,7 @@ impl ClusterState {
                 self.volumes.remove(id);
                 self.unmade.remove(id);
                 self.moves.remove(id);
+                self.replicated.remove(id);
                 self.deleted.insert(*id);
                 ids.push(*id);
             }
@@ -477,6 +497,7 @@ fn writable_config(
         members: members.clone(),
         state: VolumeState::Writable,
         last_writable: Some(LastWritable { epoch, members }),
+        coding: None,
     }
 }
 

@@ -80,5 +80,6 @@ fn config(dir: &DataDir, name: &VolumeName) -> VolumeConfig {
         members: vec![Member { server: dir.identity().server, run: RUN }],
         state: VolumeState::Writable,
         last_writable: None,
+        coding: None,
     }
 }

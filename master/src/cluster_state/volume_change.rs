@@ -65,7 +65,7 @@ fn names_each_once(members: &[Member]) -> bool {
 fn begin_epoch(config: &mut VolumeConfig, change: &VolumeChange) {
     config.epoch = Epoch(config.epoch.0.saturating_add(1));
     config.members.clone_from(&change.members);
-    let is_whole = config.members.len() >= config.placement.copies();
+    let is_whole = config.members.len() >= config.log_copies();
     let reason = if is_whole { ReadOnlyReason::Resolving } else { ReadOnlyReason::MissingCopies };
     config.state = match change.to {
         NextEpoch::Open if is_whole => VolumeState::Writable,

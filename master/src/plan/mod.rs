@@ -4,6 +4,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod balance;
+pub mod coding;
 pub(crate) mod creation;
 pub(crate) mod expiry;
 pub(crate) mod growth;

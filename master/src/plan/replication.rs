@@ -95,7 +95,7 @@ impl VolumeView<'_> {
     /// Whether so many copies stay that no other is needed.
     fn is_enough(&self, members: &[Member]) -> bool {
         let staying = members.iter().filter(|member| !self.is_leaving(member));
-        staying.count() >= self.config.placement.copies()
+        staying.count() >= self.config.log_copies()
     }
 
     /// Whether the epoch has to end: a member is gone, is no longer needed, or does not store.

@@ -224,6 +224,9 @@ pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
         if level > FeatureLevel::INITIAL {
             raft.proposals.propose(Command::RaiseFeatureLevel { level }).await?;
         }
+        if level >= FeatureLevel::ERASURE_CODING {
+            raft.proposals.propose(Command::CodeByDefault).await?;
+        }
         raft.proposals.propose(Command::FoundCluster { cluster: ClusterId::random() }).await?;
     }
     Ok(())

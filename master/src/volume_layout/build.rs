@@ -251,7 +251,7 @@ fn standing_of(
     let by_members = by_members.unwrap_or(Standing::ServerGone);
     let by_config = match config.state {
         VolumeState::ReadOnly { .. } | VolumeState::Repairing { .. } => Standing::MissingCopies,
-        VolumeState::Writable if config.members.len() < config.placement.copies() => {
+        VolumeState::Writable if config.members.len() < config.log_copies() => {
             Standing::MissingCopies
         }
         VolumeState::Writable if have_diverged(config, members) => Standing::Diverged,
@@ -301,14 +301,14 @@ fn is_whole(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
         report.epoch == config.epoch && !is_out
     };
     config.state == VolumeState::Writable
-        && members.len() >= config.placement.copies()
+        && members.len() >= config.log_copies()
         && members.iter().all(|member| member.report.is_some_and(takes_part))
 }
 
 /// Whether the volume has all its copies and will be written again in a moment.
 fn is_returning(config: &VolumeConfig, members: &[MemberView<'_>], standing: Standing) -> bool {
     matches!(standing, Standing::Behind | Standing::MissingCopies)
-        && members.len() >= config.placement.copies()
+        && members.len() >= config.log_copies()
         && members.iter().all(|member| member.report.is_some())
 }
 

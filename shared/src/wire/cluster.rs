@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use super::Coding;
 use crate::id::{Collection, ReplicaPlacement, ServerId, Ttl, VolumeId};
 
 /// The number of a volume's configuration; each change raises it by one.
@@ -53,6 +54,9 @@ pub struct VolumeConfig {
     pub state: VolumeState,
     /// The last epoch in which it took writes.
     pub last_writable: Option<LastWritable>,
+    /// Its shards, unless it is simply replicated.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coding: Option<Box<Coding>>,
 }
 
 /// A list without room for more: one that is read has room for four, and a master keeps a
@@ -62,6 +66,18 @@ fn exact<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<
 }
 
 impl VolumeConfig {
+    /// How many members it needs. The log of a coded volume survives as many losses as its shards.
+    pub fn log_copies(&self) -> usize {
+        let code = self.coding.as_deref().and_then(Coding::established_code);
+        self.placement.copies().max(code.map_or(0, |code| code.parity_shards() + 1))
+    }
+
+    /// Whether the server is to hold one of its shards.
+    pub fn has_shard_on(&self, server: ServerId) -> bool {
+        let mut generations = self.coding.iter().flat_map(|coding| &coding.generations);
+        generations.any(|generation| generation.holders.contains(&server))
+    }
+
     /// Whether the server alone holds it and takes its writes.
     pub fn is_written_alone(&self, server: ServerId) -> bool {
         let is_alone = matches!(self.members.as_slice(), [member] if member.server == server);

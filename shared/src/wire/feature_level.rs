@@ -16,6 +16,8 @@ impl FeatureLevel {
     pub const INITIAL: Self = Self(1);
     /// Checksummed and versioned catalog rows, fenced garbage collection, and private S3 needles.
     pub const PROTECTED_S3: Self = Self(2);
+    /// Erasure-coded volumes.
+    pub const ERASURE_CODING: Self = Self(2);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::PROTECTED_S3;
 

@@ -107,7 +107,7 @@ pub struct VolumeReport {
     pub device: u64,
     /// The configuration that the server serves.
     pub epoch: Epoch,
-    /// Length of the volume file in bytes.
+    /// Length of the volume file in bytes. That of a coded volume holds no needle data.
     pub size_bytes: u64,
     /// Needles that can be read.
     pub live_needles: u64,
@@ -141,6 +141,11 @@ impl VolumeReport {
     /// Whether it never had a needle.
     pub fn was_never_written(&self) -> bool {
         (self.log_end, self.live_needles, self.garbage_needles) == (LogIndex::default(), 0, 0)
+    }
+
+    /// The length that the volume file has as a full replica.
+    pub fn logical_bytes(&self) -> u64 {
+        self.size_bytes.max(self.live_bytes.saturating_add(self.garbage_bytes))
     }
 
     /// Bytes of the volume file that belong to no needle: its superblock.

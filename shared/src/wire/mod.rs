@@ -5,6 +5,9 @@ mod backup;
 mod catalog;
 mod catalog_position;
 mod cluster;
+mod coding;
+mod coding_status;
+mod coding_work;
 mod condition;
 mod event;
 mod feature_level;
@@ -31,6 +34,17 @@ pub use catalog::{Commit, Fold, Item, Page, Row, Scan, behind_all};
 pub use catalog_position::{CatalogPosition, OUTDATED_KEY, WithPosition};
 pub use cluster::{
     DiskType, Epoch, Incarnation, LastWritable, Member, ReadOnlyReason, VolumeConfig, VolumeState,
+};
+pub use coding::{
+    Coding, CodingStage, Conversion, ErasureCode, ErasurePolicy, Generation, GenerationId,
+    ParseCodeError,
+};
+pub use coding_status::{
+    ChangeCoding, CodedVolume, CodingFailure, CodingProgress, CodingStatus, ShardState, ShardStatus,
+};
+pub use coding_work::{
+    CodingJob, CodingJobState, CodingOrder, CodingPoll, CodingReport, CodingTask, DiscardShards,
+    ReplicaReport, ShardId, ShardReport,
 };
 pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};

@@ -379,6 +379,7 @@ mod tests {
             members: members.clone(),
             state: VolumeState::Writable,
             last_writable: Some(LastWritable { epoch: Epoch(epoch), members }),
+            coding: None,
         }
     }
 

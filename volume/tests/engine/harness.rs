@@ -101,6 +101,7 @@ pub fn volume_config(dir: &DataDir) -> VolumeConfig {
         members: vec![Member { server: dir.identity().server, run: RUN }],
         state: VolumeState::Writable,
         last_writable: None,
+        coding: None,
     }
 }
 

@@ -49,6 +49,7 @@ fn config(store: &Store, foreign: &ForeignVolume) -> VolumeConfig {
         members: vec![Member { server: store.server(), run: RUN }],
         state: if is_whole { VolumeState::Writable } else { VolumeState::ReadOnly { reason } },
         last_writable: None,
+        coding: None,
     }
 }
 

@@ -119,6 +119,7 @@ pub fn config(store: &Store, id: VolumeId, ttl: &str) -> VolumeConfig {
         members: vec![Member { server: store.server(), run: RUN }],
         state: VolumeState::Writable,
         last_writable: None,
+        coding: None,
     }
 }
 

@@ -239,6 +239,7 @@ mod tests {
             members: members.clone(),
             state: VolumeState::Writable,
             last_writable: Some(LastWritable { epoch: Epoch(1), members }),
+            coding: None,
         };
         let checkpoint = Checkpoint { dat_len: 96, idx_len: 32, ..Checkpoint::default() };
         let log = LogStart { offset: 8, index: LogIndex(0) };

@@ -279,6 +279,7 @@ fn unclaimed(name: &VolumeName, superblock: &Superblock, dir: &DataDir) -> Volum
         members: Vec::new(),
         state: VolumeState::ReadOnly { reason: ReadOnlyReason::MissingCopies },
         last_writable: None,
+        coding: None,
     }
 }
 
