@@ -6,12 +6,13 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use tokio::task::JoinHandle;
+use tokio::{runtime::Handle, task::JoinHandle};
 
 use crate::{
     answer_memory::Held,
     disk::{VolumeFile, read_exact_at},
     read_buffer::ReadBuffer,
+    shards::{BaseReader, Descriptor},
 };
 
 /// A read that has its buffer. That is allocated on the thread that frees it: the allocator would keep it
@@ -42,8 +43,24 @@ impl FileRead {
         })
     }
 
-    /// Starts the read on the blocking pool.
+    /// The base, if all bytes lie in it. Waiting for its holders on the blocking pool could exhaust the pool
+    /// that they need for this server's shards.
+    fn base(&self) -> Option<io::Result<BaseReader>> {
+        let (stub, end) = (self.file.stub()?, self.offset + self.buffer.as_ref().len() as u64);
+        let Descriptor { records_start, records_end, .. } = *stub.descriptor();
+        (self.offset >= records_start && end <= records_end).then(|| stub.base())
+    }
+
+    async fn read_from(mut self, base: io::Result<BaseReader>) -> io::Result<Bytes> {
+        base?.read(self.buffer.as_mut_slice(), self.offset).await?;
+        Ok(self.held.with(self.buffer))
+    }
+
+    /// Starts the read in the background.
     pub(crate) fn spawn(mut self) -> JoinHandle<io::Result<Bytes>> {
+        if let Some(base) = self.base() {
+            return Handle::current().spawn(self.read_from(base));
+        }
         tokio::task::spawn_blocking(move || {
             read_exact_at(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
             Ok(self.held.with(self.buffer))
@@ -57,7 +74,10 @@ impl FileRead {
                 tokio::task::coop::consume_budget().await;
                 Ok(bytes)
             }
-            Cached::Miss(read) => read.spawn().await.map_err(io::Error::other)?,
+            Cached::Miss(read) => match read.base() {
+                Some(base) => Box::pin(read.read_from(base)).await,
+                None => read.spawn().await.map_err(io::Error::other)?,
+            },
         }
     }
 }

@@ -5,12 +5,14 @@
 //! - [`engine`]: one volume: recovery, appends, lookups.
 //! - [`replica`]: one member of a volume's log, pure.
 //! - [`writer`], [`reader`]: a volume from the runtime's side.
+//! - [`shards`], `coding`: the files of erasure-coded volumes, and the work on them.
 //! - [`http`]: the public port.
 //! - [`maintenance`]: what is done to volumes in the background.
 //! - [`offline`]: a directory that no server has open.
 
 pub mod admin;
 mod answer_memory;
+mod coding;
 pub mod config;
 pub mod copies;
 pub mod disk;
@@ -31,6 +33,7 @@ mod read_buffer;
 pub mod reader;
 pub mod replica;
 pub mod server;
+pub mod shards;
 pub mod store;
 mod unserved;
 mod warnings;

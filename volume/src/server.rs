@@ -26,6 +26,7 @@ use tokio::sync::{mpsc::UnboundedReceiver, watch};
 
 use crate::{
     admin::cluster_routes,
+    coding::{self, CodingService},
     config::{VolumeServerConfig, offset_width},
     copies::Links,
     disk::{DataDirError, Disk, RealDisk, open_data_dirs},
@@ -115,6 +116,7 @@ impl VolumeServer {
         let peers = PeerClient::new(at.identity.as_ref());
         let links = Links::new(store.clone(), peers, tasks.clone(), config.repair_rate);
         tasks.spawn("links", links.clone().run(errands));
+        let coding = CodingService::start(&links, tasks).await?;
         let (acknowledge, acknowledged) = watch::channel(false);
         let mut server = Self {
             store,
@@ -155,7 +157,8 @@ impl VolumeServer {
         public.serve(port.with_s3_only(options.s3_only), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(links, maintenance, server.masters.clone(), run);
-        cluster.serve_cluster(routes.merge(gateway_routes(door)), requests, clock, tasks);
+        let routes = routes.merge(coding::routes(coding)).merge(gateway_routes(door));
+        cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
     }
 

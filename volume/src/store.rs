@@ -9,12 +9,13 @@ mod holdings;
 mod level;
 mod restore;
 mod side_by_side;
+mod stubs;
 mod witness;
 
 use std::{
     collections::{BTreeMap, HashSet},
     fmt::Display,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use dulse_shared::{
@@ -38,6 +39,7 @@ use crate::{
         open::Opener,
         volume::{Shared, Volume},
     },
+    shards::ShardAccess,
     unserved::Unserved,
 };
 
@@ -63,7 +65,9 @@ struct Inner {
     unserved: Mutex<Unserved>,
     /// Held while volumes are created, so that two never share an id.
     changing: Mutex<()>,
-    neighbours: Neighbours,
+    neighbours: Arc<Neighbours>,
+    /// How stubs reach their shards.
+    shard_access: OnceLock<Arc<dyn ShardAccess>>,
     /// Volumes that are being read after they were copied from another server.
     replaced: Mutex<HashSet<VolumeId>>,
     changed: watch::Sender<()>,
@@ -123,7 +127,8 @@ impl Store {
             foreign: ForeignVolumes::default(),
             unserved: Mutex::default(),
             changing: Mutex::default(),
-            neighbours: Neighbours::of(me),
+            neighbours: Arc::new(Neighbours::of(me)),
+            shard_access: OnceLock::new(),
             replaced: Mutex::default(),
             changed: watch::Sender::new(()),
             joining: Mutex::default(),
@@ -157,6 +162,7 @@ impl Store {
 
     /// Whoever adds a volume makes sure that none with its id is served.
     fn insert(&self, volume: Arc<Volume>) {
+        self.connect_stub(&volume);
         let mut volumes = self.0.volumes.write();
         volumes.insert(volume.id(), volume);
     }
@@ -356,7 +362,7 @@ impl Store {
         with_room.max_by_key(|(dir, _)| dir.free_bytes()).map(|(dir, _)| dir)
     }
 
-    fn check_cluster(&self, theirs: ClusterId) -> Result<(), StoreError> {
+    pub(crate) fn check_cluster(&self, theirs: ClusterId) -> Result<(), StoreError> {
         match self.cluster() {
             Some(ours) if ours == theirs => Ok(()),
             Some(ours) => Err(StoreError::OtherCluster { ours, theirs }),

@@ -15,6 +15,13 @@ crate::random_id! {
     GenerationId(u64)
 }
 
+impl GenerationId {
+    /// As it seeds the checksums of pages.
+    pub const fn as_u64(self) -> u64 {
+        self.0
+    }
+}
+
 /// The numbers of data and parity shards, written `4+2`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub struct ErasureCode {

@@ -1,5 +1,7 @@
 //! What masters and volume servers exchange about erasure coding, on a volume server's cluster port.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::{DiskType, Epoch, Generation, GenerationId, Incarnation, Neighbour};
@@ -86,6 +88,18 @@ pub enum CodingTask {
     Switch,
     /// Replaces the stub by a full replica. Members begin it by themselves.
     Decode,
+}
+
+impl fmt::Display for CodingTask {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Encode => f.write_str("encoding"),
+            Self::Verify => f.write_str("verifying the shards"),
+            Self::Rebuild { number, .. } => write!(f, "rebuilding shard {number}"),
+            Self::Switch => f.write_str("switching to the shards"),
+            Self::Decode => f.write_str("decoding"),
+        }
+    }
 }
 
 /// Starts a task, unless the server has started it before.

@@ -122,10 +122,16 @@ where
     on_blocking_pool(move || file.sync_data()).await
 }
 
-/// A volume as [`fetch`] reads it.
+/// A volume as [`fetch`] reads it. A replica, which asks for `pending_rows`, gets a stub as it is stored. A backup
+/// gets the ordinary volume that it stands for.
 pub(super) fn whole(volume: &Volume, pending_rows: bool, rate: Arc<Pacer>) -> io::Result<Body> {
-    let (snapshot, [dat, idx]) =
+    let (mut snapshot, [mut dat, idx]) =
         if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };
+    if let Some(stub) = dat.stub().filter(|_| pending_rows) {
+        stub.verify_rows()?;
+        snapshot.dat_len = stub.stored_offset(snapshot.dat_len);
+        dat = stub.stored_file().clone();
+    }
     let head = serde_json::to_vec(&snapshot)?;
     let mut first = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
     first.extend(head);

@@ -49,7 +49,7 @@ pub struct Links {
     pub(super) copying: Arc<Busy>,
     pub(super) mending: Arc<Busy>,
     /// Of what is sent to servers that lack it.
-    pub(super) rate: Arc<Pacer>,
+    pub(crate) rate: Arc<Pacer>,
     /// Writes of clients that are under way.
     writes: TaskTracker,
 }

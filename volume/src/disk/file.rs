@@ -15,6 +15,8 @@ use std::{
 
 use dulse_shared::disk::parent;
 
+use crate::shards::Stub;
+
 /// No larger piece of a file is cached as one; pieces lie at multiples of their length.
 pub const CACHED_AS_ONE_BYTES: u64 = 2 << 20;
 
@@ -66,6 +68,11 @@ pub trait VolumeFile: Send + Sync + Debug {
     /// Whether there is nothing in it.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
+    }
+
+    /// The same file as a stub, if its needles lie in shards.
+    fn stub(&self) -> Option<&Stub> {
+        None
     }
 }
 

@@ -22,6 +22,8 @@ const TRASH: &str = "trash";
 const COPY_BYTES: usize = 1 << 20;
 /// The end of a volume file that no write was answered for.
 const TORN: &str = "torn";
+/// A shard. It is kept as long as a deleted volume.
+const SHARD: &str = "shard";
 
 /// A directory's trash, made when the first thing goes there.
 #[derive(Clone, Debug)]
@@ -48,6 +50,15 @@ impl Trash {
             drop(self.disk.remove(&path));
         }
         kept.map(|()| path)
+    }
+
+    /// Moves the shard file with this name here, durably.
+    pub(crate) fn take_shard(&self, name: &str, now_ns: u64) -> io::Result<()> {
+        self.disk.create_dir(&self.path)?;
+        let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
+        self.disk.rename(&self.dir.join(name), &self.path.join(kept_name(stem, now_ns, SHARD)))?;
+        self.disk.sync_dir(&self.path)?;
+        self.disk.sync_dir(&self.dir)
     }
 
     fn copy_in(&self, file: &dyn VolumeFile, bytes: &mut dyn Read) -> io::Result<()> {

@@ -6,8 +6,10 @@
 //! - [`open`]: from files to a volume, after whatever happened to them.
 //! - [`map`]: where needles are, in memory. [`records`]: walking a volume file.
 //! - [`compact`], [`scrub`], [`check`]: what is done to a volume while it is served.
+//! - `base`: what is erasure-coded of a volume.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 
+pub(crate) mod base;
 pub mod check;
 pub mod clock_trust;
 pub mod compact;

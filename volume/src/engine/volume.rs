@@ -14,12 +14,15 @@ use std::{
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::{Collection, LogIndex, NeedleKey, Ttl, VolumeId},
-    wire::{Condition, Epoch, Incarnation, Member, VolumeConfig, VolumeReport, VolumeState},
+    wire::{
+        Condition, Conversion, Epoch, Incarnation, Member, VolumeConfig, VolumeReport, VolumeState,
+    },
 };
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 pub use super::published::{Located, Published};
 use super::{
+    base::conversion_of,
     clock_trust::ClockTrust,
     lease::Lease,
     log::{Log, Outbox, Queue},
@@ -126,7 +129,9 @@ impl Served {
             {
                 Some(Condition::Stuck)
             }
-            VolumeState::Writable if self.config.members.contains(&me) => None,
+            VolumeState::Writable if self.config.members.contains(&me) => {
+                self.config.coding.is_some().then_some(Condition::Full)
+            }
             VolumeState::Writable => Some(Condition::Starting),
             VolumeState::ReadOnly { .. } | VolumeState::Repairing { .. } => Some(Condition::Sealed),
         }
@@ -178,6 +183,9 @@ impl Volume {
     /// Whether its first record was written by this program.
     pub fn has_own_records(&self) -> bool {
         let published = self.published();
+        if published.dat.stub().is_some() {
+            return true;
+        }
         let first = self.superblock.first_needle_offset().as_bytes();
         let (dat, end) = (&*published.dat, published.end);
         let mut scanner = Scanner::new(dat, self.version(), first, first, end).in_small_steps();
@@ -218,9 +226,10 @@ impl Volume {
 
     /// What the server says of it in heartbeats and on its pages.
     pub fn report(&self) -> VolumeReport {
-        let (revision, size_bytes, log_end, counters) = {
-            let published = self.published();
-            (published.revision, published.end, published.log_end, published.counters)
+        let (revision, end, size_bytes, log_end, counters) = {
+            let Published { dat, revision, end, log_end, counters, .. } = &*self.published();
+            let size_bytes = dat.stub().map_or(*end, |stub| stub.stored_offset(*end));
+            (*revision, *end, size_bytes, *log_end, *counters)
         };
         let config = self.config();
         let framing = self.superblock.first_needle_offset().as_bytes();
@@ -236,7 +245,7 @@ impl Volume {
             live_needles: counters.live_needles,
             live_bytes: counters.live_bytes,
             garbage_needles: counters.garbage_needles,
-            garbage_bytes: size_bytes.saturating_sub(framing).saturating_sub(counters.live_bytes),
+            garbage_bytes: end.saturating_sub(framing).saturating_sub(counters.live_bytes),
             compaction_revision: revision,
             modified_at_secs: counters.modified_at_secs,
             log_end,
@@ -255,6 +264,8 @@ impl Volume {
             Condition::Failed
         } else if self.version() != CURRENT_VERSION {
             Condition::OldFormat
+        } else if conversion_of(self) == Conversion::Stranded {
+            Condition::Damaged
         } else {
             let (me, stuck_in) = (self.me, self.stuck_in.load(Ordering::Relaxed));
             let agreed = self.served.read().condition(me, stuck_in);
@@ -326,7 +337,12 @@ impl Volume {
 fn trouble(volume: &Volume) -> Option<String> {
     let hangs = || volume.hangs().then_some("the disk is not responding");
     let of_disk = || volume.dir.failure().or_else(hangs).map(str::to_owned);
-    volume.obstacle.sentence().or_else(of_disk)
+    let stranded = || {
+        let is_stranded = conversion_of(volume) == Conversion::Stranded;
+        is_stranded
+            .then(|| "this replica refers to shards that the volume no longer has".to_owned())
+    };
+    volume.obstacle.sentence().or_else(of_disk).or_else(stranded)
 }
 
 fn room_condition(volume: &Volume) -> Condition {

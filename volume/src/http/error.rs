@@ -11,6 +11,7 @@ use dulse_shared::{
 use crate::{
     engine::{log::WriteError, volume::Refusal},
     reader::ReadError,
+    shards::UNAVAILABLE,
     store::Store,
 };
 
@@ -43,6 +44,10 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
                 "{error}; the volume file is corrupt: upload the needle again under its fid, \
                  delete it, or restore from a backup"
             ),
+        ),
+        ReadError::Io { source, .. } if source.kind() == UNAVAILABLE => Problem::new(
+            Code::VolumeUnavailable,
+            format!("{error}; restart the servers that `dulse status` lists as unreachable"),
         ),
         ReadError::Io { .. } => Problem::new(Code::Internal, format!("{error}; check the disk")),
     }

@@ -119,6 +119,10 @@ pub(super) async fn serve(
         Err(problem) if matches!(problem.code, Code::Corrupt | Code::Internal) => {
             Box::pin(forward::read_elsewhere(state, request)).await.ok_or(problem)
         }
+        // Another member may reach more shards, or still be a full replica.
+        Err(problem) if problem.code == Code::VolumeUnavailable => {
+            Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)
+        }
         // Other clients know the replicas and try the next. A gateway has only this server.
         Err(problem) if problem.code == Code::NotReady && state.caller == Caller::Gateway => {
             Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)

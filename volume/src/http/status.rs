@@ -195,7 +195,7 @@ impl VolumeInfo {
         let overhead_byte_count = report.overhead_bytes();
         Self {
             id: report.id.as_u32(),
-            size: report.size_bytes,
+            size: report.logical_bytes(),
             collection: report.collection.to_string(),
             disk_type: report.disk.0,
             disk_id: u32::try_from(disk_id).unwrap_or(0),

@@ -54,7 +54,7 @@ impl Worker {
         let candidate = |volume: Arc<Volume>| Candidate {
             volume: volume.id(),
             completed_at_secs: volume.scrubbed().last().0,
-            size_bytes: volume.report().size_bytes,
+            size_bytes: volume.report().logical_bytes(),
         };
         let candidates: Vec<_> = self.volumes().into_iter().map(candidate).collect();
         let volume = due(&candidates, &self.routine, self.clock.wall_secs())?;
@@ -70,7 +70,7 @@ impl Worker {
             goes_on
         };
         loop {
-            self.starts(volume.report().size_bytes);
+            self.starts(volume.report().logical_bytes());
             match volume.scrub(&step) {
                 ScrubEnd::Complete(findings) => return self.complete(volume, &findings),
                 ScrubEnd::Stopped => return,

@@ -1,21 +1,26 @@
 //! The vacuum as a job of a directory's worker: which volume is due, how fast it goes, and how it
 //! ended.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
-    wire::{JobKind, VacuumOutcome},
+    wire::{CodingStage, JobKind, VacuumOutcome},
 };
 
 use super::{
     vacuum_schedule::{Candidate, due},
     worker::{Job, Worker},
 };
-use crate::engine::{
-    compact::{Compacted, CompactionError},
-    volume::Volume,
+use crate::{
+    disk::VolumeFile,
+    engine::{
+        base::{base_of, stub_file},
+        compact::{Compacted, CompactionError},
+        volume::Volume,
+    },
+    shards::Stub,
 };
 
 /// After a step a vacuum rests for this many times as long as the step took, so that most of a busy
@@ -23,6 +28,9 @@ use crate::engine::{
 const REST_PER_STEP: u32 = 3;
 /// A step that took long because others were busy is not made to wait for longer than this.
 const MAX_REST: Duration = Duration::from_millis(250);
+/// A vacuum of a coded volume reports a failure if no encoding runs for this long. It is below the pause after a
+/// failed encoding, so that the wait ends.
+const REENCODING_WAIT: Duration = Duration::from_secs(45);
 
 /// The vacuums of one directory's volumes in this run of the server.
 pub(super) type Vacuums = BTreeMap<VolumeId, Vacuumed>;
@@ -40,23 +48,39 @@ impl Worker {
     /// The routine vacuum whose time has come.
     pub(super) fn due_vacuum(&self) -> Option<Job> {
         let volumes = self.volumes();
-        let takes_part = volumes.iter().filter(|volume| volume.condition().takes_deletes());
+        let replicated = volumes.iter().filter(|volume| self.is_replicated(volume));
+        let takes_part = replicated.filter(|volume| volume.condition().takes_deletes());
         let candidates: Vec<_> = takes_part.map(|volume| self.candidate(volume)).collect();
         let (threshold, now) = (self.routine.garbage_threshold, self.clock.boot());
         let volume = due(&candidates, threshold, self.dir.is_short(), now)?;
         Some((JobKind::Vacuum, volume))
     }
 
+    /// Whether a volume has no coding state. One that has gets a vacuum requested if it is due.
+    fn is_replicated(&self, volume: &Volume) -> bool {
+        let is_due = |threshold| self.candidate(volume).is_above(threshold);
+        if let Some(stub) = stub_file(volume).as_deref().and_then(VolumeFile::stub)
+            && self.routine.garbage_threshold.is_some_and(is_due)
+        {
+            stub.request_vacuum();
+        }
+        volume.config().coding.is_none()
+    }
+
     /// A volume as the schedule sees it.
     pub(super) fn candidate(&self, volume: &Volume) -> Candidate {
         let report = volume.report();
         let vacuumed_at = self.vacuums.lock().get(&report.id).map(|vacuums| vacuums.ended_at);
-        let (size_bytes, garbage_bytes) = (report.size_bytes, report.garbage_bytes);
+        let (size_bytes, garbage_bytes) = (report.logical_bytes(), report.garbage_bytes);
         Candidate { volume: report.id, size_bytes, garbage_bytes, vacuumed_at }
     }
 
     pub(super) fn vacuum(&self, volume: &Arc<Volume>) {
         let report = volume.report();
+        if let Some(stub) = stub_file(volume).as_deref().and_then(VolumeFile::stub) {
+            let result = self.await_reencoding(volume, stub);
+            return self.note_vacuum(volume, &result, report.logical_bytes());
+        }
         // What lives is read again once it is copied.
         self.starts(report.size_bytes.saturating_add(report.live_bytes));
         let mut step_began = self.clock.boot();
@@ -71,6 +95,35 @@ impl Worker {
         if !matches!(result, Err(CompactionError::Stopped)) {
             self.note_vacuum(volume, &result, report.size_bytes);
         }
+    }
+
+    /// The vacuum of a coded volume is a new generation, which the masters arrange.
+    fn await_reencoding(
+        &self,
+        volume: &Arc<Volume>,
+        stub: &Stub,
+    ) -> Result<Compacted, CompactionError> {
+        let (before, mut idle_since) = (volume.report(), self.clock.boot());
+        // Another member's vacuum may have come first.
+        if before.garbage_bytes > 0 {
+            stub.request_vacuum();
+        }
+        while stub.wants_vacuum() && base_of(volume) == Some(stub.generation()) {
+            let stage = volume.config().coding.as_ref().map(|coding| coding.stage);
+            if stage != Some(CodingStage::Coded) {
+                idle_since = self.clock.boot();
+            }
+            if self.clock.since(idle_since) > REENCODING_WAIT {
+                let message = "the masters have not begun to re-encode the volume, and will when \
+                               they can: see `dulse status`";
+                return Err(io::Error::other(message).into());
+            }
+            if !self.step(volume, 0, || MAX_REST) {
+                return Err(CompactionError::Stopped);
+            }
+        }
+        let (before_bytes, after_bytes) = (before.logical_bytes(), volume.report().logical_bytes());
+        Ok(Compacted { before_bytes, after_bytes, expired: 0, writes_stopped: Duration::ZERO })
     }
 
     fn note_vacuum(

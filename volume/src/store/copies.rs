@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::{Store, StoreError, side_by_side::side_by_side};
+use super::{Store, StoreError, side_by_side::side_by_side, stubs::check_staged_stub};
 use crate::engine::{
     log::{Snapshot, close},
     salvage::repair_staged,
@@ -82,6 +82,7 @@ impl Store {
         let id = old.id();
         let cluster = self.cluster().ok_or(StoreError::NoCluster)?;
         repair_staged(old, &self.0.dirs, &snapshot).map_err(|error| StoreError::of(id, &error))?;
+        check_staged_stub(self, old).map_err(|error| StoreError::of(id, &error))?;
         let config = {
             let _changing = self.0.changing.lock();
             let config = (*old.config()).clone();

@@ -9,7 +9,7 @@ use std::{io, path::PathBuf};
 
 use dulse_shared::id::VolumeId;
 
-use super::{KeptName, Trash, kept_name};
+use super::{KeptName, SHARD, Trash, kept_name};
 use crate::disk::VolumeName;
 
 const VOLUME_FILE: &str = "dat";
@@ -19,7 +19,7 @@ const BESIDE: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 
 /// Whether files of a deleted volume end so.
 pub(super) fn is_file_of_one(kind: &str) -> bool {
-    kind == VOLUME_FILE || BESIDE.contains(&kind)
+    kind == VOLUME_FILE || kind == SHARD || BESIDE.contains(&kind)
 }
 
 /// The files of one replica in the trash.

@@ -189,6 +189,12 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
+    /// Lets the log follow what the new file holds so far, in which own records begin at `own_from`.
+    pub(super) fn begin_log(&mut self, own_from: u64) {
+        (self.own_from, self.log.offset) = (Some(own_from), self.len);
+        self.round = RoundSum { from: self.len, ..RoundSum::default() };
+    }
+
     fn read_live(
         &self,
         scanner: &mut Scanner<'_>,
@@ -241,7 +247,8 @@ impl<'a> Copy<'a> {
     /// Whether a needle is to be deleted, by the copy that orders the writes. One that a wrong clock takes
     /// for expired is only hidden, until the clock is set right: deleted it would be gone.
     fn has_expired(&self, record: &Scanned) -> bool {
-        if !self.is_sequencer {
+        // A stub does not know when its needles were written, which an expiry has to name.
+        if !self.is_sequencer || self.source.dat.stub().is_some() {
             return false;
         }
         let is_over = |now_secs| record.expires_at_secs.is_some_and(|at| at <= now_secs);
@@ -301,7 +308,7 @@ impl<'a> Copy<'a> {
         self.idx.append(rows.into_iter())
     }
 
-    fn write(&mut self, buffer: &mut Vec<u8>) -> io::Result<()> {
+    pub(super) fn write(&mut self, buffer: &mut Vec<u8>) -> io::Result<()> {
         write_all_at(&*self.dat, &mut [IoSlice::new(buffer)], self.len)?;
         self.len += buffer.len() as u64;
         buffer.clear();

@@ -5,12 +5,19 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use dulse_shared::{id::NeedleKey, wire::Condition};
+use dulse_shared::{
+    id::NeedleKey,
+    wire::{Condition, Conversion},
+};
 
 use super::copy::Copy;
-use crate::engine::{
-    log::WriteError,
-    volume::{Refusal, Volume},
+use crate::{
+    engine::{
+        base::base_of,
+        log::{Log, WriteError},
+        volume::{Refusal, Volume},
+    },
+    shards::{BaseReader, ROW_BYTES},
 };
 
 /// Bytes that may be left for the last round, while which writes wait: some milliseconds.
@@ -92,30 +99,82 @@ impl Volume {
         self: &Arc<Self>,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Result<Compacted, CompactionError> {
-        let _alone = self.compaction.try_lock().ok_or(CompactionError::Busy)?;
-        can_be_compacted(self)?;
-        let compacted = copy_and_swap(self, pace);
-        match &compacted {
-            Err(_) => give_up(self),
-            Ok(_) => {
-                if let Err(error) = self.checkpoint() {
-                    tracing::warn!(
-                        volume = %self.id(),
-                        "cannot write the volume's recovery checkpoint after a vacuum: {error}; \
-                         the next start may take longer"
-                    );
-                }
-            }
-        }
-        compacted
+        rewrite(self, Output::Compacted, pace)
     }
 }
 
-fn can_be_compacted(volume: &Volume) -> Result<(), CompactionError> {
+/// What the new file is.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Output<'a> {
+    /// A full replica, from a full replica.
+    Compacted,
+    /// A full replica, from a stub.
+    Decoded,
+    /// A stub of this base.
+    Stub(&'a BaseReader),
+}
+
+impl Output<'_> {
+    /// Whether the accepted configuration calls for it. The masters retire a generation once the members have
+    /// accepted an epoch without it, so this is checked again while the log is held for the swap.
+    fn check(self, volume: &Volume, log: &Log) -> Result<(), CompactionError> {
+        let base = base_of(volume);
+        let conversion = Conversion::of(log.config.coding.as_deref(), base);
+        match self {
+            Self::Compacted if base.is_none() => Ok(()),
+            Self::Compacted => Err(io::Error::other("the volume is erasure-coded").into()),
+            Self::Decoded if conversion == Conversion::Decode => Ok(()),
+            Self::Stub(new) if conversion == Conversion::Switch(new.descriptor.generation) => {
+                Ok(())
+            }
+            Self::Decoded | Self::Stub(_) => {
+                Err(io::Error::other("the volume's coding state has changed").into())
+            }
+        }
+    }
+}
+
+/// Replaces a replica by a stub, or a stub by a full replica, in the way of a compaction.
+pub(crate) fn convert(
+    volume: &Arc<Volume>,
+    output: Output<'_>,
+    pace: &mut dyn FnMut(u64) -> bool,
+) -> Result<(), CompactionError> {
+    rewrite(volume, output, pace).map(drop)
+}
+
+fn rewrite(
+    volume: &Arc<Volume>,
+    output: Output<'_>,
+    pace: &mut dyn FnMut(u64) -> bool,
+) -> Result<Compacted, CompactionError> {
+    let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
+    can_be_compacted(volume, output)?;
+    let compacted = copy_and_swap(volume, output, pace);
+    match &compacted {
+        Err(_) => give_up(volume),
+        Ok(_) => {
+            if let Err(error) = volume.checkpoint() {
+                tracing::warn!(
+                    volume = %volume.id(),
+                    "cannot write the volume's recovery checkpoint after a vacuum: {error}; the \
+                     next start may take longer"
+                );
+            }
+        }
+    }
+    compacted
+}
+
+fn can_be_compacted(volume: &Volume, output: Output<'_>) -> Result<(), CompactionError> {
     volume.check_takes_deletes()?;
+    output.check(volume, &volume.log())?;
     volume.dir.measure(volume.clock());
-    let live_bytes = volume.published().counters.live_bytes;
-    let needed = live_bytes.saturating_add(live_bytes.min(SPARE_BYTES));
+    let kept_bytes = match output {
+        Output::Compacted | Output::Decoded => volume.published().counters.live_bytes,
+        Output::Stub(base) => base.descriptor.rows * (ROW_BYTES + volume.width.row_len()) as u64,
+    };
+    let needed = kept_bytes.saturating_add(kept_bytes.min(SPARE_BYTES));
     match volume.dir.free_bytes() {
         free if free >= needed => Ok(()),
         free => Err(CompactionError::NoRoom { needed, free }),
@@ -124,11 +183,15 @@ fn can_be_compacted(volume: &Volume) -> Result<(), CompactionError> {
 
 fn copy_and_swap(
     volume: &Arc<Volume>,
+    output: Output<'_>,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let before_bytes = volume.published().end;
     let mut copy = Copy::begin(volume)?;
-    copy.copy_live(pace)?;
+    match output {
+        Output::Compacted | Output::Decoded => copy.copy_live(pace)?,
+        Output::Stub(base) => copy.take_base(base)?,
+    }
     let mut rounds = 0;
     // Announcing takes some syncs, during which much may be written.
     let (mut log, stopped_at) = loop {
@@ -141,6 +204,7 @@ fn copy_and_swap(
         }
     };
     volume.check_takes_deletes()?;
+    output.check(volume, &log)?;
     copy.copy_log(&mut |_| true)?;
     let (after_bytes, expired) = (copy.len, copy.expired);
     let replaced = copy.swap(&mut log)?;

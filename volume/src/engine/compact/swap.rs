@@ -66,6 +66,9 @@ impl Copy<'_> {
         log.idx_is_broken = false;
         (log.end, log.fill) = (end, FillAhead::at_rest(end));
         log.pending.moved(self.copied_to, self.len);
+        if let Some(stub) = self.dat.stub() {
+            stub.follow(&log.config);
+        }
         let idx = std::mem::replace(&mut log.idx, self.idx);
         let mut published = self.volume.published.write();
         let modified_at_secs = published.counters.modified_at_secs;

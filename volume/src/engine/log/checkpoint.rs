@@ -10,7 +10,7 @@ use std::{io, time::Duration};
 use dulse_shared::{
     id::ClusterId,
     net::reply::send_all,
-    wire::{Condition, LogReport, VolumeConfig},
+    wire::{Condition, Conversion, LogReport, VolumeConfig, VolumeState},
 };
 
 use super::{
@@ -20,7 +20,10 @@ use super::{
     volume_log::Log,
 };
 use crate::{
-    engine::volume::{Served, Volume},
+    engine::{
+        base::conversion_of,
+        volume::{Served, Volume},
+    },
     replica::Event,
 };
 
@@ -54,6 +57,21 @@ impl Volume {
     /// Takes over a configuration, unless a newer one is here, and says how far the log goes. The first
     /// one admits a foreign volume into `cluster`.
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
+        let report = self.adopt_config(cluster, config)?;
+        if conversion_of(self) != Conversion::Stranded {
+            return Ok(report);
+        }
+        // A stub without shards equals no replica, however far its log goes.
+        let config = self.config();
+        let is_target = config.state == VolumeState::Repairing { target: self.me.server };
+        if let Some(first) = config.members.first().filter(|first| is_target && **first != self.me)
+        {
+            self.shared.outbox.copy(self.id(), first.server);
+        }
+        Ok(LogReport { tip: None, ..report })
+    }
+
+    fn adopt_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
         let mut log = self.log_soon()?;
         if self.obstacle.condition() == Some(Condition::Deleted) {
             return Err(io::Error::other(
@@ -84,6 +102,9 @@ impl Volume {
             log.replica.step(Event::DiskFailed, &mut Vec::new());
         }
         log.settle(self);
+        if let Some(stub) = self.published().dat.stub() {
+            stub.follow(&config);
+        }
         let served = Served::new(config, &log.replica, log.indexed);
         *self.served.write() = served;
         let (report, answers) = (log.replica.report(), std::mem::take(&mut log.answers));

@@ -98,6 +98,10 @@ pub(super) fn read_ends(
     key: NeedleKey,
     record: &Located,
 ) -> Result<Existing, Unread> {
+    if let Some(stub) = record.dat.stub().filter(|stub| stub.is_in_base(record.offset)) {
+        let (size, cookie) = (record.size, stub.row_at(record.offset)?.cookie);
+        return Ok(Existing { size, cookie, ts: Ts::default(), is_committed: true });
+    }
     let mut bytes = [0; HEAD_LEN];
     read_exact_at(&*record.dat, &mut bytes, record.offset)?;
     if !is_nearly(&bytes, key) {

@@ -71,6 +71,10 @@ impl Batch {
         index: usize,
         write: Write,
     ) -> Result<Written, WriteError> {
+        // Even one that has begun: the shards would not have it.
+        if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
+            return Err(volume.refusal(Condition::Full).into());
+        }
         take_room(volume, condition, &write)?;
         let key = write.key();
         let existing = match self.newest.get(&key) {

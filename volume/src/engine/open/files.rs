@@ -19,6 +19,7 @@ use crate::{
         HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, SUPERBLOCK_LEN, Superblock, record_len,
         vif,
     },
+    shards::Stub,
 };
 
 /// Why a volume cannot be opened, and what to do. The others of the server are not concerned.
@@ -88,7 +89,8 @@ impl Files {
         width: OffsetWidth,
         mode: OpenMode,
     ) -> Result<Self, OpenError> {
-        let dat = disk.open(&dat_path, mode).map_err(OpenError::at(&dat_path))?;
+        let dat =
+            disk.open(&dat_path, mode).and_then(Stub::wrap).map_err(OpenError::at(&dat_path))?;
         let reads = mode == OpenMode::Read;
         let idx = disk.open(&idx_path, if reads { mode } else { OpenMode::WriteOrCreate });
         let idx = match idx {
@@ -101,6 +103,11 @@ impl Files {
             .map_err(|error| format!("{error}; the file was not modified"))
             .map_err(OpenError::at(&dat_path))?;
         let dat_len = dat.len().map_err(OpenError::at(&dat_path))?;
+        if let Some(other) =
+            dat.stub().map(|stub| stub.descriptor().volume).filter(|id| *id != name.id)
+        {
+            return Err(OpenError::at(&dat_path)(format!("the file belongs to volume {other}")));
+        }
         Ok(Self {
             name: name.clone(),
             disk: disk.clone(),
@@ -150,6 +157,9 @@ impl Files {
     }
 
     fn has_header_of(&self, row: &IndexRow) -> io::Result<bool> {
+        if self.dat.stub().is_some_and(|stub| stub.is_in_base(row.offset.as_bytes())) {
+            return Ok(false);
+        }
         let mut header = [0; HEADER_LEN];
         read_exact_at(&*self.dat, &mut header, row.offset.as_bytes())?;
         Ok(NeedleHeader::parse(&header).is_ok_and(|header| header.key == row.key))

@@ -16,7 +16,8 @@ use parking_lot::{Mutex, RwLock};
 use super::{
     files::{Files, OpenError},
     leftovers::{remove_leftovers, stray_names},
-    recover::{BadRecord, Recovered},
+    recover::Recovered,
+    walk::BadRecord,
 };
 use crate::{
     disk::{DataDir, Disk, OpenMode, VolumeName, replace_file, staged_path, write_file},
@@ -77,6 +78,9 @@ impl Opener {
             Sidecar::new(ours.unwrap_or(ClusterId::from(0)), config, facts)
         });
         let facts = facts.unwrap_or(sidecar.file);
+        if let Some(stub) = files.dat.stub() {
+            stub.follow(&sidecar.config);
+        }
         let volume = self.assemble(dir, &files, sidecar, facts, recovered);
         for stray in stray_names(name) {
             remove_stray(&**dir.files(), &dir.path().join(stray));

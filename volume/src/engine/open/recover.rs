@@ -6,30 +6,26 @@
 //! Otherwise the first bad record ends the log, and all from there on goes to the trash. Rows are synced
 //! by checkpoints only, so after a power cut that may be a record which was answered and has rotted. In a file that is not known to be ours only zeros are cut.
 
-use std::{collections::HashSet, io, ops::Range};
+use std::{io, ops::Range};
 
 use dulse_shared::id::{LogIndex, Ts};
 
 use super::{
     files::{Files, OpenError},
     opener::BEHIND_FOREIGN,
+    walk::{BadRecord, IndexRows, Subject, Walked, walk},
 };
 use crate::{
-    disk::{
-        CACHED_AS_ONE_BYTES, FileRange, OpenMode, Trash, VolumeFile, replace_file, staged_path,
-    },
+    disk::{CACHED_AS_ONE_BYTES, FileRange, OpenMode, Trash, replace_file, staged_path},
     engine::{
         counters::Counters,
         log::{
             IndexFile, end_of_data, load_rows,
             sidecar::{Checkpoint, FileFacts},
         },
-        map::{Entry, Loader, NeedleMap},
-        records::Scanner,
+        map::NeedleMap,
     },
-    format::{
-        DecodeError, IndexRow, Offset, OffsetWidth, RowSize, Superblock, Version, record_len,
-    },
+    format::{IndexRow, Version},
 };
 
 /// Rows that are written at once: few system calls, little memory.
@@ -50,207 +46,6 @@ pub struct Recovered {
     pub bad: Vec<BadRecord>,
     /// Why nothing may be appended, if so.
     pub damage: Option<String>,
-}
-
-/// A record that was durable and does not verify.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct BadRecord {
-    /// What its index row, or its header, says of it.
-    pub row: IndexRow,
-    pub reason: DecodeError,
-}
-
-/// The files of a volume and what is believed of them.
-#[derive(Clone, Copy, Debug)]
-pub struct Subject<'a> {
-    pub dat: &'a dyn VolumeFile,
-    /// Up to where it counts.
-    pub dat_len: u64,
-    pub idx: &'a dyn VolumeFile,
-    pub superblock: Superblock,
-    pub width: OffsetWidth,
-    /// What the sidecar says; of a file without one nothing is known.
-    pub facts: Option<FileFacts>,
-}
-
-/// What a walk over the records found.
-#[derive(Debug, Default)]
-pub struct Walked {
-    loader: Loader,
-    pub counters: Counters,
-    /// Where the last record ends.
-    pub end: u64,
-    /// Records from where the log begins on.
-    pub log_records: u64,
-    pub last_ts: Ts,
-    pub bad: Vec<BadRecord>,
-    /// The index names a record at `end`, where the file has none any more.
-    pub has_lost_its_end: bool,
-}
-
-impl Subject<'_> {
-    fn version(&self) -> Version {
-        self.superblock.version
-    }
-
-    /// Where the first record begins.
-    pub fn first(&self) -> u64 {
-        self.superblock.first_needle_offset().as_bytes()
-    }
-
-    /// What was verified and synced before.
-    fn covered(&self) -> Checkpoint {
-        self.facts.map_or_else(Checkpoint::default, |facts| facts.checkpoint)
-    }
-
-    fn own_from(&self) -> u64 {
-        self.facts.map_or(u64::MAX, |facts| facts.own_from)
-    }
-}
-
-/// Which rows of an index speak of the records that are walked.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct IndexRows {
-    /// Where in the index they begin.
-    pub from: u64,
-    /// The index is that of this file: it matches the checkpoint, or came with the file.
-    pub is_sure: bool,
-}
-
-/// Walks the records from `from` on; `visit` gets the row of each.
-pub fn walk(
-    subject: &Subject<'_>,
-    mut walked: Walked,
-    from: u64,
-    index_rows: IndexRows,
-    visit: &mut dyn FnMut(&IndexRow) -> io::Result<()>,
-) -> io::Result<Walked> {
-    let empties = if from < subject.own_from() { empty_needles(subject)? } else { HashSet::new() };
-    let log_from = subject.facts.map_or(u64::MAX, |facts| facts.log.offset);
-    let mut rows = RowsByOffset { subject, of: index_rows, rows: None };
-    let mut scanner =
-        Scanner::new(subject.dat, subject.version(), subject.own_from(), from, subject.dat_len)
-            .forgetting();
-    walked.end = from;
-    while let Some(found) = scanner.advance()? {
-        let position = walked.end;
-        let row = match found {
-            Ok(record) => {
-                if position >= subject.own_from() {
-                    walked.last_ts = walked.last_ts.max(record.ts);
-                }
-                walked.counters.written(record.ts);
-                let is_live = record.size != 0 || empties.contains(&position);
-                let size = if is_live { RowSize::Live(record.size) } else { RowSize::Tombstone };
-                let offset = Offset::from_bytes(position).unwrap_or_default();
-                IndexRow { key: record.key, offset, size }
-            }
-            Err(reason) => match durable_record(subject, &mut rows, &mut scanner, position)? {
-                Some(row) => {
-                    walked.bad.push(BadRecord { row, reason });
-                    row
-                }
-                None => break,
-            },
-        };
-        walked.end += record_len(row.size.body_len(), subject.version());
-        scanner.seek(walked.end);
-        walked.log_records += u64::from(position >= log_from);
-        walked.enter(&row, subject.version());
-        visit(&row)?;
-    }
-    // Their needles read as errors.
-    let is_known = subject.facts.is_some_and(|facts| facts.know_their_index());
-    if index_rows.is_sure && is_known && rows.at(walked.end)?.is_some() {
-        walked.has_lost_its_end = true;
-        let end = walked.end;
-        for row in rows.rows.iter().flatten().filter(|row| row.offset.as_bytes() >= end) {
-            walked.enter(row, subject.version());
-        }
-    }
-    Ok(walked)
-}
-
-/// The record at `position`, which does not verify, if it was durable once: the index names it, or a
-/// checkpoint covers it and its header leads to the next one.
-fn durable_record(
-    subject: &Subject<'_>,
-    rows: &mut RowsByOffset<'_>,
-    scanner: &mut Scanner<'_>,
-    position: u64,
-) -> io::Result<Option<IndexRow>> {
-    let head = scanner.head_at(position)?.ok();
-    let end_of = |row: &IndexRow| position + record_len(row.size.body_len(), subject.version());
-    let named = rows.at(position)?.filter(|row| end_of(row) <= subject.dat_len);
-    let is_sure = |row: &IndexRow| {
-        rows.of.is_sure || head.as_ref().is_none_or(|head| head.header().key == row.key)
-    };
-    if let Some(row) = named.filter(is_sure) {
-        return Ok(Some(row));
-    }
-    let Some(head) = head else { return Ok(None) };
-    let end = position + head.record_len();
-    let covered =
-        subject.facts.map_or(u64::MAX, |facts| facts.checkpoint.dat_len).min(subject.dat_len);
-    let leads_on = end == covered || (end < covered && scanner.record_at(end)?.is_ok());
-    let header = head.header();
-    let offset = Offset::from_bytes(position).unwrap_or_default();
-    let row = IndexRow { key: header.key, offset, size: RowSize::of_log(header.size) };
-    Ok(leads_on.then_some(row))
-}
-
-/// Offsets of records without a body that the index calls live. Only it can tell an empty needle of
-/// another program's making from a tombstone.
-pub fn empty_needles(subject: &Subject<'_>) -> io::Result<HashSet<u64>> {
-    let mut empties = HashSet::new();
-    load_rows(subject.idx, subject.width, 0..subject.idx.len()?, |row| {
-        if row.size == RowSize::Live(0) {
-            empties.insert(row.offset.as_bytes());
-        }
-    })?;
-    Ok(empties)
-}
-
-/// The rows of an index by what they name, read when the first is asked for.
-struct RowsByOffset<'a> {
-    subject: &'a Subject<'a>,
-    of: IndexRows,
-    rows: Option<Vec<IndexRow>>,
-}
-
-impl RowsByOffset<'_> {
-    fn at(&mut self, offset: u64) -> io::Result<Option<IndexRow>> {
-        if self.rows.is_none() {
-            let Subject { idx, width, .. } = *self.subject;
-            let mut rows = Vec::new();
-            load_rows(idx, width, self.of.from..idx.len()?, |row| rows.push(row))?;
-            rows.sort_by_key(|row| row.offset);
-            self.rows = Some(rows);
-        }
-        let rows = self.rows.as_deref().unwrap_or_default();
-        let at = rows.partition_point(|row| row.offset.as_bytes() < offset);
-        Ok(rows.get(at).copied().filter(|row| row.offset.as_bytes() == offset))
-    }
-}
-
-impl Walked {
-    fn enter(&mut self, row: &IndexRow, version: Version) {
-        let entry = Entry { offset: row.offset, size: row.size };
-        let counters = &mut self.counters;
-        let moved = |key, before, after| counters.moved(key, before, after, version);
-        self.loader.enter(row.key, entry, moved);
-    }
-
-    /// The map of all records, the counters that go with it, and which live needles are bad.
-    pub fn into_map(self, version: Version) -> (NeedleMap, Counters, Vec<BadRecord>) {
-        let Self { loader, mut counters, mut bad, .. } = self;
-        let map = loader.finish(|key, before, after| counters.moved(key, before, after, version));
-        bad.retain(|BadRecord { row, .. }| {
-            row.size != RowSize::Tombstone
-                && map.lookup(row.key).is_some_and(|entry| entry.offset == row.offset)
-        });
-        (map, counters, bad)
-    }
 }
 
 impl Files {

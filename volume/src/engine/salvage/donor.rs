@@ -19,6 +19,7 @@ use crate::{
         volume::Volume,
     },
     format::{CURRENT_VERSION, IndexRow, OffsetWidth, Version, vif},
+    shards::Stub,
 };
 
 /// A volume file, and where it has the versions of some needles.
@@ -71,7 +72,7 @@ impl Donor {
     ) -> io::Result<Self> {
         let disk = dir.files();
         let width = read_small_file(&**disk, &files.vif)?.and_then(|text| vif::offset_width(&text));
-        let dat = disk.open(&files.dat, OpenMode::Read)?;
+        let dat = Stub::wrap(disk.open(&files.dat, OpenMode::Read)?)?;
         let mut donor = Self { dat, versions: BTreeMap::new() };
         let idx = disk.open(&files.idx, OpenMode::Read)?;
         donor.read_index(&*idx, width.unwrap_or_default(), keys)?;

@@ -107,7 +107,7 @@ impl Staged<'_> {
         };
         let rows = IndexRows { from: 0, is_sure: true };
         let walked = walk(subject, Walked::default(), subject.first(), rows, &mut visit)?;
-        if walked.end < snapshot.dat_len {
+        if walked.end < subject.dat_len {
             return Err(io::Error::other(format!(
                 "the received file is unreadable after the corrupt record at offset {}",
                 walked.end

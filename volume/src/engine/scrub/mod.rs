@@ -1,6 +1,7 @@
 //! Reading a volume again from its disk, while it is served and written to.
 
 mod book;
+mod coded;
 mod cold_file;
 mod walk;
 

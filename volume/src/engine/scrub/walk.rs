@@ -14,6 +14,7 @@ use dulse_shared::{
 use super::{
     ScrubFindings,
     book::Badness,
+    coded::scrub_coded,
     cold_file::{ColdFile, Pace},
 };
 use crate::{
@@ -60,6 +61,9 @@ impl Volume {
     pub fn scrub(&self, pace: &Pace<'_>) -> ScrubEnd {
         let subject = Subject::of(self);
         self.scrubbed.keep_revision(subject.revision);
+        if let Some(stub) = subject.dat.stub() {
+            return scrub_coded(self, stub, pace);
+        }
         let (halt, findings) = subject.walk(self, pace, |walk| walk.all());
         match halt {
             Err(Halt::Replaced) => return ScrubEnd::Replaced,
@@ -154,7 +158,12 @@ impl Walk<'_> {
 
     fn needle(&mut self, key: NeedleKey) -> Result<(), Halt> {
         let entry = self.volume.published().map.lookup(key);
+        let stub = self.subject.dat.stub();
         match entry {
+            // The holders verify and repair those.
+            Some(entry) if stub.is_some_and(|stub| stub.is_in_base(entry.offset.as_bytes())) => {
+                Ok(())
+            }
             Some(Entry { offset, size: RowSize::Live(size) }) => {
                 self.judge(LiveEntry { offset: offset.as_bytes(), key, size })
             }

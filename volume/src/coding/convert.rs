@@ -1,0 +1,81 @@
+//! Brings the replicas of this server in line with their configurations: switches them to the active generation,
+//! or decodes them.
+
+use std::{io, sync::Arc};
+
+use dulse_shared::wire::{Coding, CodingTask, Conversion, Generation};
+
+use super::{
+    CodingService,
+    jobs::{JobId, Progress},
+};
+use crate::{
+    disk::VolumeFile,
+    engine::{
+        base::{conversion_of, holds_data, is_open_member, stub_file},
+        compact::{Output, convert},
+        volume::Volume,
+    },
+    shards::{BaseReader, Stub, confirm_shards, find_descriptor},
+};
+
+/// Conversions at a time. A decoding writes a whole volume.
+const MAX_RUNNING: usize = 4;
+
+/// Starts the conversions that are due, as far as there is capacity.
+pub(super) fn start_conversions(service: &CodingService, volumes: &[Arc<Volume>]) {
+    let is_conversion = |job: &JobId| matches!(job.task, CodingTask::Switch | CodingTask::Decode);
+    for volume in volumes {
+        let config = volume.config();
+        let Some(active) = config.coding.as_deref().and_then(Coding::active) else { continue };
+        let file = stub_file(volume);
+        let has_corrupt_rows =
+            file.as_deref().and_then(VolumeFile::stub).is_some_and(Stub::has_corrupt_rows);
+        let task = match conversion_of(volume) {
+            Conversion::Switch(_) if is_open_member(volume) => CodingTask::Switch,
+            Conversion::Decode if is_open_member(volume) => CodingTask::Decode,
+            _ if has_corrupt_rows => CodingTask::Switch,
+            _ => continue,
+        };
+        if service.jobs.running(is_conversion) >= MAX_RUNNING {
+            return;
+        }
+        let id = JobId { volume: volume.id(), generation: active.id, task };
+        let (inner, volume, active) = (service.clone(), volume.clone(), active.clone());
+        service.jobs.start(id, move |progress| match conversion_of(&volume) {
+            Conversion::Switch(_) => switch(&inner, &volume, &active),
+            Conversion::Decode if task == CodingTask::Decode => decode(&volume, progress),
+            _ => repair_rows(&volume),
+        });
+    }
+}
+
+fn switch(service: &CodingService, volume: &Arc<Volume>, active: &Generation) -> io::Result<()> {
+    let access = service.access();
+    let descriptor = access.runtime().block_on(async {
+        match holds_data(volume) {
+            true => confirm_shards(&*access, volume.id(), active).await,
+            false => find_descriptor(&*access, volume.id(), active).await,
+        }
+    })?;
+    let base = BaseReader { descriptor, holders: active.holders.as_slice().into(), access };
+    convert(volume, Output::Stub(&base), &mut |_| true).map_err(io::Error::other)
+}
+
+fn decode(volume: &Arc<Volume>, progress: &Progress) -> io::Result<()> {
+    // What is copied is read again from the disk.
+    let (mut done_bytes, total_bytes) =
+        (0, volume.report().logical_bytes() + volume.report().live_bytes);
+    let mut pace = |bytes| {
+        done_bytes += bytes;
+        progress.note(done_bytes, total_bytes).is_ok()
+            && conversion_of(volume) == Conversion::Decode
+    };
+    convert(volume, Output::Decoded, &mut pace).map_err(io::Error::other)
+}
+
+fn repair_rows(volume: &Volume) -> io::Result<()> {
+    let file = stub_file(volume);
+    let stub = file.as_deref().and_then(VolumeFile::stub).filter(|stub| stub.has_corrupt_rows());
+    stub.map_or(Ok(()), Stub::repair_rows)
+}

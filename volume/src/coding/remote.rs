@@ -1,0 +1,157 @@
+//! Shards wherever they are: on this server's disks, or on the cluster ports of their holders.
+
+use std::{collections::HashMap, io, ops::Range, sync::Arc, time::Duration};
+
+use axum::body::Body;
+use bytes::Bytes;
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::ServerId,
+    net::peer::{PeerClient, PeerError},
+    wire::{Neighbour, ShardId},
+};
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+use tokio::runtime::Handle;
+
+use super::routes::{self, ShardQuery};
+use crate::{
+    reader::on_blocking_pool,
+    shards::{Distance, PAGE_BYTES, ShardAccess, ShardFile, ShardStore, Trailer},
+    store::{Neighbours, Store},
+};
+
+/// A holder that takes longer for some pages has failed.
+const LIMIT: Duration = Duration::from_secs(10);
+/// Reads avoid a holder for this long after it has failed or been slow.
+const SUSPECT_FOR: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub(super) struct RemoteShards {
+    me: ServerId,
+    local: Arc<ShardStore>,
+    pub(super) peers: PeerClient,
+    /// Cluster ports, from the masters' polls. Until the first, those that came with configurations serve.
+    addresses: RwLock<HashMap<ServerId, String>>,
+    neighbours: Arc<Neighbours>,
+    failed_at: RwLock<HashMap<ServerId, BootTime>>,
+    clock: Clock,
+    runtime: Handle,
+}
+
+impl RemoteShards {
+    pub(super) fn new(store: &Store, local: Arc<ShardStore>, peers: PeerClient) -> Self {
+        Self {
+            me: store.server(),
+            local,
+            peers,
+            addresses: RwLock::default(),
+            neighbours: store.shared_neighbours(),
+            failed_at: RwLock::default(),
+            clock: store.shared().clock.clone(),
+            runtime: Handle::current(),
+        }
+    }
+
+    pub(super) fn meet(&self, servers: Vec<Neighbour>) {
+        let addresses = servers.into_iter().map(|known| (known.server, known.cluster_url));
+        self.addresses.write().extend(addresses);
+    }
+
+    pub(super) fn address(&self, server: ServerId) -> io::Result<String> {
+        let polled = self.addresses.read().get(&server).cloned();
+        let address =
+            polled.or_else(|| self.neighbours.find(server).map(|known| known.cluster_url));
+        address
+            .ok_or_else(|| io::Error::other(format!("the address of server {server} is unknown")))
+    }
+
+    async fn download(&self, holder: ServerId, query: &ShardQuery) -> io::Result<Bytes> {
+        let (address, path) = (self.address(holder)?, query.path(routes::PAGES));
+        let limit = query.count as usize * PAGE_BYTES;
+        let pages = async {
+            let body: Body = self.peers.download(&address, &path).await.map_err(|error| {
+                // A holder that lacks one shard is no reason to avoid its others.
+                if !matches!(error, PeerError::Refused { .. }) {
+                    self.note_slow(holder);
+                }
+                io::Error::other(error)
+            })?;
+            axum::body::to_bytes(body, limit).await.map_err(io::Error::other)
+        };
+        tokio::time::timeout(LIMIT, pages).await?
+    }
+
+    async fn ask<A: serde::de::DeserializeOwned>(
+        &self,
+        route: &str,
+        query: ShardQuery,
+    ) -> io::Result<A> {
+        let address = self.address(query.holder)?;
+        self.peers.fetch(&address, &query.path(route), LIMIT).await.map_err(io::Error::other)
+    }
+}
+
+/// Pages of a local shard. They are verified here too, so that the holder learns of its own corruption.
+pub(super) async fn read_local(file: Arc<ShardFile>, pages: Range<u64>) -> io::Result<Bytes> {
+    let (first, reader) = (pages.start, file.clone());
+    let bytes = match file.read_cached(pages.clone())? {
+        Some(bytes) => bytes,
+        None => on_blocking_pool(move || reader.read(pages)).await?,
+    };
+    file.verify(first, &bytes);
+    Ok(bytes.into())
+}
+
+impl ShardAccess for RemoteShards {
+    fn fetch(
+        &self,
+        holder: ServerId,
+        shard: ShardId,
+        pages: Range<u64>,
+    ) -> BoxFuture<'_, io::Result<Bytes>> {
+        Box::pin(async move {
+            let local = self.local.held(shard).filter(|file| file.report().is_intact());
+            match local.or_else(|| self.local.readable(shard).filter(|_| holder == self.me)) {
+                Some(file) => read_local(file, pages).await,
+                None => self.download(holder, &ShardQuery::new(holder, shard, &pages)).await,
+            }
+        })
+    }
+
+    fn describe(&self, holder: ServerId, shard: ShardId) -> BoxFuture<'_, io::Result<Trailer>> {
+        Box::pin(async move {
+            let trailer: Trailer =
+                self.ask(routes::TRAILER, ShardQuery::new(holder, shard, &(0..0))).await?;
+            trailer.descriptor.validate().map(|()| trailer)
+        })
+    }
+
+    fn scrub(
+        &self,
+        holder: ServerId,
+        shard: ShardId,
+        pages: Range<u64>,
+    ) -> BoxFuture<'_, io::Result<Vec<u64>>> {
+        Box::pin(self.ask(routes::SCRUB, ShardQuery::new(holder, shard, &pages)))
+    }
+
+    fn distance(&self, holder: ServerId, _shard: ShardId) -> Distance {
+        let is_recent = |at: &BootTime| self.clock.since(*at) < SUSPECT_FOR;
+        if self.failed_at.read().get(&holder).is_some_and(is_recent) {
+            Distance::Suspect
+        } else if holder == self.me {
+            Distance::Local
+        } else {
+            Distance::Remote
+        }
+    }
+
+    fn note_slow(&self, holder: ServerId) {
+        self.failed_at.write().insert(holder, self.clock.boot());
+    }
+
+    fn runtime(&self) -> &Handle {
+        &self.runtime
+    }
+}

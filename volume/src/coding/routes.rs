@@ -1,0 +1,193 @@
+//! The coding routes of the cluster port: for the masters, and for the servers that read and write shards.
+
+use std::{io, ops::Range, sync::Arc, time::Duration};
+
+use axum::{
+    Json, Router,
+    body::Body,
+    extract::{Query, State},
+    routing::{get, post},
+};
+use bytes::Bytes;
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    wire::{
+        Code, CodingOrder, CodingPoll, CodingReport, DiscardShards, DiskType, GenerationId,
+        Problem, ShardId,
+    },
+};
+use futures_util::StreamExt;
+use serde::Deserialize;
+
+use super::{CodingService, remote::read_local};
+use crate::{
+    reader::on_blocking_pool,
+    shards::{ShardFile, Trailer},
+};
+
+pub(super) const PAGES: &str = "/shards/pages";
+pub(super) const TRAILER: &str = "/shards/trailer";
+pub(super) const SCRUB: &str = "/shards/scrub";
+pub(super) const STORE: &str = "/shards/store";
+
+/// Pages of one request: 4 MiB.
+const MAX_PAGES: u64 = 1024;
+/// An encoder that sends nothing for this long is gone. It may wait for a vacuum before its first stripe.
+const SILENCE: Duration = Duration::from_secs(3_600);
+
+/// Which pages of which shard a request is about.
+#[derive(Clone, Copy, Debug, Deserialize)]
+pub(super) struct ShardQuery {
+    /// The server that is meant. Another one may have taken its address.
+    pub(super) holder: ServerId,
+    volume: VolumeId,
+    generation: GenerationId,
+    number: u8,
+    first: u64,
+    pub(super) count: u64,
+}
+
+impl ShardQuery {
+    pub(super) fn new(holder: ServerId, shard: ShardId, pages: &Range<u64>) -> Self {
+        let ShardId { volume, generation, number } = shard;
+        Self {
+            holder,
+            volume,
+            generation,
+            number,
+            first: pages.start,
+            count: pages.end - pages.start,
+        }
+    }
+
+    pub(super) fn path(&self, route: &str) -> String {
+        let Self { holder, volume, generation, number, first, count } = self;
+        format!(
+            "{route}?holder={holder}&volume={volume}&generation={generation}&number={number}\
+             &first={first}&count={count}"
+        )
+    }
+
+    fn shard(&self, service: &CodingService) -> Result<ShardId, Problem> {
+        if self.holder != service.store.server() {
+            return Err(Problem::new(
+                Code::NotFound,
+                format!("this is not server {}", self.holder),
+            ));
+        }
+        Ok(ShardId { volume: self.volume, generation: self.generation, number: self.number })
+    }
+
+    fn pages(&self) -> Result<Range<u64>, Problem> {
+        let end = self.first.checked_add(self.count).filter(|_| self.count <= MAX_PAGES);
+        let too_many = || {
+            Problem::new(Code::BadRequest, format!("at most {MAX_PAGES} pages can be requested"))
+        };
+        Ok(self.first..end.ok_or_else(too_many)?)
+    }
+
+    fn found(&self, file: Option<Arc<ShardFile>>) -> Result<Arc<ShardFile>, Problem> {
+        let Self { volume, number, .. } = self;
+        file.ok_or_else(|| {
+            Problem::new(Code::NotFound, format!("shard {number} of volume {volume} is missing"))
+        })
+    }
+}
+
+pub(crate) fn routes(service: CodingService) -> Router {
+    Router::new()
+        .route(CodingPoll::ROUTE, post(poll))
+        .route(CodingOrder::ROUTE, post(order))
+        .route(DiscardShards::ROUTE, post(discard))
+        .route(PAGES, get(pages))
+        .route(TRAILER, get(trailer))
+        .route(SCRUB, get(scrub))
+        .route(STORE, post(store))
+        .with_state(Arc::new(service))
+}
+
+type Service = State<Arc<CodingService>>;
+
+fn failed(error: io::Error) -> Problem {
+    Problem::new(Code::Internal, error.to_string())
+}
+
+async fn poll(
+    State(service): Service,
+    Json(poll): Json<CodingPoll>,
+) -> Result<Json<CodingReport>, Problem> {
+    service.check_cluster(poll.cluster)?;
+    on_blocking_pool(move || Ok(Json(service.poll(poll)))).await.map_err(failed)
+}
+
+async fn order(
+    State(service): Service,
+    Json(order): Json<CodingOrder>,
+) -> Result<Json<()>, Problem> {
+    service.check_cluster(order.cluster)?;
+    service.order(order).map(Json)
+}
+
+async fn discard(
+    State(service): Service,
+    Json(request): Json<DiscardShards>,
+) -> Result<Json<()>, Problem> {
+    service.check_cluster(request.cluster)?;
+    let discard = move || {
+        let mut shards = request.shards.into_iter();
+        shards.try_for_each(|(shard, decided_in)| service.shards.discard(shard, decided_in))
+    };
+    on_blocking_pool(discard).await.map(Json).map_err(failed)
+}
+
+async fn pages(State(service): Service, Query(query): Query<ShardQuery>) -> Result<Bytes, Problem> {
+    let file = query.found(service.shards.readable(query.shard(&service)?))?;
+    read_local(file, query.pages()?).await.map_err(failed)
+}
+
+async fn trailer(
+    State(service): Service,
+    Query(query): Query<ShardQuery>,
+) -> Result<Json<Trailer>, Problem> {
+    let file = query.found(service.shards.held(query.shard(&service)?))?;
+    Ok(Json(file.describe()))
+}
+
+async fn scrub(
+    State(service): Service,
+    Query(query): Query<ShardQuery>,
+) -> Result<Json<Vec<u64>>, Problem> {
+    let (shard, pages) = (query.shard(&service)?, query.pages()?);
+    let shards = service.shards.clone();
+    on_blocking_pool(move || shards.check_presence(shard)).await.map_err(failed)?;
+    let file = query.found(service.shards.held(shard))?;
+    let verify = move || Ok(file.verify(pages.start, &file.read_from_disk(pages)?));
+    on_blocking_pool(verify).await.map(Json).map_err(failed)
+}
+
+/// Where a new shard goes, and about how large it is.
+#[derive(Deserialize)]
+struct Placement {
+    disk: DiskType,
+    bytes: u64,
+}
+
+/// Stores the body as a shard file. The response follows when it is durable and verified.
+async fn store(
+    State(service): Service,
+    Query(query): Query<ShardQuery>,
+    Query(Placement { disk, bytes }): Query<Placement>,
+    body: Body,
+) -> Result<(), Problem> {
+    let (shard, shards) = (query.shard(&service)?, service.shards.clone());
+    let mut chunks = body.into_data_stream();
+    let stored = async {
+        let mut file = on_blocking_pool(move || shards.create(shard, &disk, bytes)).await?;
+        while let Some(chunk) = tokio::time::timeout(SILENCE, chunks.next()).await? {
+            let chunk = chunk.map_err(io::Error::other)?;
+            file = on_blocking_pool(move || file.append(&chunk).map(|()| file)).await?;
+        }
+        on_blocking_pool(move || file.install()).await
+    };
+    stored.await.map_err(failed)
+}

@@ -1,0 +1,131 @@
+//! Answers the masters' polls and starts what they order.
+
+use std::{io, sync::Arc};
+
+use dulse_shared::{
+    id::{ClusterId, VolumeId},
+    net::tasks::Tasks,
+    wire::{
+        Code, Coding, CodingOrder, CodingPoll, CodingReport, CodingTask, GenerationId, Problem,
+    },
+};
+
+use super::{
+    convert::start_conversions,
+    encode::encode,
+    jobs::{JobId, Jobs},
+    rebuild::rebuild,
+    remote::RemoteShards,
+    verify::verify,
+};
+use crate::{
+    copies::Links,
+    engine::{
+        base::{is_open_member, replica_report},
+        volume::Volume,
+    },
+    pacer::Pacer,
+    reader::on_blocking_pool,
+    shards::{ShardAccess, ShardStore},
+    store::Store,
+};
+
+/// Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct CodingService {
+    pub(super) store: Store,
+    pub(super) shards: Arc<ShardStore>,
+    pub(super) remote: Arc<RemoteShards>,
+    pub(super) jobs: Jobs,
+    /// Shared with the repair of replicas.
+    pub(super) repair_rate: Arc<Pacer>,
+}
+
+impl CodingService {
+    /// Opens the shards of the store's directories, and connects its stubs to their holders.
+    pub(crate) async fn start(links: &Links, tasks: &Tasks) -> io::Result<Self> {
+        let store = links.store.clone();
+        let (dirs, clock) = (store.data_dirs().to_vec(), store.shared().clock.clone());
+        let jobs = Jobs::new(clock.clone(), tasks.clone());
+        let shards = Arc::new(on_blocking_pool(move || Ok(ShardStore::open(&dirs, clock))).await?);
+        let remote = Arc::new(RemoteShards::new(&store, shards.clone(), links.peers.clone()));
+        store.connect_stubs(remote.clone());
+        Ok(Self { store, shards, remote, jobs, repair_rate: links.rate.clone() })
+    }
+
+    pub(super) fn access(&self) -> Arc<dyn ShardAccess> {
+        self.remote.clone()
+    }
+
+    pub(super) fn check_cluster(&self, cluster: ClusterId) -> Result<(), Problem> {
+        Ok(self.store.check_cluster(cluster)?)
+    }
+
+    pub(super) fn poll(&self, poll: CodingPoll) -> CodingReport {
+        self.remote.meet(poll.servers);
+        let volumes = if poll.with_replicas { self.store.volumes() } else { Vec::new() };
+        start_conversions(self, &volumes);
+        // Before the shards, so that those of a finished job are listed.
+        let jobs = self.jobs.report(|job| self.is_pending(job.volume, job.generation));
+        CodingReport {
+            server: self.store.server(),
+            run: self.store.shared().run,
+            shards: self.shards.reports(),
+            replicas: volumes.iter().map(|volume| replica_report(volume)).collect(),
+            jobs,
+        }
+    }
+
+    pub(super) fn order(&self, order: CodingOrder) -> Result<(), Problem> {
+        let id = JobId { volume: order.volume, generation: order.generation.id, task: order.task };
+        if order.generation.holders.len() != order.generation.code.total_shards() {
+            return Err(Problem::new(Code::BadRequest, "every shard needs one holder"));
+        }
+        let service = self.clone();
+        match order.task {
+            CodingTask::Encode => {
+                let volume = self.volume_to_encode(&order)?;
+                self.jobs.start(id, move |progress| encode(&service, &volume, &order, progress));
+            }
+            CodingTask::Verify => {
+                self.jobs.start(id, move |progress| verify(&service, &order, progress))
+            }
+            CodingTask::Rebuild { number, epoch } => {
+                self.jobs
+                    .start(id, move |progress| rebuild(&service, &order, number, epoch, progress));
+            }
+            CodingTask::Switch | CodingTask::Decode => {
+                let message = "members convert their replicas without an order";
+                return Err(Problem::new(Code::BadRequest, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// The replica, if this process is the encoder, and no upload can be committed any more.
+    fn volume_to_encode(&self, order: &CodingOrder) -> Result<Arc<Volume>, Problem> {
+        let (encoder, id) = (order.generation.encoder, order.volume);
+        let is_encoder =
+            (encoder.server, encoder.run) == (self.store.server(), self.store.shared().run);
+        let is_due = is_encoder && self.is_pending(id, order.generation.id);
+        let volume = self.store.volume(id).filter(|volume| is_due && is_open_member(volume));
+        volume.ok_or_else(|| {
+            Problem::new(Code::NotReady, format!("volume {id} is not ready to be encoded here"))
+        })
+    }
+
+    /// Whether the replica here is still waiting for this generation.
+    pub(super) fn is_pending(&self, volume: VolumeId, generation: GenerationId) -> bool {
+        self.store.volume(volume).is_some_and(|volume| {
+            let config = volume.config();
+            let pending = config.coding.as_deref().and_then(Coding::pending);
+            pending.is_some_and(|pending| pending.id == generation)
+        })
+    }
+
+    /// Ends a job whose generation was abandoned.
+    pub(super) fn check_pending(&self, order: &CodingOrder) -> io::Result<()> {
+        let is_pending = self.is_pending(order.volume, order.generation.id);
+        is_pending.then_some(()).ok_or_else(|| io::Error::other("the encoding was cancelled"))
+    }
+}

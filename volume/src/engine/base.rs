@@ -1,0 +1,185 @@
+//! A volume's live needles as the bytes of a base, and how a replica stands to its volume's coding state.
+//!
+//! A volume with a coding state refuses uploads. A base that is read from any of its committed states therefore
+//! holds every needle that is live in any later one, in the same version.
+
+use std::{collections::VecDeque, io, ops::Range, sync::Arc, time::Duration};
+
+use dulse_shared::wire::{Conversion, GenerationId, ReplicaReport};
+
+use super::{
+    records::{LiveEntry, live_entries},
+    volume::Volume,
+};
+use crate::{
+    disk::{VolumeFile, read_exact_at},
+    format::{CURRENT_VERSION, Superblock, record_len},
+    shards::{BaseRow, RecordStream, Stub},
+};
+
+/// Bytes that are read at once.
+const PIECE_BYTES: u64 = 1 << 20;
+/// Between two looks whether the wait for a running compaction was cancelled.
+const COMPACTION_WAIT: Duration = Duration::from_millis(200);
+
+/// Where the parts of a base begin and end.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BaseExtent {
+    pub(crate) records_start: u64,
+    pub(crate) records_end: u64,
+    pub(crate) own_from: u64,
+}
+
+/// Takes the next bytes of a base, and the rows of the records that they complete. An error ends the reading.
+pub(crate) type BaseSink<'a> = dyn FnMut(&[u8], &[BaseRow]) -> io::Result<()> + 'a;
+
+/// The generation of which `volume` is a stub.
+pub(crate) fn base_of(volume: &Volume) -> Option<GenerationId> {
+    volume.published().dat.stub().map(Stub::generation)
+}
+
+/// The file of `volume`, if it is a stub.
+pub(crate) fn stub_file(volume: &Volume) -> Option<Arc<dyn VolumeFile>> {
+    Some(&volume.published().dat).filter(|dat| dat.stub().is_some()).cloned()
+}
+
+/// What the configuration that `volume` serves requires of it.
+pub(crate) fn conversion_of(volume: &Volume) -> Conversion {
+    Conversion::of(volume.config().coding.as_deref(), base_of(volume))
+}
+
+/// Whether the replica is a full one, or a stub whose shards still exist.
+pub(crate) fn holds_data(volume: &Volume) -> bool {
+    let config = volume.config();
+    let is_listed =
+        |base| config.coding.as_ref().is_some_and(|coding| coding.generation(base).is_some());
+    base_of(volume).is_none_or(is_listed)
+}
+
+/// Whether this run of the server is a member of a writable epoch, and so has published all that is committed.
+pub(crate) fn is_open_member(volume: &Volume) -> bool {
+    volume.condition().takes_deletes()
+}
+
+pub(crate) fn replica_report(volume: &Volume) -> ReplicaReport {
+    let epoch = volume.config().epoch;
+    let file = stub_file(volume);
+    let stub = file.as_deref().and_then(VolumeFile::stub);
+    ReplicaReport {
+        volume: volume.id(),
+        epoch,
+        base: stub.map(Stub::generation),
+        is_sound: is_open_member(volume)
+            && !volume.scrubbed.may_have_bad_needles()
+            && !stub.is_some_and(Stub::has_corrupt_rows),
+        wants_vacuum: stub.is_some_and(Stub::wants_vacuum),
+    }
+}
+
+/// Gives `sink` a superblock and the live records, each verified. It also gets empty pieces while it waits.
+pub(crate) fn read_base(volume: &Volume, sink: &mut BaseSink<'_>) -> io::Result<BaseExtent> {
+    let _alone = loop {
+        match volume.compaction.try_lock_for(COMPACTION_WAIT) {
+            Some(alone) => break alone,
+            None => sink(&[], &[])?,
+        }
+    };
+    let (dat, revision, own_from, end) = {
+        let published = volume.published();
+        (published.dat.clone(), published.revision, published.own_from, published.end)
+    };
+    let records_start = volume.superblock.first_needle_offset().as_bytes();
+    let mut start = Superblock { compaction_revision: 0, ..volume.superblock }.encode().to_vec();
+    start.resize(records_start as usize, 0);
+    sink(&start, &[])?;
+    let records = RecordStream::new(records_start, u64::MAX);
+    let mut reader = LiveReader {
+        volume,
+        dat: &*dat,
+        sink,
+        records,
+        chosen: 0..0,
+        expected: VecDeque::new(),
+        buffer: Vec::new(),
+    };
+    let mut from = 0;
+    while from < end {
+        let replaced = || io::Error::other("the volume file was replaced");
+        let (entries, until) = live_entries(volume, revision, from..end).ok_or_else(replaced)?;
+        entries.into_iter().try_for_each(|entry| reader.choose(entry, own_from))?;
+        from = until;
+    }
+    reader.flush()?;
+    let records_end = reader.records.end();
+    Ok(BaseExtent {
+        records_start,
+        records_end,
+        own_from: reader.records.own_from.min(records_end),
+    })
+}
+
+/// Reads neighbouring live records together.
+struct LiveReader<'a, 's> {
+    volume: &'a Volume,
+    dat: &'a dyn VolumeFile,
+    sink: &'a mut BaseSink<'s>,
+    records: RecordStream,
+    /// The part of the file that is read next, and the needles that the map has there.
+    chosen: Range<u64>,
+    expected: VecDeque<LiveEntry>,
+    buffer: Vec<u8>,
+}
+
+impl LiveReader<'_, '_> {
+    fn choose(&mut self, entry: LiveEntry, own_from: u64) -> io::Result<()> {
+        let is_first_own = entry.offset >= own_from && self.records.own_from == u64::MAX;
+        let is_full = self.chosen.end - self.chosen.start >= PIECE_BYTES;
+        if is_first_own || is_full || entry.offset != self.chosen.end {
+            self.flush()?;
+            self.chosen = entry.offset..entry.offset;
+        }
+        if is_first_own {
+            self.records.own_from = self.records.end();
+        }
+        self.chosen.end += record_len(entry.size, CURRENT_VERSION);
+        self.expected.push_back(entry);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let mut rows = Vec::new();
+        while !self.chosen.is_empty() {
+            let len = (self.chosen.end - self.chosen.start).min(2 * PIECE_BYTES);
+            self.buffer.resize(len as usize, 0);
+            let read = read_exact_at(self.dat, &mut self.buffer, self.chosen.start);
+            read.map_err(|error| self.unreadable(&error))?;
+            self.chosen.start += len;
+            let verified = self.records.push(&self.buffer, &mut rows);
+            for row in &rows {
+                let is_it = |entry: &mut LiveEntry| (entry.key, entry.size) == (row.key, row.size);
+                if self.expected.pop_front_if(is_it).is_none() {
+                    return Err(self.unreadable(&"the index points to a different record"));
+                }
+            }
+            verified.map_err(|error| self.unreadable(&error))?;
+            (self.sink)(&self.buffer, &rows)?;
+            rows.clear();
+        }
+        match self.expected.is_empty() {
+            true => Ok(()),
+            false => Err(self.unreadable(&"the record is longer than the index says")),
+        }
+    }
+
+    /// The error about the next needle, which is repaired from another replica if it is corrupt.
+    fn unreadable(&self, reason: &dyn std::fmt::Display) -> io::Error {
+        let Some(LiveEntry { key, .. }) = self.expected.front() else {
+            return io::Error::other(reason.to_string());
+        };
+        self.volume.ask_to_mend(Some(*key));
+        io::Error::other(format!(
+            "cannot read needle {key} or the next ones: {reason}; list corrupt needles with `dulse \
+             volume scrub`"
+        ))
+    }
+}

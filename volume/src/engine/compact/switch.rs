@@ -1,0 +1,81 @@
+//! A compaction whose output is a stub: the base takes the place of the live records.
+//!
+//! A base may hold needles that were deleted after it was encoded. Each gets a tombstone before the log begins,
+//! so the stub reads as an ordinary volume file with the same live needles. The swap compares their digest.
+
+use std::io;
+
+use dulse_shared::id::Ts;
+
+use super::{copy::Copy, run::CompactionError};
+use crate::{
+    engine::{map::Entry, records::Scanner},
+    format::{CURRENT_VERSION, IndexRow, Offset, RowSize, encode_tombstone},
+    shards::{BaseReader, BaseRow, Stub},
+};
+
+/// Index rows, and tombstones, that are written at once.
+const ROWS_AT_ONCE: usize = 8192;
+
+impl Copy<'_> {
+    /// Makes the new file a stub of `base` with the needles that live here.
+    pub(super) fn take_base(&mut self, base: &BaseReader) -> Result<(), CompactionError> {
+        let descriptor = &base.descriptor;
+        if descriptor.records_start != self.len {
+            return Err(io::Error::other("the shards have a different superblock length").into());
+        }
+        self.dat = Stub::create(self.dat.clone(), self.superblock, base)?;
+        self.len = descriptor.records_end;
+        let (dat, ts) = (self.dat.clone(), self.volume.log().last_ts);
+        let stub = dat.stub().ok_or(CompactionError::Differs)?;
+        let mut rows = Vec::with_capacity(ROWS_AT_ONCE);
+        stub.rows(|row| {
+            rows.push(row);
+            if rows.len() == ROWS_AT_ONCE { self.enter_rows(&mut rows, ts) } else { Ok(()) }
+        })?;
+        self.enter_rows(&mut rows, ts)?;
+        self.enter_tombstones(descriptor.records_end)?;
+        self.begin_log(descriptor.own_from);
+        Ok(())
+    }
+
+    /// Enters rows of the base, and writes a tombstone for each that is no longer live.
+    fn enter_rows(&mut self, rows: &mut Vec<BaseRow>, ts: Ts) -> io::Result<()> {
+        let mut tombstones = Vec::new();
+        for row in rows.iter() {
+            let here = self.volume.published().map.lookup(row.key);
+            if here.is_none_or(|entry| entry.size != RowSize::Live(row.size)) {
+                tombstones.extend(encode_tombstone(row.key, row.cookie, ts));
+            }
+            self.enter(row.index_row());
+        }
+        self.idx.append(rows.drain(..).map(|row| row.index_row()))?;
+        self.write(&mut tombstones)
+    }
+
+    /// Enters the tombstones as the disk has them.
+    fn enter_tombstones(&mut self, start: u64) -> Result<(), CompactionError> {
+        let dat = self.dat.clone();
+        dat.sync_data()?;
+        dat.forget_cached(start..self.len)?;
+        let mut scanner = Scanner::new(&*dat, CURRENT_VERSION, start, start, self.len);
+        let mut rows = Vec::new();
+        while let Some(record) = scanner.advance()? {
+            let record = record.map_err(|_| CompactionError::Differs)?;
+            let offset = Offset::from_bytes(record.offset).ok_or(CompactionError::Differs)?;
+            let row = IndexRow { key: record.key, offset, size: RowSize::Tombstone };
+            self.enter(row);
+            rows.push(row);
+            if rows.len() == ROWS_AT_ONCE {
+                self.idx.append(rows.drain(..))?;
+            }
+        }
+        Ok(self.idx.append(rows.into_iter())?)
+    }
+
+    fn enter(&mut self, IndexRow { key, offset, size }: IndexRow) {
+        let entry = Entry { offset, size };
+        let before = self.map.insert(key, entry);
+        self.counters.moved(key, before, entry, CURRENT_VERSION);
+    }
+}

@@ -1,0 +1,110 @@
+//! The scrub of a coded volume. Every member verifies its stub, and the first one has the holders verify
+//! their shards. A holder that finds corruption tells the masters, which have the shard rebuilt.
+
+use std::{collections::BTreeSet, io, ops::Range};
+
+use dulse_shared::{id::Fid, wire::ScrubFinding};
+
+use super::{ScrubEnd, ScrubFindings, cold_file::Pace};
+use crate::{
+    engine::volume::Volume,
+    shards::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES, Stub},
+};
+
+/// Pages that a holder verifies for one request.
+const PAGES_AT_ONCE: u64 = 1024;
+
+pub(super) fn scrub_coded(volume: &Volume, stub: &Stub, pace: &Pace<'_>) -> ScrubEnd {
+    let mut scrub =
+        CodedScrub { volume, stub, findings: ScrubFindings::default(), corrupt: BTreeSet::new() };
+    if let Err(error) = stub.verify_rows() {
+        scrub.found(format!("{error}; it is rewritten from the shards"));
+    }
+    let is_first = volume.config().members.first() == Some(&volume.me);
+    if let Some(base) = stub.base().ok().filter(|_| is_first) {
+        for number in 0..base.descriptor.code.total_shards() {
+            if !scrub.shard(&base, number, pace) {
+                return ScrubEnd::Stopped;
+            }
+        }
+        if let Err(error) = scrub.list_lost_needles(&base) {
+            scrub.found(format!("cannot list the needles in corrupt pages: {error}"));
+        }
+    }
+    if volume.published().dat.stub().map(Stub::generation) != Some(stub.generation()) {
+        return ScrubEnd::Replaced;
+    }
+    volume.scrubbed.complete(scrub.findings.clone(), volume.clock().wall_secs());
+    ScrubEnd::Complete(scrub.findings)
+}
+
+struct CodedScrub<'a> {
+    volume: &'a Volume,
+    stub: &'a Stub,
+    findings: ScrubFindings,
+    /// Page numbers that are corrupt in some shard.
+    corrupt: BTreeSet<u64>,
+}
+
+impl CodedScrub<'_> {
+    /// `false` if the scrub is to stop.
+    fn shard(&mut self, base: &BaseReader, number: usize, pace: &Pace<'_>) -> bool {
+        let (end, mut count) = (base.descriptor.shard_pages(), 0);
+        let (holder, shard) = (base.holder(number), base.descriptor.shard_id(number));
+        for first in (0..end).step_by(PAGES_AT_ONCE as usize) {
+            let pages = first..end.min(first + PAGES_AT_ONCE);
+            if !pace((pages.end - first) * PAGE_BYTES as u64) {
+                return false;
+            }
+            match base.wait_for(async move |base| base.access.scrub(holder, shard, pages).await) {
+                Ok(corrupt) => {
+                    count += corrupt.len();
+                    let room = MAX_LOST_PAGES.saturating_sub(self.corrupt.len());
+                    self.corrupt.extend(corrupt.into_iter().take(room));
+                }
+                Err(error) => {
+                    self.found(format!("cannot verify shard {number}: {error}"));
+                    return true;
+                }
+            }
+        }
+        if count > 0 {
+            self.found(format!(
+                "shard {number} has {count} corrupt pages; it is rebuilt from the others"
+            ));
+        }
+        true
+    }
+
+    /// Reports the live needles with a page that cannot be reconstructed.
+    fn list_lost_needles(&mut self, base: &BaseReader) -> io::Result<()> {
+        let descriptor = &base.descriptor;
+        let data_shards = 0..descriptor.code.data_shards();
+        let affected = self.corrupt.iter().flat_map(|page| {
+            data_shards.clone().map(|shard| descriptor.range_in_page(shard, *page))
+        });
+        let mut lost: Vec<Range<u64>> =
+            affected.filter(|range| base.read_blocking(range.clone()).is_err()).collect();
+        if lost.is_empty() {
+            return Ok(());
+        }
+        lost.sort_unstable_by_key(|range| range.start);
+        self.stub.rows(|row| {
+            let (key, offset) = (row.key, row.offset.as_bytes());
+            let next = lost.get(lost.partition_point(|range| range.end <= offset));
+            if next.is_some_and(|range| range.start < row.end())
+                && self.volume.locate(key).is_some()
+            {
+                let fid = Fid { volume: self.volume.id(), key, cookie: row.cookie }.to_string();
+                let reason = "a page of it is corrupt or unreachable in too many shards".to_owned();
+                self.findings.push(ScrubFinding { offset, key: Some(key), fid: Some(fid), reason });
+            }
+            Ok(())
+        })
+    }
+
+    fn found(&mut self, reason: String) {
+        tracing::error!(volume = %self.volume.id(), "scrub: {reason}");
+        self.findings.push(ScrubFinding { offset: 0, key: None, fid: None, reason });
+    }
+}

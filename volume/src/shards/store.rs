@@ -1,0 +1,248 @@
+//! The shards in this server's data directories.
+//!
+//! A shard gets its name only after it was synced and verified from the disk. It leaves only by a decision that
+//! is newer than its assignment, never for being unknown.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, IoSlice},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    wire::{DiskType, Epoch, ShardId, ShardReport},
+};
+use parking_lot::{Mutex, RwLock};
+
+use super::{
+    ShardFile,
+    shard_file::{parse_shard_name, shard_name},
+};
+use crate::disk::{DataDir, OpenMode, VolumeFile, replace_file, staged_path, write_all_at};
+
+/// A discarded shard stays readable this long, for the downloads and backups that began with it.
+const READABLE_AFTER_DISCARD: Duration = Duration::from_secs(600);
+/// Bytes that are left to the page cache at most: a sync of many would hold up those of writers.
+const UNSYNCED_BYTES: u64 = 32 << 20;
+
+#[derive(Debug)]
+pub(crate) struct ShardStore {
+    dirs: Vec<Arc<DataDir>>,
+    clock: Clock,
+    shards: RwLock<BTreeMap<ShardId, Stored>>,
+    discarded: Mutex<BTreeMap<ShardId, (BootTime, Arc<ShardFile>)>>,
+    /// Shards that are being written.
+    writing: Mutex<BTreeSet<ShardId>>,
+    /// Held while a shard is installed or discarded.
+    changing: Mutex<()>,
+}
+
+#[derive(Clone, Debug)]
+struct Stored {
+    dir: Arc<DataDir>,
+    file: Arc<ShardFile>,
+}
+
+impl ShardStore {
+    /// Opens the shards of `dirs`. One that cannot be opened is left alone, and counts as missing.
+    pub(crate) fn open(dirs: &[Arc<DataDir>], clock: Clock) -> Self {
+        let mut shards: BTreeMap<ShardId, Stored> = BTreeMap::new();
+        for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
+            let entries = dir.files().list(dir.path()).unwrap_or_else(|error| {
+                tracing::error!("cannot list the shards in {}: {error}", dir.path().display());
+                Vec::new()
+            });
+            for file in entries.iter().filter_map(|entry| open_entry(dir, &entry.name)) {
+                let assigned_in = file.trailer.assigned_in;
+                let is_newest = |other: &Stored| other.file.trailer.assigned_in < assigned_in;
+                if shards.get(&file.id).is_none_or(is_newest) {
+                    shards.insert(file.id, Stored { dir: dir.clone(), file: Arc::new(file) });
+                }
+            }
+        }
+        let (discarded, writing, changing) = Default::default();
+        Self {
+            dirs: dirs.to_vec(),
+            clock,
+            shards: RwLock::new(shards),
+            discarded,
+            writing,
+            changing,
+        }
+    }
+
+    /// A shard that this server holds.
+    pub(crate) fn held(&self, id: ShardId) -> Option<Arc<ShardFile>> {
+        let shards = self.shards.read();
+        let stored = shards.get(&id).filter(|stored| stored.dir.failure().is_none());
+        stored.map(|stored| stored.file.clone())
+    }
+
+    /// The same, or one that it has just discarded.
+    pub(crate) fn readable(&self, id: ShardId) -> Option<Arc<ShardFile>> {
+        self.held(id).or_else(|| self.discarded.lock().get(&id).map(|(_, file)| file.clone()))
+    }
+
+    pub(crate) fn reports(&self) -> Vec<ShardReport> {
+        let is_recent = |at: BootTime| self.clock.since(at) < READABLE_AFTER_DISCARD;
+        // Their open files keep the space that emptying the trash is to free.
+        let is_short = self.dirs.iter().any(|dir| dir.is_low());
+        self.discarded.lock().retain(|_, (at, _)| is_recent(*at) && !is_short);
+        let shards = self.shards.read();
+        let usable = shards.values().filter(|stored| stored.dir.failure().is_none());
+        usable.map(|stored| stored.file.report()).collect()
+    }
+
+    /// Forgets a shard whose file was removed: it is readable only until this process ends.
+    pub(crate) fn check_presence(&self, id: ShardId) -> io::Result<()> {
+        let _changing = self.changing.lock();
+        let Some(Stored { dir, .. }) = self.shards.read().get(&id).cloned() else { return Ok(()) };
+        if !dir.files().is_there(&path_of(&dir, id))? {
+            tracing::error!("{} is missing", path_of(&dir, id).display());
+            self.shards.write().remove(&id);
+        }
+        Ok(())
+    }
+
+    /// Begins to write a shard of about so many bytes.
+    pub(crate) fn create(
+        self: &Arc<Self>,
+        id: ShardId,
+        disk: &DiskType,
+        bytes: u64,
+    ) -> io::Result<NewShard> {
+        let present = self.shards.read().get(&id).map(|stored| stored.dir.clone());
+        let usable = |dir: &Arc<DataDir>| dir.failure().is_none();
+        let suited = self.dirs.iter().filter(|dir| usable(dir) && dir.disk() == disk);
+        let dir =
+            present.filter(usable).or_else(|| suited.max_by_key(|dir| dir.free_bytes()).cloned());
+        let dir = dir.filter(|dir| dir.has_room_for(bytes)).ok_or_else(|| no_space(id))?;
+        if !self.writing.lock().insert(id) {
+            return Err(io::Error::other(format!("{} is already being written", shard_name(id))));
+        }
+        let claim = Claim { store: self.clone(), dir, id };
+        let file = claim.dir.files().open(&claim.staged(), OpenMode::WriteOrCreate)?;
+        file.truncate(0)?;
+        Ok(NewShard { claim, file, len: 0, synced: 0 })
+    }
+
+    /// Moves a shard to the trash, unless it was assigned in or after the epoch of that decision.
+    pub(crate) fn discard(&self, id: ShardId, decided_in: Epoch) -> io::Result<()> {
+        let _changing = self.changing.lock();
+        let stored = self.shards.read().get(&id).cloned();
+        let Some(Stored { dir, file }) =
+            stored.filter(|at| at.file.trailer.assigned_in < decided_in)
+        else {
+            return Ok(());
+        };
+        // First, because a move that fails may still have happened.
+        self.shards.write().remove(&id);
+        self.discarded.lock().insert(id, (self.clock.boot(), file));
+        dir.trash().take_shard(&shard_name(id), self.clock.wall_ns())?;
+        tracing::info!("moved {} to the trash: it is no longer needed", shard_name(id));
+        Ok(())
+    }
+}
+
+/// The shard with this file name. What an interrupted write left is removed.
+fn open_entry(dir: &DataDir, name: &str) -> Option<ShardFile> {
+    let path = dir.path().join(name);
+    if name.strip_suffix(".new").and_then(parse_shard_name).is_some() {
+        match dir.files().remove(&path) {
+            Ok(()) => tracing::info!("removed {name}, left by an interrupted operation"),
+            Err(error) => tracing::warn!("cannot remove {}: {error}", path.display()),
+        }
+    }
+    let id = parse_shard_name(name)?;
+    let opened = dir.files().open(&path, OpenMode::Read).and_then(|file| ShardFile::open(file, id));
+    let ours = dir.identity().cluster;
+    let error = match opened {
+        Ok(file) if ours == Some(file.trailer.descriptor.cluster) => return Some(file),
+        Ok(file) => format!("it belongs to cluster {}", file.trailer.descriptor.cluster),
+        Err(error) => error.to_string(),
+    };
+    tracing::error!("cannot use {}: {error}", path.display());
+    None
+}
+
+fn path_of(dir: &DataDir, id: ShardId) -> PathBuf {
+    dir.path().join(shard_name(id))
+}
+
+fn no_space(id: ShardId) -> io::Error {
+    let message = format!("no data directory has enough free space for {}", shard_name(id));
+    io::Error::new(io::ErrorKind::StorageFull, message)
+}
+
+/// The right to write one shard. Dropping it removes a file that was not installed.
+#[derive(Debug)]
+struct Claim {
+    store: Arc<ShardStore>,
+    dir: Arc<DataDir>,
+    id: ShardId,
+}
+
+impl Claim {
+    fn staged(&self) -> PathBuf {
+        staged_path(&path_of(&self.dir, self.id))
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        // One that stays is removed by the next start, or written over.
+        drop(self.dir.files().remove(&self.staged()));
+        self.store.writing.lock().remove(&self.id);
+    }
+}
+
+/// A shard that is being written.
+#[derive(Debug)]
+pub(crate) struct NewShard {
+    claim: Claim,
+    file: Arc<dyn VolumeFile>,
+    len: u64,
+    synced: u64,
+}
+
+impl NewShard {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let end = self.len + bytes.len() as u64;
+        if !self.claim.dir.try_take_room(bytes.len() as u64) {
+            return Err(no_space(self.claim.id));
+        }
+        write_all_at(&*self.file, &mut [IoSlice::new(bytes)], self.len)?;
+        self.file.begin_writeback(self.len..end);
+        self.len = end;
+        if end - self.synced >= UNSYNCED_BYTES {
+            self.file.sync_data()?;
+            self.synced = end;
+        }
+        Ok(())
+    }
+
+    /// Syncs the file, verifies it from the disk and gives it its name.
+    pub(crate) fn install(self) -> io::Result<()> {
+        let Claim { store, dir, id } = &self.claim;
+        self.file.sync_data()?;
+        let new = ShardFile::open(self.file.clone(), *id)?;
+        if new.verify_all(&mut |_| {})? != new.trailer.lost_pages {
+            return Err(io::Error::other("the new shard does not verify: check the disk"));
+        }
+        let _changing = store.changing.lock();
+        if let Some(old) = store.held(*id) {
+            if old.trailer.descriptor != new.trailer.descriptor {
+                return Err(io::Error::other("a different shard with this name exists"));
+            }
+            if old.trailer.assigned_in > new.trailer.assigned_in {
+                return Err(io::Error::other("the shard was assigned again in a later epoch"));
+            }
+        }
+        replace_file(&**dir.files(), &self.claim.staged(), &path_of(dir, *id))?;
+        store.shards.write().insert(*id, Stored { dir: dir.clone(), file: Arc::new(new) });
+        Ok(())
+    }
+}

@@ -1,0 +1,50 @@
+//! Connects the stubs among a server's volumes to their shards.
+
+use std::{io, sync::Arc};
+
+use super::{Neighbours, Store};
+use crate::{
+    disk::{OpenMode, VolumeFile, staged_path},
+    engine::{
+        base::{base_of, holds_data, stub_file},
+        volume::Volume,
+    },
+    shards::{ShardAccess, Stub, confirm_shards},
+};
+
+impl Store {
+    /// Has all present and future stubs read through `access`.
+    pub(crate) fn connect_stubs(&self, access: Arc<dyn ShardAccess>) {
+        self.0.shard_access.get_or_init(|| access);
+        self.open_volumes().iter().for_each(|volume| self.connect_stub(volume));
+    }
+
+    pub(super) fn connect_stub(&self, volume: &Volume) {
+        let file = stub_file(volume);
+        let stub = file.as_deref().and_then(VolumeFile::stub);
+        if let Some((stub, access)) = stub.zip(self.0.shard_access.get()) {
+            stub.connect(access);
+        }
+    }
+
+    pub(crate) fn shared_neighbours(&self) -> Arc<Neighbours> {
+        self.0.neighbours.clone()
+    }
+}
+
+/// Refuses to give up the data of `old` for a received stub, unless all shards of that stub are intact.
+pub(super) fn check_staged_stub(store: &Store, old: &Volume) -> io::Result<()> {
+    let path = staged_path(&old.name().dat(old.dir().path()));
+    let staged = Stub::wrap(old.dir().files().open(&path, OpenMode::Read)?)?;
+    let Some(new) = staged.stub().map(Stub::generation) else { return Ok(()) };
+    if old.report().live_needles == 0 || base_of(old) == Some(new) || !holds_data(old) {
+        return Ok(());
+    }
+    let config = old.config();
+    let coding = config.coding.as_deref();
+    let generation = coding.and_then(|coding| coding.generation(new).or(coding.active()));
+    let (generation, access) = generation
+        .zip(store.0.shard_access.get())
+        .ok_or_else(|| io::Error::other("the received replica refers to unknown shards"))?;
+    access.runtime().block_on(confirm_shards(&**access, old.id(), generation)).map(drop)
+}
