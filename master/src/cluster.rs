@@ -30,6 +30,7 @@ use tokio::sync::{RwLock, watch};
 use crate::{
     cluster_log::ClusterLog,
     cluster_state::ClusterState,
+    coding::CodingBoard,
     event_board::EventBoard,
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -53,6 +54,7 @@ pub(crate) struct Cluster {
     pub(crate) clock: Clock,
     pub(crate) events: EventBoard,
     pub(crate) leases: Leases,
+    pub(crate) coding: CodingBoard,
     /// Held by whoever admits foreign volumes, and alone by whoever has none admitted.
     pub(crate) admissions: RwLock<()>,
     /// Held by who decides, for an operator, which copy of a volume is the good one.
@@ -83,6 +85,7 @@ impl Cluster {
             started: clock.boot(),
             events: EventBoard::default(),
             leases: Leases::default(),
+            coding: CodingBoard::default(),
             clock,
             admissions: RwLock::default(),
             decisions: tokio::sync::Mutex::default(),

@@ -5,6 +5,7 @@ use std::{num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time::Duration};
 use dulse_shared::{
     id::{ClusterId, ReplicaPlacement},
     net::{address::ServerAddress, listening::Listening},
+    wire::ErasurePolicy,
 };
 
 /// Keeps the log in memory, and its replay at start, small.
@@ -51,6 +52,12 @@ pub struct MasterOptions {
     pub scrub_interval: Duration,
     /// Closes the unauthenticated fid API.
     pub s3_only: bool,
+    /// Which code full volumes get. `None` is `auto` in a new cluster, and `off` in an upgraded one.
+    pub erasure_coding: Option<ErasurePolicy>,
+    /// How long a volume is full before it is coded.
+    pub erasure_after: Duration,
+    /// How long an unreachable server is waited for before its shards are rebuilt.
+    pub shard_repair_delay: Duration,
 }
 
 impl MasterOptions {
@@ -70,6 +77,9 @@ impl Default for MasterOptions {
             heartbeat_interval: Duration::from_millis(50),
             scrub_interval: Duration::from_secs(3_600),
             s3_only: false,
+            erasure_coding: None,
+            erasure_after: Duration::from_secs(3_600),
+            shard_repair_delay: Duration::from_secs(15 * 60),
         }
     }
 }

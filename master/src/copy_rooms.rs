@@ -1,9 +1,9 @@
 //! Where copies can be made for volumes that lack some.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use dulse_shared::{
-    id::ServerId,
+    id::{ReplicaPlacement, ServerId},
     wire::{DiskType, VolumeConfig, VolumeState},
 };
 
@@ -16,6 +16,8 @@ use crate::{
 
 /// Copies that a server is given at a time: the first are whole soon, the others wait for their turn.
 const COPIES_AT_ONCE: usize = 2;
+/// Allows five replicas in one rack, or in as many racks of one data center.
+const ANY_RACKS: ReplicaPlacement = ReplicaPlacement::from_byte(44);
 
 /// The room that is left; what is found is taken.
 pub(crate) struct CopyRooms<'a> {
@@ -37,6 +39,7 @@ impl<'a> CopyRooms<'a> {
         for config in broken {
             if let VolumeState::Repairing { target } = config.state
                 && topology.has_copy(config)
+                && !config.has_stubs()
             {
                 *taking.entry(target).or_default() += 1;
             }
@@ -76,6 +79,10 @@ impl<'a> CopyRooms<'a> {
             !is_moved && !state.leaving.contains(&server.id)
         });
         let bytes = sizes.into_iter().max().unwrap_or(0);
+        if config.has_stubs() {
+            let stub = place_stub(config, &servers, rooms, bytes, &can_take);
+            return stub.map_or(Room::Nowhere, Room::On);
+        }
         let is_free =
             |room: &ServerRoom| taking.get(&room.server).is_none_or(|n| *n < COPIES_AT_ONCE);
         let mut place = |may_take: &dyn Fn(&ServerRoom) -> bool| {
@@ -87,4 +94,19 @@ impl<'a> CopyRooms<'a> {
         }
         if place(&can_take).is_some() { Room::Busy } else { Room::Nowhere }
     }
+}
+
+/// The log of a coded volume has more replicas than its replication setting places. They may be anywhere in the
+/// data center, once they span as many racks as that setting asks for.
+fn place_stub(
+    config: &VolumeConfig,
+    others: &[&VolumeServer],
+    rooms: &mut [ServerRoom],
+    bytes: u64,
+    can_take: &dyn Fn(&ServerRoom) -> bool,
+) -> Option<ServerId> {
+    let racks: BTreeSet<&str> = others.iter().map(|server| &*server.rack).collect();
+    let needs_rack = racks.len() <= config.placement.other_racks().into();
+    let fits = |room: &ServerRoom| can_take(room) && !(needs_rack && racks.contains(&*room.rack));
+    place_copy(ANY_RACKS, others, rooms, bytes, fits)
 }

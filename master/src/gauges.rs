@@ -20,6 +20,7 @@ use prometheus_client::{
 
 use crate::{
     cluster::{Cluster, s3_status},
+    coding,
     health::judge,
     topology::Topology,
     volume_layout::{Layouts, Standing},
@@ -125,6 +126,7 @@ impl Collector for Findings {
         let health = cluster
             .look(|agreed, topology| judge(why_leaderless, &masters, agreed, topology, &layouts))
             .with(cluster.log.findings())
+            .with(coding::findings(&coding::coding_status(cluster)))
             .with(s3_status::findings(s3_status::read(cluster).as_ref()));
         let mut found = found.lock();
         found.values_mut().for_each(|count| *count = 0);

@@ -19,7 +19,8 @@ impl ClusterTraffic {
         let free_bytes = cluster.layouts().capacity.free_disk_bytes;
         cluster.look(|_, topology| {
             let reports = topology.alive().flat_map(|server| server.volumes.values());
-            let used_bytes = reports.map(|report| report.size_bytes).sum();
+            let shard_bytes: u64 = cluster.coding.survey().shard_bytes.values().sum();
+            let used_bytes = shard_bytes + reports.map(|report| report.size_bytes).sum::<u64>();
             Look { traffic: self.add_up(topology), used_bytes, free_bytes }
         })
     }

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A master that was not heard for so long is gone.
-const MASTER_SILENCE_MS: u64 = 3_000;
+pub(crate) const MASTER_SILENCE_MS: u64 = 3_000;
 /// Changes that a master may lack at any moment.
 const MAX_BEHIND: u64 = 1_000;
 /// Volume ids named in one sentence; the table lists all.

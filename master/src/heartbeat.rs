@@ -86,6 +86,9 @@ impl Cluster {
                 if is_leader {
                     deleted.extend(deleted_volumes(state, server));
                     surplus = surplus_copies(state, topology, server);
+                    let survey = self.coding.survey();
+                    let may_go = |id| state.volume(id).is_some_and(|c| survey.may_drop_replicas(c));
+                    surplus.retain(|(id, _)| may_go(*id));
                 }
             }
         });

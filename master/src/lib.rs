@@ -6,6 +6,7 @@ mod catalog;
 mod cluster;
 mod cluster_log;
 pub mod cluster_state;
+mod coding;
 mod config;
 mod contradiction;
 mod copies;

@@ -11,6 +11,7 @@ use dulse_shared::{
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Move},
+    coding::balance_shards,
     copies::find_server,
     copy_rooms::CopyRooms,
     plan::{balance::plan_moves, replication::Room},
@@ -114,11 +115,19 @@ fn choose(
 
 /// Has copies moved until servers are evenly full; asked again, how far that is.
 pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
+    let survey = cluster.coding.survey();
     let (under_way, planned) = cluster.look(|state, topology| {
         // What is left behind by others is removed when its server returns.
         let counts = |(id, moved): &(&VolumeId, &Move)| state.has_member(**id, moved.from);
         let under_way = state.moves.iter().filter(counts).count();
-        (under_way, if under_way == 0 { plan_moves(state, topology) } else { Vec::new() })
+        (
+            under_way,
+            if under_way == 0 {
+                plan_moves(state, topology, &survey.shard_bytes)
+            } else {
+                Vec::new()
+            },
+        )
     });
     if under_way > 0 {
         let done =
@@ -126,10 +135,9 @@ pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<Copie
         return Ok(CopiesChanged { left: if is_dry_run { 0 } else { under_way }, ..said(done) });
     }
     if planned.is_empty() {
-        return Ok(said(
-            "the volume servers are balanced: no move would help, or their usage is within 5 %"
-                .to_owned(),
-        ));
+        let balanced =
+            "the volume servers are balanced: no move would help, or their usage is within 5 %";
+        return Ok(balance_shards(cluster, is_dry_run).unwrap_or_else(|| said(balanced.to_owned())));
     }
     let names = cluster.look(|_, topology| {
         let url = |id| topology.server(id).map_or("?", |server| &*server.url).to_owned();

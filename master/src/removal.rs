@@ -13,6 +13,7 @@ use dulse_shared::{
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Deletion},
+    coding::is_forgotten,
     copies::{find_server, servers_at},
     copy_rooms::CopyRooms,
     health::named,
@@ -71,7 +72,14 @@ pub(crate) async fn drain(
         let is_copied = |c: &&&VolumeConfig| matches!(c.state, VolumeState::Repairing { .. });
         let waiting = held.iter().filter(|config| is_leaving && !is_copied(config));
         let homeless = waiting.filter(has_no_room).count();
-        Ok::<_, Problem>((server, is_leaving != stays, held.len(), homeless))
+        let is_there =
+            |config: &&VolumeConfig| config.has_member(server) || config.has_shard_on(server);
+        Ok::<_, Problem>((
+            server,
+            is_leaving != stays,
+            state.configs().filter(is_there).count(),
+            homeless,
+        ))
     })?;
     if !is_so {
         cluster.log.propose(Command::DrainServer { server, is_leaving: !stays }).await?;
@@ -125,6 +133,9 @@ fn find_gone(
     if let Some(known) = runs.filter(|holder| Some(holder.server) == id).max_by_key(|h| h.run) {
         return Ok((known.server, known.run));
     }
+    if let Some(holder) = id.filter(|id| state.configs().any(|config| config.has_shard_on(*id))) {
+        return Ok((holder, Incarnation::default()));
+    }
     // Another one may have come up at its address.
     let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.heard);
     let server = gone.map_or_else(|| find_server(topology, named), Ok)?;
@@ -147,15 +158,20 @@ pub(crate) async fn forget(
         let is_gone = |holder: Member| {
             holder.server == server || state.has_forgotten(holder.server, holder.run)
         };
+        let loses_shards = |config: &VolumeConfig| {
+            let is_gone = |holder| holder == server || is_forgotten(state, topology, holder);
+            config.has_shard_on(server) && cluster.coding.survey().is_lost(config, is_gone)
+        };
         let is_only = |config: &&VolumeConfig| {
-            config.holders().any(|h| h.server == server) && config.holders().all(is_gone)
+            let is_holder = config.holders().any(|holder| holder.server == server);
+            (is_holder && config.holders().all(is_gone)) || loses_shards(config)
         };
         let lost = Doomed::of(state.configs().filter(is_only), topology);
         Ok::<_, Problem>((server, run, lost))
     })?;
     if !lost.volumes.is_empty() && !is_sure {
         let done = format!(
-            "{address} has the only replica of {}: forgetting the server loses this data",
+            "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server loses this data",
             lost.names()
         );
         return Ok(CopiesChanged { is_asked: true, ..said(done) });
@@ -212,7 +228,10 @@ pub(crate) async fn delete(
 ) -> Result<CopiesChanged, Problem> {
     tokio::time::sleep(REPORTED_WITHIN).await;
     cluster.look(|state, topology| {
-        let mut meant = state.configs().filter(|config| is_meant(config));
+        let (survey, is_gone) =
+            (cluster.coding.survey(), |server| is_forgotten(state, topology, server));
+        let mut meant =
+            state.configs().filter(|config| is_meant(config) && !survey.is_lost(config, is_gone));
         meant.try_for_each(|config| check_holds_no_objects(config, state, topology))
     })?;
     let look = || {

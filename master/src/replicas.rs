@@ -287,7 +287,8 @@ impl Replicas {
                 let is_early = !is_whole
                     && config.last_writable.is_some()
                     && now.since(broken.since) < self.repair_delay
-                    && !state.unmade.contains(&config.id);
+                    && !state.unmade.contains(&config.id)
+                    && !config.is_growing_its_log();
                 let is_there = state.unmade.contains(&config.id) || topology.has_copy(config);
                 let room = if is_early {
                     Room::Later
@@ -418,6 +419,7 @@ pub(crate) fn neighbours<'a>(
         config.names(server.id)
             || server.volumes.contains_key(&config.id)
             || config.holders().any(|holder| holder.server == server.id)
+            || config.has_shard_on(server.id)
     });
     servers.map(|server| Neighbour {
         server: server.id,
@@ -432,17 +434,19 @@ fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
     reports.any(|report| report.condition == Condition::Stuck && report.epoch == config.epoch)
 }
 
-/// Whether an operator said that a server of the volume comes back.
+/// Whether an operator said that a server of the volume comes back. Copying a stub is cheaper than refusing
+/// deletes until then.
 fn is_awaited(
     config: &VolumeConfig,
     state: &ClusterState,
     topology: &Topology,
     now_secs: u64,
 ) -> bool {
-    config.holders().any(|member| {
-        let is_away = topology.server(member.server).is_none_or(|server| !server.is_alive);
-        is_away && state.awaited.get(&member.server).is_some_and(|until| now_secs < *until)
-    })
+    !config.has_stubs()
+        && config.holders().any(|member| {
+            let is_away = topology.server(member.server).is_none_or(|server| !server.is_alive);
+            is_away && state.awaited.get(&member.server).is_some_and(|until| now_secs < *until)
+        })
 }
 
 fn log_change(change: &VolumeChange) {

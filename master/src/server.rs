@@ -29,6 +29,7 @@ use crate::{
     assign::Assigner,
     catalog::CatalogService,
     cluster::{Cluster, rollback, upgrade},
+    coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
     error::MasterStartError,
     executor::Executor,
@@ -192,6 +193,10 @@ fn serving(
     let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
     let replicas = Replicas::new(cluster.clone(), peers.clone(), config.repair_delay);
     tasks.spawn("replicas", replicas.run(tasks.clone()));
+    cluster.coding.configure(options.into());
+    coding::register_metrics(&metrics, cluster.clone());
+    let coordinator = Coordinator::new(cluster.clone(), peers.clone());
+    tasks.spawn("erasure coding", coordinator.run(tasks.clone()));
     let executor = Arc::new(Executor::new(cluster.clone(), peers.clone(), tasks.clone()));
     Arc::new(Serving {
         assigner: Arc::new(Assigner::new(cluster.clone(), executor)),

@@ -12,9 +12,10 @@ use axum::{
 use dulse_shared::{
     net::{feature_level::caller_level, gateway::gateway_routes},
     wire::{
-        CatalogPosition, ChangeCopies, ChangeMasters, Code, CopiesChanged, FeatureLevel,
-        FinalizedUpgrade, Heartbeat, HeartbeatAnswer, Masters, Problem, RecoveryReport,
-        ServerLevels, StartRecovery, Warning, Watch, WatchAnswer, WithLevel, WithPosition,
+        CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
+        CopiesChanged, FeatureLevel, FinalizedUpgrade, Heartbeat, HeartbeatAnswer, Masters,
+        Problem, RecoveryReport, ServerLevels, StartRecovery, Warning, Watch, WatchAnswer,
+        WithLevel, WithPosition,
     },
 };
 
@@ -25,7 +26,7 @@ use super::{
 use crate::{
     assign::Assignment,
     cluster::{rollback, upgrade},
-    copies,
+    coding, copies,
     leader::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     recovery,
 };
@@ -44,6 +45,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route("/admin/recover", post(recover))
         .route("/admin/masters", get(masters).post(change_masters))
         .route("/admin/copies", post(change_copies))
+        .route(ChangeCoding::ROUTE, post(change_coding))
         .route(ServerLevels::ROUTE, get(levels))
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
         .route("/watch", get(watch))
@@ -109,6 +111,18 @@ async fn change_copies(
     let asked = parsed(body, "replica change")?;
     state.cluster.log.require_leadership()?;
     copies::change(&state.cluster, &state.peers, &asked).await.map(Json)
+}
+
+async fn change_coding(
+    State(state): State<HttpState>,
+    body: Result<Json<Option<ChangeCoding>>, JsonRejection>,
+) -> Result<Json<CodingStatus>, Problem> {
+    let asked = parsed(body, "erasure coding")?;
+    state.cluster.log.require_leadership()?;
+    if let Some(change) = asked {
+        coding::change_coding(&state.cluster, change).await?;
+    }
+    Ok(Json(coding::coding_status(&state.cluster)))
 }
 
 async fn recover(

@@ -63,6 +63,7 @@ pub(super) async fn info(State(state): State<HttpState>, uri: Uri) -> Result<Res
             copies += config.members.len() as u64;
             files += reports.iter().map(|report| report.live_needles).max().unwrap_or(0);
             used_bytes += reports.iter().map(|report| report.size_bytes).sum::<u64>();
+            used_bytes += state.cluster.coding.survey().shard_bytes_of(config.id);
         }
         json!({
             "Version": VERSION,

@@ -12,6 +12,7 @@ use super::{
     deprecated::fields::with_address, params::Params, render::json, state::HttpState,
     view::health_view,
 };
+use crate::coding::coding_status;
 
 #[derive(Serialize)]
 struct Health {
@@ -45,6 +46,14 @@ pub(super) async fn cluster_health(
 ) -> Result<Response, Problem> {
     let view = with_address(&state, health_view(&state));
     json(StatusCode::OK, &Params::from_query(uri.query()), &view)
+}
+
+/// The coded volumes and their shards, as this master sees them.
+pub(super) async fn erasure_coding(
+    State(state): State<HttpState>,
+    uri: Uri,
+) -> Result<Response, Problem> {
+    json(StatusCode::OK, &Params::from_query(uri.query()), &coding_status(&state.cluster))
 }
 
 /// All metrics of the process.

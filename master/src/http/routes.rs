@@ -40,6 +40,7 @@ pub(crate) fn public_router(state: HttpState) -> Router {
         .route("/collection/info", any(collection::info))
         .route("/cluster/status", get(status::cluster_status))
         .route("/cluster/health", get(health::cluster_health))
+        .route("/cluster/erasure-coding", get(health::erasure_coding))
         .merge(long_polling(&state))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))

@@ -7,18 +7,19 @@ use dulse_shared::{
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
-        ClusterEvent, DirReport, FeatureLevel, MasterReport, S3Status, VolumeConfig, VolumeReport,
-        Warning,
+        ClusterEvent, CodingStatus, DirReport, FeatureLevel, MasterReport, S3Status, VolumeConfig,
+        VolumeReport, Warning,
     },
 };
 use serde::Serialize;
 
 use super::{state::HttpState, status};
 use crate::{
-    cluster::{s3_status, upgrade},
+    cluster::{Cluster, s3_status, upgrade},
     cluster_state::ClusterState,
+    coding,
     event_board::NumberedEvent,
-    health::{Health, gravity, judge},
+    health::{Finding, Health, gravity, judge},
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
     topology::{Topology, VolumeServer},
@@ -80,6 +81,7 @@ pub(super) struct Information {
     pub(super) notices: Vec<Warning>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) s3: Option<S3Status>,
+    pub(super) erasure_coding: CodingStatus,
 }
 
 /// The sums over everything that is connected.
@@ -140,6 +142,9 @@ pub(super) struct VolumeView {
     pub(super) id: u32,
     pub(super) collection: String,
     pub(super) replication: String,
+    /// The code and the stage of an erasure-coded volume, in words.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) erasure_coding: Option<String>,
     pub(super) ttl: String,
     pub(super) disk: String,
     pub(super) state: &'static str,
@@ -165,13 +170,12 @@ pub(super) fn status_view(state: &HttpState) -> StatusView {
     let masters = state.cluster.log.masters();
     let layouts = state.cluster.layouts();
     let why_leaderless = state.cluster.log.why_leaderless();
-    let s3 = s3_status::read(&state.cluster);
-    let findings = [state.cluster.log.findings(), s3_status::findings(s3.as_ref())].concat();
+    let (information, findings) = information(&state.cluster);
     state.cluster.look(|agreed, topology| StatusView {
         version: status::VERSION,
         cluster: agreed.cluster.map(|id| id.to_string()),
         health: judge(why_leaderless, &masters, agreed, topology, &layouts).with(findings),
-        information: information(agreed, s3),
+        information,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
@@ -206,8 +210,7 @@ pub(super) fn health_view(state: &HttpState) -> HealthView {
     let leadership = state.cluster.log.leadership();
     let layouts = state.cluster.layouts();
     let why_leaderless = state.cluster.log.why_leaderless();
-    let s3 = s3_status::read(&state.cluster);
-    let findings = [state.cluster.log.findings(), s3_status::findings(s3.as_ref())].concat();
+    let (information, findings) = information(&state.cluster);
     let masters = state.cluster.log.masters();
     let mut volumes = BTreeMap::new();
     for volume in layouts.volumes.values() {
@@ -215,7 +218,7 @@ pub(super) fn health_view(state: &HttpState) -> HealthView {
     }
     state.cluster.look(|agreed, topology| HealthView {
         health: judge(why_leaderless, &masters, agreed, topology, &layouts).with(findings),
-        information: information(agreed, s3),
+        information,
         cluster: agreed.cluster,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
@@ -226,12 +229,20 @@ pub(super) fn health_view(state: &HttpState) -> HealthView {
     })
 }
 
-fn information(agreed: &ClusterState, s3: Option<S3Status>) -> Information {
-    Information {
-        feature_level: agreed.feature_level,
-        notices: upgrade::notice(agreed).into_iter().collect(),
-        s3,
-    }
+/// With the findings that the topology alone does not give.
+fn information(cluster: &Cluster) -> (Information, Vec<Finding>) {
+    let (s3, mut erasure_coding) = (s3_status::read(cluster), coding::coding_status(cluster));
+    let findings = [
+        cluster.log.findings(),
+        s3_status::findings(s3.as_ref()),
+        coding::findings(&erasure_coding),
+    ];
+    let mut notices = coding::notices(cluster, &erasure_coding);
+    notices.extend(cluster.log.read(upgrade::notice));
+    erasure_coding.volumes.clear();
+    let information =
+        Information { feature_level: cluster.feature_level(), notices, s3, erasure_coding };
+    (information, findings.concat())
 }
 
 /// Empty if nobody leads.
@@ -327,6 +338,9 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
         id: config.id.as_u32(),
         collection: config.collection.to_string(),
         replication: config.placement.to_string(),
+        erasure_coding: config.coding.as_deref().and_then(|coding| {
+            Some(format!("{}, {}", coding.generations.last()?.code, coding.stage.words()))
+        }),
         ttl: config.ttl.to_string(),
         disk: config.disk.0.clone(),
         state: standing.word(),
@@ -339,7 +353,7 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
         copies: topology.reports_of(config).count(),
         is_known: report.is_some(),
         epoch: config.epoch.0,
-        size_bytes: report.map_or(0, |report| report.size_bytes),
+        size_bytes: report.map_or(0, VolumeReport::logical_bytes),
         live_needles: report.map_or(0, |report| report.live_needles),
         live_bytes: report.map_or(0, |report| report.live_bytes),
         garbage_bytes: report.map_or(0, |report| report.garbage_bytes),

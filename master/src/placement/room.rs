@@ -59,7 +59,7 @@ pub(crate) fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool
 }
 
 /// The machine of a server at this address.
-pub(super) fn host_of(url: &str) -> &str {
+pub(crate) fn host_of(url: &str) -> &str {
     url.rsplit_once(':').map_or(url, |(host, _)| host)
 }
 

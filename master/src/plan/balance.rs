@@ -1,6 +1,6 @@
 //! Which copies go to another server so that all are evenly full: the fewest, so the largest first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
@@ -17,14 +17,14 @@ use crate::{
 };
 
 /// Servers are evenly full when they differ by less than this part of their disks.
-const TOLERANCE: f64 = 0.05;
+pub(crate) const TOLERANCE: f64 = 0.05;
 /// Copies that are planned at a time; then it is looked again how full servers are.
-const MAX_MOVES: usize = 100;
+pub(crate) const MAX_MOVES: usize = 100;
 
 /// How full a server's disks of one kind are.
-struct Load {
-    server: ServerId,
-    used_bytes: u64,
+pub(crate) struct Load {
+    pub(crate) server: ServerId,
+    pub(crate) used_bytes: u64,
     total_bytes: u64,
     /// The copies there that can go, and their bytes, the largest first.
     copies: Vec<(VolumeId, u64)>,
@@ -32,23 +32,27 @@ struct Load {
 
 impl Load {
     #[expect(clippy::cast_precision_loss, reason = "a ratio")]
-    fn part(&self, bytes: u64) -> f64 {
+    pub(crate) fn part(&self, bytes: u64) -> f64 {
         bytes as f64 / self.total_bytes.max(1) as f64
     }
 
-    fn fullness(&self) -> f64 {
+    pub(crate) fn fullness(&self) -> f64 {
         self.part(self.used_bytes)
     }
 }
 
 /// The next copies to be moved, none if the servers are evenly full.
-pub(crate) fn plan_moves(state: &ClusterState, topology: &Topology) -> Vec<(VolumeId, Move)> {
+pub(crate) fn plan_moves(
+    state: &ClusterState,
+    topology: &Topology,
+    shard_bytes: &BTreeMap<ServerId, u64>,
+) -> Vec<(VolumeId, Move)> {
     let disks = topology.alive().flat_map(|server| &server.dirs).map(|dir| &dir.disk);
     let disks: BTreeSet<&DiskType> = disks.collect();
     let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
     let mut moves = Vec::new();
     for disk in disks {
-        let mut loads = loads(state, topology, disk);
+        let mut loads = loads(state, topology, disk, shard_bytes);
         while moves.len() < MAX_MOVES
             && let Some(next) = next_move(state, &mut rooms, &mut loads)
         {
@@ -58,20 +62,29 @@ pub(crate) fn plan_moves(state: &ClusterState, topology: &Topology) -> Vec<(Volu
     moves
 }
 
-fn loads(state: &ClusterState, topology: &Topology, disk: &DiskType) -> Vec<Load> {
+/// Shards count for every kind of disk that their server has.
+pub(crate) fn loads(
+    state: &ClusterState,
+    topology: &Topology,
+    disk: &DiskType,
+    shard_bytes: &BTreeMap<ServerId, u64>,
+) -> Vec<Load> {
     let servers = topology.alive().filter(|server| takes_volumes(state, server));
     let of_disk = servers.filter(|server| server.dirs.iter().any(|dir| dir.disk == *disk));
     let load = of_disk.map(|server| {
         let reports = server.volumes.values().filter(|report| report.disk == *disk);
         let can_go = |id| {
             let is_here = |config: &VolumeConfig| {
-                config.has_member(server.id) && config.state == VolumeState::Writable
+                config.has_member(server.id)
+                    && config.state == VolumeState::Writable
+                    && config.coding.is_none()
             };
             state.volume(id).is_some_and(is_here)
                 && !state.moves.contains_key(&id)
                 && has_sound_copy(server, id)
         };
-        let used_bytes = reports.clone().map(|report| report.size_bytes).sum();
+        let replica_bytes: u64 = reports.clone().map(|report| report.size_bytes).sum();
+        let used_bytes = replica_bytes + shard_bytes.get(&server.id).unwrap_or(&0);
         let mut copies: Vec<(VolumeId, u64)> = reports
             .filter(|report| can_go(report.id))
             .map(|report| (report.id, report.size_bytes))
@@ -169,7 +182,7 @@ mod tests {
         let large = (1..).zip(&sizes).filter(|(_, gb)| **gb == 70);
         let moved = Move { from: server(1), to: server(2) };
         state.moves.extend(large.map(|(id, _)| (VolumeId::new(id).unwrap(), moved)));
-        let planned = plan_moves(&state, &topology).into_iter();
+        let planned = plan_moves(&state, &topology, &BTreeMap::new()).into_iter();
         let size = |id: VolumeId| sizes[id.as_u32() as usize - 1];
         planned.map(|(id, m)| (m.from.as_u128(), m.to.as_u128(), size(id))).collect()
     }

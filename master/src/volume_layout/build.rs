@@ -255,6 +255,7 @@ fn standing_of(
             Standing::MissingCopies
         }
         VolumeState::Writable if have_diverged(config, members) => Standing::Diverged,
+        VolumeState::Writable if config.coding.is_some() => Standing::OnServer(Condition::Full),
         VolumeState::Writable if config.closed => Standing::Closed,
         VolumeState::Writable => Standing::Writable,
     };

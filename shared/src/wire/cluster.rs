@@ -72,6 +72,16 @@ impl VolumeConfig {
         self.placement.copies().max(code.map_or(0, |code| code.parity_shards() + 1))
     }
 
+    /// Whether its members are stubs, which are cheap to copy.
+    pub fn has_stubs(&self) -> bool {
+        self.coding.as_deref().and_then(Coding::established_code).is_some()
+    }
+
+    /// Whether it lacks members only because erasure coding asks for more. None was lost.
+    pub fn is_growing_its_log(&self) -> bool {
+        self.coding.is_some() && self.holders().all(|holder| self.members.contains(&holder))
+    }
+
     /// Whether the server is to hold one of its shards.
     pub fn has_shard_on(&self, server: ServerId) -> bool {
         let mut generations = self.coding.iter().flat_map(|coding| &coding.generations);

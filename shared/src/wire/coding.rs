@@ -145,6 +145,18 @@ pub enum CodingStage {
     Decoding,
 }
 
+impl CodingStage {
+    /// To go on after "the volume is ".
+    pub const fn words(self) -> &'static str {
+        match self {
+            Self::Encoding => "being encoded",
+            Self::Switching => "switching to its shards",
+            Self::Coded => "erasure-coded",
+            Self::Decoding => "being decoded",
+        }
+    }
+}
+
 /// The coding state of a volume. While it has one, it refuses all uploads, so every generation holds every
 /// needle that is still live.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]

@@ -16,8 +16,7 @@ pub enum ChangeCoding {
 }
 
 impl ChangeCoding {
-    /// `POST` on the leader's cluster port, answered by a [`CodingStatus`] of the volume. A `null` body
-    /// changes nothing and returns the status of all.
+    /// `POST` on the leader's cluster port, answered by the [`CodingStatus`]. A `null` body changes nothing.
     pub const ROUTE: &str = "/admin/coding";
 }
 
@@ -36,6 +35,8 @@ pub struct CodingStatus {
     pub tolerated_failures: Option<usize>,
     /// The further master losses after which the cluster stays available.
     pub tolerated_master_failures: usize,
+    pub coded_volumes: usize,
+    /// Empty in `/cluster/health`.
     pub volumes: Vec<CodedVolume>,
     /// The last failed attempt of each volume that has not succeeded since. Only the leader knows them.
     pub failures: Vec<CodingFailure>,
@@ -50,6 +51,7 @@ impl CodingStatus {
             saved_bytes: 0,
             tolerated_failures: None,
             tolerated_master_failures: 0,
+            coded_volumes: 0,
             volumes: Vec::new(),
             failures: Vec::new(),
         }

@@ -1,0 +1,106 @@
+//! Which shards go to another server so that all are evenly full.
+//!
+//! Only the leader remembers the plan. The command asks until nothing is left, so a new leader plans again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dulse_shared::{
+    id::ServerId,
+    wire::{CodingStage, CopiesChanged, DiskType, ShardId, VolumeConfig},
+};
+
+use super::{begin::Picture, board::Survey, sites::Sites};
+use crate::{
+    cluster::Cluster,
+    plan::balance::{Load, MAX_MOVES, TOLERANCE, loads},
+    removal::said,
+};
+
+/// Has shards moved; `None` if no move helps.
+pub(crate) fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> {
+    let survey = cluster.coding.survey();
+    let under_way = {
+        let mut moves = cluster.coding.moves.lock();
+        let exists = |id: &ShardId| {
+            survey
+                .volumes
+                .get(&id.volume)
+                .is_some_and(|facts| facts.shards.iter().any(|(_, shard)| shard.id == *id))
+        };
+        moves.retain(|id, _| exists(id));
+        moves.len()
+    };
+    if under_way > 0 {
+        let left = if is_dry_run { 0 } else { under_way };
+        return Some(CopiesChanged { left, ..said(format!("moving {under_way} shards")) });
+    }
+    let (planned, lines) = cluster.look(|state, topology| {
+        let planned = plan_shard_moves(Picture { state, topology }, &survey);
+        let line = |(id, to): (&ShardId, &ServerId)| {
+            format!("shard {} of volume {} to {}", id.number, id.volume, topology.name_of(*to))
+        };
+        let lines = planned.iter().map(line).collect::<Vec<_>>().join("\n");
+        (planned, lines)
+    });
+    let left = if is_dry_run { 0 } else { planned.len() };
+    if planned.is_empty() {
+        return None;
+    }
+    if !is_dry_run {
+        *cluster.coding.moves.lock() = planned;
+        cluster.coding.wake.notify_one();
+    }
+    Some(CopiesChanged { left, ..said(lines) })
+}
+
+/// At most one shard of each volume, from its fullest holder to the emptiest server that may have it.
+fn plan_shard_moves(picture: Picture<'_>, survey: &Survey) -> BTreeMap<ShardId, ServerId> {
+    let Picture { state, topology } = picture;
+    let coded = || survey.volumes.keys().filter_map(|id| state.volume(*id));
+    let disks: BTreeSet<&DiskType> = coded().map(|config| &config.disk).collect();
+    let mut moves = BTreeMap::new();
+    for disk in disks {
+        let mut loads = loads(state, topology, disk, &survey.shard_bytes);
+        let of_disk = coded().filter(|config| config.disk == *disk);
+        let planned = of_disk.filter_map(|config| move_one(picture, survey, config, &mut loads));
+        moves.extend(planned.take(MAX_MOVES));
+    }
+    moves
+}
+
+fn move_one(
+    picture: Picture<'_>,
+    survey: &Survey,
+    config: &VolumeConfig,
+    loads: &mut [Load],
+) -> Option<(ShardId, ServerId)> {
+    let view = survey.view(config);
+    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+    let generation = coding.active().filter(|generation| view.is_complete(generation))?;
+    loads.sort_by(|one, other| one.fullness().total_cmp(&other.fullness()));
+    let from = loads.iter().rposition(|load| generation.holders.contains(&load.server))?;
+    let number = generation.holders.iter().position(|holder| *holder == loads[from].server)?;
+    let shard = view.shard(generation, number)?;
+    let others = generation.holders.iter().filter(|holder| **holder != loads[from].server);
+    let others = others.filter_map(|holder| picture.topology.server(*holder));
+    let others: Vec<(&str, &str)> = others.map(|server| (&*server.url, &*server.rack)).collect();
+    let sites = Sites::of(picture.state, picture.topology, config);
+    let mut rooms = sites.candidates(&others, shard.size_bytes);
+    rooms.retain(|room| {
+        sites.survives_racks(
+            generation.code,
+            others.iter().map(|(_, rack)| *rack).chain([&*room.rack]),
+        )
+    });
+    let to = loads.iter().position(|load| rooms.iter().any(|room| room.server == load.server))?;
+    let (source, target) = (&loads[from], &loads[to]);
+    let helps = source.fullness() - target.fullness() >= TOLERANCE
+        && target.part(target.used_bytes + shard.size_bytes)
+            <= source.part(source.used_bytes.saturating_sub(shard.size_bytes));
+    if !helps {
+        return None;
+    }
+    loads[from].used_bytes = loads[from].used_bytes.saturating_sub(shard.size_bytes);
+    loads[to].used_bytes += shard.size_bytes;
+    Some((shard.id, loads[to].server))
+}

@@ -1,0 +1,190 @@
+//! What this master knows about shards: the latest poll, and on the leader recent failures and planned moves.
+//! None of it is replicated. Its lock comes after those of the topology and the cluster state.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use dulse_shared::{
+    clock::BootTime,
+    id::{ServerId, VolumeId},
+    wire::{
+        CodingReport, CodingStage, ErasurePolicy, FeatureLevel, Incarnation, ShardId, VolumeConfig,
+    },
+};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::{
+    cluster_state::ClusterState,
+    config::MasterOptions,
+    plan::coding::{CodingView, VolumeFacts},
+    topology::Topology,
+};
+
+/// The flags of this master.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CodingSettings {
+    pub(super) policy: Option<ErasurePolicy>,
+    pub(super) erasure_after: Duration,
+    pub(super) shard_repair_delay: Duration,
+}
+
+impl From<MasterOptions> for CodingSettings {
+    fn from(options: MasterOptions) -> Self {
+        let MasterOptions { erasure_coding: policy, erasure_after, shard_repair_delay, .. } =
+            options;
+        Self { policy, erasure_after, shard_repair_delay }
+    }
+}
+
+impl CodingSettings {
+    /// The policy in force.
+    pub(super) fn policy(&self, state: &ClusterState) -> ErasurePolicy {
+        match self.policy {
+            _ if state.feature_level < FeatureLevel::ERASURE_CODING => ErasurePolicy::Off,
+            Some(policy) => policy,
+            None if state.codes_by_default => ErasurePolicy::Auto,
+            None => ErasurePolicy::Off,
+        }
+    }
+}
+
+/// The responses to one poll.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    /// Every server that was alive.
+    pub(super) runs: BTreeMap<ServerId, Incarnation>,
+    pub(super) responded: BTreeSet<ServerId>,
+    /// Of the volumes that are coded, or have shards or jobs.
+    pub(super) volumes: BTreeMap<VolumeId, VolumeFacts>,
+    pub(crate) shard_bytes: BTreeMap<ServerId, u64>,
+    nothing: VolumeFacts,
+}
+
+impl Survey {
+    pub(super) fn new(
+        state: &ClusterState,
+        runs: BTreeMap<ServerId, Incarnation>,
+        reports: &[CodingReport],
+    ) -> Self {
+        let mut survey = Self { runs, ..Self::default() };
+        let coded = state.configs().filter(|config| config.coding.is_some());
+        survey.volumes.extend(coded.map(|config| (config.id, VolumeFacts::default())));
+        for report in reports {
+            survey.responded.insert(report.server);
+            for shard in &report.shards {
+                survey
+                    .volumes
+                    .entry(shard.id.volume)
+                    .or_default()
+                    .shards
+                    .push((report.server, *shard));
+                *survey.shard_bytes.entry(report.server).or_default() += shard.size_bytes;
+            }
+            for job in &report.jobs {
+                survey
+                    .volumes
+                    .entry(job.volume)
+                    .or_default()
+                    .jobs
+                    .push((report.server, job.clone()));
+            }
+        }
+        for report in reports {
+            for replica in &report.replicas {
+                if let Some(facts) = survey.volumes.get_mut(&replica.volume) {
+                    facts.replicas.insert(report.server, *replica);
+                }
+            }
+        }
+        survey
+    }
+
+    pub(super) fn view<'a>(&'a self, config: &'a VolumeConfig) -> CodingView<'a> {
+        let facts = self.volumes.get(&config.id).unwrap_or(&self.nothing);
+        CodingView { config, runs: &self.runs, facts }
+    }
+
+    pub(crate) fn shard_bytes_of(&self, volume: VolumeId) -> u64 {
+        let shards = self.volumes.get(&volume).into_iter().flat_map(|facts| &facts.shards);
+        shards.map(|(_, shard)| shard.size_bytes).sum()
+    }
+
+    /// Whether a replica that is no member may go to the trash. It may be the last full one.
+    pub(crate) fn may_drop_replicas(&self, config: &VolumeConfig) -> bool {
+        config.coding.is_none() || self.view(config).is_settled()
+    }
+
+    /// Whether a coded volume can never be read again: more shards than it can lose are missing from running
+    /// servers or lie on those that are `gone`, and no full replica is known.
+    pub(crate) fn is_lost(&self, config: &VolumeConfig, gone: impl Fn(ServerId) -> bool) -> bool {
+        let view = self.view(config);
+        let coded = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded);
+        let Some(generation) = coded.and_then(|coding| coding.active()) else { return false };
+        let is_lost = |(number, holder): &(usize, &ServerId)| {
+            let has_it = |(_, shard): &(ServerId, dulse_shared::wire::ShardReport)| {
+                (shard.id.generation, usize::from(shard.id.number)) == (generation.id, *number)
+            };
+            !view.facts.shards.iter().any(has_it)
+                && (self.responded.contains(holder) || gone(**holder))
+        };
+        generation.holders.iter().enumerate().filter(is_lost).count()
+            > generation.code.parity_shards()
+            && view.facts.replicas.values().all(|replica| replica.base.is_some())
+    }
+}
+
+/// Whether an operator has given up a server that is not running.
+pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
+    match topology.server(server) {
+        Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
+        None => state.forgotten.contains_key(&server),
+    }
+}
+
+/// Why the last attempt on a volume failed.
+#[derive(Clone, Debug)]
+pub(super) struct Failure {
+    pub(super) at: BootTime,
+    pub(super) error: String,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CodingBoard {
+    settings: OnceLock<CodingSettings>,
+    survey: Mutex<Arc<Survey>>,
+    pub(super) failures: Mutex<BTreeMap<VolumeId, Failure>>,
+    /// Where a balance wants shards to be.
+    pub(super) moves: Mutex<BTreeMap<ShardId, ServerId>>,
+    /// Ends the coordinator's pause.
+    pub(super) wake: Notify,
+}
+
+impl CodingBoard {
+    pub(crate) fn configure(&self, settings: CodingSettings) {
+        self.settings.get_or_init(|| settings);
+    }
+
+    pub(super) fn settings(&self) -> CodingSettings {
+        self.settings.get().copied().unwrap_or_else(|| MasterOptions::default().into())
+    }
+
+    pub(crate) fn survey(&self) -> Arc<Survey> {
+        self.survey.lock().clone()
+    }
+
+    pub(super) fn publish(&self, survey: Arc<Survey>) {
+        *self.survey.lock() = survey;
+    }
+
+    /// Remembers a failure, and logs it unless it repeats the last one.
+    pub(super) fn note_failure(&self, volume: VolumeId, error: String, at: BootTime) {
+        let before = self.failures.lock().insert(volume, Failure { at, error: error.clone() });
+        if before.is_none_or(|before| before.error != error) {
+            tracing::warn!("erasure coding of volume {volume}: {error}");
+        }
+    }
+}

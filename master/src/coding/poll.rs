@@ -1,0 +1,68 @@
+//! Asks every live volume server for its shards, replicas and jobs.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+
+use dulse_shared::{
+    id::{ClusterId, ServerId},
+    net::peer::PeerClient,
+    wire::{CodingPoll, CodingReport, Incarnation, Neighbour},
+};
+use futures_util::future::join_all;
+
+use super::board::Survey;
+use crate::cluster::Cluster;
+
+/// A server that takes longer counts as unreachable in this poll.
+const LIMIT: Duration = Duration::from_secs(3);
+
+#[derive(Default)]
+pub(super) struct Poller {
+    servers: Vec<Neighbour>,
+    /// The runs that have been told `servers`.
+    told: HashMap<ServerId, Incarnation>,
+}
+
+impl Poller {
+    pub(super) async fn poll(
+        &mut self,
+        cluster: &Cluster,
+        peers: &PeerClient,
+        id: ClusterId,
+    ) -> Survey {
+        let (servers, runs): (Vec<Neighbour>, BTreeMap<ServerId, Incarnation>) =
+            cluster.look(|_, topology| {
+                let alive = topology.alive().map(|server| {
+                    let (url, cluster_url) = (server.url.clone(), server.cluster_url.clone());
+                    (
+                        Neighbour { server: server.id, url, cluster_url },
+                        (server.id, server.incarnation),
+                    )
+                });
+                alive.unzip()
+            });
+        if servers != self.servers {
+            (self.servers, self.told) = (servers, HashMap::new());
+        }
+        let with_replicas = !cluster.coding.survey().volumes.is_empty()
+            || cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
+        let ask = async |known: &Neighbour| {
+            let is_told = self.told.get(&known.server) == runs.get(&known.server);
+            let servers = if is_told { Vec::new() } else { self.servers.clone() };
+            let poll = CodingPoll { cluster: id, servers, with_replicas };
+            let report = peers.post(&known.cluster_url, CodingPoll::ROUTE, &poll, LIMIT).await;
+            let report =
+                report.inspect_err(|error| tracing::debug!("cannot poll for shards: {error}"));
+            // Another server may have taken the address.
+            report.ok().filter(|report: &CodingReport| {
+                runs.get(&report.server) == Some(&report.run) && report.server == known.server
+            })
+        };
+        let reports = join_all(self.servers.iter().map(ask)).await;
+        let reports: Vec<CodingReport> = reports.into_iter().flatten().collect();
+        self.told.extend(reports.iter().map(|report| (report.server, report.run)));
+        cluster.log.read(|state| Survey::new(state, runs, &reports))
+    }
+}

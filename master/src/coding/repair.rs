@@ -1,0 +1,286 @@
+//! Which shard is rebuilt next, and where. Repair, drain and balance all end in the same order.
+//!
+//! A volume has one rebuild at a time: its adoption begins an epoch, which would void a second one.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::{ServerId, VolumeId},
+    wire::{
+        Coding, CodingJobState, CodingStage, CodingTask, Generation, ShardId, VolumeConfig,
+        VolumeState,
+    },
+};
+
+use super::{
+    begin::Picture,
+    board::{CodingBoard, Survey, is_forgotten},
+    sites::Sites,
+};
+use crate::{
+    cluster_state::Recoding,
+    plan::coding::{CodingView, adopt_shard},
+};
+
+/// Shards that a server rebuilds at a time.
+const REBUILDS_AT_ONCE: usize = 2;
+/// Between two orders for one shard.
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
+/// The same for a shard with pages that could not be reconstructed. They can be when another holder returns.
+const LOST_PAGES_PAUSE: Duration = Duration::from_secs(3_600);
+/// After this long without a domain for a shard, the volume gets a narrower code.
+const NARROWING_DELAY: Duration = Duration::from_secs(24 * 3_600);
+
+pub(super) enum Repair {
+    Rebuild { server: ServerId, generation: Generation, task: CodingTask },
+    Recode(Recoding),
+}
+
+/// Why a shard is rebuilt, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Need {
+    Lost,
+    Corrupt,
+    Draining,
+    Balancing(ServerId),
+}
+
+/// What the leader remembers between two turns.
+#[derive(Default)]
+pub(super) struct Repairs {
+    absent_since: BTreeMap<ServerId, BootTime>,
+    ordered_at: BTreeMap<ShardId, BootTime>,
+}
+
+/// One turn's planning.
+struct Planner<'a> {
+    picture: Picture<'a>,
+    survey: &'a Survey,
+    board: &'a CodingBoard,
+    clock: &'a Clock,
+    memory: &'a mut Repairs,
+    rebuilding: HashMap<ServerId, usize>,
+}
+
+impl Repairs {
+    /// The next step for each volume that needs one, those with the fewest spare shards first.
+    pub(super) fn plan(
+        &mut self,
+        picture: Picture<'_>,
+        survey: &Survey,
+        board: &CodingBoard,
+        clock: &Clock,
+    ) -> Vec<(VolumeId, Repair)> {
+        let now = clock.boot();
+        self.absent_since.retain(|server, _| !survey.responded.contains(server));
+        self.ordered_at.retain(|_, at| now.since(*at) < LOST_PAGES_PAUSE);
+        let mut rebuilding = HashMap::new();
+        for (server, job) in survey.volumes.values().flat_map(|facts| &facts.jobs) {
+            *rebuilding.entry(*server).or_default() += usize::from(is_rebuilding(job));
+        }
+        let configs = survey.volumes.keys().filter_map(|id| picture.state.volume(*id));
+        let mut generations: Vec<(usize, &VolumeConfig, &Generation)> = configs
+            .filter_map(|config| {
+                let generation = config.coding.as_deref()?.active()?;
+                Some((spare_shards(&survey.view(config), generation)?, config, generation))
+            })
+            .collect();
+        generations.sort_by_key(|(spare, ..)| *spare);
+        let mut planner = Planner { picture, survey, board, clock, memory: self, rebuilding };
+        let planned = generations.into_iter().filter_map(|(_, config, generation)| {
+            Some((config.id, planner.next_step(&survey.view(config), generation)?))
+        });
+        planned.collect()
+    }
+}
+
+/// The shards beyond the k that are needed. `None` if there are too few to rebuild any.
+fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Option<usize> {
+    let numbers = 0..generation.code.total_shards();
+    let present = numbers.filter(|number| view.shard(generation, *number).is_some()).count();
+    present.checked_sub(generation.code.data_shards())
+}
+
+fn is_rebuilding(job: &dulse_shared::wire::CodingJob) -> bool {
+    matches!((job.task, &job.state), (CodingTask::Rebuild { .. }, CodingJobState::Running { .. }))
+}
+
+impl Planner<'_> {
+    fn next_step(&mut self, view: &CodingView<'_>, generation: &Generation) -> Option<Repair> {
+        if let Some(coding) = adoption(view, generation) {
+            return Some(Repair::Recode(self.picture.recoding(view.config, Some(coding))));
+        }
+        let shard = |number| ShardId { volume: view.config.id, generation: generation.id, number };
+        let shards = (0..generation.code.total_shards() as u8).map(shard);
+        let mut needs: Vec<(Need, ShardId)> =
+            shards.filter_map(|shard| Some((self.need(view, generation, shard)?, shard))).collect();
+        if needs.is_empty() || view.facts.jobs.iter().any(|(_, job)| is_rebuilding(job)) {
+            return None;
+        }
+        needs.sort_unstable();
+        let sites = Sites::of(self.picture.state, self.picture.topology, view.config);
+        let placed = needs.iter().find_map(|(need, shard)| {
+            Some((*shard, self.target(view, generation, &sites, *need, *shard)?))
+        });
+        let Some((shard, server)) = placed else {
+            return self.narrow(view, generation, &sites, &needs).map(Repair::Recode);
+        };
+        let (now, running) = (self.clock.boot(), self.rebuilding.entry(server).or_default());
+        let is_recent =
+            self.memory.ordered_at.get(&shard).is_some_and(|at| now.since(*at) < RETRY_PAUSE);
+        if is_recent || *running >= REBUILDS_AT_ONCE {
+            return None;
+        }
+        *running += 1;
+        self.memory.ordered_at.insert(shard, now);
+        let task = CodingTask::Rebuild { number: shard.number, epoch: view.config.epoch };
+        Some(Repair::Rebuild { server, generation: generation.clone(), task })
+    }
+
+    fn need(
+        &mut self,
+        view: &CodingView<'_>,
+        generation: &Generation,
+        id: ShardId,
+    ) -> Option<Need> {
+        let holder = *generation.holders.get(usize::from(id.number))?;
+        let Some(shard) = view.shard(generation, id.number.into()) else {
+            let is_lost = self.survey.responded.contains(&holder) || self.is_given_up(holder);
+            return is_lost.then_some(Need::Lost);
+        };
+        let mut moves = self.board.moves.lock();
+        if moves.get(&id) == Some(&holder) {
+            moves.remove(&id);
+        }
+        if self.picture.state.leaving.contains(&holder) {
+            Some(Need::Draining)
+        } else if shard.is_corrupt
+            || (shard.lost_pages > 0 && !self.memory.ordered_at.contains_key(&id))
+        {
+            Some(Need::Corrupt)
+        } else {
+            moves.get(&id).copied().map(Need::Balancing)
+        }
+    }
+
+    fn absent_for(&mut self, server: ServerId) -> Duration {
+        let now = self.clock.boot();
+        now.since(*self.memory.absent_since.entry(server).or_insert(now))
+    }
+
+    /// Whether the shards of a server that does not respond are rebuilt. That costs k times their size in traffic,
+    /// so a server that may be restarting is waited for.
+    fn is_given_up(&mut self, server: ServerId) -> bool {
+        let Picture { state, topology } = self.picture;
+        let is_replaced = topology.server(server).is_some_and(|gone| {
+            topology.alive().any(|other| other.id != server && other.url == gone.url)
+        });
+        let is_awaited =
+            state.awaited.get(&server).is_some_and(|until| self.clock.wall_secs() < *until);
+        let is_overdue = self.absent_for(server) >= self.board.settings().shard_repair_delay;
+        is_replaced || is_forgotten(state, topology, server) || (is_overdue && !is_awaited)
+    }
+
+    /// The server for a shard: its holder, one that has an older file of it, or the best in a free domain. Those
+    /// that have just failed to rebuild it come last.
+    fn target(
+        &self,
+        view: &CodingView<'_>,
+        generation: &Generation,
+        sites: &Sites,
+        need: Need,
+        id: ShardId,
+    ) -> Option<ServerId> {
+        let holder = *generation.holders.get(usize::from(id.number))?;
+        let others = generation.holders.iter().filter(|other| **other != holder);
+        let others = others.filter_map(|other| self.picture.topology.server(*other));
+        let others: Vec<(&str, &str)> =
+            others.map(|server| (&*server.url, &*server.rack)).collect();
+        let sizes =
+            view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);
+        let shard_bytes = sizes.map(|(_, shard)| shard.size_bytes).max()?;
+        let has_failed = |server| {
+            let mut jobs = view.facts.jobs.iter().filter(|(at, _)| *at == server);
+            jobs.any(|(_, job)| {
+                matches!(
+                    (job.task, &job.state),
+                    (CodingTask::Rebuild { .. }, CodingJobState::Failed { .. })
+                )
+            })
+        };
+        let mut rooms = sites.candidates(&others, shard_bytes);
+        rooms.retain(|room| {
+            let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
+            // A shard in the wrong rack is better than none.
+            let keeps_racks = need <= Need::Corrupt || sites.survives_racks(generation.code, racks);
+            let is_meant =
+                !matches!(need, Need::Balancing(to) if to != room.server || has_failed(to));
+            let is_free = room.server == holder || !generation.holders.contains(&room.server);
+            keeps_racks && is_meant && is_free && self.survey.responded.contains(&room.server)
+        });
+        let has_file =
+            |server| view.facts.shards.iter().any(|(at, shard)| (*at, shard.id) == (server, id));
+        rooms.sort_by_key(|room| {
+            (has_failed(room.server), room.server != holder, !has_file(room.server))
+        });
+        if rooms.is_empty() {
+            self.board.moves.lock().remove(&id);
+        }
+        rooms.first().map(|room| room.server)
+    }
+
+    /// A narrower code, or replicas, for a volume that has lost a domain for good.
+    fn narrow(
+        &mut self,
+        view: &CodingView<'_>,
+        generation: &Generation,
+        sites: &Sites,
+        needs: &[(Need, ShardId)],
+    ) -> Option<Recoding> {
+        let (Picture { state, topology }, config) = (self.picture, view.config);
+        let coding =
+            config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+        let mut homeless =
+            needs.iter().filter_map(|(_, id)| generation.holders.get(usize::from(id.number)));
+        let is_for_good = homeless.any(|holder| {
+            state.leaving.contains(holder)
+                || is_forgotten(state, topology, *holder)
+                || (!self.survey.responded.contains(holder)
+                    && self.absent_for(*holder) >= NARROWING_DELAY)
+        });
+        let (domains, now) = (sites.domain_count(), self.clock.boot());
+        let has_rested = self
+            .board
+            .failures
+            .lock()
+            .get(&config.id)
+            .is_none_or(|failure| now.since(failure.at) >= RETRY_PAUSE);
+        if !is_for_good || domains >= generation.code.total_shards() || !has_rested {
+            return None;
+        }
+        // A log that can be completed is about to be.
+        if config.state != VolumeState::Writable && domains >= config.log_copies() {
+            return None;
+        }
+        let planned = match sites.choose(0) {
+            Ok(_) if config.state == VolumeState::Writable => self.picture.encode(config, None),
+            _ => self.picture.decode(config, coding),
+        };
+        planned.map_err(|error| self.board.note_failure(config.id, error, now)).ok()
+    }
+}
+
+/// The coding state with a shard that was rebuilt on another server, unless its holder has a better one.
+fn adoption(view: &CodingView<'_>, generation: &Generation) -> Option<Coding> {
+    let mut shards =
+        view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);
+    shards.find_map(|(server, shard)| {
+        let old = view.shard(generation, shard.id.number.into());
+        let is_better = shard.is_intact() || old.is_none_or(|old| !old.is_intact());
+        is_better.then(|| adopt_shard(view, *server, shard))?
+    })
+}

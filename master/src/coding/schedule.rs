@@ -1,0 +1,155 @@
+//! Which volumes are encoded without an operator: full ones, coded ones with garbage, and those whose code no
+//! longer matches their replication setting.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    id::VolumeId,
+    wire::{CodingStage, Condition, ErasurePolicy, Generation, VolumeConfig},
+};
+
+use super::{
+    begin::{Picture, check_kind, pending_generations},
+    board::{CodingBoard, CodingSettings, Survey, is_forgotten},
+    sites::Sites,
+};
+use crate::cluster_state::Recoding;
+
+/// How long a volume rests after a failed attempt.
+const RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// One volume is encoded at a time for this many servers.
+const SERVERS_PER_ENCODING: usize = 4;
+
+/// What the leader remembers between two turns.
+#[derive(Default)]
+pub(super) struct Schedule {
+    full_since: BTreeMap<VolumeId, BootTime>,
+}
+
+impl Schedule {
+    /// The next encoding or decoding. One at a time, so that each sees the space that the last one takes.
+    pub(super) fn next(
+        &mut self,
+        picture: Picture<'_>,
+        survey: &Survey,
+        board: &CodingBoard,
+        clock: &Clock,
+    ) -> Option<Recoding> {
+        let (settings, now) = (board.settings(), clock.boot());
+        self.note_full(picture, settings, now);
+        let limit = (picture.topology.alive().count() / SERVERS_PER_ENCODING).max(1);
+        if pending_generations(picture.state).count() >= limit {
+            return None;
+        }
+        let has_rested = |config: &VolumeConfig, pause: Duration| {
+            board
+                .failures
+                .lock()
+                .get(&config.id)
+                .is_none_or(|failure| now.since(failure.at) >= pause)
+        };
+        let coded = survey.volumes.keys().filter_map(|id| picture.state.volume(*id));
+        let reencodings = coded
+            .filter(|config| has_rested(config, RETRY_PAUSE))
+            .filter_map(|config| Some((config.id, reencoding(picture, survey, config)?)));
+        let may_begin = is_complete(picture, settings, now);
+        let due = self.full_since.iter().filter(|_| may_begin).filter_map(|(id, since)| {
+            let config = picture.state.volume(*id)?;
+            let modified_at_secs = picture.topology.last_report_of(config)?.modified_at_secs;
+            let unchanged = Duration::from_secs(clock.wall_secs().saturating_sub(modified_at_secs));
+            // Deletes count as changes, but a full volume takes no uploads.
+            let is_due = unchanged.max(now.since(*since)) >= settings.erasure_after;
+            let pause = settings.erasure_after.clamp(Duration::from_secs(2), RETRY_PAUSE);
+            (is_due && has_rested(config, pause)).then_some(config)
+        });
+        let encodings =
+            due.filter_map(|config| Some((config.id, first_encoding(picture, settings, config)?)));
+        reencodings.chain(encodings).find_map(|(id, planned)| {
+            planned.map_err(|error| board.note_failure(id, error, now)).ok()
+        })
+    }
+
+    fn note_full(&mut self, picture: Picture<'_>, settings: CodingSettings, now: BootTime) {
+        let Picture { state, topology } = picture;
+        let policy = settings.policy(state);
+        let qualifies = |config: &&VolumeConfig| {
+            let is_meant = match policy {
+                ErasurePolicy::Off => false,
+                // A single replica is smaller than any code.
+                ErasurePolicy::Auto => config.placement.copies() > 1,
+                ErasurePolicy::Code(_) => true,
+            };
+            let is_full = || {
+                topology.reports_of(config).any(|(_, report)| report.condition == Condition::Full)
+            };
+            is_meant
+                && config.coding.is_none()
+                && !state.replicated.contains(&config.id)
+                && check_kind(config).is_ok()
+                && is_full()
+        };
+        let since = |id| self.full_since.get(&id).copied().unwrap_or(now);
+        self.full_since =
+            state.configs().filter(qualifies).map(|config| (config.id, since(config.id))).collect();
+    }
+}
+
+/// Whether no server has only just gone: the code would be chosen for too few domains.
+fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: BootTime) -> bool {
+    let Picture { state, topology } = picture;
+    topology.servers().all(|server| {
+        server.is_alive
+            || now.since(server.heard) >= settings.shard_repair_delay
+            || is_forgotten(state, topology, server.id)
+            || topology.alive().any(|other| other.url == server.url)
+    })
+}
+
+/// `None` if `auto` leaves the volume replicated.
+fn first_encoding(
+    picture: Picture<'_>,
+    settings: CodingSettings,
+    config: &VolumeConfig,
+) -> Option<Result<Recoding, String>> {
+    if let ErasurePolicy::Code(code) = settings.policy(picture.state) {
+        return Some(picture.encode(config, Some(code)));
+    }
+    Sites::of(picture.state, picture.topology, config).choose(0).ok()?;
+    Some(picture.encode(config, None))
+}
+
+/// A new generation for a coded volume, if it needs one.
+fn reencoding(
+    picture: Picture<'_>,
+    survey: &Survey,
+    config: &VolumeConfig,
+) -> Option<Result<Recoding, String>> {
+    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+    let (active, view) = (coding.active()?, survey.view(config));
+    if !is_strong_enough(config, active) {
+        return Some(picture.encode(config, None).or_else(|_| picture.decode(config, coding)));
+    }
+    let mut replicas = view.facts.replicas.values();
+    let wants_vacuum =
+        replicas.any(|replica| replica.wants_vacuum && replica.base == Some(active.id));
+    if !view.is_settled() || (!wants_vacuum && survives_racks(picture, config, active)) {
+        return None;
+    }
+    Some(picture.encode(config, Some(active.code)).or_else(|error| match wants_vacuum {
+        true => Err(error),
+        false => picture.encode(config, None),
+    }))
+}
+
+/// Whether the replication setting, which may have been raised, asks for no more than the code gives.
+fn is_strong_enough(config: &VolumeConfig, generation: &Generation) -> bool {
+    generation.code.parity_shards() + 1 >= config.placement.copies() && check_kind(config).is_ok()
+}
+
+fn survives_racks(picture: Picture<'_>, config: &VolumeConfig, generation: &Generation) -> bool {
+    let holders = generation.holders.iter().filter_map(|holder| picture.topology.server(*holder));
+    config.placement.other_racks() == 0
+        || Sites::of(picture.state, picture.topology, config)
+            .survives_racks(generation.code, holders.map(|server| &*server.rack))
+}

@@ -1,0 +1,228 @@
+//! Which code a volume gets, and which servers get its shards.
+//!
+//! No two shards share a failure domain, and the shards survive the losses that the volume's replication
+//! setting survives.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use dulse_shared::{
+    id::{ReplicaPlacement, ServerId},
+    wire::{ErasureCode, VolumeConfig},
+};
+
+use super::board::is_forgotten;
+use crate::{
+    cluster_state::ClusterState,
+    placement::{ServerRoom, host_of, rooms},
+    topology::Topology,
+};
+
+/// What `auto` chooses, widest first, and from how many domains on. The wide codes leave a domain for repairs.
+const AUTO_CODES: [(usize, u8, u8); 5] = [(15, 10, 4), (10, 6, 3), (6, 4, 2), (5, 3, 2), (4, 2, 2)];
+
+/// Failure domains are machines, or volume servers if there is only one machine.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Domains {
+    are_machines: bool,
+}
+
+impl Domains {
+    /// Unreachable servers count: a cluster of two machines does not become one of disks when one is down.
+    pub(super) fn of(state: &ClusterState, topology: &Topology) -> Self {
+        let known = topology
+            .servers()
+            .filter(|server| !server.url.is_empty() && !is_forgotten(state, topology, server.id));
+        let machines: BTreeSet<&str> = known.map(|server| host_of(&server.url)).collect();
+        Self { are_machines: machines.len() > 1 }
+    }
+
+    /// The domain of the server at this address.
+    pub(super) fn name(self, url: &str) -> &str {
+        if self.are_machines { host_of(url) } else { url }
+    }
+
+    pub(super) fn count<'a>(self, urls: impl Iterator<Item = &'a str>) -> usize {
+        urls.map(|url| self.name(url)).collect::<BTreeSet<_>>().len()
+    }
+}
+
+/// The servers that may hold shards of one volume.
+#[derive(Clone, Debug)]
+pub(super) struct Sites {
+    pub(super) domains: Domains,
+    placement: ReplicaPlacement,
+    pub(super) rooms: Vec<ServerRoom>,
+}
+
+impl Sites {
+    /// Those with the volume's disk type in its data center.
+    pub(super) fn of(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> Self {
+        let member = config.members.iter().find_map(|member| topology.server(member.server));
+        let mut rooms = rooms(topology, state, &config.disk).unwrap_or_default();
+        rooms.retain(|room| member.is_some_and(|member| member.data_center == room.data_center));
+        Self { domains: Domains::of(state, topology), placement: config.placement, rooms }
+    }
+
+    pub(super) fn domain_count(&self) -> usize {
+        self.domains.count(self.rooms.iter().map(|room| &*room.url))
+    }
+
+    /// The widest automatic code that fits, and its holders.
+    pub(super) fn choose(&self, base_bytes: u64) -> Result<(ErasureCode, Vec<ServerId>), String> {
+        let domains = self.domain_count();
+        let suited = AUTO_CODES.iter().filter(|(least, ..)| *least <= domains);
+        let mut error = format!(
+            "automatic erasure coding needs at least 4 failure domains (machines, or disks on a \
+             single machine), but {domains} are available"
+        );
+        for code in suited.filter_map(|(_, data, parity)| ErasureCode::new(*data, *parity)) {
+            match self.place(code, base_bytes) {
+                Ok(holders) => return Ok((code, holders)),
+                // Lack of space passes, while a narrower code would stay.
+                Err(reason) if self.place(code, 0).is_ok() => return Err(reason),
+                Err(reason) => error = reason,
+            }
+        }
+        Err(error)
+    }
+
+    /// The holder of each shard: spread over the racks, and then where most space is free.
+    pub(super) fn place(
+        &self,
+        code: ErasureCode,
+        base_bytes: u64,
+    ) -> Result<Vec<ServerId>, String> {
+        let (placement, total) = (self.placement, code.total_shards());
+        if code.parity_shards() + 1 < placement.copies() {
+            return Err(format!(
+                "code {code} would tolerate fewer failures than replication {placement}: use at \
+                 least {} parity shards",
+                placement.copies() - 1
+            ));
+        }
+        let domains = self.domain_count();
+        if domains < total {
+            return Err(format!(
+                "code {code} needs {total} failure domains (machines, or disks on a single \
+                 machine), but {domains} are available"
+            ));
+        }
+        let shard_bytes = base_bytes.div_ceil(code.data_shards() as u64);
+        let mut chosen: Vec<&ServerRoom> = Vec::new();
+        while chosen.len() < total {
+            let others: Vec<(&str, &str)> =
+                chosen.iter().map(|room| (&*room.url, &*room.rack)).collect();
+            let Some(room) = self.candidates(&others, shard_bytes).into_iter().next() else {
+                return Err(format!(
+                    "fewer than {total} failure domains have space for a shard of {shard_bytes} bytes"
+                ));
+            };
+            chosen.push(room);
+        }
+        if !self.survives_racks(code, chosen.iter().map(|room| &*room.rack)) {
+            return Err(format!(
+                "code {code} would not survive the rack losses that replication {placement} \
+                 survives: add racks"
+            ));
+        }
+        Ok(chosen.into_iter().map(|room| room.server).collect())
+    }
+
+    /// The servers for one more shard, best first, beside the holders with these addresses and racks.
+    pub(super) fn candidates(&self, others: &[(&str, &str)], shard_bytes: u64) -> Vec<&ServerRoom> {
+        let is_free = |room: &&ServerRoom| {
+            let domain = self.domains.name(&room.url);
+            room.copy_bytes >= shard_bytes
+                && others.iter().all(|(url, _)| self.domains.name(url) != domain)
+        };
+        let mut rooms: Vec<&ServerRoom> = self.rooms.iter().filter(is_free).collect();
+        let in_rack =
+            |room: &ServerRoom| others.iter().filter(|(_, rack)| *rack == room.rack).count();
+        rooms.sort_by_key(|room| (in_rack(room), Reverse(room.copy_bytes)));
+        rooms
+    }
+
+    /// Whether shards in these racks survive the loss of as many racks as the replicas would.
+    pub(super) fn survives_racks<'a>(
+        &self,
+        code: ErasureCode,
+        racks: impl Iterator<Item = &'a str>,
+    ) -> bool {
+        let mut shards_by_rack: BTreeMap<&str, usize> = BTreeMap::new();
+        racks.for_each(|rack| *shards_by_rack.entry(rack).or_default() += 1);
+        let mut counts: Vec<usize> = shards_by_rack.into_values().collect();
+        counts.sort_unstable_by_key(|count| Reverse(*count));
+        counts.iter().take(self.placement.other_racks().into()).sum::<usize>()
+            <= code.parity_shards()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::Incarnation;
+
+    use super::*;
+    use crate::testing::server;
+
+    /// Servers as (machine, rack), each with 100 free bytes.
+    fn sites(placement: &str, servers: impl IntoIterator<Item = (u32, u32)>) -> Sites {
+        let room = |(n, (machine, rack)): (u128, (u32, u32))| ServerRoom {
+            server: server(n),
+            incarnation: Incarnation(1),
+            url: format!("m{machine}:{n}"),
+            data_center: String::new(),
+            rack: rack.to_string(),
+            free_slots: 1,
+            free_bytes: 100,
+            copy_bytes: 100,
+        };
+        let rooms: Vec<ServerRoom> = (1..).zip(servers).map(room).collect();
+        let are_machines = rooms.iter().any(|room| room.host() != rooms[0].host());
+        Sites { domains: Domains { are_machines }, placement: placement.parse().unwrap(), rooms }
+    }
+
+    fn auto(sites: &Sites) -> Option<String> {
+        sites.choose(1).ok().map(|(code, _)| code.to_string())
+    }
+
+    #[test]
+    fn auto_widens_with_the_machines_and_counts_disks_only_on_a_single_one() {
+        for (machines, code) in [
+            (3, None),
+            (4, Some("2+2")),
+            (5, Some("3+2")),
+            (9, Some("4+2")),
+            (14, Some("6+3")),
+            (15, Some("10+4")),
+        ] {
+            let two_disks_each = (0..2 * machines).map(|n| (n / 2, 0));
+            assert_eq!(auto(&sites("001", two_disks_each)).as_deref(), code, "{machines}");
+        }
+        assert_eq!(auto(&sites("001", [(0, 0); 4])).as_deref(), Some("2+2"));
+    }
+
+    #[test]
+    fn no_code_tolerates_fewer_failures_than_the_replicas() {
+        let machines = |count| (0..count).map(|n| (n, 0));
+        assert_eq!(auto(&sites("003", machines(9))), None);
+        assert_eq!(auto(&sites("003", machines(10))).as_deref(), Some("6+3"));
+        let refused = sites("002", machines(6)).place("5+1".parse().unwrap(), 1);
+        assert!(refused.unwrap_err().contains("at least 2 parity shards"));
+
+        let in_racks = |racks| (0..6).map(move |n| (n, n % racks));
+        assert_eq!(auto(&sites("010", in_racks(3))).as_deref(), Some("4+2"));
+        assert_eq!(auto(&sites("010", in_racks(2))).as_deref(), Some("2+2"));
+        assert_eq!(auto(&sites("020", in_racks(3))), None);
+    }
+
+    #[test]
+    fn lack_of_space_postpones_coding_and_does_not_narrow_the_code() {
+        let mut sites = sites("001", (0..6).map(|n| (n, 0)));
+        sites.rooms[0].copy_bytes = 10;
+        assert!(sites.choose(44).unwrap_err().contains("space"));
+        assert_eq!(sites.choose(40).unwrap().1.len(), 6);
+    }
+}

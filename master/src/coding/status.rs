@@ -1,0 +1,194 @@
+//! What erasure coding saves and survives, as numbers and as health findings.
+
+use dulse_shared::{
+    id::VolumeId,
+    wire::{
+        CodedVolume, Coding, CodingFailure, CodingJobState, CodingProgress, CodingStatus,
+        ErasurePolicy, FeatureLevel, Generation, MasterReport, MasterRole, ShardState, ShardStatus,
+        VolumeConfig, Warning,
+    },
+};
+
+use super::{board::Survey, sites::Domains};
+use crate::{
+    cluster::Cluster,
+    health::{Finding, MASTER_SILENCE_MS, Verdict, named},
+    plan::coding::CodingView,
+    replicas::has_sound_copy,
+    topology::Topology,
+};
+
+/// Failures that one notice quotes.
+const MAX_QUOTED: usize = 3;
+
+/// The status as of this master's latest poll.
+pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
+    let (survey, masters) = (cluster.coding.survey(), cluster.log.masters());
+    let mut status = cluster.look(|state, topology| {
+        let domains = Domains::of(state, topology);
+        let mut status = CodingStatus::new(cluster.coding.settings().policy(state));
+        status.failure_domains = domains.count(topology.alive().map(|server| &*server.url));
+        for config in state.configs().filter(|config| !state.unmade.contains(&config.id)) {
+            let sound = topology.reports_of(config).filter(|(at, _)| has_sound_copy(at, config.id));
+            let mut tolerated = domains.count(sound.map(|(at, _)| &*at.url)).checked_sub(1);
+            if let Some(volume) = coded_volume(config, topology, &survey, tolerated) {
+                let replicated_bytes = volume.logical_bytes * config.placement.copies() as u64;
+                status.saved_bytes +=
+                    replicated_bytes.cast_signed() - volume.stored_bytes.cast_signed();
+                tolerated = volume.tolerated_failures;
+                status.volumes.push(volume);
+                status.failures.extend(failed_job(&survey.view(config)));
+            }
+            let tolerated = tolerated.unwrap_or(0);
+            status.tolerated_failures =
+                Some(status.tolerated_failures.map_or(tolerated, |least| least.min(tolerated)));
+        }
+        status
+    });
+    status.coded_volumes = status.volumes.len();
+    status.tolerated_master_failures = tolerated_master_failures(&masters);
+    let failures = cluster.coding.failures.lock();
+    let noted = failures
+        .iter()
+        .map(|(id, failure)| CodingFailure { volume: *id, error: failure.error.clone() });
+    status.failures.extend(noted);
+    status
+}
+
+/// `log_tolerates` further domain losses leave a member.
+fn coded_volume(
+    config: &VolumeConfig,
+    topology: &Topology,
+    survey: &Survey,
+    log_tolerates: Option<usize>,
+) -> Option<CodedVolume> {
+    let (coding, view) = (config.coding.as_deref()?, survey.view(config));
+    // A volume that the poll does not cover yet has no missing shards.
+    let active = coding.active().filter(|_| survey.volumes.contains_key(&config.id));
+    let shards = active
+        .map_or_else(Vec::new, |generation| shard_states(&view, generation, topology, survey));
+    let is_there =
+        |shard: &&ShardStatus| matches!(shard.state, ShardState::Intact | ShardState::Corrupt);
+    let spare_shards = active.map(|generation| {
+        shards.iter().filter(is_there).count().checked_sub(generation.code.data_shards())
+    });
+    let members =
+        || config.members.iter().filter_map(|member| view.facts.replicas.get(&member.server));
+    let full_replicas = members().filter(|replica| replica.base.is_none()).count();
+    let data_tolerates =
+        spare_shards.map_or(log_tolerates, |spare| spare.max(full_replicas.checked_sub(1)));
+    let replica_bytes: u64 = topology.reports_of(config).map(|(_, report)| report.size_bytes).sum();
+    let running = view.facts.jobs.iter().find_map(|(_, job)| match job.state {
+        CodingJobState::Running { done_bytes, total_bytes } => {
+            Some(CodingProgress { task: job.task, done_bytes, total_bytes })
+        }
+        _ => None,
+    });
+    Some(CodedVolume {
+        id: config.id,
+        collection: config.collection.clone(),
+        stage: coding.stage,
+        code: coding.generations.last()?.code,
+        shards,
+        log_replicas: topology.reports_of(config).count(),
+        wanted_log_replicas: config.log_copies(),
+        tolerated_failures: log_tolerates.min(data_tolerates),
+        logical_bytes: topology.last_report_of(config).map_or(0, |report| report.logical_bytes()),
+        stored_bytes: replica_bytes + survey.shard_bytes_of(config.id),
+        progress: running,
+    })
+}
+
+fn shard_states(
+    view: &CodingView<'_>,
+    generation: &Generation,
+    topology: &Topology,
+    survey: &Survey,
+) -> Vec<ShardStatus> {
+    let status = |(number, holder)| {
+        let is_alive = topology.server(holder).is_some_and(|server| server.is_alive);
+        let state = match view.shard(generation, number).filter(|_| is_alive) {
+            Some(shard) if shard.is_intact() => ShardState::Intact,
+            Some(_) => ShardState::Corrupt,
+            None if is_alive && survey.responded.contains(&holder) => ShardState::Missing,
+            None => ShardState::Unreachable,
+        };
+        ShardStatus { server: topology.name_of(holder), state }
+    };
+    generation.holders.iter().copied().enumerate().map(status).collect()
+}
+
+/// A job that keeps failing, while the volume still needs it.
+fn failed_job(view: &CodingView<'_>) -> Option<CodingFailure> {
+    let active = view.config.coding.as_deref().and_then(Coding::active)?;
+    let mut jobs =
+        view.facts.jobs.iter().filter(|(_, job)| job.generation == active.id && !view.is_settled());
+    jobs.find_map(|(_, job)| match &job.state {
+        CodingJobState::Failed { error } => {
+            Some(CodingFailure { volume: job.volume, error: error.clone() })
+        }
+        _ => None,
+    })
+}
+
+/// Only the leader knows which masters are silent.
+fn tolerated_master_failures(masters: &[MasterReport]) -> usize {
+    let knows =
+        masters.iter().any(|master| master.is_this_one && master.role == MasterRole::Leader);
+    let voters = || masters.iter().filter(|master| master.role != MasterRole::Learner);
+    let is_there = |master: &&MasterReport| {
+        master.is_this_one || !knows || master.heard_ms.is_some_and(|ms| ms <= MASTER_SILENCE_MS)
+    };
+    voters().filter(is_there).count().saturating_sub(voters().count() / 2 + 1)
+}
+
+pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
+    let is_degraded =
+        |volume: &&CodedVolume| volume.shards.iter().any(|shard| shard.state != ShardState::Intact);
+    let (degraded, lost): (Vec<&CodedVolume>, Vec<&CodedVolume>) = status
+        .volumes
+        .iter()
+        .filter(is_degraded)
+        .partition(|volume| volume.tolerated_failures.is_some());
+    let names = |volumes: &[&CodedVolume]| {
+        named(volumes.iter().map(|volume| volume.id).collect::<Vec<VolumeId>>())
+    };
+    let mut findings = Vec::new();
+    if !lost.is_empty() {
+        let sentence = format!(
+            "too few shards or replicas of erasure-coded {} are reachable: restart the unreachable \
+             servers, or restore from a backup",
+            names(&lost)
+        );
+        findings.push(Finding::new(Verdict::Unavailable, "VOLUME_SHARDS_LOST", sentence));
+    }
+    if let Some(least) = degraded.iter().filter_map(|volume| volume.tolerated_failures).min() {
+        let sentence = format!(
+            "shards of erasure-coded {} are missing or corrupt (further failures tolerated: {least}); \
+             they are rebuilt if a failure domain without a shard has space: see `dulse volume shards`",
+            names(&degraded)
+        );
+        findings.push(Finding::new(Verdict::AtRisk, "VOLUME_DEGRADED", sentence));
+    }
+    findings
+}
+
+/// What keeps volumes from being coded. It puts no data at risk.
+pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Warning> {
+    let mut notices = Vec::new();
+    let asked = cluster.coding.settings().policy.filter(|policy| *policy != ErasurePolicy::Off);
+    if asked.is_some() && cluster.feature_level() < FeatureLevel::ERASURE_CODING {
+        let sentence =
+            "--erasure-coding takes effect after `dulse cluster finalize-upgrade`".to_owned();
+        notices.push(Warning { code: "ERASURE_CODING_WAITS".to_owned(), sentence });
+    }
+    if !status.failures.is_empty() {
+        let quote =
+            |failure: &CodingFailure| format!("volume {}: {}", failure.volume, failure.error);
+        let quoted: Vec<String> = status.failures.iter().take(MAX_QUOTED).map(quote).collect();
+        let sentence =
+            format!("erasure coding work has failed or cannot begin ({})", quoted.join("; "));
+        notices.push(Warning { code: "ERASURE_CODING_FAILED".to_owned(), sentence });
+    }
+    notices
+}
