@@ -12,7 +12,7 @@ use dulse_volume::{
     disk::{Disk, RealDisk},
     engine::check::Finding,
     offline::{
-        check::{DirReport, VolumeReport, bytes_to_check, check_dir},
+        check::{DirReport, VolumeReport, bytes_to_check, check_dir, count_shards},
         repair::repair_dir,
     },
 };
@@ -46,6 +46,7 @@ pub(crate) struct CheckArgs {
 struct Checked {
     report: DirReport,
     before: Option<DirReport>,
+    shards: usize,
 }
 
 impl Checked {
@@ -82,11 +83,12 @@ impl CheckArgs {
         for dir in &self.dirs {
             let report = check_dir(&disk, dir, &mut advance);
             let checked = report.and_then(|report| {
+                let shards = count_shards(&*disk, dir)?;
                 if !self.repair || report.is_sound() {
-                    return Ok(Checked { report, before: None });
+                    return Ok(Checked { report, before: None, shards });
                 }
                 let after = repair_dir(&disk, dir, &Clock::System, &mut advance)?;
-                Ok(Checked { report: after, before: Some(report) })
+                Ok(Checked { report: after, before: Some(report), shards })
             });
             reports.push(checked.map_err(|error| Exit::Failed(one_line(&error)))?);
         }
@@ -137,7 +139,9 @@ fn print(checked: &Checked) {
     }
     let needles: u64 = report.volumes.iter().map(|volume| volume.live_needles).sum();
     let verdict = if report.is_sound() { "no errors" } else { "errors found" };
-    println!("{dir}: {} volumes, {needles} live needles: {verdict}", report.volumes.len());
+    let shards =
+        if checked.shards == 0 { String::new() } else { format!(", {} shards", checked.shards) };
+    println!("{dir}: {} volumes, {needles} live needles{shards}: {verdict}", report.volumes.len());
 }
 
 fn as_json(reports: &[Checked]) -> Value {
@@ -151,6 +155,7 @@ fn as_json(reports: &[Checked]) -> Value {
                 "volumes": volumes.collect::<Vec<_>>(),
                 "findings": report.findings.iter().map(finding_as_json).collect::<Vec<_>>(),
                 "repaired": checked.repaired(None),
+                "shards": checked.shards,
                 "sound": report.is_sound(),
             })
         })

@@ -12,7 +12,7 @@ use dulse_volume::{
     disk::{Disk, RealDisk},
     offline::{
         check::bytes_to_check,
-        export::{ExportOptions, export_dir},
+        export::{ExportOptions, ShardOptions, export_with_shards},
     },
 };
 
@@ -42,6 +42,12 @@ pub(crate) struct ExportArgs {
     /// Do not decompress gzipped needles.
     #[arg(long)]
     raw: bool,
+    /// Another data directory with shards of erasure-coded volumes; repeat for each.
+    #[arg(long, value_name = "DIR")]
+    shards: Vec<PathBuf>,
+    /// Also export erasure-coded volumes that have no volume file in DIR. This revives their deleted needles.
+    #[arg(long)]
+    may_lose: bool,
 }
 
 impl ExportArgs {
@@ -62,7 +68,11 @@ impl ExportArgs {
             done += bytes;
             bar.advance(done);
         };
-        let report = export_dir(&disk, &self.dir, &self.to, &options, &Clock::System, &mut advance);
+        let mut shards = ShardOptions::default();
+        (shards.dirs, shards.without_stubs) = (self.shards.clone(), self.may_lose);
+        let (dir, to) = (&self.dir, &self.to);
+        let report =
+            export_with_shards(&disk, dir, to, &options, &shards, &Clock::System, &mut advance);
         bar.clear();
         let report = report.map_err(|error| Exit::Failed(one_line(&error)))?;
         for problem in report.problems.as_slice() {

@@ -6,7 +6,10 @@ use std::{
     sync::Arc,
 };
 
-use super::directory::{Directory, OfflineError};
+use super::{
+    directory::{Directory, OfflineError},
+    shards::{check_shards, list_shards},
+};
 use crate::{
     disk::{Disk, OpenMode, VolumeName},
     engine::{
@@ -47,11 +50,11 @@ impl DirReport {
     }
 }
 
-/// Bytes of all volume files of a directory: what a check reads.
+/// Bytes of all volume and shard files of a directory: what a check reads.
 pub fn bytes_to_check(disk: &dyn Disk, dir: &Path) -> Result<u64, OfflineError> {
     let mut bytes = 0;
-    for name in Directory::read(disk, dir)?.volumes {
-        let path = name.dat(dir);
+    let volumes = Directory::read(disk, dir)?.volumes.into_iter().map(|name| name.dat(dir));
+    for path in volumes.chain(list_shards(disk, dir)?.into_iter().map(|(_, path)| path)) {
         let len = disk.open(&path, OpenMode::Read).and_then(|dat| dat.len());
         bytes += len.map_err(OfflineError::at(&path))?;
     }
@@ -67,7 +70,14 @@ pub fn check_dir(
     let directory = Directory::read(&**disk, dir)?;
     let _lock = disk.lock(dir).map_err(OfflineError::at(dir))?;
     let volumes = directory.volumes.iter().map(|name| check_volume(disk, dir, name, progress));
-    Ok(DirReport { dir: dir.to_owned(), volumes: volumes.collect(), findings: directory.findings })
+    let (volumes, mut findings) = (volumes.collect(), directory.findings);
+    findings.extend(check_shards(&**disk, dir, progress)?);
+    Ok(DirReport { dir: dir.to_owned(), volumes, findings })
+}
+
+/// The number of shard files in a directory.
+pub fn count_shards(disk: &dyn Disk, dir: &Path) -> Result<usize, OfflineError> {
+    Ok(list_shards(disk, dir)?.len())
 }
 
 /// Checks a volume. What keeps it from being looked at is a finding as well.
@@ -105,6 +115,7 @@ fn look_at(
     let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
     let mut done = 0;
     let mut advance = |position: u64| {
+        let position = files.dat.stub().map_or(position, |stub| stub.stored_offset(position));
         progress(position.saturating_sub(done));
         done = position;
     };

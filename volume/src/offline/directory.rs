@@ -11,6 +11,7 @@ use crate::{
         check::Finding,
         open::{Leftovers, find_leftovers, stray_names},
     },
+    shards::parse_shard_name,
 };
 
 /// Why nothing can be done with a directory: a sentence that says what to do.
@@ -72,7 +73,8 @@ impl Directory {
             let strays = stray_names(name).filter(|stray| files.contains(stray.as_str()));
             findings.extend(strays.map(Finding::Stray));
         }
-        if volumes.is_empty() && findings.is_empty() && !files.contains(IDENTITY_FILE) {
+        let is_ours = |name: &&str| *name == IDENTITY_FILE || parse_shard_name(name).is_some();
+        if volumes.is_empty() && findings.is_empty() && !files.iter().any(is_ours) {
             return Err(OfflineError(format!(
                 "{} contains no volumes and no {IDENTITY_FILE}: check that it is the data \
                  directory and that its disk is mounted",

@@ -17,9 +17,12 @@ use dulse_shared::{
     id::{Collection, Fid, NeedleKey, VolumeId},
 };
 
+pub use super::export_coded::ShardOptions;
 use super::{
     directory::{Directory, OfflineError},
+    export_coded::{base_needles, connect, temporary_stub},
     export_name::{distinct_name, safe_name},
+    shards::LocalShards,
 };
 use crate::{
     disk::{Disk, OpenMode, VolumeFile, VolumeName, read_exact_at, write_all_at},
@@ -30,8 +33,11 @@ use crate::{
         open::{Files, OpenError, Subject, empty_needles, read_sidecar},
         records::Scanner,
     },
-    format::{DecodeError, Needle, Offset, OffsetWidth, RowSize, record_len},
+    format::{
+        CURRENT_VERSION, DecodeError, Needle, Offset, OffsetWidth, RowSize, Version, record_len,
+    },
     http::gunzip,
+    shards::BaseReader,
 };
 
 /// Names that are tried for a needle.
@@ -87,10 +93,35 @@ pub fn export_dir(
     clock: &Clock,
     progress: &mut dyn FnMut(u64),
 ) -> Result<ExportReport, OfflineError> {
+    export_with_shards(disk, dir, out, options, &ShardOptions::default(), clock, progress)
+}
+
+/// The same, with the shards of erasure-coded volumes from further directories.
+pub fn export_with_shards(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    out: &Path,
+    options: &ExportOptions,
+    shard_options: &ShardOptions,
+    clock: &Clock,
+    progress: &mut dyn FnMut(u64),
+) -> Result<ExportReport, OfflineError> {
     let directory = Directory::read(&**disk, dir)?;
     let _lock = disk.lock(dir).map_err(OfflineError::at(dir))?;
+    let mut report = ExportReport::default();
+    let dirs: Vec<&Path> = shard_options.dirs.iter().map(PathBuf::as_path).chain([dir]).collect();
+    let shards = LocalShards::open(&**disk, &dirs, &mut |problem| report.problems.push(problem))?;
+    let name_of = |base: &BaseReader| VolumeName {
+        collection: base.descriptor.collection.clone(),
+        id: base.descriptor.volume,
+    };
+    let mut stubless = if shard_options.without_stubs { shards.bases() } else { Vec::new() };
+    stubless.retain(|base| {
+        options.wants(&name_of(base)) && !directory.volumes.contains(&name_of(base))
+    });
     let wanted: Vec<_> = directory.volumes.iter().filter(|name| options.wants(name)).collect();
     if wanted.is_empty()
+        && stubless.is_empty()
         && let Some(wanted) = options.in_words()
     {
         return Err(OfflineError(format!(
@@ -105,16 +136,13 @@ pub fn export_dir(
             out.display()
         )));
     }
-    let mut export = Export {
-        disk,
-        dir,
-        out,
-        options,
-        now_secs: clock.wall_secs(),
-        report: ExportReport::default(),
-    };
+    let mut export =
+        Export { disk, dir, out, options, shards, now_secs: clock.wall_secs(), report };
     for name in wanted {
         export.volume(name, progress)?;
+    }
+    for base in stubless {
+        export.base(&name_of(&base), &base, progress)?;
     }
     Ok(export.report)
 }
@@ -124,8 +152,17 @@ struct Export<'a> {
     dir: &'a Path,
     out: &'a Path,
     options: &'a ExportOptions,
+    shards: Arc<LocalShards>,
     now_secs: u64,
     report: ExportReport,
+}
+
+/// The file that needles are read from.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    dat: &'a dyn VolumeFile,
+    version: Version,
+    own_from: u64,
 }
 
 impl Export<'_> {
@@ -142,10 +179,52 @@ impl Export<'_> {
                 return Ok(());
             }
         };
-        let own_from = facts.map(|facts| facts.own_from);
-        let found = self
-            .search(&files.subject(facts), &dat_path, progress)
-            .map_err(OfflineError::at(&dat_path))?;
+        let own_from = facts.map_or(u64::MAX, |facts| facts.own_from);
+        let found =
+            match (self.search(&files.subject(facts), &dat_path, progress), files.dat.stub()) {
+                (Err(error), Some(_)) => {
+                    self.report.problems.push(format!("{}: {error}", dat_path.display()));
+                    return Ok(());
+                }
+                (found, _) => found.map_err(OfflineError::at(&dat_path))?,
+            };
+        let source = Source { dat: &*files.dat, version: files.superblock.version, own_from };
+        self.needles(name, source, &found, progress)
+    }
+
+    /// Exports all needles of a base, the deleted ones too.
+    fn base(
+        &mut self,
+        name: &VolumeName,
+        base: &BaseReader,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(), OfflineError> {
+        let opened = temporary_stub(&**self.disk, self.out, base, &self.shards).and_then(|dat| {
+            Ok((dat.stub().map(base_needles).transpose()?.unwrap_or_default(), dat))
+        });
+        match opened {
+            Ok((found, dat)) => {
+                let source = Source {
+                    dat: &*dat,
+                    version: CURRENT_VERSION,
+                    own_from: base.descriptor.own_from,
+                };
+                self.needles(name, source, &found, progress)
+            }
+            Err(error) => {
+                self.report.problems.push(format!("volume {}: {error}", name.id));
+                Ok(())
+            }
+        }
+    }
+
+    fn needles(
+        &mut self,
+        name: &VolumeName,
+        source: Source<'_>,
+        found: &NeedleMap,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(), OfflineError> {
         let mut live: Vec<(u64, u32, NeedleKey)> = Vec::new();
         for (key, entry) in found.iter() {
             if let RowSize::Live(size) = entry.size {
@@ -157,9 +236,8 @@ impl Export<'_> {
         let into = self.out.join(name.stem());
         self.disk.create_dir(&into).map_err(OfflineError::at(&into))?;
         for (offset, size, key) in live {
-            let len = record_len(size, files.superblock.version);
-            let is_own = own_from.is_some_and(|own_from| offset >= own_from);
-            match read_needle(&files, offset, len, is_own) {
+            let len = record_len(size, source.version);
+            match read_needle(source, offset, len) {
                 Ok(needle) if needle.key == key => self.needle(name, &needle, &into)?,
                 Ok(_) => self.lost(name, key, "the index points to a different record"),
                 Err(reason) => self.lost(name, key, &reason),
@@ -179,6 +257,10 @@ impl Export<'_> {
     ) -> io::Result<NeedleMap> {
         let (mut map, empties) = (NeedleMap::default(), empty_needles(subject)?);
         let (mut position, version) = (subject.first(), subject.superblock.version);
+        if let Some(stub) = subject.dat.stub() {
+            connect(stub, &self.shards)?;
+            (map, position) = (base_needles(stub)?, stub.descriptor().records_end);
+        }
         let end = end_of_data(subject.dat, position, subject.dat_len)?;
         let own_from = subject.facts.map_or(u64::MAX, |facts| facts.own_from);
         let mut scanner =
@@ -291,14 +373,14 @@ impl Export<'_> {
     }
 }
 
-fn read_needle(files: &Files, offset: u64, len: u64, is_own: bool) -> Result<Needle, String> {
-    if offset.saturating_add(len) > files.dat_len {
+fn read_needle(source: Source<'_>, offset: u64, len: u64) -> Result<Needle, String> {
+    if offset.saturating_add(len) > source.dat.len().map_err(|error| error.to_string())? {
         return Err("the record extends past the end of the volume file".to_owned());
     }
     let capacity = usize::try_from(len).map_err(|error| error.to_string())?;
     let mut record = vec![0; capacity];
-    read_exact_at(&*files.dat, &mut record, offset).map_err(|error| error.to_string())?;
-    let needle = Needle::decode(record.into(), files.superblock.version, is_own);
+    read_exact_at(source.dat, &mut record, offset).map_err(|error| error.to_string())?;
+    let needle = Needle::decode(record.into(), source.version, offset >= source.own_from);
     needle.map_err(|error| error.to_string())
 }
 

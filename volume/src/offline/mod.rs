@@ -3,5 +3,7 @@
 pub mod check;
 pub mod directory;
 pub mod export;
+mod export_coded;
 mod export_name;
 pub mod repair;
+mod shards;

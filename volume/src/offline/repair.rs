@@ -10,6 +10,7 @@ use dulse_shared::clock::Clock;
 use super::{
     check::{DirReport, VolumeReport, check_volume},
     directory::{Directory, OfflineError},
+    shards::check_shards,
 };
 use crate::{
     disk::{Disk, OpenMode, Trash},
@@ -48,11 +49,9 @@ pub fn repair_dir(
     });
     let strays: Vec<String> = strays.collect();
     remove_leftovers(&**disk, dir, &strays).map_err(OfflineError::at(dir))?;
-    Ok(DirReport {
-        dir: dir.to_owned(),
-        volumes,
-        findings: Directory::read(&**disk, dir)?.findings,
-    })
+    let mut findings = Directory::read(&**disk, dir)?.findings;
+    findings.extend(check_shards(&**disk, dir, progress)?);
+    Ok(DirReport { dir: dir.to_owned(), volumes, findings })
 }
 
 /// Each step runs only if a new check still calls for it.

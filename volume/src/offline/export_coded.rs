@@ -1,0 +1,75 @@
+//! Opens erasure-coded volumes for an export: a stub with any k shards, or the shards alone.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use dulse_shared::id::{ReplicaPlacement, Ttl};
+
+use super::shards::LocalShards;
+use crate::{
+    disk::{Disk, VolumeFile},
+    engine::map::{Entry, NeedleMap},
+    format::{CURRENT_VERSION, RowSize, Superblock},
+    shards::{BaseReader, Descriptor, ShardAccess, Stub},
+};
+
+/// Where an export finds shards.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ShardOptions {
+    /// Directories with shards, besides the exported one.
+    pub dirs: Vec<PathBuf>,
+    /// Also exports the volumes that have shards but no stub. That revives the needles which were deleted after
+    /// the encoding.
+    pub without_stubs: bool,
+}
+
+/// Lets a stub read from `shards`, if they suffice.
+pub(super) fn connect(stub: &Stub, shards: &Arc<LocalShards>) -> io::Result<()> {
+    check_count(stub.descriptor(), shards)?;
+    stub.connect(&(shards.clone() as Arc<dyn ShardAccess>));
+    Ok(())
+}
+
+fn check_count(descriptor: &Descriptor, shards: &LocalShards) -> io::Result<()> {
+    let (found, needed) = (shards.count(descriptor), descriptor.code.data_shards());
+    if found >= needed {
+        return Ok(());
+    }
+    Err(io::Error::other(format!(
+        "the volume is erasure-coded, and only {found} of the {needed} required shards were found: \
+         add the data directories of the other holders with --shards"
+    )))
+}
+
+/// A stub without a log, in an unnamed file in `dir`.
+pub(super) fn temporary_stub(
+    disk: &dyn Disk,
+    dir: &Path,
+    base: &BaseReader,
+    shards: &LocalShards,
+) -> io::Result<Arc<dyn VolumeFile>> {
+    check_count(&base.descriptor, shards)?;
+    let (placement, ttl) = (ReplicaPlacement::default(), Ttl::NONE);
+    let superblock = Superblock {
+        version: CURRENT_VERSION,
+        placement,
+        ttl,
+        compaction_revision: 0,
+        extra_len: 0,
+    };
+    Stub::create(disk.spool(dir)?, superblock, base)
+}
+
+/// The needles of a stub's base. Corrupt rows are an error: without them its needles cannot be listed.
+pub(super) fn base_needles(stub: &Stub) -> io::Result<NeedleMap> {
+    let mut map = NeedleMap::default();
+    stub.rows(|row| {
+        map.insert(row.key, Entry { offset: row.offset, size: RowSize::Live(row.size) });
+        Ok(())
+    })?;
+    Ok(map)
+}
