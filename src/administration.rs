@@ -5,6 +5,7 @@ use dulse_client::Client;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, VolumeId},
     net::{address::ServerAddress, peer::PeerClient},
+    wire::ErasureCode,
 };
 
 use crate::{
@@ -68,6 +69,45 @@ pub(crate) enum VolumeCommand {
         admin: AdminArgs,
     },
     Restore(RestoreVolumeArgs),
+    /// Erasure-code volumes now, or change their code.
+    ///
+    /// A coded volume serves reads and deletes, and refuses uploads. The work continues if this command is
+    /// interrupted; run it again to see progress.
+    #[command(before_help = "Examples:\n  \
+        dulse volume encode 3 4 5\n  \
+        dulse volume encode 3 --code 4+2")]
+    Encode {
+        #[arg(value_name = "ID", required = true)]
+        volumes: Vec<VolumeId>,
+        /// Data and parity shards; with one parity shard, a second failure before the repair loses the volume
+        /// [default: that of --erasure-coding, or the automatic one].
+        #[arg(long, value_name = "K+M")]
+        code: Option<ErasureCode>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Turn erasure-coded volumes back into replicated ones, or cancel their encoding.
+    ///
+    /// They are then exempt from automatic coding until `dulse volume encode`.
+    #[command(before_help = "Example:\n  dulse volume decode 3")]
+    Decode {
+        #[arg(value_name = "ID", required = true)]
+        volumes: Vec<VolumeId>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// List the erasure-coded volumes, or the shards of one.
+    #[command(before_help = "Examples:\n  \
+        dulse volume shards\n  \
+        dulse volume shards 3 --json")]
+    Shards {
+        #[arg(value_name = "ID")]
+        volume: Option<VolumeId>,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
     /// Move a replica to another volume server.
     ///
     /// The move continues if this command is interrupted; run it again to see progress.

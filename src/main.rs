@@ -30,7 +30,7 @@ use dulse_client::{
 };
 use dulse_shared::{
     net::telemetry,
-    wire::{ChangeCopies, ChangeMasters, StartRecovery},
+    wire::{ChangeCoding, ChangeCopies, ChangeMasters, StartRecovery},
 };
 use exit::{Exit, one_line};
 use role::Signals;
@@ -190,6 +190,19 @@ async fn administer_volumes(command: VolumeCommand) -> Done {
             Ok(command::repair(&admin.connect()?, volume, from, may_lose).await)
         }
         VolumeCommand::Restore(args) => args.run().await.map(Ok),
+        VolumeCommand::Encode { volumes, code, admin } => {
+            let changes: Vec<_> =
+                volumes.into_iter().map(|volume| ChangeCoding::Encode { volume, code }).collect();
+            Ok(command::change_coding(&admin.connect()?, &changes).await)
+        }
+        VolumeCommand::Decode { volumes, admin } => {
+            let changes: Vec<_> =
+                volumes.into_iter().map(|volume| ChangeCoding::Decode { volume }).collect();
+            Ok(command::change_coding(&admin.connect()?, &changes).await)
+        }
+        VolumeCommand::Shards { volume, output, admin } => {
+            Ok(command::shards(&admin.connect()?, volume, output.json).await)
+        }
         VolumeCommand::Move { volume, to, from, admin } => {
             change_copies(&admin, ChangeCopies::Move { volume, from, to }).await
         }

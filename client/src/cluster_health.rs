@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_shared::wire::{FeatureLevel, MasterReport, S3Status, Warning};
+use dulse_shared::wire::{CodingStatus, FeatureLevel, MasterReport, S3Status, Warning};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +47,8 @@ pub(crate) struct HealthReport {
     pub(crate) notices: Vec<Warning>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) erasure_coding: Option<CodingStatus>,
 }
 
 /// One thing that is not as it should be.

@@ -16,7 +16,7 @@ use crate::{
         parse_rate, parse_replication,
     },
     cluster::{SecretArgs, TlsArgs, TokenArgs},
-    role::{FidApiArgs, RaftArgs},
+    role::{CodingArgs, FidApiArgs, RaftArgs},
     s3::S3Args,
 };
 
@@ -162,6 +162,8 @@ pub(crate) struct ClusterArgs {
     /// on each [default: a single master].
     #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
     pub(crate) peers: Vec<ServerAddress>,
+    #[command(flatten)]
+    pub(crate) coding: CodingArgs,
     #[command(flatten)]
     pub(crate) raft: RaftArgs,
 }

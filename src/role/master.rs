@@ -32,7 +32,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
     };
     let listening = listening::among(&args.cluster.peers, args.port, &args.listen)?;
     let config = master_config(dir, ports, &listening, &args.cluster);
-    let mut options = args.cluster.raft.options();
+    let mut options = args.cluster.coding.apply(args.cluster.raft.options());
     options.s3_only = args.fid_api.s3_only;
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, options, &listening, tasks).await

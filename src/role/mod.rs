@@ -1,5 +1,6 @@
 //! The roles a process can have, each from its flags to its ready line.
 
+mod coding_args;
 mod fid_api;
 mod lifetime;
 mod listening;
@@ -9,6 +10,7 @@ mod ready;
 mod server;
 mod volume;
 
+pub(crate) use coding_args::CodingArgs;
 pub(crate) use fid_api::FidApiArgs;
 pub(crate) use lifetime::{Running, Signals, run};
 pub(crate) use listening::{from_args, url};

@@ -88,7 +88,7 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let master =
         master_config(plan.dir.join("master"), plan.master, &plan.listening, &plan.args.cluster);
     let master = MasterConfig { beside, ..master };
-    let mut options = plan.args.cluster.raft.options();
+    let mut options = plan.args.cluster.coding.apply(plan.args.cluster.raft.options());
     options.s3_only = plan.args.fid_api.s3_only;
     let master = start_master(master, options, &metrics, tasks).await?;
     let place = VolumePlace {

@@ -7,6 +7,7 @@ mod backup;
 mod cluster_events;
 mod cluster_status;
 mod cluster_wait;
+mod coding;
 mod copies;
 mod delete;
 mod finalize_upgrade;
@@ -30,6 +31,7 @@ pub use cluster_events::cluster_events;
 #[expect(deprecated, reason = "released names stay exported")]
 pub use cluster_status::cluster_status;
 pub use cluster_wait::{Wanted, cluster_wait};
+pub use coding::{change_coding, shards};
 pub use copies::{change_copies, repair};
 pub use delete::delete;
 pub use finalize_upgrade::finalize_upgrade;

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use dulse_shared::{size::ByteSize, wire::S3Status};
 
-use super::{Outcome, masters::add_masters, say, table::add_table};
+use super::{Outcome, coding, masters::add_masters, say, table::add_table};
 use crate::{
     client::Client,
     cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer},
@@ -24,8 +24,9 @@ pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError>
 }
 
 fn render(status: &HealthReport) -> String {
-    let HealthReport { health, feature_level, notices, s3 } = status;
+    let HealthReport { health, feature_level, notices, s3, erasure_coding } = status;
     let mut text = format!("{}features  level {feature_level}\n", summary(health));
+    text.extend(erasure_coding.as_ref().map(coding::summary));
     text.extend(s3.as_ref().map(s3_line));
     text.extend(health.findings.iter().map(finding_line));
     for notice in notices {
@@ -126,6 +127,7 @@ mod tests {
             feature_level: FeatureLevel(2),
             notices: Vec::new(),
             s3: None,
+            erasure_coding: None,
         });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(
