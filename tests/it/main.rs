@@ -25,6 +25,7 @@ mod deaths;
 mod dir_limits;
 mod durability;
 mod elsewhere;
+mod erasure;
 mod exhaustion;
 mod feature_levels;
 mod fid_api;

@@ -1,0 +1,7 @@
+//! Erasure-coded volumes in clusters of real processes.
+
+mod cluster;
+mod damage;
+mod lifecycle;
+mod offline;
+mod servers;

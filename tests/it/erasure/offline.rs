@@ -1,0 +1,78 @@
+//! Backups, checks and exports of coded volumes.
+
+use std::{fs, path::Path};
+
+use super::cluster::{Cluster, LIMIT, files_in, flip};
+use crate::harness::eventually;
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+fn exported(out: &Path) -> Vec<Vec<u8>> {
+    let mut files: Vec<_> =
+        files_in(&out.join("1"), "").iter().map(|file| fs::read(file).unwrap()).collect();
+    files.sort();
+    files
+}
+
+#[test]
+fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
+    let (mut cluster, scratch) =
+        (Cluster::start(6, &["--erasure-coding=2+2"]), tempfile::tempdir().unwrap());
+    let fids = cluster.put([1_500_000, 10, 90_000, 20]);
+    cluster.encode();
+    cluster.delete(&fids[2]);
+    let backup = scratch.path().join("backup");
+    cluster.run(&["cluster", "backup", "--to", text(&backup)], 0);
+    cluster.run(&["cluster", "verify-backup", text(&backup)], 0);
+
+    let member = cluster.members()[0];
+    let lost: Vec<usize> =
+        cluster.holders().into_iter().filter(|holder| *holder != member).take(3).collect();
+    lost.iter().for_each(|n| cluster.servers[*n].kill9());
+    eventually("the loss is reported", LIMIT, || {
+        cluster.findings().contains("VOLUME_SHARDS_LOST").then_some(())
+    });
+    lost[..2]
+        .iter()
+        .for_each(|n| drop(cluster.run(&["cluster", "forget", &cluster.address(*n)], 0)));
+    let last = cluster.address(lost[2]);
+    assert!(cluster.run(&["cluster", "forget", &last], 1).contains("irreplaceable shard"));
+    cluster.run(&["cluster", "forget", &last, "--yes"], 0);
+    eventually("the stubs are gone", LIMIT, || {
+        let mut alive = (0..6).filter(|n| !lost.contains(n));
+        alive.all(|n| files_in(cluster.servers[n].dir(), "/1.dat").is_empty()).then_some(())
+    });
+    cluster.run(&["volume", "restore", "1", "--from", text(&backup)], 0);
+    cluster.assert_files();
+}
+
+#[test]
+fn stopped_servers_are_checked_and_exported_from_any_k_shards() {
+    let (mut cluster, scratch) = (Cluster::start(4, &[]), tempfile::tempdir().unwrap());
+    let fids = cluster.put([1_500_000, 10, 90_000, 20]);
+    let mut all: Vec<Vec<u8>> = cluster.files.values().flatten().cloned().collect();
+    cluster.encode();
+    cluster.delete(&fids[2]);
+    let mut live: Vec<Vec<u8>> = cluster.files.values().flatten().cloned().collect();
+    all.sort();
+    live.sort();
+    let (members, shard) = (cluster.members(), cluster.shard_file(0));
+    let (member, other) = (members[0], (0..4).find(|n| !members.contains(n)).unwrap());
+    cluster.servers.iter_mut().for_each(|server| assert!(server.terminate().success()));
+    let [member, other] = [member, other].map(|n| text(cluster.servers[n].dir()));
+    assert!(cluster.run(&["check", member], 0).contains("3 live needles, 1 shards"));
+
+    let out = |name| scratch.path().join(name);
+    assert!(cluster.run(&["export", member, "--to", text(&out("few"))], 1).contains("--shards"));
+    cluster.run(&["export", member, "--shards", other, "--to", text(&out("live"))], 0);
+    assert!(exported(&out("live")) == live);
+    cluster.run(&["export", other, "--shards", member, "--may-lose", "--to", text(&out("all"))], 0);
+    assert!(exported(&out("all")) == all);
+
+    flip(&shard, 5_000);
+    assert!(
+        cluster.run(&["check", text(shard.parent().unwrap())], 1).contains("1 pages are corrupt")
+    );
+}
