@@ -102,6 +102,7 @@ pub fn plan_discards<'a>(view: &CodingView<'a>) -> Vec<&'a (ServerId, ShardRepor
             Some(generation) => {
                 generation.holders.get(number) != Some(server)
                     && view.shard(generation, number).is_some_and(ShardReport::is_intact)
+                    && view.is_current()
             }
             None => view.is_retired(shard.id.generation),
         }
@@ -144,14 +145,18 @@ impl<'a> CodingView<'a> {
             && members.all(|member| self.facts.replicas.get(&member.server).is_some_and(confirms))
     }
 
-    /// Masters that were restored from an old directory may not know the generation that the volume uses.
-    /// Its replicas are then ahead of them, or use that generation.
+    /// Whether every member has accepted this writable epoch, and no replica is ahead of it. Masters that
+    /// were restored from an old directory reuse epochs, and may not know where the shards are now.
+    fn is_current(&self) -> bool {
+        self.config.members.iter().all(|member| self.is_open_on(member.server))
+            && self.facts.replicas.values().all(|replica| replica.epoch <= self.config.epoch)
+    }
+
+    /// Restored masters may not know the generation that a replica uses.
     fn is_retired(&self, generation: GenerationId) -> bool {
-        let mut replicas = self.facts.replicas.values();
         self.is_settled()
-            && replicas.all(|replica| {
-                replica.epoch <= self.config.epoch && replica.base != Some(generation)
-            })
+            && self.is_current()
+            && self.facts.replicas.values().all(|replica| replica.base != Some(generation))
     }
 
     fn encoding_step(&self, coding: &Coding, pending: &Generation) -> Option<CodingStep> {
