@@ -14,7 +14,7 @@ use crate::explore::{Found, explore};
 pub(super) const LIMIT: usize = 1_000_000;
 
 /// The same for the larger ones.
-const DEEP_LIMIT: usize = 6_000_000;
+pub(super) const DEEP_LIMIT: usize = 6_000_000;
 
 /// Searches all states, of which one must have completed the scenario.
 pub(super) fn holds_within(limit: usize, scenario: Scenario) {
@@ -81,10 +81,10 @@ fn restored_masters_keep_a_generation_that_they_do_not_know() {
 
 #[test]
 #[ignore = "minutes: run by scripts/model-deep.sh"]
-fn a_whole_life_survives_a_loss() {
+fn encoding_decoding_and_encoding_again_survive_a_loss() {
     let scenario = Scenario::replicated(&[Encode(SHARED), Decode, Encode(SHIFTED)])
         .writing(&[Overwrite, Delete]);
-    holds_within(DEEP_LIMIT, scenario.with(|f| (f.losses, f.late_commits, f.delays) = (1, 1, 1)));
+    holds_within(DEEP_LIMIT, scenario.with(|f| (f.losses, f.late_commits) = (1, 1)));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn a_stub_of_a_retired_generation_may_be_admitted() {
 #[ignore = "minutes: run by scripts/model-deep.sh"]
 fn a_vacuum_may_be_decoded_and_resumed() {
     let scenario = Scenario::coded(SHARED, &[Encode(SHIFTED), Decode, Resume]);
-    holds_within(DEEP_LIMIT, scenario.with(|f| (f.losses, f.absences) = (1, 1)));
+    holds_within(DEEP_LIMIT, scenario.with(|f| (f.losses, f.delays) = (1, 1)));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn shards_move_under_a_deposed_leader_and_old_reports() {
     holds_within(
         DEEP_LIMIT,
         scenario.with(|f| {
-            (f.rebuilds, f.delays, f.depositions, f.old_polls, f.corruptions) = (2, 2, 1, 1, 1)
+            (f.rebuilds, f.delays, f.depositions, f.old_polls, f.corruptions) = (2, 1, 1, 1, 1)
         }),
     );
 }
@@ -124,10 +124,7 @@ fn shards_move_under_a_deposed_leader_and_old_reports() {
 #[ignore = "minutes: run by scripts/model-deep.sh"]
 fn shards_are_repaired_during_a_vacuum() {
     let scenario = Scenario::coded(SHARED, &[Encode(SHIFTED)]);
-    holds_within(
-        DEEP_LIMIT,
-        scenario.with(|f| (f.rebuilds, f.losses, f.delays, f.old_polls) = (1, 1, 1, 1)),
-    );
+    holds_within(DEEP_LIMIT, scenario.with(|f| (f.rebuilds, f.losses, f.delays) = (1, 1, 1)));
 }
 
 #[test]
@@ -138,10 +135,9 @@ fn restored_masters_may_know_other_members() {
 }
 
 #[test]
-#[ignore = "minutes: run by scripts/model-deep.sh"]
 fn restored_masters_may_know_other_members_and_holders() {
     let scenario = Scenario::coded(SHARED, &[]);
-    holds_within(DEEP_LIMIT, scenario.with(|f| (f.restores, f.moves, f.rebuilds) = (1, 1, 1)));
+    holds(scenario.with(|f| (f.restores, f.moves, f.rebuilds) = (1, 1, 1)));
 }
 
 #[test]

@@ -20,6 +20,7 @@ pub(super) const DELETED_RETURNS: &str = "a deleted needle returns";
 pub(super) const TOLERANCE_LOWERED: &str = "a planned step lowers fault tolerance";
 pub(super) const TWO_CONTENTS: &str = "a shard id has two contents";
 pub(super) const USED_SHARD_DISCARDED: &str = "restored masters discard a shard that is in use";
+const MEMBER_STRANDED: &str = "a member is stranded although the masters are up to date";
 
 const ALL_SERVERS: u8 = (1 << SERVERS) - 1;
 
@@ -54,6 +55,7 @@ impl Search {
         if replicas.any(|replica| replica.log == after.writes && replica.version != acknowledged) {
             return Some(if acknowledged.is_none() { DELETED_RETURNS } else { WRONG_VERSION });
         }
+        let mut is_duplicate = false;
         let removes_data = match step {
             Step::Store { .. } if has_two_contents(after) => return Some(TWO_CONTENTS),
             Step::Send(Message::Discard { shard, config })
@@ -61,6 +63,7 @@ impl Search {
                 if before.is_restored && self.is_in_use(before, shard, config) {
                     return Some(USED_SHARD_DISCARDED);
                 }
+                is_duplicate = self.holder_has(after, shard, config);
                 true
             }
             Step::Swap { .. } | Step::Copy { .. } | Step::DiscardSurplus { .. } => true,
@@ -69,7 +72,12 @@ impl Search {
         if !after.is_beyond_tolerance && !after.is_restored && !self.is_readable(after) {
             return Some(UNREADABLE);
         }
-        let is_checked = removes_data && evidence == Evidence::Current;
+        // A stranded member stops its volume, so only restored masters may cause one.
+        if self.scenario.removed.is_empty() && !after.is_restored && self.has_stranded_member(after)
+        {
+            return Some(MEMBER_STRANDED);
+        }
+        let is_checked = removes_data && !is_duplicate && evidence == Evidence::Current;
         (is_checked && self.lowers_tolerance(before, after)).then_some(TOLERANCE_LOWERED)
     }
 
@@ -102,6 +110,15 @@ impl Search {
         self.acknowledged(world).is_none_or(|version| content == Some(version))
     }
 
+    fn has_stranded_member(&self, world: &World) -> bool {
+        let config = self.tables.config(world.config);
+        let mut replicas =
+            config.holders().filter_map(|it| world.server(index_of(it.server)).replica);
+        replicas.any(|replica| {
+            self.conversion(Replica { config: world.config, ..replica }) == Conversion::Stranded
+        })
+    }
+
     /// Members of the last writable epoch count, because the next seal takes them back.
     fn is_readable(&self, world: &World) -> bool {
         let config = self.tables.config(world.config);
@@ -125,6 +142,16 @@ impl Search {
                 let content = generation.and_then(|it| read_base(world, it, servers));
                 content.is_some_and(|content| self.is_current(world, content))
             })
+    }
+
+    /// Whether the shard's holder has it intact. Another file of it adds tolerance only by accident.
+    fn holder_has(&self, world: &World, shard: ShardAt, decided_in: ConfigId) -> bool {
+        let current = self.tables.config(world.config);
+        let is_listed = listed(&current, shard.generation).is_some();
+        let config = if is_listed { current } else { self.tables.config(decided_in) };
+        let at =
+            listed(&config, shard.generation).and_then(|it| shards_of(it).nth(shard.number.into()));
+        at.and_then(|at| world.shard(at)).is_some_and(|file| file.health == Health::Intact)
     }
 
     /// Tolerance is measured twice: for what the cluster can serve, and for what its disks hold at all.
@@ -157,12 +184,16 @@ impl Search {
     }
 
     /// Whether a reachable replica depends on a shard file, and will not learn of a replacement from the
-    /// configuration that discards it.
+    /// configuration that discards it. A non-member whose epoch the restored masters have reused counts as
+    /// behind them, because its report does not show the difference.
     fn is_in_use(&self, world: &World, shard: ShardAt, decided_in: ConfigId) -> bool {
-        let is_moved = listed(&self.tables.config(decided_in), shard.generation).is_some();
-        replicas_on(world, world.reachable()).any(|replica| {
+        let decided = self.tables.config(decided_in);
+        let is_moved = listed(&decided, shard.generation).is_some();
+        (0..SERVERS).filter_map(|at| Some((at, world.replica(at)?))).any(|(server, replica)| {
             let config = self.tables.config(replica.config);
-            let is_behind = self.tables.epoch(replica.config) < self.tables.epoch(decided_in);
+            let is_member = members_of(&decided).any(|member| member == server);
+            let is_behind =
+                config.epoch < decided.epoch || (config.epoch == decided.epoch && !is_member);
             let reads_here = listed(&config, shard.generation)
                 .is_none_or(|generation| shards_of(generation).any(|at| at == shard));
             let is_switching = replica.output.is_some()

@@ -31,7 +31,9 @@ impl Search {
         }
         if !is_writable(&config) {
             self.repair_steps(world, steps);
-        } else if let Some(next) = world.spend(|faults| &mut faults.moves) {
+        } else if let Some(next) = world.spend(|faults| &mut faults.moves)
+            && !world.is_restored
+        {
             for server in members_of(&config) {
                 let staying = members_of(&config).filter(|other| *other != server);
                 let members = staying.map(|other| member(world, other)).collect();
@@ -60,9 +62,14 @@ impl Search {
         })
     }
 
+    fn may_stay(&self, world: &World, server: u8) -> bool {
+        world.replica(server).is_some()
+            && (self.keeps(Rule::StrandedMemberStays) || self.has_tip(world, server))
+    }
+
     fn is_fit(&self, world: &World, it: Member) -> bool {
         let server = index_of(it.server);
-        member(world, server) == it && self.has_tip(world, server)
+        member(world, server) == it && self.may_stay(world, server)
     }
 
     /// Restored masters may seal any number of times, and so reuse and pass the epochs of the replicas.
@@ -77,7 +84,7 @@ impl Search {
     fn seal(&self, world: &World) -> Option<World> {
         let mut members = Vec::new();
         for server in self.tables.config(world.config).holders().map(|it| index_of(it.server)) {
-            if self.has_tip(world, server) && !members.contains(&member(world, server)) {
+            if self.may_stay(world, server) && !members.contains(&member(world, server)) {
                 members.push(member(world, server));
             }
         }

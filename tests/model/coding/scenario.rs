@@ -49,7 +49,7 @@ pub(super) struct Faults {
     pub(super) miscodings: u8,
     /// A write is on all members' disks, but commits only with the next writable epoch.
     pub(super) late_commits: u8,
-    /// A member is drained. It keeps its replica until that is surplus.
+    /// A member is drained, though not by restored masters. It keeps its replica until that is surplus.
     pub(super) moves: u8,
     /// A member's replica is replaced by a whole-file copy.
     pub(super) copies: u8,
@@ -96,7 +96,10 @@ pub(super) enum Rule {
     RecheckAtSwap,
     /// A copied stub replaces another kind of replica only after confirming all shards.
     ConfirmBeforeCopy,
+    /// A stranded stub is not admitted as an equal replica.
     StrandedReportsNoTip,
+    /// A stranded member is not left out as damaged, so no epoch opens: its log may be the longest.
+    StrandedMemberStays,
     /// The leader counts a replica's report only for the epoch that it names.
     ReportsOfThisEpoch,
     /// The leader trusts the members' reports only in a writable epoch.

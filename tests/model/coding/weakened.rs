@@ -1,7 +1,7 @@
 //! Each safety condition, removed: either a promise breaks, or another condition covers it.
 
 use super::{
-    cases::{LIMIT, holds_within},
+    cases::{DEEP_LIMIT, LIMIT, holds_within},
     promises::{
         DELETED_RETURNS, TOLERANCE_LOWERED, TWO_CONTENTS, UNREADABLE, USED_SHARD_DISCARDED,
         WRONG_VERSION,
@@ -16,8 +16,12 @@ use super::{
 use crate::explore::{Found, explore};
 
 fn breaks(scenario: Scenario, expected: &str) {
+    breaks_within(LIMIT, scenario, expected);
+}
+
+fn breaks_within(limit: usize, scenario: Scenario, expected: &str) {
     let removed = scenario.removed.clone();
-    match explore(&mut Search::new(scenario), LIMIT) {
+    match explore(&mut Search::new(scenario), limit) {
         Found::Violation { promise, trace } => {
             eprintln!("without {removed:?}, {promise}:\n  {}", trace.join("\n  "));
             assert_eq!(promise, expected);
@@ -182,6 +186,14 @@ fn restored_masters_must_heed_replicas_that_are_no_members() {
 fn restored_masters_must_await_the_members_before_they_discard_a_moved_shard() {
     let scenario = moving_a_shard(2, 0).with(|f| f.restores = 1);
     is_needed(Rule::DiscardWhenCurrent, scenario, USED_SHARD_DISCARDED);
+}
+
+/// Otherwise a former member with a shorter log takes over, and the stub and its shards are discarded.
+#[test]
+#[ignore = "minutes: run by scripts/model-deep.sh"]
+fn a_stranded_member_must_stop_its_volume() {
+    let scenario = encoding().writing(&[Overwrite]).with(|f| (f.restores, f.moves) = (1, 1));
+    breaks_within(DEEP_LIMIT, scenario.without(&[Rule::StrandedMemberStays]), TOLERANCE_LOWERED);
 }
 
 /// Restored masters can list a generation again that predates an overwrite.
