@@ -5,3 +5,4 @@ pub mod directory;
 pub mod export;
 mod export_name;
 pub mod repair;
+pub mod seaweedfs_ec;
