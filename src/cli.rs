@@ -25,7 +25,7 @@ use crate::{
     cluster::ClusterCommand,
     config_file,
     exit::Exit,
-    offline::{CheckArgs, ExportArgs},
+    offline::{CheckArgs, ExportArgs, ImportEcArgs},
     s3::S3GatewayArgs,
     seaweedfs_flags,
 };
@@ -72,6 +72,7 @@ pub(crate) enum Command {
     Benchmark(BenchmarkArgs),
     Check(CheckArgs),
     Export(ExportArgs),
+    ImportEc(ImportEcArgs),
     /// Print a shell completion script.
     #[command(before_help = "Example:\n  dulse completions bash > /etc/bash_completion.d/dulse")]
     Completions {

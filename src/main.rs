@@ -60,6 +60,7 @@ fn run(cli: Cli) -> Result<(), Exit> {
         Command::Benchmark(args) => benchmark::run(&args),
         Command::Check(args) => args.run(),
         Command::Export(args) => args.run(),
+        Command::ImportEc(args) => args.run(),
         Command::Completions { shell } => {
             clap_complete::generate(shell, &mut Cli::command(), "dulse", &mut std::io::stdout());
             Ok(())
@@ -154,6 +155,7 @@ async fn dispatch(command: Command) -> Result<(), Exit> {
         | Command::Benchmark(_)
         | Command::Check(_)
         | Command::Export(_)
+        | Command::ImportEc(_)
         | Command::Completions { .. }
         | Command::Man { .. } => Ok(Outcome::Done),
     })

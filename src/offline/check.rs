@@ -69,6 +69,7 @@ impl CheckArgs {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let mut total = 0;
         for dir in &self.dirs {
+            dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, dir);
             let bytes = bytes_to_check(&*disk, dir);
             total += bytes.map_err(|error| Exit::Failed(one_line(&error)))?;
         }

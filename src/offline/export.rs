@@ -48,6 +48,7 @@ impl ExportArgs {
     /// Writes the files and prints what could not be written.
     pub(crate) fn run(&self) -> Result<(), Exit> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        dulse_volume::offline::seaweedfs_ec::warn_about_shards(&*disk, &self.dir);
         let bytes = bytes_to_check(&*disk, &self.dir);
         let bytes = bytes.map_err(|error| Exit::Failed(one_line(&error)))?;
         // Verified first, then read again.

@@ -2,6 +2,8 @@
 
 mod check;
 mod export;
+mod import_ec;
 
 pub(crate) use check::{CheckArgs, verify};
 pub(crate) use export::ExportArgs;
+pub(crate) use import_ec::ImportEcArgs;

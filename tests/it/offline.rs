@@ -1,4 +1,4 @@
-//! `dulse check` and `dulse export` on the directories of real servers.
+//! `dulse check`, `dulse export` and `dulse import-ec` on the directories of real servers.
 
 use std::{fs, path::Path};
 
@@ -195,4 +195,40 @@ fn what_was_stored_is_exported_and_damage_is_named() {
     );
     assert!(files(&partial).len() < 3);
     drop(needles);
+}
+
+/// In a 1+1 code, both shards are the volume file itself, padded to whole blocks.
+#[test]
+fn an_erasure_coded_volume_is_pointed_out_and_imported_from_its_parity_shard() {
+    let (server, _needles) = stopped_server();
+    let scratch = tempfile::tempdir().unwrap();
+    let (shards, out) = (scratch.path().join("shards"), scratch.path().join("out"));
+    fs::create_dir(&shards).unwrap();
+    let dats = with_extension(server.dir(), "dat").into_iter();
+    let dat = dats.max_by_key(|dat| fs::metadata(dat).unwrap().len()).unwrap();
+    let (original, idx) = (fs::read(&dat).unwrap(), fs::read(dat.with_extension("idx")).unwrap());
+    let mut rows: Vec<&[u8]> = idx.chunks(16).collect();
+    rows.sort_unstable();
+    let mut shard = original.clone();
+    shard.resize(1 << 20, 0);
+    let vif = br#"{"ecShardConfig": {"dataShards": 1, "parityShards": 1}}"#;
+    fs::write(shards.join("7.ecx"), rows.concat()).unwrap();
+    fs::write(shards.join("7.vif"), vif).unwrap();
+
+    let stderr =
+        |output: &std::process::Output| String::from_utf8_lossy(&output.stderr).into_owned();
+    let checked = run(dulse().arg("check").arg(&shards));
+    assert!(stderr(&checked).contains("`dulse import-ec`"), "{checked:?}");
+    let import = || run(dulse().arg("import-ec").arg(&shards).arg("--to").arg(&out));
+    let refused = import();
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(stderr(&refused).contains("volume 7: not imported: too few shards"), "{refused:?}");
+
+    fs::write(shards.join("7.ec01"), shard).unwrap();
+    for words in ["volume 7: imported", "volume 7: already imported"] {
+        let imported = import();
+        assert_eq!(imported.status.code(), Some(0), "{imported:?}");
+        assert!(String::from_utf8_lossy(&imported.stdout).contains(words), "{imported:?}");
+        assert_eq!(fs::read(out.join("7.dat")).unwrap()[8..], original[8..]);
+    }
 }

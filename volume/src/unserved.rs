@@ -35,6 +35,7 @@ impl Unserved {
     pub(crate) fn look_for_leftovers(&mut self, dir: &DataDir) -> io::Result<()> {
         let disk = &**dir.files();
         let entries = disk.list(dir.path())?;
+        crate::offline::seaweedfs_ec::warn_about_shards(disk, dir.path());
         let files: BTreeSet<&str> =
             entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str()).collect();
         for (name, leftovers) in find_leftovers(&files) {
