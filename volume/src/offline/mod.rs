@@ -6,4 +6,5 @@ pub mod export;
 mod export_coded;
 mod export_name;
 pub mod repair;
+pub mod seaweedfs_ec;
 mod shards;
