@@ -12,7 +12,7 @@ use super::{
 use crate::{
     disk::VolumeFile,
     engine::{
-        base::{conversion_of, holds_data, is_open_member, stub_file},
+        base::{conversion_of, holds_data, is_open_member, may_switch, stub_file},
         compact::{Output, convert},
         volume::Volume,
     },
@@ -32,7 +32,7 @@ pub(super) fn start_conversions(service: &CodingService, volumes: &[Arc<Volume>]
         let has_corrupt_rows =
             file.as_deref().and_then(VolumeFile::stub).is_some_and(Stub::has_corrupt_rows);
         let task = match conversion_of(volume) {
-            Conversion::Switch(_) if is_open_member(volume) => CodingTask::Switch,
+            Conversion::Switch(_) if may_switch(volume) => CodingTask::Switch,
             Conversion::Decode if is_open_member(volume) => CodingTask::Decode,
             _ if has_corrupt_rows => CodingTask::Switch,
             _ => continue,

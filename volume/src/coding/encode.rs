@@ -66,6 +66,8 @@ pub(super) fn encode(
         collection: volume.collection().clone(),
         generation,
         code,
+        encoded_in: assigned_in,
+        newest_stamp: extent.newest_stamp,
         records_start: extent.records_start,
         records_end: extent.records_end,
         own_from: extent.own_from,

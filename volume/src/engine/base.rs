@@ -5,7 +5,10 @@
 
 use std::{collections::VecDeque, io, ops::Range, sync::Arc, time::Duration};
 
-use dulse_shared::wire::{Conversion, GenerationId, ReplicaReport};
+use dulse_shared::{
+    id::Ts,
+    wire::{Condition, Conversion, GenerationId, ReplicaReport, VolumeState},
+};
 
 use super::{
     records::{LiveEntry, live_entries},
@@ -28,6 +31,7 @@ pub(crate) struct BaseExtent {
     pub(crate) records_start: u64,
     pub(crate) records_end: u64,
     pub(crate) own_from: u64,
+    pub(crate) newest_stamp: Ts,
 }
 
 /// Takes the next bytes of a base, and the rows of the records that they complete. An error ends the reading.
@@ -59,6 +63,17 @@ pub(crate) fn holds_data(volume: &Volume) -> bool {
 /// Whether this run of the server is a member of a writable epoch, and so has published all that is committed.
 pub(crate) fn is_open_member(volume: &Volume) -> bool {
     volume.condition().takes_deletes()
+}
+
+/// Whether `volume` may switch now. A stub whose shards were retired serves nothing until it does, so it does not
+/// wait for a writable epoch: one that was opened with too few replicas has committed its whole log as well.
+pub(crate) fn may_switch(volume: &Volume) -> bool {
+    let config = volume.config();
+    let is_opened = matches!(config.state, VolumeState::ReadOnly { .. })
+        && config.last_writable.as_ref().is_some_and(|last| last.epoch == config.epoch)
+        && config.members.contains(&volume.me);
+    is_open_member(volume)
+        || (is_opened && volume.condition() == Condition::Sealed && !holds_data(volume))
 }
 
 pub(crate) fn replica_report(volume: &Volume) -> ReplicaReport {
@@ -115,6 +130,7 @@ pub(crate) fn read_base(volume: &Volume, sink: &mut BaseSink<'_>) -> io::Result<
         records_start,
         records_end,
         own_from: reader.records.own_from.min(records_end),
+        newest_stamp: reader.records.newest_stamp,
     })
 }
 

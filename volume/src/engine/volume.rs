@@ -265,7 +265,10 @@ impl Volume {
         } else if self.version() != CURRENT_VERSION {
             Condition::OldFormat
         } else if conversion_of(self) == Conversion::Stranded {
-            Condition::Damaged
+            // A member is stranded only if the masters are outdated. It may have the newest log, so the volume
+            // stops instead of going on without it.
+            let is_member = self.config().has_member(self.me.server);
+            if is_member { Condition::Sealed } else { Condition::Damaged }
         } else {
             let (me, stuck_in) = (self.me, self.stuck_in.load(Ordering::Relaxed));
             let agreed = self.served.read().condition(me, stuck_in);

@@ -1,6 +1,7 @@
 //! The shards in directories that no server has open.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     io,
     ops::Range,
@@ -104,9 +105,8 @@ impl LocalShards {
         let mut trailers: Vec<&Trailer> =
             self.shards.values().map(|shard| &shard.trailer).collect();
         trailers.sort_by_cached_key(|Trailer { descriptor, .. }| {
-            // Only deletes separate two generations, so the newer one has fewer rows.
             let is_readable = self.count(descriptor) >= descriptor.code.data_shards();
-            (descriptor.volume, !is_readable, descriptor.rows)
+            (descriptor.volume, !is_readable, Reverse(descriptor.encoded_in))
         });
         trailers.dedup_by_key(|trailer| trailer.descriptor.volume);
         let base = |trailer: &Trailer| BaseReader {

@@ -3,8 +3,8 @@
 use std::{io, ops::Range};
 
 use dulse_shared::{
-    id::{ClusterId, Collection, VolumeId},
-    wire::{ErasureCode, GenerationId, ShardId},
+    id::{ClusterId, Collection, Ts, VolumeId},
+    wire::{Epoch, ErasureCode, GenerationId, ShardId},
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,10 @@ pub(crate) struct Descriptor {
     pub(crate) collection: Collection,
     pub(crate) generation: GenerationId,
     pub(crate) code: ErasureCode,
+    /// The epoch in which it was encoded, and the latest stamp of its records. A replica with anything newer
+    /// does not switch to it.
+    pub(crate) encoded_in: Epoch,
+    pub(crate) newest_stamp: Ts,
     /// Where the first record begins, and where the last one ends and the rows begin.
     pub(crate) records_start: u64,
     pub(crate) records_end: u64,

@@ -1,6 +1,7 @@
 //! Verifies consecutive records as their bytes pass, so that what is encoded is exactly what was verified.
 
 use bytes::Bytes;
+use dulse_shared::id::Ts;
 
 use super::BaseRow;
 use crate::format::{CURRENT_VERSION, DecodeError, HEAD_LEN, Head, Offset, append_crc};
@@ -10,6 +11,7 @@ use crate::format::{CURRENT_VERSION, DecodeError, HEAD_LEN, Head, Offset, append
 pub(crate) struct RecordStream {
     /// Records from this offset on have checksums in their padding.
     pub(crate) own_from: u64,
+    pub(crate) newest_stamp: Ts,
     /// Where the current record begins, and how much of it has passed.
     offset: u64,
     taken: u64,
@@ -21,7 +23,15 @@ pub(crate) struct RecordStream {
 
 impl RecordStream {
     pub(crate) fn new(offset: u64, own_from: u64) -> Self {
-        Self { own_from, offset, taken: 0, head: None, kept: Vec::new(), data_crc: 0 }
+        Self {
+            own_from,
+            newest_stamp: Ts::default(),
+            offset,
+            taken: 0,
+            head: None,
+            kept: Vec::new(),
+            data_crc: 0,
+        }
     }
 
     /// Where the last complete record ends.
@@ -77,12 +87,14 @@ impl RecordStream {
 
     fn finish(&mut self, head: &Head) -> Result<BaseRow, DecodeError> {
         let tail = Bytes::from(std::mem::take(&mut self.kept));
-        if !head.parse_tail(tail, self.offset >= self.own_from)?.checksum_matches(self.data_crc) {
+        let tail = head.parse_tail(tail, self.offset >= self.own_from)?;
+        if !tail.checksum_matches(self.data_crc) {
             return Err(DecodeError::CHECKSUM);
         }
         let offset =
             Offset::from_bytes(self.offset).ok_or(DecodeError("the record is not aligned"))?;
-        *self = Self::new(self.offset + head.record_len(), self.own_from);
+        let newest_stamp = self.newest_stamp.max(tail.ts);
+        *self = Self { newest_stamp, ..Self::new(self.offset + head.record_len(), self.own_from) };
         let header = head.header();
         Ok(BaseRow { key: header.key, cookie: header.cookie, size: header.size, offset })
     }

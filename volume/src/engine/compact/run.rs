@@ -7,14 +7,14 @@ use std::{io, sync::Arc, time::Duration};
 
 use dulse_shared::{
     id::NeedleKey,
-    wire::{Condition, Conversion},
+    wire::{Condition, Conversion, VolumeConfig},
 };
 
 use super::copy::Copy;
 use crate::{
     engine::{
-        base::base_of,
-        log::{Log, WriteError},
+        base::{base_of, may_switch},
+        log::WriteError,
         volume::{Refusal, Volume},
     },
     shards::{BaseReader, ROW_BYTES},
@@ -117,9 +117,12 @@ pub(crate) enum Output<'a> {
 impl Output<'_> {
     /// Whether the accepted configuration calls for it. The masters retire a generation once the members have
     /// accepted an epoch without it, so this is checked again while the log is held for the swap.
-    fn check(self, volume: &Volume, log: &Log) -> Result<(), CompactionError> {
+    fn check(self, volume: &Volume, config: &VolumeConfig) -> Result<(), CompactionError> {
+        if !(matches!(self, Self::Stub(_)) && may_switch(volume)) {
+            volume.check_takes_deletes()?;
+        }
         let base = base_of(volume);
-        let conversion = Conversion::of(log.config.coding.as_deref(), base);
+        let conversion = Conversion::of(config.coding.as_deref(), base);
         match self {
             Self::Compacted if base.is_none() => Ok(()),
             Self::Compacted => Err(io::Error::other("the volume is erasure-coded").into()),
@@ -167,8 +170,7 @@ fn rewrite(
 }
 
 fn can_be_compacted(volume: &Volume, output: Output<'_>) -> Result<(), CompactionError> {
-    volume.check_takes_deletes()?;
-    output.check(volume, &volume.log())?;
+    output.check(volume, &volume.config())?;
     volume.dir.measure(volume.clock());
     let kept_bytes = match output {
         Output::Compacted | Output::Decoded => volume.published().counters.live_bytes,
@@ -203,8 +205,7 @@ fn copy_and_swap(
             break (log, volume.clock().boot());
         }
     };
-    volume.check_takes_deletes()?;
-    output.check(volume, &log)?;
+    output.check(volume, &log.config)?;
     copy.copy_log(&mut |_| true)?;
     let (after_bytes, expired) = (copy.len, copy.expired);
     let replaced = copy.swap(&mut log)?;

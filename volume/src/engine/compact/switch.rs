@@ -5,13 +5,13 @@
 
 use std::io;
 
-use dulse_shared::id::Ts;
+use dulse_shared::id::{NeedleKey, Ts};
 
 use super::{copy::Copy, run::CompactionError};
 use crate::{
-    engine::{map::Entry, records::Scanner},
+    engine::{map::Entry, records::Scanner, volume::Volume},
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize, encode_tombstone},
-    shards::{BaseReader, BaseRow, Stub},
+    shards::{BaseReader, BaseRow, Descriptor, Stub},
 };
 
 /// Index rows, and tombstones, that are written at once.
@@ -24,6 +24,7 @@ impl Copy<'_> {
         if descriptor.records_start != self.len {
             return Err(io::Error::other("the shards have a different superblock length").into());
         }
+        check_is_not_newer(self.volume, descriptor)?;
         self.dat = Stub::create(self.dat.clone(), self.superblock, base)?;
         self.len = descriptor.records_end;
         let (dat, ts) = (self.dat.clone(), self.volume.log().last_ts);
@@ -78,4 +79,41 @@ impl Copy<'_> {
         let before = self.map.insert(key, entry);
         self.counters.moved(key, before, entry, CURRENT_VERSION);
     }
+}
+
+/// The digest does not tell two versions of the same size apart. Masters that were restored from an old directory
+/// may name a generation from before the volume was decoded and overwritten.
+fn check_is_not_newer(volume: &Volume, base: &Descriptor) -> io::Result<()> {
+    let (dat, own_from, end) = {
+        let published = volume.published();
+        (published.dat.clone(), published.own_from, published.end)
+    };
+    let has_newer_base =
+        dat.stub().is_some_and(|stub| stub.descriptor().encoded_in > base.encoded_in);
+    let is_local = |offset: &u64| dat.stub().is_none_or(|stub| !stub.is_in_base(*offset));
+    // Stamps increase within a file.
+    let newest = match last_live_offset(volume).filter(is_local) {
+        Some(offset) => {
+            Scanner::new(&*dat, CURRENT_VERSION, own_from, offset, end).record_at(offset)?.ok()
+        }
+        None => None,
+    };
+    if has_newer_base || newest.is_some_and(|record| record.ts > base.newest_stamp) {
+        return Err(io::Error::other(
+            "this replica is newer than the shards, so the masters may have an outdated state: run \
+             `dulse volume decode`",
+        ));
+    }
+    Ok(())
+}
+
+fn last_live_offset(volume: &Volume) -> Option<u64> {
+    let (mut last, mut next) = (None, NeedleKey::new(1));
+    while let Some(first) = next {
+        let piece = volume.published().piece(first);
+        let live = piece.entries.iter().filter(|(_, entry)| entry.size != RowSize::Tombstone);
+        last = last.max(live.map(|(_, entry)| entry.offset.as_bytes()).max());
+        next = piece.next;
+    }
+    last
 }
