@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
     wire::{
-        Coding, ErasureCode, Generation, GenerationId, Member, VolumeConfig, VolumeReport,
-        VolumeState,
+        Coding, Condition, ErasureCode, Generation, GenerationId, Member, VolumeConfig,
+        VolumeReport, VolumeState,
     },
 };
 
@@ -113,8 +113,7 @@ impl Picture<'_> {
         let (true, Some(first)) = (is_whole, reports.first()) else {
             return Err("a replica is missing or being resynchronized: try again when `dulse status` is healthy".to_owned());
         };
-        let is_lasting =
-            |report: &&&VolumeReport| report.condition > dulse_shared::wire::Condition::Sealed;
+        let is_lasting = |report: &&&VolumeReport| report.condition > Condition::Sealed;
         match reports.iter().find(is_lasting) {
             Some(report) => Err(format!("the volume {}", report.condition.sentence())),
             None => Ok(first),

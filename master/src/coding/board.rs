@@ -11,7 +11,8 @@ use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
     wire::{
-        CodingReport, CodingStage, ErasurePolicy, FeatureLevel, Incarnation, ShardId, VolumeConfig,
+        CodingReport, CodingStage, ErasurePolicy, FeatureLevel, Incarnation, ShardId, ShardReport,
+        VolumeConfig,
     },
 };
 use parking_lot::Mutex;
@@ -125,7 +126,7 @@ impl Survey {
         let coded = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded);
         let Some(generation) = coded.and_then(|coding| coding.active()) else { return false };
         let is_lost = |(number, holder): &(usize, &ServerId)| {
-            let has_it = |(_, shard): &(ServerId, dulse_shared::wire::ShardReport)| {
+            let has_it = |(_, shard): &(ServerId, ShardReport)| {
                 (shard.id.generation, usize::from(shard.id.number)) == (generation.id, *number)
             };
             !view.facts.shards.iter().any(has_it)

@@ -11,8 +11,8 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     id::{ServerId, VolumeId},
     wire::{
-        Coding, CodingJobState, CodingStage, CodingTask, Generation, ShardId, VolumeConfig,
-        VolumeState,
+        Coding, CodingJob, CodingJobState, CodingStage, CodingTask, Generation, ShardId,
+        VolumeConfig, VolumeState,
     },
 };
 
@@ -105,7 +105,7 @@ fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Option<usize>
     present.checked_sub(generation.code.data_shards())
 }
 
-fn is_rebuilding(job: &dulse_shared::wire::CodingJob) -> bool {
+pub(super) fn is_rebuilding(job: &CodingJob) -> bool {
     matches!((job.task, &job.state), (CodingTask::Rebuild { .. }, CodingJobState::Running { .. }))
 }
 

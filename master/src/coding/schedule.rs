@@ -12,6 +12,7 @@ use dulse_shared::{
 use super::{
     begin::{Picture, check_kind, pending_generations},
     board::{CodingBoard, CodingSettings, Survey, is_forgotten},
+    repair::is_rebuilding,
     sites::Sites,
 };
 use crate::cluster_state::Recoding;
@@ -133,7 +134,9 @@ fn reencoding(
     let mut replicas = view.facts.replicas.values();
     let wants_vacuum =
         replicas.any(|replica| replica.wants_vacuum && replica.base == Some(active.id));
-    if !view.is_settled() || (!wants_vacuum && survives_racks(picture, config, active)) {
+    // Another epoch would void the rebuild.
+    let is_under_repair = view.facts.jobs.iter().any(|(_, job)| is_rebuilding(job));
+    if is_under_repair || (!wants_vacuum && survives_racks(picture, config, active)) {
         return None;
     }
     Some(picture.encode(config, Some(active.code)).or_else(|error| match wants_vacuum {

@@ -28,7 +28,10 @@ pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
         let domains = Domains::of(state, topology);
         let mut status = CodingStatus::new(cluster.coding.settings().policy(state));
         status.failure_domains = domains.count(topology.alive().map(|server| &*server.url));
-        for config in state.configs().filter(|config| !state.unmade.contains(&config.id)) {
+        for config in state
+            .configs()
+            .filter(|config| config.coding.is_some() || !state.unmade.contains(&config.id))
+        {
             let sound = topology.reports_of(config).filter(|(at, _)| has_sound_copy(at, config.id));
             let mut tolerated = domains.count(sound.map(|(at, _)| &*at.url)).checked_sub(1);
             if let Some(volume) = coded_volume(config, topology, &survey, tolerated) {

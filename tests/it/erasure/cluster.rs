@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::{
     harness::{Role, Server, dulse, eventually, run},
-    http::{self, Answer},
+    http,
     needles::{assign, body, grow},
 };
 
@@ -73,20 +73,18 @@ impl Cluster {
         locations.iter().map(|at| format!("http://{}", at["url"].as_str().unwrap())).collect()
     }
 
-    /// Waits out the moments in which the members are being changed.
-    pub(super) fn read(&self, fid: &str) -> Answer {
-        eventually("a read is answered", LIMIT, || {
-            let url = self.replica_urls().pop()?;
-            let answer =
-                http::attempt(Method::GET, &format!("{url}/{fid}"), &[], Vec::new()).ok()?;
-            matches!(answer.status, 200 | 404).then_some(answer)
-        })
-    }
-
+    /// Reads all files. Only the moments in which the members are being changed are waited out.
     #[track_caller]
     pub(super) fn assert_files(&self) {
+        let mut url = None;
         for (fid, data) in &self.files {
-            let answer = self.read(fid);
+            let answer = eventually("a read is answered", LIMIT, || {
+                let member = url.take().or_else(|| self.replica_urls().pop())?;
+                let answer =
+                    http::attempt(Method::GET, &format!("{member}/{fid}"), &[], Vec::new()).ok()?;
+                url = matches!(answer.status, 200 | 404).then_some(member);
+                url.is_some().then_some(answer)
+            });
             assert_eq!(answer.status, if data.is_some() { 200 } else { 404 }, "{fid}");
             assert!(data.as_ref().is_none_or(|data| answer.body == *data), "{fid} has wrong bytes");
         }

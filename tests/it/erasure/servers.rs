@@ -6,9 +6,22 @@ use super::cluster::{Cluster, LIMIT, files_in};
 use crate::{harness::eventually, http};
 
 #[test]
-fn four_plus_two_takes_half_more_space_survives_any_two_servers_and_never_returns_wrong_bytes() {
+fn four_plus_two_takes_half_more_space_survives_two_servers_and_never_returns_wrong_bytes() {
+    lose_servers(|cluster| vec![(cluster.members()[0], cluster.members()[1])]);
+}
+
+#[test]
+#[ignore = "exhaustive: a later step of .ci/run"]
+fn four_plus_two_survives_every_pair_of_dead_servers() {
+    lose_servers(|_| {
+        (0..6).flat_map(|first| (0..first).map(move |second| (first, second))).collect()
+    });
+}
+
+/// Reads every file of a 4+2 volume without each of the `pairs`, and then without three holders.
+fn lose_servers(pairs: fn(&Cluster) -> Vec<(usize, usize)>) {
     let mut cluster = Cluster::start(6, &["--repair-delay=1h"]);
-    cluster.put([4096; 600]);
+    cluster.put([4096; 1_200]);
     let compacted = http::get(&format!("{}/status", cluster.replica_urls()[0])).json()["Volumes"]
         [0]["Size"]
         .as_u64()
@@ -18,10 +31,10 @@ fn four_plus_two_takes_half_more_space_survives_any_two_servers_and_never_return
     println!("{stored} bytes stored for a volume of {compacted}");
     assert!(stored * 100 <= compacted * 155, "{stored} bytes for {compacted}");
 
-    for (first, second) in (0..6).flat_map(|first| (0..first).map(move |second| (first, second))) {
-        [first, second].map(|n| cluster.servers[n].kill9());
+    for (first, second) in pairs(&cluster) {
+        [first, second].into_iter().for_each(|n| cluster.servers[n].kill9());
         cluster.assert_files();
-        [first, second].map(|n| cluster.servers[n].restart());
+        [first, second].into_iter().for_each(|n| cluster.servers[n].restart());
         cluster.await_intact();
     }
 
