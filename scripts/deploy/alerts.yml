@@ -20,14 +20,14 @@ groups:
 
       - alert: DulseVolumesUnavailable
         expr: >-
-          max by (code) (dulse_health_findings{code=~"VOLUME_UNAVAILABLE|VOLUME_MISSING|VOLUME_OTHER_KIND"} and on (instance) (dulse_raft_is_leader == 1)) > 0
+          max by (code) (dulse_health_findings{code=~"VOLUME_UNAVAILABLE|VOLUME_MISSING|VOLUME_OTHER_KIND|VOLUME_SHARDS_LOST"} and on (instance) (dulse_raft_is_leader == 1)) > 0
         for: 1m
         labels:
           severity: page
         annotations:
           summary: Files cannot be read ({{ $labels.code }})
           description: >-
-            Some volumes have no reachable replica; `dulse status` lists them. Restart the unreachable volume servers
+            Some volumes have no reachable replica, or too few shards; `dulse status` lists them. Restart the unreachable volume servers
             with their original disks. Restore permanently lost volumes from a backup with `dulse volume restore`.
 
       - alert: DulseDataDamaged
@@ -81,15 +81,15 @@ groups:
 
       - alert: DulseCopiesMissing
         # Copies of a lost server are made by themselves, which takes a while.
-        expr: max by (code) (dulse_health_findings{code="VOLUME_UNDER_REPLICATED"} and on (instance) (dulse_raft_is_leader == 1)) > 0
+        expr: max by (code) (dulse_health_findings{code=~"VOLUME_UNDER_REPLICATED|VOLUME_DEGRADED"} and on (instance) (dulse_raft_is_leader == 1)) > 0
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: Volumes remain under-replicated
+          summary: Volumes still lack replicas or shards ({{ $labels.code }})
           description: >-
-            `dulse status` shows the progress of re-replication. If none is in progress, no other volume
-            server has capacity: restart the unreachable server, or add one.
+            `dulse status` shows the progress of re-replication, and `dulse volume shards` that of rebuilds. If none
+            is in progress, no other volume server has capacity: restart the unreachable server, or add one.
 
       - alert: DulseDiskLow
         # Volumes stop to take files at the mark itself.
