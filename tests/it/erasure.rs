@@ -2,6 +2,7 @@
 
 mod cluster;
 mod damage;
+mod fixture;
 mod lifecycle;
 mod offline;
 mod servers;

@@ -15,3 +15,5 @@ mod verify;
 
 pub(crate) use routes::routes;
 pub(crate) use service::CodingService;
+#[cfg(test)]
+pub(crate) use verify::Verifier;

@@ -323,6 +323,26 @@ fn a_salvage_entry_keeps_its_format() {
     golden_entry(payload, r#"{"command":{"do":"salvage_catalog"}}"#);
 }
 
+#[test]
+fn the_entries_of_erasure_coding_keep_their_format() {
+    golden_entry(
+        EntryPayload::Normal(Command::CodeByDefault),
+        r#"{"command":{"do":"code_by_default"}}"#,
+    );
+    let server = format!(r#""{:032x}""#, 5);
+    let command = [
+        r#"{"do":"recode_volume","id":3,"epoch":8,"coding":{"stage":"switching","generations":["#,
+        &format!(
+            r#"{{"id":"00000000000000ab","code":"2+1","encoder":{{"server":{server},"run":4}},"#
+        ),
+        &format!(r#""holders":[{server},{server},{server}]}}]}},"dismissed":[{server}],"#),
+        r#""stays_replicated":false}"#,
+    ]
+    .concat();
+    let payload = EntryPayload::Normal(serde_json::from_str(&command).unwrap());
+    golden_entry(payload, &format!(r#"{{"command":{command}}}"#));
+}
+
 /// The one above, from before anything could be deleted, stays readable.
 #[test]
 fn a_snapshot_with_deleted_volumes_is_written_and_read_as_it_ever_was() {

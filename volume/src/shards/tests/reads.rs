@@ -1,125 +1,19 @@
-//! Bases in memory: every loss pattern, corrupt and misplaced pages, hanging holders, and the shard store.
+//! Every loss pattern, corrupt and misplaced pages, and hanging holders.
 
-use std::{io, ops::Range, sync::Arc};
+use std::ops::Range;
 
-use bytes::Bytes;
-use dulse_shared::{
-    id::{ClusterId, Collection, Cookie, NeedleKey, ServerId, Ts, VolumeId},
-    wire::{Epoch, ErasureCode, GenerationId, ShardId},
+use dulse_shared::id::{Cookie, NeedleKey, Ts};
+
+use super::memory::{FIRST, Holder, encode, read, reader, serving};
+use crate::{
+    format::{Offset, encode_tombstone},
+    shards::*,
 };
-use futures_util::{FutureExt, future::BoxFuture};
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
-
-use super::*;
-use crate::format::{Offset, encode_tombstone};
-
-const FIRST: fn() -> ShardId = || ShardId {
-    volume: VolumeId::new(7).unwrap(),
-    generation: GenerationId::from(0x0123_4567_89ab_cdef),
-    number: 0,
-};
-
-#[derive(Clone, Debug)]
-enum Holder {
-    Serves(Vec<u8>),
-    Dead,
-    Hangs,
-}
-
-#[derive(Debug)]
-struct Memory {
-    holders: Mutex<Vec<Holder>>,
-    fetches: Mutex<usize>,
-    runtime: Handle,
-}
-
-impl ShardAccess for Memory {
-    fn fetch(
-        &self,
-        _: ServerId,
-        shard: ShardId,
-        pages: Range<u64>,
-    ) -> BoxFuture<'_, io::Result<Bytes>> {
-        *self.fetches.lock() += 1;
-        let range = pages.start as usize * PAGE_BYTES..pages.end as usize * PAGE_BYTES;
-        match &self.holders.lock()[usize::from(shard.number)] {
-            Holder::Serves(bytes) => std::future::ready(Ok(bytes[range].to_vec().into())).boxed(),
-            Holder::Dead => std::future::ready(Err(io::Error::other("dead"))).boxed(),
-            Holder::Hangs => std::future::pending().boxed(),
-        }
-    }
-
-    fn describe(&self, _: ServerId, _: ShardId) -> BoxFuture<'_, io::Result<Trailer>> {
-        unreachable!("reads need no trailer")
-    }
-
-    fn scrub(&self, _: ServerId, _: ShardId, _: Range<u64>) -> BoxFuture<'_, io::Result<Vec<u64>>> {
-        unreachable!("reads do not scrub")
-    }
-
-    fn distance(&self, _: ServerId, _: ShardId) -> Distance {
-        Distance::Remote
-    }
-
-    fn note_slow(&self, _: ServerId) {}
-
-    fn runtime(&self) -> &Handle {
-        &self.runtime
-    }
-}
-
-/// A base of `len` arbitrary bytes without rows, and its shards.
-pub(super) fn encode(code: &str, len: usize) -> (Vec<u8>, Descriptor, Vec<Vec<u8>>) {
-    let code: ErasureCode = code.parse().unwrap();
-    let base: Vec<u8> =
-        (0..len as u32).map(|n| (n.wrapping_mul(0x9e37_79b9) >> 24) as u8).collect();
-    let mut shards = vec![Vec::new(); code.total_shards()];
-    let sink = |blocks: Vec<Bytes>| {
-        shards.iter_mut().zip(blocks).for_each(|(shard, block)| shard.extend_from_slice(&block));
-        Ok(())
-    };
-    let mut encoder = StripeEncoder::new(FIRST(), code, sink).unwrap();
-    base.chunks(70_001).for_each(|piece| encoder.push(piece).unwrap());
-    let descriptor = Descriptor {
-        version: Descriptor::VERSION,
-        cluster: ClusterId::from(1),
-        volume: FIRST().volume,
-        collection: Collection::default(),
-        generation: FIRST().generation,
-        code,
-        encoded_in: Epoch(1),
-        newest_stamp: Ts(0),
-        records_start: 8,
-        records_end: len as u64,
-        own_from: 8,
-        rows: 0,
-        rows_crc32c: 0,
-        shard_checksums: encoder.finish().unwrap(),
-    };
-    (base, descriptor, shards)
-}
-
-fn reader(descriptor: &Descriptor, holders: Vec<Holder>) -> (BaseReader, Arc<Memory>) {
-    let memory =
-        Arc::new(Memory { holders: holders.into(), fetches: 0.into(), runtime: Handle::current() });
-    let descriptor = Arc::new(descriptor.clone());
-    (BaseReader { descriptor, holders: Arc::default(), access: memory.clone() }, memory)
-}
-
-fn serving(shards: &[Vec<u8>]) -> Vec<Holder> {
-    shards.iter().cloned().map(Holder::Serves).collect()
-}
-
-async fn read(base: &BaseReader, range: Range<usize>) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; range.len()];
-    base.read(&mut bytes, range.start as u64).await.map(|()| bytes)
-}
 
 #[tokio::test]
 async fn any_m_losses_are_survived_and_one_more_is_an_error() {
     for code in ["2+1", "2+2", "3+2", "4+2", "6+3"] {
-        let (bytes, descriptor, shards) = encode(code, 100_003);
+        let (bytes, descriptor, shards) = encode(code, 97_003);
         for lost in 0..1_u32 << shards.len() {
             let mut holders = serving(&shards);
             (0..shards.len())
