@@ -3,6 +3,8 @@
 //! It tells servers the newest configurations, asks how far logs go, and has Raft begin the epochs that
 //! follow from that. Which those are is decided by [`plan_epoch`].
 
+mod facts;
+
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
@@ -17,19 +19,22 @@ use dulse_shared::{
         tasks::Tasks,
     },
     wire::{
-        Condition, Configure, CopyReport, Epoch, Incarnation, LEASE, LogReport, Neighbour,
-        VolumeConfig, VolumeState,
+        Configure, CopyReport, Epoch, Incarnation, LEASE, LogReport, VolumeConfig, VolumeState,
     },
 };
 use tokio::{task::JoinSet, time::timeout};
 
+use self::facts::{
+    copies, has_leaving, is_awaited, is_being_made, is_growing_its_log, is_in_vain, is_stuck, lacks,
+};
+pub(crate) use self::facts::{has_sound_copy, is_moved, neighbours};
 use crate::{
     cluster::Cluster,
-    cluster_state::{ClusterState, Command, Move, NextEpoch, VolumeChange},
+    cluster_state::{ClusterState, Command, NextEpoch, VolumeChange},
     copy_rooms::CopyRooms,
     health::named,
     plan::replication::{CopyView, Room, VolumeView, plan_epoch},
-    topology::{Topology, VolumeServer},
+    topology::Topology,
 };
 
 /// Between two looks while epochs follow each other, and otherwise.
@@ -288,7 +293,7 @@ impl Replicas {
                     && config.last_writable.is_some()
                     && now.since(broken.since) < self.repair_delay
                     && !state.unmade.contains(&config.id)
-                    && !config.is_growing_its_log();
+                    && !is_growing_its_log(config, topology);
                 let is_there = state.unmade.contains(&config.id) || topology.has_copy(config);
                 let room = if is_early {
                     Room::Later
@@ -363,90 +368,6 @@ impl Broken {
     fn has_refused(&self, server: ServerId, now: BootTime) -> bool {
         self.refused.get(&server).is_some_and(|refused| now.since(*refused) < REFUSAL)
     }
-}
-
-/// Whether a member's copy is to be moved to another server.
-fn has_leaving(state: &ClusterState, config: &VolumeConfig) -> bool {
-    config.members.iter().any(|member| state.is_leaving(config.id, member.server))
-}
-
-/// Whether a copy is gone from where it was.
-pub(crate) fn is_moved(moved: &Move, config: &VolumeConfig, topology: &Topology) -> bool {
-    let is_gone = topology.server(moved.from).is_some_and(|server| lacks(server, config.id));
-    is_gone && !config.has_member(moved.from)
-}
-
-/// Whether there is no room for a copy where it was to go.
-fn is_in_vain(moved: &Move, config: &VolumeConfig, room: Room) -> bool {
-    let is_idle = config.state == VolumeState::Writable || !config.names(moved.to);
-    is_idle && config.has_member(moved.from) && room == Room::Nowhere
-}
-
-/// Whether its first files are still on their way.
-fn is_being_made(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> bool {
-    let is_alive = |server| topology.server(server).is_some_and(|server| server.is_alive);
-    state.unmade.contains(&config.id) && config.members.iter().all(|m| is_alive(m.server))
-}
-
-/// Whether a running server has nothing of the volume that it could answer with.
-fn lacks(server: &VolumeServer, id: VolumeId) -> bool {
-    server.is_alive && server.seq > 0 && !server.volumes.contains_key(&id)
-}
-
-pub(crate) fn has_sound_copy(server: &VolumeServer, id: VolumeId) -> bool {
-    server.volumes.get(&id).is_some_and(|report| {
-        !matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
-    })
-}
-
-/// The servers that have a copy of a volume, or are given one.
-fn copies<'a>(
-    config: &'a VolumeConfig,
-    topology: &'a Topology,
-) -> impl Iterator<Item = &'a VolumeServer> {
-    let is_concerned =
-        |server: &&VolumeServer| config.names(server.id) || server.volumes.contains_key(&config.id);
-    topology.servers().filter(is_concerned)
-}
-
-/// The servers of a volume, and where they are reached. One that had it when it was last writable may have
-/// intact records in its trash.
-pub(crate) fn neighbours<'a>(
-    config: &'a VolumeConfig,
-    topology: &'a Topology,
-) -> impl Iterator<Item = Neighbour> + 'a {
-    let servers = topology.servers().filter(|server| {
-        config.names(server.id)
-            || server.volumes.contains_key(&config.id)
-            || config.holders().any(|holder| holder.server == server.id)
-            || config.has_shard_on(server.id)
-    });
-    servers.map(|server| Neighbour {
-        server: server.id,
-        url: server.url.clone(),
-        cluster_url: server.cluster_url.clone(),
-    })
-}
-
-/// Whether a member waits in vain for another.
-fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
-    let mut reports = copies(config, topology).filter_map(|server| server.volumes.get(&config.id));
-    reports.any(|report| report.condition == Condition::Stuck && report.epoch == config.epoch)
-}
-
-/// Whether an operator said that a server of the volume comes back. Copying a stub is cheaper than refusing
-/// deletes until then.
-fn is_awaited(
-    config: &VolumeConfig,
-    state: &ClusterState,
-    topology: &Topology,
-    now_secs: u64,
-) -> bool {
-    !config.has_stubs()
-        && config.holders().any(|member| {
-            let is_away = topology.server(member.server).is_none_or(|server| !server.is_alive);
-            is_away && state.awaited.get(&member.server).is_some_and(|until| now_secs < *until)
-        })
 }
 
 fn log_change(change: &VolumeChange) {

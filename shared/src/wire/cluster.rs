@@ -77,11 +77,6 @@ impl VolumeConfig {
         self.coding.as_deref().and_then(Coding::established_code).is_some()
     }
 
-    /// Whether it lacks members only because erasure coding asks for more. None was lost.
-    pub fn is_growing_its_log(&self) -> bool {
-        self.coding.is_some() && self.holders().all(|holder| self.members.contains(&holder))
-    }
-
     /// Whether the server is to hold one of its shards.
     pub fn has_shard_on(&self, server: ServerId) -> bool {
         let mut generations = self.coding.iter().flat_map(|coding| &coding.generations);
