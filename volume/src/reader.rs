@@ -16,6 +16,7 @@ use crate::{
     large_needle::LargeNeedle,
     needle_data::NeedleData,
     replica::Reads,
+    shards::LOST,
 };
 
 /// A body up to this long is read whole and verified before its first byte leaves.
@@ -274,6 +275,13 @@ impl Context<'_> {
         if source.kind() == io::ErrorKind::UnexpectedEof {
             let reason = "the record extends past the end of the volume file".to_owned();
             return ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason };
+        }
+        if source.kind() == LOST {
+            return ReadError::Corrupt {
+                volume: self.volume.id(),
+                key: self.key,
+                reason: source.to_string(),
+            };
         }
         ReadError::Io { volume: self.volume.id(), key: self.key, source }
     }

@@ -53,7 +53,8 @@ fn a_page_that_is_lost_in_too_many_shards_costs_only_its_needle() {
     let mut cluster = Cluster::start(4, &[]);
     let fids = cluster.put([100_000; 4]);
     cluster.encode();
-    [0, 2, 3].into_iter().for_each(|number| flip(&cluster.shard_file(number), 4096 * 5));
+    // The first page has the head of the first needle.
+    [0, 2, 3].into_iter().for_each(|number| flip(&cluster.shard_file(number), 100));
     let report = cluster.run(&["volume", "scrub", "--volume", "1"], 1);
     assert_eq!(
         fids.iter().filter(|fid| report.contains(*fid)).collect::<Vec<_>>(),
@@ -61,7 +62,7 @@ fn a_page_that_is_lost_in_too_many_shards_costs_only_its_needle() {
         "{report}"
     );
     let url = format!("{}/{}", cluster.replica_urls()[0], fids[0]);
-    crate::http::get(&url).error(503, "volume_unavailable");
+    crate::http::get(&url).error(500, "corrupt");
 
     cluster.delete(&fids[0]);
     cluster.assert_files();

@@ -12,11 +12,11 @@ use super::{
 use crate::{
     disk::VolumeFile,
     engine::{
-        base::{conversion_of, holds_data, is_open_member, may_switch, stub_file},
+        base::{base_of, conversion_of, is_open_member, may_switch, stub_file},
         compact::{Output, convert},
         volume::Volume,
     },
-    shards::{BaseReader, Stub, confirm_shards, find_descriptor},
+    shards::{BaseReader, ShardAccess, Stub, confirm_shards, find_descriptor, spare_shards},
 };
 
 /// Conversions at a time. A decoding writes a whole volume.
@@ -53,13 +53,25 @@ pub(super) fn start_conversions(service: &CodingService, volumes: &[Arc<Volume>]
 fn switch(service: &CodingService, volume: &Arc<Volume>, active: &Generation) -> io::Result<()> {
     let access = service.access();
     let descriptor = access.runtime().block_on(async {
-        match holds_data(volume) {
-            true => confirm_shards(&*access, volume.id(), active).await,
-            false => find_descriptor(&*access, volume.id(), active).await,
+        match is_no_worse(&*access, volume, active).await {
+            true => find_descriptor(&*access, volume.id(), active).await,
+            false => confirm_shards(&*access, volume.id(), active).await,
         }
     })?;
     let base = BaseReader { descriptor, holders: active.holders.as_slice().into(), access };
     convert(volume, Output::Stub(&base), &mut |_| true).map_err(io::Error::other)
+}
+
+/// Whether a stub loses no tolerance by switching to an incomplete generation: its own was retired, or lacks as
+/// many shards. One dead server usually had a shard of both.
+async fn is_no_worse(access: &dyn ShardAccess, volume: &Volume, active: &Generation) -> bool {
+    let (config, id) = (volume.config(), volume.id());
+    let Some(base) = base_of(volume) else { return false };
+    let Some(own) = config.coding.as_deref().and_then(|coding| coding.generation(base)) else {
+        return true;
+    };
+    let (own, new) = tokio::join!(spare_shards(access, id, own), spare_shards(access, id, active));
+    new >= own.max(0)
 }
 
 fn decode(volume: &Arc<Volume>, progress: &Progress) -> io::Result<()> {

@@ -16,6 +16,8 @@ use crate::reader::on_blocking_pool;
 const REPORTED_FOR: Duration = Duration::from_secs(120);
 /// A job that failed does not start again sooner.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The same for a decoding, which writes most of a volume before it fails.
+const DECODE_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct JobId {
@@ -72,7 +74,10 @@ impl Jobs {
         let mut entries = self.entries.lock();
         let may_repeat = |entry: &Entry| match (id.task, &entry.state, entry.ended_at) {
             (CodingTask::Encode | CodingTask::Verify, ..) | (.., None) => false,
-            (_, CodingJobState::Failed { .. }, Some(at)) => self.clock.since(at) >= RETRY_PAUSE,
+            (_, CodingJobState::Failed { .. }, Some(at)) => {
+                self.clock.since(at)
+                    >= if id.task == CodingTask::Decode { DECODE_PAUSE } else { RETRY_PAUSE }
+            }
             _ => true,
         };
         if !entries.get(&id).is_none_or(may_repeat) {

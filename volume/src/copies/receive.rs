@@ -20,7 +20,8 @@ use crate::{
         log::{Heard, hear},
         volume::Volume,
     },
-    reader::{describe, on_blocking_pool},
+    reader::{ReadError, describe, on_blocking_pool},
+    shards::UNAVAILABLE,
     store::Store,
 };
 
@@ -126,7 +127,7 @@ async fn needles(
     Ok(Json(CopyNeedles { needles, next, condition: volume.condition() }))
 }
 
-/// Tells what is stored with live needles. One that cannot be read is passed over: a scrub reports it.
+/// Tells what is stored with live needles. One that is corrupt is passed over: a scrub reports it.
 async fn described(
     State(Links { store, .. }): State<Links>,
     Query(Which { volume, first }): Query<Which>,
@@ -137,10 +138,19 @@ async fn described(
     found.truncate(MAX_DESCRIBED);
     let mut needles = Vec::new();
     for (key, _) in found {
-        if let Ok(needle) = describe(&volume, key).await {
-            let fid = Fid { volume: volume.id(), key, cookie: needle.cookie() };
-            let pairs = String::from_utf8_lossy(&needle.meta().pairs).into_owned();
-            needles.push((fid, needle.data_len(), pairs));
+        match describe(&volume, key).await {
+            Ok(needle) => {
+                let fid = Fid { volume: volume.id(), key, cookie: needle.cookie() };
+                let pairs = String::from_utf8_lossy(&needle.meta().pairs).into_owned();
+                needles.push((fid, needle.data_len(), pairs));
+            }
+            // The needle exists, and a list without it would be taken for complete.
+            Err(ReadError::Io { source, .. }) if source.kind() == UNAVAILABLE => {
+                let message =
+                    format!("cannot list the needles of volume {}: {source}", volume.id());
+                return Err(Problem::new(Code::VolumeUnavailable, message));
+            }
+            Err(_) => {}
         }
     }
     Ok(Json(DescribedNeedles { needles, next }))

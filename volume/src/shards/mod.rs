@@ -24,7 +24,8 @@ mod tests;
 pub(crate) use descriptor::{BLOCK_PAGES, Descriptor};
 pub(crate) use page::{PAGE_BYTES, PAYLOAD_BYTES, ShardChecksum, corrupt_pages};
 pub(crate) use reader::{
-    BaseReader, Distance, Pages, ShardAccess, UNAVAILABLE, confirm_shards, find_descriptor,
+    BaseReader, Distance, LOST, Pages, ShardAccess, UNAVAILABLE, confirm_shards, find_descriptor,
+    spare_shards,
 };
 pub(crate) use records::RecordStream;
 pub(crate) use row::{BaseRow, ROW_BYTES};

@@ -24,6 +24,8 @@ use super::{
 
 /// The kind of error when too few shards can be read. It says nothing about the needle.
 pub(crate) const UNAVAILABLE: io::ErrorKind = io::ErrorKind::HostUnreachable;
+/// The kind of error when all shards were read, and a page is corrupt in too many of them.
+pub(crate) const LOST: io::ErrorKind = io::ErrorKind::InvalidData;
 /// How long a holder has before others are asked as well.
 const PATIENCE: Duration = Duration::from_millis(200);
 const PATIENCE_PER_PAGE: Duration = Duration::from_millis(4);
@@ -72,9 +74,7 @@ pub(crate) async fn confirm_shards(
     volume: VolumeId,
     generation: &Generation,
 ) -> io::Result<Arc<Descriptor>> {
-    let shard = |number| ShardId { volume, generation: generation.id, number };
-    let asked =
-        (0..).zip(&generation.holders).map(|(n, holder)| access.describe(*holder, shard(n)));
+    let asked = describe_all(access, volume, generation);
     let mut found: Option<Arc<Descriptor>> = None;
     for (number, trailer) in join_all(asked).await.into_iter().enumerate() {
         let unusable = |reason| io::Error::other(format!("shard {number} is unusable: {reason}"));
@@ -90,16 +90,34 @@ pub(crate) async fn confirm_shards(
     found.ok_or_else(|| io::Error::other("the generation has no shards"))
 }
 
+/// The intact shards of a generation beyond the k that are needed; negative if it cannot be read.
+pub(crate) async fn spare_shards(
+    access: &dyn ShardAccess,
+    volume: VolumeId,
+    generation: &Generation,
+) -> isize {
+    let trailers = join_all(describe_all(access, volume, generation)).await;
+    let intact = trailers.iter().flatten().filter(|trailer| trailer.lost_pages.is_empty());
+    intact.count().cast_signed() - generation.code.data_shards().cast_signed()
+}
+
+fn describe_all<'a>(
+    access: &'a dyn ShardAccess,
+    volume: VolumeId,
+    generation: &Generation,
+) -> Vec<BoxFuture<'a, io::Result<Trailer>>> {
+    let shard = |number| ShardId { volume, generation: generation.id, number };
+    (0..).zip(&generation.holders).map(|(n, holder)| access.describe(*holder, shard(n))).collect()
+}
+
 /// The descriptor of a generation, from whichever holder responds first.
 pub(crate) async fn find_descriptor(
     access: &dyn ShardAccess,
     volume: VolumeId,
     generation: &Generation,
 ) -> io::Result<Arc<Descriptor>> {
-    let shard = |number| ShardId { volume, generation: generation.id, number };
-    let asked =
-        (0..).zip(&generation.holders).map(|(n, holder)| access.describe(*holder, shard(n)));
-    let mut responses: FuturesUnordered<_> = asked.collect();
+    let asked = describe_all(access, volume, generation);
+    let mut responses: FuturesUnordered<_> = asked.into_iter().collect();
     while let Some(response) = responses.next().await {
         if let Ok(trailer) = response {
             return Ok(trailer.descriptor);
@@ -123,6 +141,8 @@ pub(crate) struct Pages {
     pub(crate) bytes: Bytes,
     /// Those that do not verify, in ascending order.
     pub(crate) corrupt: Vec<u64>,
+    /// Whether every shard was read, so that no returning server can make up for the corrupt pages.
+    is_final: bool,
 }
 
 impl Pages {
@@ -134,15 +154,30 @@ impl Pages {
 impl BaseReader {
     /// Fills `buffer` with the bytes of the base at `offset`.
     pub(crate) async fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        match self.read_remains(buffer, offset).await? {
+            Some(page) => {
+                Err(io::Error::new(LOST, format!("page {page} is corrupt in too many shards")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The same with zeros for the pages that are lost for good. Returns one of those.
+    pub(crate) async fn read_remains(
+        &self,
+        buffer: &mut [u8],
+        offset: u64,
+    ) -> io::Result<Option<u64>> {
         let end = offset.saturating_add(buffer.len() as u64);
         if end > self.descriptor.base_bytes() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let extents = self.descriptor.extents(offset..end);
         let fetched = extents.iter().map(|extent| self.pages(extent.shard, extent.pages.clone()));
-        let mut unfilled = buffer;
+        let (mut unfilled, mut lost) = (buffer, None);
         for (extent, pages) in extents.iter().zip(try_join_all(fetched).await?) {
-            if let Some(page) = pages.corrupt.first() {
+            lost = lost.or(pages.corrupt.first().copied());
+            if let Some(page) = pages.corrupt.first().filter(|_| !pages.is_final) {
                 let message = format!("page {page} is corrupt or unreachable in too many shards");
                 return Err(io::Error::new(UNAVAILABLE, message));
             }
@@ -154,10 +189,10 @@ impl BaseReader {
                 (unfilled, skip, left) = (rest, 0, left - len);
             }
         }
-        Ok(())
+        Ok(lost)
     }
 
-    /// The same for a thread that may block.
+    /// [`BaseReader::read`] for a thread that may block.
     pub(crate) fn read_blocking(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
         self.wait_for(async move |reader| {
             let mut bytes = vec![0; (range.end - range.start) as usize];
@@ -184,7 +219,12 @@ impl BaseReader {
         if bytes.len() as u64 != (pages.end - pages.start) * PAGE_BYTES as u64 {
             return Err(io::Error::other("the holder sent the wrong number of bytes"));
         }
-        Ok(Pages { number, corrupt: corrupt_pages(shard, pages.start, &bytes), bytes })
+        Ok(Pages {
+            number,
+            corrupt: corrupt_pages(shard, pages.start, &bytes),
+            bytes,
+            is_final: false,
+        })
     }
 
     /// Pages of one shard, reconstructed where necessary. Those that k reachable shards do not determine
@@ -277,7 +317,8 @@ impl BaseReader {
                 corrupt.push(page);
             }
         }
-        Ok(Pages { number: target, bytes: bytes.into(), corrupt })
+        let is_final = found.len() == code.total_shards();
+        Ok(Pages { number: target, bytes: bytes.into(), corrupt, is_final })
     }
 
     /// Nobody's id if the holders are unknown. A local shard is read all the same.

@@ -282,7 +282,12 @@ impl VolumeFile for Stub {
             start.split_off(offset as usize)
         } else {
             let len = BASE_PIECE_BYTES.min(buffer.len() as u64).min(records_end - offset);
-            self.base()?.read_blocking(offset..offset + len)?
+            // A lost page reads as zeros, like a corrupt sector: the checksums of its records expose it, and
+            // a backup or an export goes on with the others.
+            self.base()?.wait_for(async move |base| {
+                let mut bytes = vec![0; len as usize];
+                base.read_remains(&mut bytes, offset).await.map(|_| bytes)
+            })?
         };
         io::Read::read(&mut bytes.as_slice(), buffer)
     }

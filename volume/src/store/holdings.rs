@@ -15,6 +15,7 @@ use super::Store;
 use crate::{
     disk::{DataDir, VolumeName},
     engine::{log::sidecar::Sidecar, open::read_sidecar},
+    shards::parse_shard_name,
 };
 
 /// By which files a volume is known.
@@ -67,6 +68,9 @@ fn look_for_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
         Ok(entries) => {
             let parse = |name: &str| SUFFIXES.iter().find_map(|end| VolumeName::parse(name, end));
             found.ids.extend(entries.iter().filter_map(|e| Some(parse(&e.name)?.id)));
+            found
+                .ids
+                .extend(entries.iter().filter_map(|e| Some(parse_shard_name(&e.name)?.volume)));
             let sidecars =
                 entries.iter().filter_map(|entry| VolumeName::parse(&entry.name, "dulse"));
             sidecars.for_each(|name| look_at_sidecar(store, dir, &name, found));

@@ -63,6 +63,8 @@ impl Copy<'_> {
         log.start = facts.log;
         log.replica.step(Event::Compacted { begin: facts.log.index }, &mut Vec::new());
         self.volume.scrubbed.keep_revision(facts.revision);
+        // Every live needle of the new file was verified.
+        self.volume.scrubbed.note_all_read(0);
         log.idx_is_broken = false;
         (log.end, log.fill) = (end, FillAhead::at_rest(end));
         log.pending.moved(self.copied_to, self.len);

@@ -77,7 +77,7 @@ impl ScrubBook {
     }
 
     /// A scrub has read every live needle, and found so many bad.
-    pub(super) fn note_all_read(&self, bad: u64) {
+    pub(in crate::engine) fn note_all_read(&self, bad: u64) {
         self.has_overflowed.store(bad > MAX_BAD as u64, Ordering::Release);
     }
 

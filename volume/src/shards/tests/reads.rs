@@ -77,7 +77,7 @@ async fn corrupt_and_misplaced_pages_are_never_used_and_count_page_by_page() {
 
     shards[2][20] ^= 1;
     let (base, _) = reader(&descriptor, serving(&shards));
-    assert_eq!(read(&base, 0..100).await.unwrap_err().kind(), UNAVAILABLE);
+    assert_eq!(read(&base, 0..100).await.unwrap_err().kind(), LOST);
     let rebuilt = base.pages(0, all).await.unwrap();
     assert_eq!(corrupt_pages(FIRST(), 0, &rebuilt.bytes), [0]);
     assert!(rebuilt.corrupt == [0] && rebuilt.bytes[PAGE_BYTES..] == intact[0][PAGE_BYTES..]);
