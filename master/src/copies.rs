@@ -107,6 +107,14 @@ async fn go_on_with(
             tokio::time::sleep(LEASE).await;
         }
         let Choice { epoch, good, others, .. } = choice;
+        let may_keep =
+            |config: &VolumeConfig| cluster.coding.survey().may_keep_only(config, good.server);
+        if !cluster.log.read(|state| state.volume(id).is_some_and(may_keep)) {
+            let message = format!(
+                "{server} has only a stub of volume {id}, whose shards are incomplete: choose another replica"
+            );
+            return Err(Problem::new(Code::Conflict, message));
+        }
         if !has_copy(cluster, peers, own, id, good.server).await {
             obstacle = format!("{server} did not confirm that it has a replica; try again");
             continue;

@@ -153,7 +153,7 @@ pub(crate) async fn forget(
     address: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let (server, run, lost) = cluster.look(|state, topology| {
+    let (server, run, lost, has_shards) = cluster.look(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
         let is_gone = |holder: Member| {
             holder.server == server || state.has_forgotten(holder.server, holder.run)
@@ -167,13 +167,18 @@ pub(crate) async fn forget(
             (is_holder && config.holders().all(is_gone)) || loses_shards(config)
         };
         let lost = Doomed::of(state.configs().filter(is_only), topology);
-        Ok::<_, Problem>((server, run, lost))
+        let has_shards = |config| cluster.coding.survey().has_enough_shards(config);
+        Ok::<_, Problem>((server, run, lost, state.configs().filter(is_only).any(has_shards)))
     })?;
     if !lost.volumes.is_empty() && !is_sure {
-        let done = format!(
+        let mut done = format!(
             "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server loses this data",
             lost.names()
         );
+        if has_shards {
+            done += "; its shards are still readable, and would go to the trash: save their files \
+                     first with `dulse export --may-lose`";
+        }
         return Ok(CopiesChanged { is_asked: true, ..said(done) });
     }
     let given_up = match lost.volumes.len() {

@@ -11,7 +11,7 @@ use dulse_shared::{
 use dulse_volume::{
     disk::{Disk, RealDisk},
     offline::{
-        check::bytes_to_check,
+        check::{bytes_to_check, count_shards},
         export::{ExportOptions, ShardOptions, export_with_shards},
     },
 };
@@ -81,6 +81,13 @@ impl ExportArgs {
         }
         if report.problems.more() > 0 {
             eprintln!("and {} more", report.problems.more());
+        }
+        if !self.may_lose && count_shards(&*disk, dir).is_ok_and(|count| count > 0) {
+            eprintln!(
+                "note: erasure-coded volumes that have only a shard in {} were skipped: export them from a \
+                 directory with their .dat file",
+                dir.display()
+            );
         }
         println!(
             "{} files with {} bytes written to {}; {} expired needles skipped",

@@ -158,7 +158,7 @@ impl Picture<'_> {
     }
 }
 
-pub(super) fn pending_generations(state: &ClusterState) -> impl Iterator<Item = &Generation> {
+fn pending_generations(state: &ClusterState) -> impl Iterator<Item = &Generation> {
     state.configs().filter_map(|config| config.coding.as_deref()?.pending())
 }
 

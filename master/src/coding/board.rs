@@ -18,12 +18,16 @@ use dulse_shared::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::repair::spare_shards;
 use crate::{
     cluster_state::ClusterState,
     config::MasterOptions,
     plan::coding::{CodingView, VolumeFacts},
     topology::Topology,
 };
+
+/// The longest pause between two attempts on a volume.
+const MAX_PAUSE: Duration = Duration::from_secs(20 * 60);
 
 /// The flags of this master.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +63,8 @@ pub(crate) struct Survey {
     /// Every server that was alive.
     pub(super) runs: BTreeMap<ServerId, Incarnation>,
     pub(super) responded: BTreeSet<ServerId>,
+    /// Servers with a data directory that cannot be used. Its shards may return.
+    pub(super) troubled: BTreeSet<ServerId>,
     /// Of the volumes that are coded, or have shards or jobs.
     pub(super) volumes: BTreeMap<VolumeId, VolumeFacts>,
     pub(crate) shard_bytes: BTreeMap<ServerId, u64>,
@@ -119,6 +125,24 @@ impl Survey {
         config.coding.is_none() || self.view(config).is_settled()
     }
 
+    /// Whether enough shards were reported to read a coded volume.
+    pub(crate) fn has_enough_shards(&self, config: &VolumeConfig) -> bool {
+        let active = config.coding.as_deref().and_then(|coding| coding.active());
+        active.is_some_and(|generation| spare_shards(&self.view(config), generation).is_some())
+    }
+
+    /// Whether the replica on `server` may replace all others. A stub of incomplete shards may not replace one
+    /// that has other data.
+    pub(crate) fn may_keep_only(&self, config: &VolumeConfig, server: ServerId) -> bool {
+        let view = self.view(config);
+        let Some(base) = view.facts.replicas.get(&server).and_then(|replica| replica.base) else {
+            return true;
+        };
+        let generation = config.coding.as_deref().and_then(|coding| coding.generation(base));
+        generation.is_some_and(|generation| view.is_complete(generation))
+            || view.facts.replicas.values().all(|replica| replica.base == Some(base))
+    }
+
     /// Whether a coded volume can never be read again: more shards than it can lose are missing from running
     /// servers or lie on those that are `gone`, and no full replica is known.
     pub(crate) fn is_lost(&self, config: &VolumeConfig, gone: impl Fn(ServerId) -> bool) -> bool {
@@ -130,7 +154,8 @@ impl Survey {
                 (shard.id.generation, usize::from(shard.id.number)) == (generation.id, *number)
             };
             !view.facts.shards.iter().any(has_it)
-                && (self.responded.contains(holder) || gone(**holder))
+                && ((self.responded.contains(holder) && !self.troubled.contains(holder))
+                    || gone(**holder))
         };
         generation.holders.iter().enumerate().filter(is_lost).count()
             > generation.code.parity_shards()
@@ -151,6 +176,8 @@ pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: Se
 pub(super) struct Failure {
     pub(super) at: BootTime,
     pub(super) error: String,
+    /// Failures before this one, in a row.
+    repeats: u32,
 }
 
 #[derive(Debug, Default)]
@@ -181,9 +208,19 @@ impl CodingBoard {
         *self.survey.lock() = survey;
     }
 
+    /// Whether a volume may be tried again: `pause` after one failure, and twice as long after each further one.
+    pub(super) fn has_rested(&self, volume: VolumeId, pause: Duration, now: BootTime) -> bool {
+        self.failures.lock().get(&volume).is_none_or(|failure| {
+            now.since(failure.at)
+                >= pause.saturating_mul(1 << failure.repeats.min(16)).min(MAX_PAUSE)
+        })
+    }
+
     /// Remembers a failure, and logs it unless it repeats the last one.
     pub(super) fn note_failure(&self, volume: VolumeId, error: String, at: BootTime) {
-        let before = self.failures.lock().insert(volume, Failure { at, error: error.clone() });
+        let mut failures = self.failures.lock();
+        let repeats = failures.get(&volume).map_or(0, |before| before.repeats.saturating_add(1));
+        let before = failures.insert(volume, Failure { at, error: error.clone(), repeats });
         if before.is_none_or(|before| before.error != error) {
             tracing::warn!("erasure coding of volume {volume}: {error}");
         }

@@ -63,6 +63,12 @@ impl Poller {
         let reports = join_all(self.servers.iter().map(ask)).await;
         let reports: Vec<CodingReport> = reports.into_iter().flatten().collect();
         self.told.extend(reports.iter().map(|report| (report.server, report.run)));
-        cluster.log.read(|state| Survey::new(state, runs, &reports))
+        cluster.look(|state, topology| {
+            let mut survey = Survey::new(state, runs, &reports);
+            let troubled =
+                topology.alive().filter(|at| at.dirs.iter().any(|dir| dir.trouble.is_some()));
+            survey.troubled = troubled.map(|server| server.id).collect();
+            survey
+        })
     }
 }

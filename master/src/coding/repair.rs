@@ -19,6 +19,7 @@ use dulse_shared::{
 use super::{
     begin::Picture,
     board::{CodingBoard, Survey, is_forgotten},
+    schedule::{has_capacity, is_complete},
     sites::Sites,
 };
 use crate::{
@@ -64,6 +65,8 @@ struct Planner<'a> {
     clock: &'a Clock,
     memory: &'a mut Repairs,
     rebuilding: HashMap<ServerId, usize>,
+    /// At most one volume in a turn, so that the next one sees the space that it takes.
+    may_narrow: bool,
 }
 
 impl Repairs {
@@ -90,7 +93,9 @@ impl Repairs {
             })
             .collect();
         generations.sort_by_key(|(spare, ..)| *spare);
-        let mut planner = Planner { picture, survey, board, clock, memory: self, rebuilding };
+        let may_narrow = has_capacity(picture) && is_complete(picture, board.settings(), now);
+        let mut planner =
+            Planner { picture, survey, board, clock, memory: self, rebuilding, may_narrow };
         let planned = generations.into_iter().filter_map(|(_, config, generation)| {
             Some((config.id, planner.next_step(&survey.view(config), generation)?))
         });
@@ -99,7 +104,7 @@ impl Repairs {
 }
 
 /// The shards beyond the k that are needed. `None` if there are too few to rebuild any.
-fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Option<usize> {
+pub(super) fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Option<usize> {
     let numbers = 0..generation.code.total_shards();
     let present = numbers.filter(|number| view.shard(generation, *number).is_some()).count();
     present.checked_sub(generation.code.data_shards())
@@ -242,8 +247,9 @@ impl Planner<'_> {
         needs: &[(Need, ShardId)],
     ) -> Option<Recoding> {
         let (Picture { state, topology }, config) = (self.picture, view.config);
-        let coding =
-            config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+        let may_change =
+            |coding: &&Coding| matches!(coding.stage, CodingStage::Coded | CodingStage::Switching);
+        let coding = config.coding.as_deref().filter(may_change).filter(|_| self.may_narrow)?;
         let mut homeless =
             needs.iter().filter_map(|(_, id)| generation.holders.get(usize::from(id.number)));
         let is_for_good = homeless.any(|holder| {
@@ -253,12 +259,7 @@ impl Planner<'_> {
                     && self.absent_for(*holder) >= NARROWING_DELAY)
         });
         let (domains, now) = (sites.domain_count(), self.clock.boot());
-        let has_rested = self
-            .board
-            .failures
-            .lock()
-            .get(&config.id)
-            .is_none_or(|failure| now.since(failure.at) >= RETRY_PAUSE);
+        let has_rested = self.board.has_rested(config.id, RETRY_PAUSE, now);
         if !is_for_good || domains >= generation.code.total_shards() || !has_rested {
             return None;
         }
@@ -267,9 +268,14 @@ impl Planner<'_> {
             return None;
         }
         let planned = match sites.choose(0) {
-            Ok(_) if config.state == VolumeState::Writable => self.picture.encode(config, None),
+            Ok(_)
+                if config.state == VolumeState::Writable && coding.stage == CodingStage::Coded =>
+            {
+                self.picture.encode(config, None)
+            }
             _ => self.picture.decode(config, coding),
         };
+        self.may_narrow = planned.is_err();
         planned.map_err(|error| self.board.note_failure(config.id, error, now)).ok()
     }
 }

@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 
 use super::{
-    begin::{Picture, check_kind, pending_generations},
+    begin::{Picture, check_kind},
     board::{CodingBoard, CodingSettings, Survey, is_forgotten},
     repair::is_rebuilding,
     sites::Sites,
@@ -39,17 +39,10 @@ impl Schedule {
     ) -> Option<Recoding> {
         let (settings, now) = (board.settings(), clock.boot());
         self.note_full(picture, settings, now);
-        let limit = (picture.topology.alive().count() / SERVERS_PER_ENCODING).max(1);
-        if pending_generations(picture.state).count() >= limit {
+        if !has_capacity(picture) {
             return None;
         }
-        let has_rested = |config: &VolumeConfig, pause: Duration| {
-            board
-                .failures
-                .lock()
-                .get(&config.id)
-                .is_none_or(|failure| now.since(failure.at) >= pause)
-        };
+        let has_rested = |config: &VolumeConfig, pause| board.has_rested(config.id, pause, now);
         let coded = survey.volumes.keys().filter_map(|id| picture.state.volume(*id));
         let reencodings = coded
             .filter(|config| has_rested(config, RETRY_PAUSE))
@@ -96,11 +89,24 @@ impl Schedule {
     }
 }
 
+/// Whether another volume may be encoded or decoded. Each takes a volume's worth of space and traffic.
+pub(super) fn has_capacity(picture: Picture<'_>) -> bool {
+    let stages = picture.state.configs().filter_map(|config| {
+        // One that waits for a replica must not hold up the others.
+        Some(config.coding.as_deref()?.stage)
+            .filter(|_| config.members.len() >= config.placement.copies())
+    });
+    let busy =
+        stages.filter(|stage| matches!(stage, CodingStage::Encoding | CodingStage::Decoding));
+    busy.count() < (picture.topology.alive().count() / SERVERS_PER_ENCODING).max(1)
+}
+
 /// Whether no server has only just gone: the code would be chosen for too few domains.
-fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: BootTime) -> bool {
+pub(super) fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: BootTime) -> bool {
     let Picture { state, topology } = picture;
     topology.servers().all(|server| {
         server.is_alive
+            || state.leaving.contains(&server.id)
             || now.since(server.heard) >= settings.shard_repair_delay
             || is_forgotten(state, topology, server.id)
             || topology.alive().any(|other| other.url == server.url)

@@ -160,7 +160,7 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
     if !lost.is_empty() {
         let sentence = format!(
             "too few shards or replicas of erasure-coded {} are reachable: restart the unreachable \
-             servers, or restore from a backup",
+             servers, or give the volume up with `dulse cluster forget` and restore it from a backup",
             names(&lost)
         );
         findings.push(Finding::new(Verdict::Unavailable, "VOLUME_SHARDS_LOST", sentence));
@@ -184,6 +184,22 @@ pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Warning> 
         let sentence =
             "--erasure-coding takes effect after `dulse cluster finalize-upgrade`".to_owned();
         notices.push(Warning { code: "ERASURE_CODING_WAITS".to_owned(), sentence });
+    }
+    let survey = cluster.coding.survey();
+    let unknown: Vec<VolumeId> = cluster.log.read(|state| {
+        let with_shards =
+            survey.volumes.iter().filter(|(_, facts)| !facts.shards.is_empty()).map(|(id, _)| *id);
+        with_shards
+            .filter(|id| state.volume(*id).is_none() && !state.deleted.contains(*id))
+            .collect()
+    });
+    if !unknown.is_empty() {
+        let sentence = format!(
+            "the masters do not know {}, of which there are shards: include a server with its stub in \
+             `dulse cluster recover`, or save its files with `dulse export --may-lose`",
+            named(unknown)
+        );
+        notices.push(Warning { code: "SHARDS_UNKNOWN".to_owned(), sentence });
     }
     if !status.failures.is_empty() {
         let quote =
