@@ -4,7 +4,8 @@
 //! with y other racks that have room, beside x other data centers that have room. These are
 //! counts, and what is drawn for one of them takes nothing from another, so whether a placement
 //! exists is counted, not tried. Among the servers that a rule admits one is drawn with a
-//! probability in proportion to its free bytes, but of machines without a copy first.
+//! probability in proportion to its free bytes, but of machines without a copy first. In a rack of
+//! z + 1 machines or more, no two copies share one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +26,7 @@ type RackName<'a> = (&'a str, &'a str);
 
 /// The servers with room, by where they stand, as places in the list of rooms.
 struct Sites<'a> {
+    rooms: &'a [ServerRoom],
     racks: BTreeMap<RackName<'a>, Vec<usize>>,
 }
 
@@ -75,11 +77,24 @@ pub(crate) fn place_volumes(
         }
         placed.push(members);
     }
+    if placed.is_empty() { Err(obstacle(placement, wish, rooms, rng)) } else { Ok(placed) }
+}
+
+/// Why no volume can be placed.
+fn obstacle(
+    placement: ReplicaPlacement,
+    wish: &LocationWish,
+    mut rooms: Vec<ServerRoom>,
+    rng: &mut impl Rng,
+) -> PlacementError {
+    rooms.iter_mut().for_each(|room| room.rack_machines = 0);
     match rooms.iter().any(|room| room.free_slots > 0 && room.fulfils(wish)) {
-        _ if !placed.is_empty() => Ok(placed),
-        true => Err(PlacementError::TooClose(placement)),
-        false if wish.is_none() => Err(PlacementError::Full),
-        false => Err(PlacementError::FullThere(wish.clone())),
+        true if place_one(placement, wish, &rooms, rng).is_some() => {
+            PlacementError::TooFewMachines(placement)
+        }
+        true => PlacementError::TooClose(placement),
+        false if wish.is_none() => PlacementError::Full,
+        false => PlacementError::FullThere(wish.clone()),
     }
 }
 
@@ -97,7 +112,12 @@ pub(crate) fn place_copy(
     let fits = |room: &ServerRoom| {
         let mut racks = racks.clone();
         racks.push((&room.data_center, &room.rack));
-        racks.iter().any(|main| is_allowed(placement, *main, &racks))
+        let shares_machine = others.iter().any(|other| {
+            (&other.data_center, &other.rack, host_of(&other.url))
+                == (&room.data_center, &room.rack, room.host())
+        });
+        !(shares_machine && room.separates_machines(placement))
+            && racks.iter().any(|main| is_allowed(placement, *main, &racks))
     };
     let is_alone = |room: &ServerRoom| {
         let mut machines = others.iter().map(|server| host_of(&server.url));
@@ -151,14 +171,22 @@ fn place_one(
         everywhere.iter().copied().filter(|i| rooms.get(*i).is_some_and(is_of)).collect()
     };
     let is_here = |room: &ServerRoom| room.data_center == main.data_center;
-    let beside = of(&|r| is_here(r) && r.rack == main.rack && r.server != main.server);
-    choice.draw_apart(beside, placement.same_rack(), |a, b| a.server == b.server)?;
+    let fail_together = |a: &ServerRoom, b: &ServerRoom| {
+        failure_domain(placement, a) == failure_domain(placement, b)
+    };
+    let beside = of(&|r| is_here(r) && r.rack == main.rack && !fail_together(r, main));
+    choice.draw_apart(beside, placement.same_rack(), fail_together)?;
     let other_racks = of(&|r| is_here(r) && r.rack != main.rack);
     choice.draw_apart(other_racks, placement.other_racks(), |a, b| a.rack == b.rack)?;
     let other_centers = of(&|r| !is_here(r));
     let is_same_center = |a: &ServerRoom, b: &ServerRoom| a.data_center == b.data_center;
     choice.draw_apart(other_centers, placement.other_data_centers(), is_same_center)?;
     Some(choice.chosen)
+}
+
+/// What two copies in one rack must not share: the machine, or else the server.
+fn failure_domain(placement: ReplicaPlacement, room: &ServerRoom) -> (&str, Option<ServerId>) {
+    (room.host(), (!room.separates_machines(placement)).then_some(room.server))
 }
 
 /// Where the first copy may go. Racks in which all copies can be on machines of their own are
@@ -194,17 +222,19 @@ impl<'a> Sites<'a> {
         for (index, room) in rooms.iter().enumerate().filter(|(_, room)| room.free_slots > 0) {
             racks.entry((&room.data_center, &room.rack)).or_default().push(index);
         }
-        Self { racks }
+        Self { rooms, racks }
     }
 
     /// Whether every rule of the placement can be kept if the first copy is in this rack.
     fn suffice(&self, placement: ReplicaPlacement, rack: RackName<'_>) -> bool {
         let centers: BTreeSet<&str> = self.racks.keys().map(|(center, _)| *center).collect();
         let racks = self.racks.keys().filter(|(center, _)| *center == rack.0).count();
-        let servers = self.racks.get(&rack).map_or(0, Vec::len);
+        let servers = self.racks.get(&rack).into_iter().flatten();
+        let servers = servers.filter_map(|index| self.rooms.get(*index));
+        let domains: BTreeSet<_> = servers.map(|room| failure_domain(placement, room)).collect();
         centers.len() > usize::from(placement.other_data_centers())
             && racks > usize::from(placement.other_racks())
-            && servers > usize::from(placement.same_rack())
+            && domains.len() > usize::from(placement.same_rack())
     }
 }
 

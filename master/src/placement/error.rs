@@ -32,6 +32,13 @@ pub(crate) enum PlacementError {
          or request replication=000 for a single replica (`dulse status` lists the servers)", need = need_of(*.0)
     )]
     TooClose(ReplicaPlacement),
+    /// There are enough servers with room, but they share machines.
+    #[error(
+        "no writable volumes: replication {0} needs {need} machines in one rack, but too few are up \
+         and have free capacity; start the others or free disk space, or remove the servers of a \
+         lost machine with `dulse cluster forget`", need = .0.same_rack() + 1
+    )]
+    TooFewMachines(ReplicaPlacement),
 }
 
 fn need_of(placement: ReplicaPlacement) -> String {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use dulse_shared::{
-    id::{ServerId, VolumeId},
+    id::{ReplicaPlacement, ServerId, VolumeId},
     wire::{DirReport, DiskType, Incarnation},
 };
 
@@ -26,6 +26,8 @@ pub(crate) struct ServerRoom {
     pub(crate) url: String,
     pub(crate) data_center: String,
     pub(crate) rack: String,
+    /// The machines of its rack that have disks of this kind, whether or not they are up and have room.
+    pub(crate) rack_machines: usize,
     /// Volumes that still fit, perhaps none.
     pub(crate) free_slots: u64,
     /// Free bytes where they would go.
@@ -38,6 +40,12 @@ impl ServerRoom {
     /// The machine it runs on: the host part of its address.
     pub(crate) fn host(&self) -> &str {
         host_of(&self.url)
+    }
+
+    /// Whether replicas in its rack must be on separate machines: they must where enough exist. Otherwise an
+    /// outage or a full machine would leave volumes that depend on one machine for good.
+    pub(super) fn separates_machines(&self, placement: ReplicaPlacement) -> bool {
+        self.rack_machines > usize::from(placement.same_rack())
     }
 
     /// Whether the first copy may go there.
@@ -76,7 +84,9 @@ pub(crate) fn rooms(
     let has_disk = |dirs: &[DirReport]| dirs.iter().any(|d| d.disk == *disk);
     let suited = servers.into_iter().filter(|server| has_disk(&server.dirs));
     let reserved = reserved_slots(topology, state, disk);
+    let machines = machines_by_rack(topology, state, disk);
     let room = |server: &VolumeServer| {
+        let rack = (&*server.data_center, &*server.rack);
         let reserved = reserved.get(&server.id).copied().unwrap_or(0);
         ServerRoom {
             server: server.id,
@@ -84,6 +94,7 @@ pub(crate) fn rooms(
             url: server.url.clone(),
             data_center: server.data_center.clone(),
             rack: server.rack.clone(),
+            rack_machines: machines.get(&rack).map_or(0, BTreeSet::len),
             free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
             free_bytes: server.free_bytes(disk),
             copy_bytes: server.largest_room_bytes(disk),
@@ -94,6 +105,24 @@ pub(crate) fn rooms(
         return Err(PlacementError::NoSuchDisk(disk.0.clone()));
     }
     Ok(rooms)
+}
+
+/// The hosts of the servers with disks of this type that were neither drained nor forgotten.
+fn machines_by_rack<'a>(
+    topology: &'a Topology,
+    state: &ClusterState,
+    disk: &DiskType,
+) -> HashMap<(&'a str, &'a str), BTreeSet<&'a str>> {
+    let mut machines: HashMap<_, BTreeSet<_>> = HashMap::new();
+    for server in topology.servers() {
+        let has_left = state.leaving.contains(&server.id)
+            || (!server.is_alive && state.has_forgotten(server.id, server.incarnation));
+        if !has_left && server.dirs.iter().any(|dir| dir.disk == *disk) {
+            let rack = (&*server.data_center, &*server.rack);
+            machines.entry(rack).or_default().insert(host_of(&server.url));
+        }
+    }
+    machines
 }
 
 /// Volumes that were promised to a server and that its directories do not count yet.

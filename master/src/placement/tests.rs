@@ -3,12 +3,18 @@
 use std::collections::BTreeSet;
 
 use dulse_shared::{
+    clock::BootTime,
     id::{ReplicaPlacement, ServerId},
-    wire::Incarnation,
+    wire::{DiskType, Heartbeat, Incarnation},
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::*;
+use crate::{
+    cluster_state::{ClusterState, Command},
+    testing::{heartbeat, server},
+    topology::Topology,
+};
 
 /// Whether these servers keep the rules of a replica placement, read off its definition. The first
 /// one counts as the main copy; the others may come in any order.
@@ -23,7 +29,10 @@ pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerRoom]) 
     let (beside, apart): (Vec<&&ServerRoom>, Vec<_>) = here.into_iter().partition(is_beside);
     let racks: BTreeSet<&str> = apart.iter().map(|room| room.rack.as_str()).collect();
     let centers: BTreeSet<&str> = away.iter().map(|room| room.data_center.as_str()).collect();
+    let hosts: BTreeSet<&str> =
+        beside.iter().map(|room| room.host()).chain([main.host()]).collect();
     servers.len() == placement.copies()
+        && (hosts.len() > beside.len() || main.rack_machines <= beside.len())
         && members.len() == placement.copies()
         && beside.len() == usize::from(placement.same_rack())
         && apart.len() == usize::from(placement.other_racks())
@@ -60,6 +69,7 @@ pub(crate) fn room(server: u128, place: (&str, &str), free_slots: u64) -> Server
         url: format!("host{server}:8080"),
         data_center: place.0.to_owned(),
         rack: place.1.to_owned(),
+        rack_machines: 1,
         free_slots,
         free_bytes: free_slots << 30,
         copy_bytes: free_slots << 30,
@@ -76,7 +86,13 @@ fn drawn_rooms(rng: &mut SmallRng) -> Vec<ServerRoom> {
         let url = format!("host{host}:{n}");
         ServerRoom { url, ..room(n, (&center, &rack), rng.random_range(0..3)) }
     });
-    rooms.collect()
+    let rooms: Vec<ServerRoom> = rooms.collect();
+    let counted = |room: &ServerRoom| {
+        let is_beside = |r: &&ServerRoom| r.data_center == room.data_center && r.rack == room.rack;
+        let rack: Vec<&ServerRoom> = rooms.iter().filter(is_beside).collect();
+        ServerRoom { rack_machines: machines(&rack), ..room.clone() }
+    };
+    rooms.iter().map(counted).collect()
 }
 
 fn drawn_placement(rng: &mut SmallRng) -> ReplicaPlacement {
@@ -98,7 +114,7 @@ fn drawn_wish(rooms: &[ServerRoom], rng: &mut SmallRng) -> LocationWish {
 pub(crate) fn is_right(error: &PlacementError, rooms: &[ServerRoom], wish: &LocationWish) -> bool {
     let has_room = rooms.iter().any(|room| room.free_slots > 0 && room.fulfils(wish));
     match error {
-        PlacementError::TooClose(_) => has_room,
+        PlacementError::TooClose(_) | PlacementError::TooFewMachines(_) => has_room,
         PlacementError::Full => !has_room && wish.is_none(),
         PlacementError::FullThere(there) => !has_room && there == wish,
         _ => false,
@@ -183,6 +199,28 @@ fn an_error_says_what_the_replication_needs() {
          1 other data centers, all with free capacity; add servers, or request replication=000 \
          for a single replica (`dulse status` lists the servers)"
     );
+}
+
+#[test]
+fn replicas_share_no_machine_while_the_other_one_is_down_unless_it_is_forgotten() {
+    let (mut state, mut topology) = (ClusterState::default(), Topology::default());
+    for (n, host) in [(1, "a"), (2, "a"), (3, "b")] {
+        let beat = Heartbeat { url: format!("{host}:{n}"), ..heartbeat(n, Vec::new()) };
+        topology.receive(beat, BootTime::default()).unwrap();
+    }
+    let run = topology.server(server(3)).unwrap().incarnation;
+    topology.declare_dead(server(3), run);
+    let placement = "001".parse().unwrap();
+    let place = |state: &ClusterState| {
+        let mut rooms = rooms(&topology, state, &DiskType::default()).unwrap();
+        let (wish, mut rng) = (LocationWish::default(), SmallRng::seed_from_u64(1));
+        let new = place_volumes(placement, &wish, rooms.clone(), 1, &mut rng).map(drop);
+        let first = [topology.server(server(1)).unwrap()];
+        (new, place_copy(placement, &first, &mut rooms, 0, |room| room.server != server(1)))
+    };
+    assert_eq!(place(&state), (Err(PlacementError::TooFewMachines(placement)), None));
+    state.apply(&Command::ForgetServer { server: server(3), run });
+    assert_eq!(place(&state), (Ok(()), Some(server(2))));
 }
 
 #[test]
