@@ -16,7 +16,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 pub(crate) use self::{
     client_args::{DeleteArgs, GetArgs, LookupArgs, Masters, OutputArgs, PutArgs, StatusArgs},
     duration::parse_duration,
-    paths::{data_dir, listed_dir},
+    paths::{data_dir, listed_dir, server_dirs},
     server_args::{ClusterArgs, ListenArgs, MasterArgs, ServerArgs, StoreArgs, VolumeArgs},
 };
 use crate::{

@@ -73,8 +73,11 @@ pub(crate) fn rewrite(
         let value = value.map(str::to_owned).unwrap_or_else(|| {
             args.next().and_then(|value| value.into_string().ok()).unwrap_or_default()
         });
-        if flag == "dir" && value.contains(',') && !rewritten.iter().any(|arg| arg == "volume") {
-            return Err("-dir: this role has one directory; `dulse volume` takes several");
+        let takes_several = |arg: &OsString| arg == "volume" || arg == "server";
+        if flag == "dir" && value.contains(',') && !rewritten.iter().any(takes_several) {
+            return Err(
+                "-dir: this role has one directory; `dulse server` and `dulse volume` take several",
+            );
         }
         rewritten.push(format!("--{flag}={}", ours(kind, &value)).into());
     }
@@ -162,7 +165,7 @@ mod tests {
             rewritten(&["dulse", "server", "-volume.max=5", "-volume.minFreeSpace=0"]),
             ["dulse", "server", "--max-volumes=5", "--min-free-space=0%"]
         );
-        rewrite(["dulse", "server", "-dir=/a,/b"].map(OsString::from)).unwrap_err();
+        rewrite(["dulse", "master", "-dir=/a,/b"].map(OsString::from)).unwrap_err();
     }
 
     #[test]

@@ -119,7 +119,12 @@ impl<W: VolumeWork> Work<W> {
         };
         let (servers, missing, kind) = (Vec::new(), Vec::new(), PhantomData);
         let mut this = Self { client: client.clone(), volume, servers, missing, kind };
-        for server in health.servers.into_iter().filter(holds) {
+        let sharing = |url: &str| health.servers.iter().filter(|s| s.public_url == url).count();
+        for mut server in health.servers.iter().filter(|server| holds(server)).cloned() {
+            // The disks of a machine share one, which would not tell them apart in the report.
+            if sharing(&server.public_url) > 1 {
+                server.public_url.clone_from(&server.url);
+            }
             if server.state == "alive" {
                 this.ask(server, request).await?;
             } else {

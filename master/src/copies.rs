@@ -1,7 +1,7 @@
 //! What operators want of copies: how many a collection has, which one of a volume is the good one, and
 //! which server is away for a while only.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, Collection, ReplicaPlacement, ServerId, VolumeId},
@@ -213,12 +213,15 @@ fn choose(
     })
 }
 
-/// The servers that have or had this address.
+/// The servers that have or had this address. A public address that several share, such as that of a
+/// machine with several disks, names none of them.
 pub(crate) fn servers_at<'a>(
     topology: &'a Topology,
     address: &str,
 ) -> impl Iterator<Item = &'a VolumeServer> {
-    topology.servers().filter(move |s| s.url == address || s.public_url == address)
+    let public = topology.servers().filter(|server| server.public_url == address);
+    let is_shared = public.map(|server| &server.url).collect::<BTreeSet<_>>().len() > 1;
+    topology.servers().filter(move |s| s.url == address || (s.public_url == address && !is_shared))
 }
 
 /// The server with this address; of several that had it the one that is there.

@@ -127,7 +127,8 @@ fn find_gone(
     }
     // Another one may have come up at its address.
     let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.heard);
-    let server = gone.map_or_else(|| find_server(topology, named), Ok)?;
+    let by_id = || topology.server(named.parse().ok()?);
+    let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
     if server.is_alive {
         let message =
             format!("cannot forget {named} while it is running: drain it first, then stop it");

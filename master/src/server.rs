@@ -57,6 +57,7 @@ pub struct Master {
     raft: Raft,
     catalog: CatalogService,
     door: Router,
+    cluster_routes: Router,
     http: HttpState,
 }
 
@@ -105,8 +106,9 @@ impl Master {
         spawn_loops(&http, tasks);
         spawn_follower(http.cluster.clone(), raft.clone(), tasks);
         let door = public_router(http.clone());
-        serve(http.clone(), (public, door.clone()), cluster, &raft, &catalog, tasks);
-        Ok(Self { public_address, cluster_address, raft, catalog, door, http })
+        let cluster_routes =
+            serve(http.clone(), (public, door.clone()), cluster, &raft, &catalog, tasks);
+        Ok(Self { public_address, cluster_address, raft, catalog, door, cluster_routes, http })
     }
 
     /// Where the public port listens.
@@ -146,14 +148,16 @@ impl Master {
     /// Resolves once a master leads the cluster, this one or another; not before all peers are there,
     /// if it has to be founded.
     pub async fn ready(&self) {
-        loop {
-            let leadership = self.raft.status.leadership();
-            let has_leader = leadership.is_leader || leadership.leader.is_some();
-            if has_leader && self.raft.applied.read(|state| state.cluster.is_some()) {
-                return;
-            }
+        while !self.is_ready() {
             tokio::time::sleep(READY_PAUSE).await;
         }
+    }
+
+    /// Whether this master has the cluster's state and knows a leader.
+    pub fn is_ready(&self) -> bool {
+        let leadership = self.raft.status.leadership();
+        let has_leader = leadership.is_leader || leadership.leader.is_some();
+        has_leader && self.raft.applied.read(|state| state.cluster.is_some())
     }
 
     /// Lets another master lead, before this one stops.
@@ -256,7 +260,7 @@ fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
 }
 
 /// Begins to answer. The cluster port is served by Raft's threads, which have nothing else to do; what
-/// takes longer there goes on in the background.
+/// takes longer there goes on in the background. Returns that port's routes without Raft's.
 fn serve(
     http: HttpState,
     (public, door): (Port, Router),
@@ -264,16 +268,17 @@ fn serve(
     raft: &Raft,
     catalog: &CatalogService,
     tasks: &Tasks,
-) {
+) -> Router {
     let (metrics, clock) = (http.metrics.clone(), http.cluster.clock.clone());
     let requests = RequestMetrics::register(&metrics, "master");
     public.serve(door, requests, clock.clone(), tasks);
     let background = middleware::from_fn_with_state(tasks.clone(), in_background);
     let routes = cluster_routes(http).merge(catalog.routes());
-    let routes = routes.layer(background).merge(raft.routes());
+    let routes = routes.layer(background);
     let requests = RequestMetrics::register(&metrics, "master_cluster");
     let tasks = tasks.on(raft.runtime().clone());
-    cluster.serve_cluster(routes, requests, clock, &tasks);
+    cluster.serve_cluster(routes.clone().merge(raft.routes()), requests, clock, &tasks);
+    routes
 }
 
 async fn in_background(State(tasks): State<Tasks>, request: Request, next: Next) -> Response {
@@ -297,5 +302,6 @@ async fn pause(tasks: &Tasks, length: Duration) -> bool {
     }
 }
 
+mod several_disks;
 #[cfg(test)]
 mod tests;

@@ -4,6 +4,7 @@
 
 use std::{
     any::TypeId,
+    borrow::Cow,
     path::{Path, PathBuf},
 };
 
@@ -40,14 +41,28 @@ pub(crate) fn listed_dir(text: &str) -> Result<PathBuf, String> {
     data_dir(expand_home(text.into())?)
 }
 
+/// The directories of `dulse server`. A comma separates two, unless it is in the name of one that exists.
+pub(crate) fn server_dirs(given: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+    let dirs = given.iter().flat_map(|path| match path.to_str() {
+        Some(list) if missing_part(path).contains(',') => list.split(',').map(listed_dir).collect(),
+        _ => vec![data_dir(path.clone())],
+    });
+    dirs.collect()
+}
+
+/// The end of a path that does not exist yet.
+fn missing_part(path: &Path) -> Cow<'_, str> {
+    let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new(""));
+    path.strip_prefix(existing).unwrap_or(path).to_string_lossy()
+}
+
 /// Refuses to create a directory whose name was meant as something else.
 pub(crate) fn data_dir(path: PathBuf) -> Result<PathBuf, String> {
-    let existing = path.ancestors().find(|dir| dir.exists()).unwrap_or(Path::new(""));
-    let missing = path.strip_prefix(existing).unwrap_or(&path).to_string_lossy();
+    let missing = missing_part(&path);
     let is_range = missing.split_once('{').is_some_and(|(_, rest)| rest.contains(".."));
     let problem = if is_range || missing.contains(',') {
-        "names several directories. `dulse server` and `dulse master` take one; for more disks, run \
-         `dulse volume --dir /a --dir /b`"
+        "names several directories. `dulse master` takes one; give `dulse server` or `dulse volume` \
+         each of them, as in `--dir /a --dir /b`"
     } else if missing.split('/').any(|name| name.starts_with(['$', '~'])) {
         "contains a variable or ~user, which is not expanded: write the full path"
     } else {

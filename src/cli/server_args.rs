@@ -24,11 +24,13 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  \
     dulse server\n  \
-    dulse server --dir /srv/dulse --master-port 9333 --volume-port 8080")]
+    dulse server --dir /srv/dulse --master-port 9333 --volume-port 8080\n  \
+    dulse server --dir /disk1 --dir /disk2 --dir /disk3 --dir /disk4")]
 pub(crate) struct ServerArgs {
-    /// Data directory [default: dulse in $XDG_DATA_HOME or ~/.local/share].
+    /// Data directory; repeat for each disk, to survive the loss of one [default: dulse in $XDG_DATA_HOME or
+    /// ~/.local/share].
     #[arg(long, env = "DULSE_DIR")]
-    pub(crate) dir: Option<PathBuf>,
+    pub(crate) dir: Vec<PathBuf>,
     /// Client port of the master; 0 picks a free port.
     #[arg(long, value_name = "PORT", env = "DULSE_MASTER_PORT", default_value_t = 9333)]
     pub(crate) master_port: u16,
@@ -151,7 +153,7 @@ pub(crate) struct ClusterArgs {
     #[arg(long, value_name = "SIZE", env = "DULSE_VOLUME_SIZE_LIMIT", value_parser = parse_bytes)]
     pub(crate) volume_size_limit: Option<NonZeroU64>,
     /// Default replication: X extra replicas in other data centers, Y in other racks, Z on other servers of
-    /// the rack [default: 001 with --peers, else 000].
+    /// the rack [default: 001 with --peers or several --dir, else 000].
     #[arg(long, value_name = "XYZ", env = "DULSE_DEFAULT_REPLICATION", value_parser = parse_replication)]
     pub(crate) default_replication: Option<ReplicaPlacement>,
     /// Delay before a missing replica is replaced.
@@ -167,7 +169,7 @@ pub(crate) struct ClusterArgs {
 }
 
 /// How a volume server keeps volumes.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
     /// Address advertised to external clients.
     #[arg(long, value_name = "HOST:PORT", env = "DULSE_PUBLIC_URL", value_parser = parse_public_url)]

@@ -11,6 +11,7 @@ use dulse_shared::net::{public_tls::PublicTls, tasks::Tasks};
 use dulse_volume::server::VolumeServer;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
+use super::disks::Keepers;
 use crate::{
     exit::Exit,
     resources::{background_runtime, connection_threads, keep_files_private, raise_open_files},
@@ -28,6 +29,7 @@ const LEFTOVER_LIMIT: Duration = Duration::from_millis(500);
 pub(crate) struct Running {
     pub(crate) master: Option<Master>,
     pub(crate) volume: Option<VolumeServer>,
+    pub(crate) disks: Option<Keepers>,
 }
 
 /// Runs what `start` starts until the process is told to stop.
@@ -108,6 +110,9 @@ async fn leave(running: &Running) {
     if let Some(master) = &running.master {
         master.leave().await;
     }
+    if let Some(disks) = &running.disks {
+        disks.leave().await;
+    }
 }
 
 /// The volume server goes first: it tells the master that it does.
@@ -120,6 +125,9 @@ async fn wind_down(running: Running, tasks: &Tasks) {
     }
     if let Some(master) = running.master {
         master.stop().await;
+    }
+    if let Some(disks) = running.disks {
+        disks.stop().await;
     }
 }
 

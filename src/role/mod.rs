@@ -1,5 +1,6 @@
 //! The roles a process can have, each from its flags to its ready line.
 
+mod disks;
 mod fid_api;
 mod lifetime;
 mod listening;

@@ -50,7 +50,7 @@ impl ReadyText {
         self.line("try", command);
     }
 
-    fn line(&mut self, name: &str, text: &str) {
+    pub(super) fn line(&mut self, name: &str, text: &str) {
         // Writing into a String cannot fail.
         let _ = writeln!(self.text, "{name:<14} {text}");
     }

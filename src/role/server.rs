@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use dulse_master::{Master, MasterConfig, VolumesBeside};
+use dulse_master::{Master, MasterConfig, MasterOptions, VolumesBeside};
 use dulse_shared::{
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
     wire::DiskType,
@@ -14,6 +14,7 @@ use dulse_volume::{
 };
 
 use super::{
+    disks::{refuse_one_of_several, run_on_disks},
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
     master::{MasterPorts, master_config, start_master},
@@ -22,7 +23,7 @@ use super::{
 };
 use crate::{
     backup::InPlaceRestore,
-    cli::{ServerArgs, data_dir},
+    cli::{ServerArgs, server_dirs},
     cli_values::VolumeDir,
     exit::Exit,
     s3::{S3Settings, start_s3},
@@ -34,14 +35,21 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
         check_volume_size_limit(limit.get(), MAX_NEEDLE_BYTES, args.store.large_volumes)
             .map_err(Exit::Usage)?;
     }
-    let dir =
-        args.dir.clone().map_or_else(default_dir, |dir| data_dir(dir).map_err(Exit::Usage))?;
-    if dir.join(".minio.sys").exists() {
+    let mut dirs = server_dirs(&args.dir).map_err(Exit::Usage)?;
+    if dirs.is_empty() {
+        dirs.push(default_dir()?);
+    }
+    for dir in dirs.iter().filter(|dir| dir.join(".minio.sys").exists()) {
         tracing::warn!(
             "{} contains MinIO data, which is not imported: copy the objects with an S3 client",
             dir.display()
         );
     }
+    let dir = match dirs.as_slice() {
+        [dir] => dir.clone(),
+        several => return run_on_disks(args, several),
+    };
+    refuse_one_of_several(&dir)?;
     let volumes = VolumeDir { path: dir.clone(), disk: DiskType::default() };
     let plan = Plan {
         dir,
@@ -80,6 +88,22 @@ impl Plan {
     }
 }
 
+/// The same with one directory and with several.
+pub(super) fn master_options(args: &ServerArgs) -> MasterOptions {
+    let mut options = args.cluster.raft.options();
+    options.s3_only = args.fid_api.s3_only;
+    options
+}
+
+/// A command to try, for the master at `url`.
+pub(super) fn first_command(args: &ServerArgs, url: &str) -> String {
+    let curl = args.listen.tls.authority.curl();
+    match args.fid_api.s3_only {
+        true => format!("{curl} {url}/cluster/health"),
+        false => format!("{curl} -F file=@README.md {url}/submit"),
+    }
+}
+
 async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let metrics = Metrics::default();
     let peers = plan.args.cluster.peers.clone();
@@ -88,9 +112,7 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let master =
         master_config(plan.dir.join("master"), plan.master, &plan.listening, &plan.args.cluster);
     let master = MasterConfig { beside, ..master };
-    let mut options = plan.args.cluster.raft.options();
-    options.s3_only = plan.args.fid_api.s3_only;
-    let master = start_master(master, options, &metrics, tasks).await?;
+    let master = start_master(master, master_options(&plan.args), &metrics, tasks).await?;
     let place = VolumePlace {
         dirs: plan.volume_dirs,
         port: plan.args.volume_port,
@@ -101,15 +123,14 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let reachable =
         [&place.masters[..], &[address_of(&master, plan.listening.advertise.clone())]].concat();
     let restore = restore.begin(&plan.args.listen, &reachable).await?;
-    let volume = volume_config(place, &plan.listening, plan.args.store);
+    let volume = volume_config(place, &plan.listening, plan.args.store.clone());
     let volume = start_volume(volume, plan.args.fid_api, &metrics, tasks).await?;
     volume.ready().await;
     master.finalize_upgrade_if_alone().await;
     restore.finish().await?;
     let s3 = start_s3(plan.s3, (&master, &volume), &plan.listening, &metrics, tasks).await?;
-    let curl = plan.args.listen.tls.authority.curl();
-    announce(&master, &volume, &plan.listening, &curl, s3, options.s3_only);
-    Ok(Running { master: Some(master), volume: Some(volume) })
+    announce(&master, &volume, &plan.listening, s3, &plan.args);
+    Ok(Running { master: Some(master), volume: Some(volume), disks: None })
 }
 
 /// The master of this process where its cluster port is, the others where they are.
@@ -128,9 +149,8 @@ fn announce(
     master: &Master,
     volume: &VolumeServer,
     listening: &Listening,
-    curl: &str,
     s3: SocketAddr,
-    s3_only: bool,
+    args: &ServerArgs,
 ) {
     let url = listening::url(listening, master.public_address());
     let mut ready = ReadyText::default();
@@ -139,9 +159,6 @@ fn announce(
     ready.listener("volume server", &volume_url, volume.cluster_address());
     ready.s3(&listening::url(listening, s3));
     ready.room(&volume.room());
-    ready.attempt(&match s3_only {
-        true => format!("{curl} {url}/cluster/health"),
-        false => format!("{curl} -F file=@README.md {url}/submit"),
-    });
+    ready.attempt(&first_command(args, &url));
     ready.print();
 }

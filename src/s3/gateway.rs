@@ -169,9 +169,20 @@ pub(crate) async fn start_s3(
         Arc::new(volumes.clone()),
     );
     cluster.local_volumes = Some(Arc::new(volumes));
-    let address = serve(settings, (cluster, true), at, metrics, tasks).await?;
+    let address = start_s3_on(settings, cluster, at, metrics, tasks).await?;
     master.note_s3(address.port());
     Ok(address)
+}
+
+/// The same with whatever roles `cluster` leads to.
+pub(crate) async fn start_s3_on(
+    settings: S3Settings,
+    cluster: GatewayConfig,
+    at: &Listening,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) -> Result<SocketAddr, Exit> {
+    serve(settings, (cluster, true), at, metrics, tasks).await
 }
 
 /// Runs a gateway by itself until it is told to stop.

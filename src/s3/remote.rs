@@ -6,11 +6,12 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
+use dulse_catalog::Catalog;
 use dulse_client::{Client, ClusterHealth, S3Catalog};
 use dulse_s3::{GatewayConfig, HttpTransport};
 use dulse_shared::{
     net::{
-        address::master_address,
+        address::{ServerAddress, master_address},
         gateway::{GatewayClient, ServerPorts},
         peer::PeerClient,
         tasks::Tasks,
@@ -94,6 +95,19 @@ fn connect(
         tasks.spawn("server discovery", follow);
     }
     GatewayConfig::new(catalog, master, volumes)
+}
+
+/// The catalog and the assignments of these masters, by their ports.
+pub(crate) fn remote_masters(
+    client: Client,
+    http: PeerClient,
+    masters: &[ServerAddress],
+) -> (Arc<dyn Catalog>, Arc<dyn HttpTransport>) {
+    let http = GatewayClient::new(http, client.peers().clone());
+    let ports =
+        |at: &ServerAddress| ServerPorts { public: at.public(), cluster: Some(at.cluster()) };
+    let addresses = Mutex::new(masters.iter().map(ports).collect());
+    (Arc::new(S3Catalog::from(client)), Arc::new(Ports { http, addresses }))
 }
 
 /// Like [`cluster`], for a gateway that may start before the masters do.

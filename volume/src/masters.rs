@@ -145,6 +145,10 @@ impl List {
         if is_leader {
             self.told.retain(|node, _| masters.iter().any(|master| master.node == *node));
         }
+        // A port that several masters share may be answered by another one than before.
+        if let Some(this) = masters.iter().find(|master| master.is_this_one) {
+            self.told.retain(|node, at| at != from || *node == this.node);
+        }
         for master in masters {
             if self.told.get(&master.node).is_some_and(|at| self.answers(at)) {
                 continue;
@@ -266,6 +270,15 @@ mod tests {
             list.outcomes.insert(at(gone), Outcome::Failed);
         }
         assert_eq!(wanted(&list), ["b", "d", "e", "name", "stranger"]);
+    }
+
+    #[test]
+    fn every_master_is_reported_to_after_another_one_answers_at_a_shared_port() {
+        let mut list = list(&["shared"]);
+        take(&mut list, "shared", &["a", "b"], "a", true);
+        take(&mut list, "b", &["a", "b"], "b", false);
+        take(&mut list, "shared", &["a", "b"], "b", true);
+        assert_eq!(wanted(&list), ["a", "b"]);
     }
 
     #[test]

@@ -82,6 +82,7 @@ pub struct VolumeServer {
     /// This run of it.
     incarnation: Incarnation,
     door: Option<PublicPort>,
+    routes: Option<PublicPort>,
     traffic: Arc<TrafficCounter>,
 }
 
@@ -125,6 +126,7 @@ impl VolumeServer {
             acknowledged,
             incarnation: run,
             door: None,
+            routes: None,
             traffic: Arc::default(),
         };
         let history = server.keep_history(&clock, tasks);
@@ -152,7 +154,8 @@ impl VolumeServer {
         let requests = RequestMetrics::register(&metrics, "volume");
         let door = port.for_gateways();
         server.door = Some(door.clone());
-        public.serve(port.with_s3_only(options.s3_only), requests, clock.clone(), tasks);
+        let port = server.routes.insert(port.with_s3_only(options.s3_only));
+        public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(links, maintenance, server.masters.clone(), run);
         cluster.serve_cluster(routes.merge(gateway_routes(door)), requests, clock, tasks);
@@ -219,6 +222,11 @@ impl VolumeServer {
     /// tokens, so never serve it on a port.
     pub fn door(&self) -> Option<PublicPort> {
         self.door.clone()
+    }
+
+    /// What the public port serves, for a process that serves it on another port too.
+    pub fn public_routes(&self) -> Option<PublicPort> {
+        self.routes.clone()
     }
 
     /// The address of the public port.

@@ -1,7 +1,11 @@
 //! Metrics in Prometheus' text format: one registry a process, and the request histograms that
 //! every listener keeps.
 
-use std::{fmt, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, Weak},
+};
 
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
@@ -16,6 +20,8 @@ use prometheus_client::{
 #[derive(Clone, Debug)]
 pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
+    /// Every registry of the process, this one included.
+    all: Arc<Mutex<Vec<Weak<Mutex<Registry>>>>>,
 }
 
 /// Upper bounds, in seconds, of the buckets of every latency histogram.
@@ -24,11 +30,28 @@ pub const LATENCY_BUCKETS: [f64; 12] =
 
 impl Default for Metrics {
     fn default() -> Self {
-        Self { registry: Arc::new(Mutex::new(Registry::with_prefix("dulse"))) }
+        let registry = Arc::new(Mutex::new(Registry::with_prefix("dulse")));
+        Self { all: Arc::new(Mutex::new(vec![Arc::downgrade(&registry)])), registry }
     }
 }
 
 impl Metrics {
+    /// For one of several roles of a kind: its series have this label. They are shown with all others of the
+    /// process until the last clone is dropped.
+    pub fn labelled(&self, label: &'static str, value: &str) -> Self {
+        let labels = [(label.into(), value.to_owned().into())].into_iter();
+        let registry = Arc::new(Mutex::new(Registry::with_prefix_and_labels("dulse", labels)));
+        let mut all = self.all.lock();
+        all.retain(|registry| registry.strong_count() > 0);
+        all.push(Arc::downgrade(&registry));
+        Self { registry, all: self.all.clone() }
+    }
+
+    /// Stops showing what was registered here, although clones remain.
+    pub fn withdraw(&self) {
+        self.all.lock().retain(|registry| registry.as_ptr() != Arc::as_ptr(&self.registry));
+    }
+
     /// Adds metrics to the registry.
     pub fn register(&self, add: impl FnOnce(&mut Registry)) {
         add(&mut self.registry.lock());
@@ -42,11 +65,17 @@ impl Metrics {
 
     /// All metrics as text.
     pub fn encode(&self) -> String {
-        let mut text = String::new();
-        let registry = self.registry.lock();
-        // Writing into a String cannot fail.
-        let _ = encode(&mut text, &registry);
-        text
+        let all: Vec<_> = self.all.lock().iter().filter_map(Weak::upgrade).collect();
+        let encode_one = |registry: &Arc<Mutex<Registry>>| {
+            let mut text = String::new();
+            // Writing into a String cannot fail.
+            let _ = encode(&mut text, &registry.lock());
+            text
+        };
+        match all.as_slice() {
+            [only] => encode_one(only),
+            several => merge_families(&several.iter().map(encode_one).collect::<String>()),
+        }
     }
 
     /// The answer to `GET /metrics`.
@@ -54,6 +83,21 @@ impl Metrics {
         let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
         ([(header::CONTENT_TYPE, kind)], self.encode()).into_response()
     }
+}
+
+/// The format allows one description of a family, followed by all of its samples.
+fn merge_families(text: &str) -> String {
+    let mut families: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut family = "";
+    for line in text.lines().filter(|line| *line != "# EOF") {
+        let described = line.strip_prefix("# ").and_then(|rest| rest.split(' ').nth(1));
+        family = described.unwrap_or(family);
+        let lines = families.entry(family).or_default();
+        if described.is_none() || !lines.contains(&line) {
+            lines.push(line);
+        }
+    }
+    families.into_values().flatten().chain(["# EOF"]).flat_map(|line| [line, "\n"]).collect()
 }
 
 /// A gauge for each value of a label.
@@ -127,7 +171,21 @@ fn labels(listener: &'static str, verb: &Method, status: u16) -> RequestLabels {
 
 #[cfg(test)]
 mod tests {
+    use prometheus_client::metrics::gauge::Gauge;
+
     use super::*;
+
+    #[test]
+    fn roles_share_one_description_of_a_family_until_they_are_withdrawn() {
+        let process = Metrics::default();
+        let [a, b] = ["/a", "/\"b"].map(|disk| process.labelled("disk", disk));
+        a.add("up", "Whether", Gauge::<i64>::default()).set(1);
+        b.add("up", "Whether", Gauge::<i64>::default());
+        let head = "# HELP dulse_up Whether.\n# TYPE dulse_up gauge\ndulse_up{disk=\"/a\"} 1\n";
+        assert_eq!(b.encode(), format!("{head}dulse_up{{disk=\"/\\\"b\"}} 0\n# EOF\n"));
+        b.withdraw();
+        assert_eq!(process.encode(), format!("{head}# EOF\n"));
+    }
 
     #[test]
     fn requests_are_counted_by_verb_and_code() {

@@ -47,6 +47,12 @@ impl Tasks {
         Self { connections: None, background: Some(runtime), ..self.clone() }
     }
 
+    /// A new, empty set on the same threads. It stops, fails and is waited for by itself.
+    pub fn independent(&self) -> Self {
+        let (connections, background) = (self.connections.clone(), self.background.clone());
+        Self { connections, background, ..Self::default() }
+    }
+
     /// Runs `task`. A panic in it is logged, then stops the process through [`Tasks::fail`]:
     /// every task here is one that the process cannot do without.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {

@@ -26,7 +26,6 @@ fn a_tilde_is_the_home_directory_unless_the_literal_path_exists() {
 fn a_list_a_range_or_a_variable_does_not_become_a_directory_name() {
     let scratch = tempfile::tempdir().unwrap();
     for (role, name, reason) in [
-        (Role::Server, "a,/b", "several directories"),
         (Role::Master, "a,/b", "several directories"),
         (Role::Server, "d{1...4}", "several directories"),
         (Role::Volume, "d{1..4}", "several directories"),

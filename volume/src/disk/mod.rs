@@ -16,6 +16,6 @@ pub use file::{
     write_file,
 };
 pub use names::VolumeName;
-pub use open_dirs::{cluster_of, open_data_dirs};
+pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 pub use real::{RealDisk, RealFile};
 pub use trash::{Trash, TrashedVolume};

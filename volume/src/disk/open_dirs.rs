@@ -30,6 +30,11 @@ pub fn cluster_of(configs: &[DirConfig]) -> Option<ClusterId> {
     identities.filter_map(|file| file.ok()??.identity.cluster).next()
 }
 
+/// Whose files a directory holds, if it says so; nothing is opened or changed.
+pub fn identity_of(dir: &Path) -> Result<Option<Identity>, DataDirError> {
+    Ok(read_identity(&RealDisk, dir)?.map(|file| file.identity))
+}
+
 /// A directory as it was found.
 struct FoundDir<'a> {
     config: &'a DirConfig,

@@ -11,6 +11,7 @@ mod error;
 mod forward;
 pub(crate) mod gunzip;
 mod holders;
+mod holding;
 mod image;
 mod local;
 mod manifest;
@@ -28,5 +29,6 @@ mod tests;
 mod upload;
 mod write;
 
+pub use holding::Holding;
 pub use state::{HttpSettings, PublicPort};
 pub(crate) use upload::Collector;

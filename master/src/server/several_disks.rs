@@ -1,0 +1,70 @@
+//! What a process with several disks needs of its masters, which start and fail while it keeps running.
+
+use std::collections::BTreeSet;
+
+use axum::Router;
+use dulse_shared::{
+    id::Collection,
+    net::address::ServerAddress,
+    wire::{MasterReport, MasterRole, Problem},
+};
+
+use super::Master;
+use crate::health::{Finding, Verdict};
+
+impl Master {
+    /// What the public port serves, for a process that serves it on another port too.
+    pub fn public_routes(&self) -> &Router {
+        &self.door
+    }
+
+    /// The same for the cluster port, without the routes by which masters replicate.
+    pub fn cluster_routes(&self) -> &Router {
+        &self.cluster_routes
+    }
+
+    /// Whether this master leads the cluster.
+    pub fn is_leader(&self) -> bool {
+        self.raft.status.is_elected()
+    }
+
+    /// Whether this master is ready and has a vote.
+    pub fn is_voter(&self) -> bool {
+        let votes =
+            |master: &MasterReport| master.is_this_one && master.role != MasterRole::Learner;
+        self.is_ready() && self.raft.status.masters().iter().any(votes)
+    }
+
+    /// Lets another master lead, without waiting for anything else.
+    pub async fn hand_over(&self) {
+        self.raft.leave().await;
+    }
+
+    /// Adds the missing masters of `all`, if this one leads a cluster that has no others.
+    pub async fn add_missing_masters(&self, all: &[ServerAddress]) -> Result<(), Problem> {
+        let members = self.raft.status.masters();
+        let members: BTreeSet<String> = members.into_iter().map(|master| master.address).collect();
+        let (present, missing): (Vec<_>, Vec<_>) =
+            all.iter().partition(|address| members.contains(&address.to_string()));
+        if self.is_leader() && present.len() == members.len() {
+            for address in missing {
+                self.raft.members.add(address).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The collections that have volumes with a single replica.
+    pub fn unreplicated_collections(&self) -> BTreeSet<Collection> {
+        self.raft.applied.read(|state| {
+            let single = state.configs().filter(|config| config.placement.copies() == 1);
+            single.map(|config| config.collection.clone()).collect()
+        })
+    }
+
+    /// Replaces the health findings about this process's disks, one for each message.
+    pub fn report_failed_disks(&self, messages: &[String]) {
+        let finding = |message| Finding::new(Verdict::AtRisk, "DISK_FAILED", message);
+        *self.raft.process_findings.lock() = messages.iter().map(finding).collect();
+    }
+}

@@ -1,0 +1,129 @@
+//! The files by which a disk is recognized and tested. Everything here blocks.
+//!
+//! A mount point without its disk is an empty directory on another file system. Nothing is created there.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use dulse_shared::disk::fsync_dir;
+use dulse_volume::{
+    DirConfig,
+    disk::{
+        DataDir, Disk, IDENTITY_FILE, Identity, RealDisk, durable_replace, identity_of,
+        open_data_dirs, read_small_file, write_file,
+    },
+};
+
+use super::roster::{ROSTER_FILE, Roster};
+
+/// A master's directory on its disk.
+pub(super) const MASTER_DIR: &str = "master";
+/// Created by an operator: this directory is a replacement, although it shares its file system.
+const REPLACEMENT_FILE: &str = "replacement";
+const PROBE_FILE: &str = "disks.probe";
+
+/// What a directory says about itself.
+#[derive(Clone, Debug)]
+pub(super) struct Contents {
+    pub(super) identity: Identity,
+    pub(super) device: u64,
+    pub(super) roster: Option<Roster>,
+}
+
+/// `None` if the directory has no identity.
+pub(super) fn read(dir: &Path) -> Result<Option<Contents>, String> {
+    let Some(identity) = identity_of(dir).map_err(|error| error.to_string())? else {
+        return Ok(None);
+    };
+    let room = RealDisk.room(dir).map_err(|error| format!("cannot access it: {error}"))?;
+    if room.is_read_only {
+        return Err("it is mounted read-only".to_owned());
+    }
+    let stored = read_small_file(&RealDisk, &dir.join(ROSTER_FILE));
+    let stored = stored.map_err(|error| format!("cannot read {ROSTER_FILE}: {error}"))?;
+    let roster = stored.map(|bytes| Roster::decode(&bytes)).transpose()?.flatten();
+    Ok(Some(Contents { identity, device: room.device, roster }))
+}
+
+/// Gives a directory a new identity.
+pub(super) fn initialize(dir: &Path) -> Result<Contents, String> {
+    let files: Arc<dyn Disk> = Arc::new(RealDisk);
+    let opened =
+        open_data_dirs(&files, &[DirConfig::at(dir)]).map_err(|error| error.to_string())?;
+    let contents =
+        |dir: &DataDir| Contents { identity: dir.identity(), device: dir.device(), roster: None };
+    opened.first().map(contents).ok_or_else(|| format!("cannot open {}", dir.display()))
+}
+
+/// Takes a directory that has lost its identity for a new disk, if it is one.
+pub(super) fn adopt(dir: &Path, all: &[PathBuf]) -> Result<Contents, String> {
+    let marker = dir.join(REPLACEMENT_FILE);
+    if let Some(name) =
+        first_foreign_entry(dir).map_err(|error| format!("cannot list it: {error}"))?
+    {
+        return Err(format!(
+            "{IDENTITY_FILE} is missing, but the directory is not empty ({name}); empty it to have it \
+             refilled"
+        ));
+    }
+    if let Some(other) = shares_file_system(dir, all).filter(|_| !marker.exists()) {
+        return Err(format!(
+            "it is empty and on the same file system as {}; mount the disk or its replacement, or \
+             create the file {} to use the directory as it is",
+            other.display(),
+            marker.display()
+        ));
+    }
+    // First, so that it cannot vouch for a later occasion.
+    if marker.exists() {
+        fs::remove_file(&marker)
+            .map_err(|error| format!("cannot remove {REPLACEMENT_FILE}: {error}"))?;
+    }
+    initialize(dir)
+}
+
+fn first_foreign_entry(dir: &Path) -> io::Result<Option<String>> {
+    let entries = match RealDisk.list(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries?,
+    };
+    // As prefixes, for the files that an interrupted write leaves.
+    let harmless = ["lost+found", REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
+    let mut names = entries.into_iter().map(|entry| entry.name);
+    Ok(names.find(|name| !harmless.iter().any(|known| name.starts_with(known))))
+}
+
+/// Another of the directories, or one above it, on the file system of `dir`. The root is always among those.
+fn shares_file_system<'a>(dir: &Path, all: &'a [PathBuf]) -> Option<&'a Path> {
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    let own = dir.ancestors().find_map(device);
+    let others = all.iter().filter(|other| *other != dir).flat_map(|other| other.ancestors());
+    others.filter(|path| device(path) == own).last()
+}
+
+pub(super) fn store_roster(dir: &Path, roster: &Roster) -> io::Result<()> {
+    durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
+}
+
+/// Writes and syncs a few bytes: a dead disk can answer reads from the kernel's cache for long.
+pub(super) fn probe(dir: &Path) -> io::Result<()> {
+    write_file(&RealDisk, &dir.join(PROBE_FILE), b"dulse\n")
+}
+
+/// Makes way for a new master. The directory of one that was replaced is kept under another name.
+pub(super) fn set_master_aside(dir: &Path, now_secs: u64) -> io::Result<()> {
+    let aside = dir.join(format!("{MASTER_DIR}.unused-{now_secs}"));
+    match fs::rename(dir.join(MASTER_DIR), &aside) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        renamed => renamed?,
+    }
+    tracing::warn!(
+        "moved the state of a former master to {}: delete it once the cluster is healthy",
+        aside.display()
+    );
+    fsync_dir(dir)
+}

@@ -1,0 +1,252 @@
+//! Which of the running roles gets a request that came to the process: from one of its ports, or from its S3
+//! gateway. Any of them would do, since they forward; the best one saves a hop.
+
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::Request,
+    response::{IntoResponse, Response},
+    routing::any,
+};
+use dulse_catalog::{Catalog, CommitOutcome, Export};
+use dulse_master::Master;
+use dulse_s3::HttpTransport;
+use dulse_shared::{
+    id::{Fid, VolumeId},
+    net::{
+        gateway::{Caller, LocalVolumes, WholeNeedle},
+        server::Answer,
+    },
+    wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
+};
+use dulse_volume::{
+    VolumeServer,
+    http::{Holding, PublicPort},
+};
+use futures_util::future::BoxFuture;
+use parking_lot::RwLock;
+
+/// The roles that run.
+pub(super) struct LiveRoles {
+    masters: RwLock<Vec<Option<Arc<Master>>>>,
+    volumes: RwLock<Vec<Option<Arc<LiveVolume>>>>,
+    s3_port: OnceLock<u16>,
+}
+
+pub(super) struct LiveVolume {
+    pub(super) server: Arc<VolumeServer>,
+    /// A leader has acknowledged it.
+    pub(super) is_ready: bool,
+    public: PublicPort,
+    gateway: PublicPort,
+}
+
+impl LiveVolume {
+    pub(super) fn of(server: &Arc<VolumeServer>, is_ready: bool) -> Option<Self> {
+        let (public, gateway) = (server.public_routes()?, server.door()?);
+        Some(Self { server: server.clone(), is_ready, public, gateway })
+    }
+
+    fn port(&self, caller: Caller) -> &PublicPort {
+        match caller {
+            Caller::Public => &self.public,
+            Caller::Gateway => &self.gateway,
+        }
+    }
+}
+
+impl LiveRoles {
+    pub(super) fn new(masters: usize, disks: usize) -> Self {
+        let (masters, volumes) = (vec![None; masters].into(), vec![None; disks].into());
+        Self { masters, volumes, s3_port: OnceLock::new() }
+    }
+
+    pub(super) fn set_master(&self, index: usize, master: Option<Arc<Master>>) {
+        self.masters.write()[index] = master;
+        if let Some(port) = self.s3_port.get() {
+            self.note_s3(*port);
+        }
+    }
+
+    /// Tells the masters' pages where S3 is answered, now and whenever one starts.
+    pub(super) fn note_s3(&self, port: u16) {
+        let port = *self.s3_port.get_or_init(|| port);
+        self.masters().iter().for_each(|master| master.note_s3(port));
+    }
+
+    pub(super) fn set_volume(&self, disk: usize, volume: Option<LiveVolume>) {
+        self.volumes.write()[disk] = volume.map(Arc::new);
+    }
+
+    pub(super) fn masters(&self) -> Vec<Arc<Master>> {
+        self.masters.read().iter().flatten().cloned().collect()
+    }
+
+    /// The leader, or else one that knows it, or else any.
+    pub(super) fn master(&self) -> Option<Arc<Master>> {
+        let masters = self.masters.read();
+        let running = || masters.iter().flatten();
+        let leader = running().find(|master| master.is_leader());
+        let informed = || running().find(|master| master.is_ready());
+        leader.or_else(informed).or_else(|| running().next()).cloned()
+    }
+
+    pub(super) fn volume(&self, disk: usize) -> Option<Arc<LiveVolume>> {
+        self.volumes.read()[disk].clone()
+    }
+
+    /// The servers that have a volume, its primary first. Without any, one that can look it up.
+    fn servers_for(&self, volume: Option<VolumeId>) -> Vec<Arc<LiveVolume>> {
+        let volumes = self.volumes.read();
+        let running = || volumes.iter().flatten();
+        let holding =
+            |live: &LiveVolume| volume.map_or(Holding::None, |id| live.public.holding(id));
+        let held = running().map(|live| (holding(live), live));
+        let mut held: Vec<_> = held.filter(|(holding, _)| *holding != Holding::None).collect();
+        if held.is_empty() {
+            return running().min_by_key(|live| !live.is_ready).cloned().into_iter().collect();
+        }
+        held.sort_by_key(|(holding, _)| *holding);
+        held.into_iter().map(|(_, live)| live.clone()).collect()
+    }
+}
+
+fn none_running(role: &str) -> Response {
+    let message =
+        format!("no {role} is running here, because disks have failed: see the server log");
+    Problem::new(Code::NotReady, message).into_response()
+}
+
+/// The master's public port.
+pub(super) struct MasterFront(pub(super) Arc<LiveRoles>);
+
+impl Answer for MasterFront {
+    async fn answer(&self, request: Request) -> Response {
+        match self.0.master() {
+            Some(master) => master.public_routes().answer(request).await,
+            None => none_running("master"),
+        }
+    }
+}
+
+/// The master's cluster port.
+pub(super) fn cluster_front(live: Arc<LiveRoles>) -> Router {
+    let handler = async move |mut request: Request| {
+        // The master's own router must not see what this one matched.
+        request.extensions_mut().clear();
+        match live.master() {
+            Some(master) => master.cluster_routes().answer(request).await,
+            None => none_running("master"),
+        }
+    };
+    Router::new().route("/{*path}", any(handler))
+}
+
+/// The volume server's public port, or the same routes for the S3 gateway.
+pub(super) struct VolumeFront(pub(super) Arc<LiveRoles>, pub(super) Caller);
+
+impl Answer for VolumeFront {
+    async fn answer(&self, request: Request) -> Response {
+        let servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
+        let (first, others) = match servers.split_first() {
+            Some((first, others)) if request.method().is_safe() => (first, others),
+            Some((first, _)) => (first, &[][..]),
+            None => return none_running("volume server"),
+        };
+        if others.is_empty() {
+            return first.port(self.1).answer(request).await;
+        }
+        // A client cannot try the other replicas itself: they all have this address.
+        let (head, _) = request.into_parts();
+        let again = || Request::from_parts(head.clone(), Body::empty());
+        let mut response = first.port(self.1).answer(again()).await;
+        for other in others {
+            if !response.status().is_server_error() {
+                break;
+            }
+            response = other.port(self.1).answer(again()).await;
+        }
+        response
+    }
+}
+
+/// The disks as the S3 gateway's local volume server.
+pub(super) struct LocalDisks {
+    pub(super) live: Arc<LiveRoles>,
+    /// The `host:port` of each disk.
+    pub(super) urls: Vec<String>,
+    pub(super) turn: AtomicUsize,
+}
+
+impl LocalVolumes for LocalDisks {
+    /// The running disks in turn, so that each batch of small objects goes to another.
+    fn url(&self) -> &str {
+        let next = || self.turn.fetch_add(1, Ordering::Relaxed) % self.urls.len();
+        let is_ready = |disk: &usize| self.live.volume(*disk).is_some_and(|live| live.is_ready);
+        let disk = std::iter::repeat_with(next).take(self.urls.len()).find(is_ready);
+        &self.urls[disk.unwrap_or(0)]
+    }
+
+    fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>> {
+        Box::pin(async move {
+            let servers = self.live.servers_for(Some(fid.volume));
+            servers.first()?.gateway.read_whole(fid).await
+        })
+    }
+}
+
+/// The masters as the S3 gateway's: one in this process, or those on other machines while it rejoins.
+pub(super) struct AnyMaster {
+    pub(super) live: Arc<LiveRoles>,
+    pub(super) remote_catalog: Arc<dyn Catalog>,
+    pub(super) remote: Arc<dyn HttpTransport>,
+}
+
+impl AnyMaster {
+    fn local(&self) -> Option<Arc<Master>> {
+        self.live.master().filter(|master| master.is_ready())
+    }
+
+    fn catalog(&self) -> Arc<dyn Catalog> {
+        match self.local() {
+            Some(master) => Arc::new(master.catalog().clone()),
+            None => self.remote_catalog.clone(),
+        }
+    }
+}
+
+impl Answer for AnyMaster {
+    async fn answer(&self, request: Request) -> Response {
+        match self.local() {
+            Some(master) => master.door().answer(request).await,
+            None => self.remote.ask(request).await,
+        }
+    }
+}
+
+impl Catalog for AnyMaster {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(async { self.catalog().get(keys).await })
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(async { self.catalog().scan(scan).await })
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async { self.catalog().commit(commit).await })
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async { self.catalog().export().await })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async { self.catalog().feature_level().await })
+    }
+}

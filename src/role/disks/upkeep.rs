@@ -1,0 +1,93 @@
+//! What an operator would otherwise do: report failed disks, forget replaced ones, and refill their successors.
+//!
+//! It uses the operator's own commands, and never the forms of them that give up data.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use dulse_client::{Client, ClientError};
+use dulse_shared::{
+    id::ServerId,
+    net::tasks::Tasks,
+    wire::{ChangeCopies, Code},
+};
+
+use super::machine::{Machine, TICK, pause};
+
+/// Between two rounds, each of which asks the leader if there is work.
+const ROUND_PAUSE: Duration = Duration::from_secs(1);
+
+pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
+    let (shared, inner) = (machine.clone(), tasks.clone());
+    tasks.spawn("disk findings", async move {
+        while pause(&inner, TICK).await {
+            let failures = shared.failures();
+            shared.live.masters().iter().for_each(|master| master.report_failed_disks(&failures));
+        }
+    });
+    let (machine, inner) = (machine.clone(), tasks.clone());
+    tasks.spawn("disk upkeep", async move {
+        let rounds = async {
+            loop {
+                add_masters(&machine).await;
+                if let Err(error) = refill(&machine, &client).await {
+                    tracing::warn!("cannot refill a replaced disk yet: {error}");
+                }
+                tokio::time::sleep(ROUND_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            () = rounds => {}
+            () = inner.stopped() => {}
+        }
+    });
+}
+
+/// A server that had one directory has one master at first.
+async fn add_masters(machine: &Machine) {
+    if let [first, _, ..] = machine.masters.as_slice()
+        && let Some(master) = machine.live.master()
+        && let Err(problem) = master.add_missing_masters(&first.peers).await
+    {
+        tracing::warn!("cannot add a master on another disk yet: {problem}");
+    }
+}
+
+/// Forgets the replaced disks, and balances until nothing is left to move.
+async fn refill(machine: &Machine, client: &Client) -> Result<(), ClientError> {
+    let (replaced, seats) = {
+        let state = machine.state.lock();
+        (state.roster.replaced().clone(), state.seats().collect::<Vec<_>>())
+    };
+    let is_ready = |disk| machine.live.volume(disk).is_some_and(|live| live.is_ready);
+    if replaced.is_empty() || !seats.iter().all(|seat| is_ready(seat.disk)) {
+        return Ok(());
+    }
+    forget(client, &replaced).await?;
+    while client.change_copies(&ChangeCopies::Balance { is_dry_run: false }).await?.left > 0 {
+        if *machine.state.lock().roster.replaced() != replaced {
+            return Ok(());
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+    tracing::info!("the disks are balanced again after a replacement");
+    machine.state.lock().roster.finish_replacements(&replaced);
+    Ok(())
+}
+
+async fn forget(client: &Client, replaced: &BTreeSet<ServerId>) -> Result<(), ClientError> {
+    for server in replaced {
+        let forget = ChangeCopies::Forget { server: server.to_string(), is_sure: false };
+        match client.change_copies(&forget).await {
+            Ok(answer) if answer.is_asked => tracing::error!(
+                "the replaced disk {}. Mount it again, or give the data up with `dulse cluster \
+                 forget {server} --yes`",
+                answer.done
+            ),
+            Ok(_) => {}
+            // The leader knows nothing of it.
+            Err(error) if error.code() == Some(Code::BadRequest) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
