@@ -77,7 +77,7 @@ impl Default for MasterOptions {
 /// Volumes beside a master, of a cluster that it may have forgotten.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumesBeside {
-    /// Where their server will be: `host:port`, or `host:port.clusterport`.
+    /// Where their server will be: `host:port`, or `host:port.clusterport`. Commas separate several.
     pub server: String,
     /// Their cluster.
     pub cluster: ClusterId,

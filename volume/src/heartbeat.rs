@@ -279,7 +279,7 @@ impl Reporter {
             gone,
             foreign: store.foreign().all().into_iter().map(|foreign| foreign.volume).collect(),
             unserved: store.unserved(),
-            warnings: warnings(store),
+            warnings: [self.of.masters.process_warnings.lock().clone(), warnings(store)].concat(),
             max_key: store.max_key_below(self.keys_below),
             stopping,
             traffic: self.of.traffic.total(),

@@ -13,7 +13,7 @@ use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
     net::address::ServerAddress,
-    wire::{HeartbeatAnswer, MasterReport},
+    wire::{HeartbeatAnswer, MasterReport, Warning},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -34,6 +34,8 @@ pub struct Masters {
     list: Mutex<List>,
     /// Those to report to.
     wanted: watch::Sender<HashSet<ServerAddress>>,
+    /// What they are told on behalf of the process that runs this server.
+    pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
 
 /// What the last report to an address came to.
@@ -73,7 +75,8 @@ impl Masters {
     /// With those that were named.
     pub fn new(named: Vec<ServerAddress>) -> Self {
         let list = List { named, ..List::default() };
-        Self { wanted: watch::Sender::new(list.wanted()), list: Mutex::new(list) }
+        let wanted = watch::Sender::new(list.wanted());
+        Self { wanted, list: Mutex::new(list), process_warnings: Mutex::default() }
     }
 
     /// Takes note of a report that `master` took, and of the masters that it names.

@@ -20,7 +20,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
     traffic::TrafficCounter,
-    wire::{DirReport, Incarnation},
+    wire::{DirReport, Incarnation, Warning},
 };
 use tokio::sync::{mpsc::UnboundedReceiver, watch};
 
@@ -227,6 +227,11 @@ impl VolumeServer {
     /// What the public port serves, for a process that serves it on another port too.
     pub fn public_routes(&self) -> Option<PublicPort> {
         self.routes.clone()
+    }
+
+    /// Replaces the warnings that heartbeats carry on behalf of the process. Masters show them as findings.
+    pub fn report_for_process(&self, warnings: Vec<Warning>) {
+        *self.masters.process_warnings.lock() = warnings;
     }
 
     /// The address of the public port.

@@ -88,7 +88,6 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         applied,
         catalog,
         naming,
-        process_findings: Mutex::default(),
         peers,
         core,
         path,

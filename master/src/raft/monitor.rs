@@ -92,13 +92,12 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
 }
 
 impl Raft {
-    /// What is wrong with this master's catalog and process and, on the leader, with its followers.
+    /// What is wrong with this master's catalog and, on the leader, with its followers.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
         let own =
             self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
-        let of_process = self.process_findings.lock().clone();
-        own.into_iter().chain(follower_findings(self)).chain(of_process).collect()
+        own.into_iter().chain(follower_findings(self)).collect()
     }
 }
 

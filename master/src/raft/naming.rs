@@ -73,7 +73,7 @@ impl Naming {
             beside.chain(lately.map(|(server, (cluster, _))| (server, *cluster))).collect();
         let (_, cluster) = *all.first()?;
         let of_it = all.iter().filter(|(_, other)| *other == cluster);
-        let servers: BTreeSet<&str> = of_it.map(|(server, _)| server.as_str()).collect();
+        let servers: BTreeSet<&str> = of_it.flat_map(|(servers, _)| servers.split(',')).collect();
         let servers = servers.into_iter().collect::<Vec<_>>().join(",");
         Some(format!(
             "cannot initialize the cluster: volume servers {servers} belong to cluster {cluster}, \

@@ -34,7 +34,6 @@ use super::{
 use crate::{
     catalog::Catalog,
     config::{MasterOptions, VolumesBeside},
-    health::Finding,
 };
 
 /// How often an unnamed cluster is checked for whether it may be named.
@@ -75,8 +74,6 @@ pub(crate) struct Node {
     pub(crate) members: Members,
     /// Says when a new cluster gets its name.
     pub(crate) naming: Naming,
-    /// What the process that runs this master reports about itself.
-    pub(crate) process_findings: Mutex<Vec<Finding>>,
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
     pub(super) path: PathBuf,

@@ -10,7 +10,6 @@ use dulse_shared::{
 };
 
 use super::Master;
-use crate::health::{Finding, Verdict};
 
 impl Master {
     /// What the public port serves, for a process that serves it on another port too.
@@ -60,11 +59,5 @@ impl Master {
             let single = state.configs().filter(|config| config.placement.copies() == 1);
             single.map(|config| config.collection.clone()).collect()
         })
-    }
-
-    /// Replaces the health findings about this process's disks, one for each message.
-    pub fn report_failed_disks(&self, messages: &[String]) {
-        let finding = |message| Finding::new(Verdict::AtRisk, "DISK_FAILED", message);
-        *self.raft.process_findings.lock() = messages.iter().map(finding).collect();
     }
 }

@@ -59,42 +59,51 @@ pub(super) fn initialize(dir: &Path) -> Result<Contents, String> {
     opened.first().map(contents).ok_or_else(|| format!("cannot open {}", dir.display()))
 }
 
-/// Takes a directory that has lost its identity for a new disk, if it is one.
+/// Takes a directory that has lost its identity for a new disk, if it is one. No role may run on it.
 pub(super) fn adopt(dir: &Path, all: &[PathBuf]) -> Result<Contents, String> {
-    let marker = dir.join(REPLACEMENT_FILE);
-    if let Some(name) =
-        first_foreign_entry(dir).map_err(|error| format!("cannot list it: {error}"))?
-    {
+    let names = list(dir).map_err(|error| format!("cannot list it: {error}"))?;
+    if names.iter().any(|name| name == IDENTITY_FILE) {
+        return Err("it has just been mounted".to_owned());
+    }
+    if let Some(name) = names.iter().find(|name| !holds_no_data(name)) {
         return Err(format!(
             "{IDENTITY_FILE} is missing, but the directory is not empty ({name}); empty it to have it \
              refilled"
         ));
     }
-    if let Some(other) = shares_file_system(dir, all).filter(|_| !marker.exists()) {
+    let is_declared = names.iter().any(|name| name == REPLACEMENT_FILE);
+    if let Some(other) = shares_file_system(dir, all).filter(|_| !is_declared) {
         return Err(format!(
             "it is empty and on the same file system as {}; mount the disk or its replacement, or \
              create the file {} to use the directory as it is",
             other.display(),
-            marker.display()
+            dir.join(REPLACEMENT_FILE).display()
         ));
     }
-    // First, so that it cannot vouch for a later occasion.
-    if marker.exists() {
-        fs::remove_file(&marker)
-            .map_err(|error| format!("cannot remove {REPLACEMENT_FILE}: {error}"))?;
+    for name in names {
+        fs::remove_file(dir.join(&name))
+            .map_err(|error| format!("cannot remove {name}: {error}"))?;
     }
     initialize(dir)
 }
 
-fn first_foreign_entry(dir: &Path) -> io::Result<Option<String>> {
-    let entries = match RealDisk.list(dir) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+fn list(dir: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
     };
-    // As prefixes, for the files that an interrupted write leaves.
-    let harmless = ["lost+found", REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
-    let mut names = entries.into_iter().map(|entry| entry.name);
-    Ok(names.find(|name| !harmless.iter().any(|known| name.starts_with(known))))
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    names.filter(|name| !matches!(name.as_deref(), Ok("lost+found"))).collect()
+}
+
+/// Whether it is one of the small files that a server rewrites, and so may leave in a directory that was
+/// emptied while it ran.
+fn holds_no_data(name: &str) -> bool {
+    let name = name.strip_suffix(".new").unwrap_or(name);
+    let own = [REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
+    own.contains(&name)
+        || ["catalog.position", "scrub.json"].contains(&name)
+        || name.ends_with(".dulse")
 }
 
 /// Another of the directories, or one above it, on the file system of `dir`. The root is always among those.

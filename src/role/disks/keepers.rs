@@ -108,7 +108,8 @@ impl Keepers {
 
 async fn keep_volume(machine: Arc<Machine>, disk: usize, keeper: Tasks) {
     let mut restart_pause = FIRST_RESTART_PAUSE;
-    while let Some(seat) = wait_for(&machine, &keeper, |state| state.seat(disk)).await {
+    while let Some(seat) = wait_for(&machine, &keeper, |state| state.seat_volume_server(disk)).await
+    {
         let run = Run::new(&machine, seat, &keeper);
         let end = run_volume(&run).await;
         let failure = run.conclude("volume server", end);

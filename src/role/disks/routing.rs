@@ -152,26 +152,21 @@ pub(super) struct VolumeFront(pub(super) Arc<LiveRoles>, pub(super) Caller);
 
 impl Answer for VolumeFront {
     async fn answer(&self, request: Request) -> Response {
-        let servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
-        let (first, others) = match servers.split_first() {
-            Some((first, others)) if request.method().is_safe() => (first, others),
-            Some((first, _)) => (first, &[][..]),
-            None => return none_running("volume server"),
-        };
-        if others.is_empty() {
-            return first.port(self.1).answer(request).await;
+        let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
+        if !request.method().is_safe() {
+            servers.truncate(1);
         }
+        let Some(last) = servers.pop() else { return none_running("volume server") };
         // A client cannot try the other replicas itself: they all have this address.
-        let (head, _) = request.into_parts();
-        let again = || Request::from_parts(head.clone(), Body::empty());
-        let mut response = first.port(self.1).answer(again()).await;
-        for other in others {
+        let (head, body) = request.into_parts();
+        for server in servers {
+            let read = Request::from_parts(head.clone(), Body::empty());
+            let response = server.port(self.1).answer(read).await;
             if !response.status().is_server_error() {
-                break;
+                return response;
             }
-            response = other.port(self.1).answer(again()).await;
         }
-        response
+        last.port(self.1).answer(Request::from_parts(head, body)).await
     }
 }
 

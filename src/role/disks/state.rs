@@ -28,6 +28,7 @@ pub(super) struct DiskState {
     /// Why its volume server ended, until the next one runs.
     pub(super) volume_failure: Option<String>,
     pub(super) master_failure: Option<String>,
+    pub(super) has_volume_server: bool,
     /// The master that runs on it, or is about to.
     master: Option<usize>,
 }
@@ -72,6 +73,21 @@ impl State {
     /// The disk that has a master's state, if it works.
     pub(super) fn home_of(&self, master: usize) -> Option<Seat> {
         self.seats().find(|seat| seat.mount.server == self.roster.masters()[master])
+    }
+
+    /// Whether a role may still write to the disk's directory.
+    pub(super) fn is_in_use(&self, disk: usize) -> bool {
+        let disk = &self.disks[disk];
+        matches!(disk.condition, Condition::Working(_))
+            || disk.has_volume_server
+            || disk.master.is_some()
+    }
+
+    /// Reserves a disk for its volume server, which has ended if there was one.
+    pub(super) fn seat_volume_server(&mut self, disk: usize) -> Option<Seat> {
+        let seat = self.seat(disk);
+        self.disks[disk].has_volume_server = seat.is_some();
+        seat
     }
 
     /// Reserves a disk for a master: its own, or else one that no other master has.

@@ -8,7 +8,7 @@ use dulse_client::{Client, ClientError};
 use dulse_shared::{
     id::ServerId,
     net::tasks::Tasks,
-    wire::{ChangeCopies, Code},
+    wire::{ChangeCopies, Code, Warning},
 };
 
 use super::machine::{Machine, TICK, pause};
@@ -20,8 +20,7 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     let (shared, inner) = (machine.clone(), tasks.clone());
     tasks.spawn("disk findings", async move {
         while pause(&inner, TICK).await {
-            let failures = shared.failures();
-            shared.live.masters().iter().for_each(|master| master.report_failed_disks(&failures));
+            report_failures(&shared);
         }
     });
     let (machine, inner) = (machine.clone(), tasks.clone());
@@ -40,6 +39,15 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
             () = inner.stopped() => {}
         }
     });
+}
+
+/// One volume server speaks for the failed disks, so that the masters of every machine hear of them.
+fn report_failures(machine: &Machine) {
+    let warning = |sentence| Warning { code: "DISK_FAILED".to_owned(), sentence };
+    let mut warnings: Vec<_> = machine.failures().into_iter().map(warning).collect();
+    for live in (0..machine.dirs.len()).filter_map(|disk| machine.live.volume(disk)) {
+        live.server.report_for_process(std::mem::take(&mut warnings));
+    }
 }
 
 /// A server that had one directory has one master at first.

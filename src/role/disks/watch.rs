@@ -5,6 +5,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use dulse_shared::{clock::Clock, net::tasks::Tasks};
+use dulse_volume::disk::IDENTITY_FILE;
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
@@ -49,6 +50,9 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     let dir = &machine.dirs[disk];
     let contents = match directory::read(dir)? {
         Some(contents) => contents,
+        None if machine.state.lock().is_in_use(disk) => {
+            return Err(format!("its {IDENTITY_FILE} is gone"));
+        }
         None => directory::adopt(dir, &machine.dirs).inspect(|_| {
             tracing::info!("{} is a new, empty disk and replaces the former one", dir.display());
         })?,

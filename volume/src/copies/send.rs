@@ -9,7 +9,7 @@ use dulse_shared::{
     net::{peer::PeerClient, tasks::Tasks},
     wire::{Epoch, Neighbour},
 };
-use futures_util::{future::join_all, stream};
+use futures_util::{StreamExt, future::join_all, stream};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -121,8 +121,11 @@ impl Links {
         };
         let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
         let links = self.clone();
-        let sending = Sending { links, line, records: None, left: None };
-        let body = Body::from_stream(stream::try_unfold(sending, Sending::next));
+        let sending = Sending { links: self.clone(), line, records: None, left: None };
+        // The connection outlives this task, and would keep the files of a stopped server open.
+        let stopped = async move { links.stopped().await };
+        let body =
+            Body::from_stream(stream::try_unfold(sending, Sending::next).take_until(stopped));
         let sent = tokio::select! {
             biased;
             () = overflow.cancelled() => Err("the send queue is full".to_owned()),
