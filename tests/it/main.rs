@@ -62,6 +62,7 @@ mod s3_status;
 mod s3_validation;
 mod scrubs;
 mod settings;
+mod several_disks;
 mod start_stop;
 mod strangers;
 mod tls;

@@ -1,0 +1,279 @@
+//! `dulse server` with several directories. Renaming one stands for the loss of its disk; `scripts/check
+//! several-disks` destroys real file systems.
+
+use std::{
+    fs,
+    net::TcpListener,
+    path::PathBuf,
+    process::Output,
+    sync::atomic::{AtomicU16, Ordering},
+    time::Duration,
+};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{
+    harness::{Role, Server, ServerBuilder, dulse, eventually, run},
+    http::get,
+    masters::try_submit,
+    s3_client::Caller,
+};
+
+const LIMIT: Duration = Duration::from_secs(60);
+/// A port of the process, and those of its disks after it.
+const BLOCK_PORTS: u16 = 8;
+
+/// The first of some consecutive free ports, below those of [`crate::harness::free_port`].
+fn free_block() -> u16 {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    loop {
+        let start = u16::try_from(std::process::id() % 10).unwrap() * 60;
+        let first = 2_000 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 600 * BLOCK_PORTS;
+        if (first..first + BLOCK_PORTS).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
+            return first;
+        }
+    }
+}
+
+/// Directories numbered from 1, and the ports of a server on them.
+pub struct Disks {
+    scratch: TempDir,
+    ports: [(&'static str, u16); 5],
+}
+
+impl Disks {
+    pub fn choose() -> Self {
+        let names =
+            ["master-port", "master-cluster-port", "volume-port", "volume-cluster-port", "s3-port"];
+        Self {
+            scratch: tempfile::tempdir().unwrap(),
+            ports: names.map(|name| (name, free_block())),
+        }
+    }
+
+    pub fn dir(&self, disk: usize) -> PathBuf {
+        self.scratch.path().join(format!("disk{disk}"))
+    }
+
+    /// A server on these of the directories.
+    pub fn server(&self, disks: &[usize]) -> ServerBuilder {
+        let builder = Server::builder().no_dir().flag("--repair-delay=1s");
+        let builder = self.ports.iter().fold(builder, |with, (name, port)| with.port(name, *port));
+        disks
+            .iter()
+            .fold(builder, |with, disk| with.flag(format!("--dir={}", self.dir(*disk).display())))
+    }
+
+    /// Leaves an empty mount point.
+    pub fn unmount(&self, disk: usize) {
+        fs::rename(self.dir(disk), self.dir(disk).with_extension("unmounted")).unwrap();
+        fs::create_dir(self.dir(disk)).unwrap();
+    }
+
+    fn remount(&self, disk: usize) {
+        // A role that is ending may still write there.
+        eventually("the mount point is gone", LIMIT, || fs::remove_dir_all(self.dir(disk)).ok());
+        fs::rename(self.dir(disk).with_extension("unmounted"), self.dir(disk)).unwrap();
+    }
+
+    /// Declares an empty mount point a new disk, which a file system of its own would do by itself.
+    pub fn replace(&self, disk: usize) {
+        fs::write(self.dir(disk).join("replacement"), "").unwrap();
+    }
+}
+
+fn health(server: &Server) -> Value {
+    serde_json::from_str(&get(&format!("{}/cluster/health", server.master_url())).text()).unwrap()
+}
+
+fn await_finding(server: &Server, code: &str) -> String {
+    eventually(code, LIMIT, || {
+        let health = health(server);
+        let finding = health["findings"].as_array()?.iter().find(|found| found["code"] == code)?;
+        Some(finding["sentence"].to_string())
+    })
+}
+
+/// Waits for three masters, so many volume servers, and no finding.
+fn await_whole(server: &Server, disks: usize) {
+    eventually("the cluster is whole", LIMIT, || {
+        let health = health(server);
+        let alive = health["servers"].as_array()?.iter().filter(|found| found["state"] == "alive");
+        let counts = (health["masters"].as_array()?.len(), alive.count());
+        (health["verdict"] == "healthy" && counts == (3, disks)).then_some(())
+    });
+}
+
+fn admin(server: &Server, words: &[&str]) -> Output {
+    run(dulse().args(words).args(["--master", &server.master_address()]))
+}
+
+/// Objects and plain files, each with its number as its content.
+struct Stored {
+    s3: Caller,
+    fids: Vec<String>,
+}
+
+impl Stored {
+    fn on(server: &Server) -> Self {
+        let mut stored = Self { s3: Caller::of(server), fids: Vec::new() };
+        stored.s3.put("/bucket", Vec::new());
+        stored.add(server);
+        stored
+    }
+
+    fn add(&mut self, server: &Server) {
+        for number in self.fids.len()..self.fids.len() + 8 {
+            let (target, body) = (format!("/bucket/{number}"), number.to_string());
+            let put = || self.s3.send(reqwest::Method::PUT, &target, &[], body.clone().into());
+            eventually("a PUT", LIMIT, || (put().status == 200).then_some(()));
+            let submit = || try_submit(&server.master_url(), &body).ok();
+            self.fids.push(eventually("an upload", LIMIT, submit));
+        }
+    }
+
+    #[track_caller]
+    fn assert_kept(&self, server: &Server) {
+        for (number, fid) in self.fids.iter().enumerate() {
+            let object =
+                || Some(self.s3.get(&format!("/bucket/{number}"))).filter(|a| a.status < 500);
+            assert_eq!(eventually("a GET", LIMIT, object).text(), number.to_string());
+            let file =
+                || Some(get(&format!("{}/{fid}", server.volume_url()))).filter(|a| a.status < 500);
+            assert_eq!(eventually("a read", LIMIT, file).text(), number.to_string());
+        }
+    }
+}
+
+#[track_caller]
+fn assert_refused(builder: ServerBuilder, reason: &str) {
+    let output = builder.run_to_exit();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains(reason), "{stderr}");
+}
+
+#[test]
+fn each_disk_in_turn_is_lost_and_replaced_at_the_same_addresses() {
+    let disks = Disks::choose();
+    let mut server = disks.server(&[1, 2, 3]).start();
+    assert!(server.stderr().contains("are on the same file system"));
+    let mut stored = Stored::on(&server);
+    for disk in 1..=3 {
+        disks.unmount(disk);
+        let finding = await_finding(&server, "DISK_FAILED");
+        assert!(finding.contains(&format!("disk{disk}")), "{finding}");
+        stored.assert_kept(&server);
+        stored.add(&server);
+        assert!(!disks.dir(disk).join("dulse.json").exists(), "it is a missing mount");
+        disks.replace(disk);
+        await_whole(&server, 3);
+    }
+    stored.assert_kept(&server);
+    assert!(server.terminate().success());
+}
+
+#[test]
+fn a_server_starts_without_a_disk_moves_its_master_and_takes_the_disk_back() {
+    let disks = Disks::choose();
+    let mut server = disks.server(&[1, 2, 3, 4]).start();
+    let mut stored = Stored::on(&server);
+    server.kill9();
+    disks.unmount(1);
+    server.restart();
+    assert!(server.stdout().contains("disk1   cannot be used"), "{}", server.stdout());
+    stored.assert_kept(&server);
+    stored.add(&server);
+    assert!(disks.dir(4).join("master").is_dir());
+    disks.remount(1);
+    await_whole(&server, 4);
+    // The only spare disk has the state of the master that left it.
+    disks.unmount(2);
+    eventually("the second move", LIMIT, || {
+        (server.stderr().matches("has moved to").count() == 2).then_some(())
+    });
+    assert!(server.stderr().contains("master.unused-"));
+    disks.remount(2);
+    await_whole(&server, 4);
+    assert!(server.terminate().success());
+
+    let server = disks.server(&[4, 3, 2, 1]).start();
+    await_whole(&server, 4);
+    stored.assert_kept(&server);
+    assert!(!server.stderr().contains("has moved to"), "the order of --dir does not matter");
+}
+
+#[test]
+fn masters_whose_disks_return_regain_their_quorum() {
+    let disks = Disks::choose();
+    let mut server = disks.server(&[1, 2, 3, 4, 5]).start();
+    let stored = Stored::on(&server);
+    server.kill9();
+    [1, 2].into_iter().for_each(|disk| disks.unmount(disk));
+    server.spawn();
+    eventually("masters on the spare disks", LIMIT, || {
+        server.stderr().contains("a quorum of 2 is required").then_some(())
+    });
+    [1, 2].into_iter().for_each(|disk| disks.remount(disk));
+    server.await_ready();
+    await_whole(&server, 5);
+    stored.assert_kept(&server);
+}
+
+#[test]
+fn a_server_with_one_directory_grows_to_several_and_then_survives_losing_it() {
+    let disks = Disks::choose();
+    let mut server = disks.server(&[1]).start();
+    let stored = Stored::on(&server);
+    assert!(server.terminate().success());
+
+    let mut server = disks.server(&[2, 3, 4, 1]).start();
+    stored.assert_kept(&server);
+    for collection in ["s3", ""] {
+        let advice = format!("dulse collection replication '{collection}' 001");
+        assert!(server.stderr().contains(&advice), "{advice}");
+        assert!(admin(&server, &["collection", "replication", collection, "001"]).status.success());
+    }
+    await_whole(&server, 4);
+    disks.unmount(1);
+    await_finding(&server, "DISK_FAILED");
+    stored.assert_kept(&server);
+    assert!(server.terminate().success());
+    assert_refused(disks.server(&[2]), "one of a server's several disks");
+}
+
+#[test]
+fn a_command_names_one_disk_and_metrics_tell_them_apart() {
+    let disks = Disks::choose();
+    let list = [1, 2, 3].map(|disk| disks.dir(disk).display().to_string()).join(",");
+    let server = disks.server(&[]).env("DULSE_DIR", &list).start();
+    let metrics = get(&format!("{}/metrics", server.master_url())).text();
+    assert_eq!(metrics.matches("# TYPE dulse_live_bytes ").count(), 1);
+    for dir in list.split(',') {
+        assert!(metrics.contains(&format!("dulse_live_bytes{{disk=\"{dir}\"}}")), "{metrics}");
+    }
+    let port = disks.ports[2].1;
+    let drain = |port| admin(&server, &["cluster", "drain", &format!("127.0.0.1:{port}")]);
+    assert!(!drain(port).status.success(), "that is every disk's public address");
+    assert!(drain(port + 1).status.success());
+}
+
+#[test]
+fn directories_that_cannot_be_one_server_are_refused_untouched() {
+    let disks = Disks::choose();
+    assert_refused(disks.server(&[1, 2]), "at least three --dir");
+    assert_refused(disks.server(&[1, 2, 2]), "listed twice");
+    let taken = TcpListener::bind(("127.0.0.1", disks.ports[2].1 + 2)).unwrap();
+    assert_refused(disks.server(&[1, 2, 3]), "already in use");
+    drop(taken);
+    assert_eq!(fs::read_dir(disks.scratch.path()).unwrap().count(), 0);
+
+    let first = disks.server(&[1]).start();
+    let dirs = format!("--dir={},{}", disks.dir(5).display(), disks.dir(6).display());
+    drop(Server::builder().role(Role::Volume).master_of(&first).no_dir().flag(dirs).start());
+    drop(first);
+    drop(disks.server(&[2]).start());
+    assert_refused(disks.server(&[1, 2, 3]), "different clusters");
+    assert_refused(disks.server(&[1, 5, 6, 3]), "run `dulse volume`");
+    assert!(!disks.dir(3).exists() && !disks.dir(1).join("disks.json").exists());
+}
