@@ -63,7 +63,8 @@ class Machine:
 
     def unmount(self, disk: CutDisk) -> None:
         try:
-            disk.unmount()
+            # Requests that went through the disk's server may wait for other disks first.
+            wait_until("the disk is unmounted", lambda: disk.unmount() is None, 30)
         except ScriptError as error:
             process: subprocess.Popen[bytes] | None = self.host.process
             files = map(os.path.realpath, Path(f"/proc/{process.pid}/fd").iterdir()) if process else ()

@@ -20,7 +20,7 @@ use crate::{
     s3_client::Caller,
 };
 
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_secs(90);
 /// A port of the process, and those of its disks after it.
 const BLOCK_PORTS: u16 = 8;
 

@@ -1,9 +1,12 @@
 //! Which of the running roles gets a request that came to the process: from one of its ports, or from its S3
 //! gateway. Any of them would do, since they forward; the best one saves a hop.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicUsize, Ordering},
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
 };
 
 use axum::{
@@ -30,6 +33,9 @@ use dulse_volume::{
 };
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
+
+/// A master that has failed is out of the way by then.
+const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The roles that run.
 pub(super) struct LiveRoles {
@@ -213,6 +219,20 @@ impl AnyMaster {
             None => self.remote_catalog.clone(),
         }
     }
+
+    /// Only for reads, which may be repeated: the first master may be one whose disk has just failed.
+    async fn read<T, F>(&self, read: impl Fn(Arc<dyn Catalog>) -> F) -> Result<T, Problem>
+    where
+        F: Future<Output = Result<T, Problem>>,
+    {
+        match read(self.catalog()).await {
+            Err(problem) if problem.code == Code::NotReady => {
+                tokio::time::sleep(FAILOVER_PAUSE).await;
+                read(self.catalog()).await
+            }
+            done => done,
+        }
+    }
 }
 
 impl Answer for AnyMaster {
@@ -226,11 +246,11 @@ impl Answer for AnyMaster {
 
 impl Catalog for AnyMaster {
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
-        Box::pin(async { self.catalog().get(keys).await })
+        Box::pin(self.read(move |catalog| async move { catalog.get(keys).await }))
     }
 
     fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
-        Box::pin(async { self.catalog().scan(scan).await })
+        Box::pin(self.read(move |catalog| async move { catalog.scan(scan).await }))
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
