@@ -1,6 +1,7 @@
 //! The roles a process can have, each from its flags to its ready line.
 
 mod coding_args;
+mod disks;
 mod fid_api;
 mod lifetime;
 mod listening;

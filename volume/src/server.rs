@@ -20,7 +20,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
     traffic::TrafficCounter,
-    wire::{DirReport, Incarnation},
+    wire::{DirReport, Incarnation, Warning},
 };
 use tokio::sync::{mpsc::UnboundedReceiver, watch};
 
@@ -83,6 +83,7 @@ pub struct VolumeServer {
     /// This run of it.
     incarnation: Incarnation,
     door: Option<PublicPort>,
+    routes: Option<PublicPort>,
     traffic: Arc<TrafficCounter>,
 }
 
@@ -127,6 +128,7 @@ impl VolumeServer {
             acknowledged,
             incarnation: run,
             door: None,
+            routes: None,
             traffic: Arc::default(),
         };
         let history = server.keep_history(&clock, tasks);
@@ -154,7 +156,8 @@ impl VolumeServer {
         let requests = RequestMetrics::register(&metrics, "volume");
         let door = port.for_gateways();
         server.door = Some(door.clone());
-        public.serve(port.with_s3_only(options.s3_only), requests, clock.clone(), tasks);
+        let port = server.routes.insert(port.with_s3_only(options.s3_only));
+        public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(links, maintenance, server.masters.clone(), run);
         let routes = routes.merge(coding::routes(coding)).merge(gateway_routes(door));
@@ -222,6 +225,16 @@ impl VolumeServer {
     /// tokens, so never serve it on a port.
     pub fn door(&self) -> Option<PublicPort> {
         self.door.clone()
+    }
+
+    /// What the public port serves, for a process that serves it on another port too.
+    pub fn public_routes(&self) -> Option<PublicPort> {
+        self.routes.clone()
+    }
+
+    /// Replaces the warnings that heartbeats carry on behalf of the process. Masters show them as findings.
+    pub fn report_for_process(&self, warnings: Vec<Warning>) {
+        *self.masters.process_warnings.lock() = warnings;
     }
 
     /// The address of the public port.

@@ -175,6 +175,7 @@ mod tests {
             url: format!("m{machine}:{n}"),
             data_center: String::new(),
             rack: rack.to_string(),
+            rack_machines: 0,
             free_slots: 1,
             free_bytes: 100,
             copy_bytes: 100,
