@@ -143,6 +143,7 @@ impl Replicas {
             return if self.broken.values().any(is_new) { BUSY_PAUSE } else { PAUSE };
         }
         volumes.iter().for_each(log_change);
+        self.restart_delays(&volumes, now);
         match self.cluster.log.propose(Command::ChangeVolumes { volumes }).await {
             Ok(_) => self.cluster.refresh(),
             Err(error) => {
@@ -175,6 +176,21 @@ impl Replicas {
         });
         for id in found {
             self.broken.entry(id).or_insert_with(|| Broken::new(now));
+        }
+    }
+
+    /// The steps of erasure coding follow each other before any heartbeat shows the volume whole. A member that
+    /// is lost after one of them gets the full repair delay all the same.
+    fn restart_delays(&mut self, changes: &[VolumeChange], now: BootTime) {
+        for change in changes.iter().filter(|change| change.to == NextEpoch::Open) {
+            let is_whole = |config: &VolumeConfig| {
+                config.coding.is_some() && change.members.len() >= config.log_copies()
+            };
+            let is_due =
+                self.cluster.log.read(|state| state.volume(change.id).is_some_and(is_whole));
+            if let Some(broken) = self.broken.get_mut(&change.id).filter(|_| is_due) {
+                broken.since = now;
+            }
         }
     }
 

@@ -50,7 +50,8 @@ fn a_volume_that_lost_too_many_shards_is_restored_from_its_backup() {
 
 #[test]
 fn stopped_servers_are_checked_and_exported_from_any_k_shards() {
-    let (mut cluster, scratch) = (Cluster::start(4, &[]), tempfile::tempdir().unwrap());
+    let (mut cluster, scratch) =
+        (Cluster::start(4, &["--repair-delay=1h"]), tempfile::tempdir().unwrap());
     let fids = cluster.put([1_500_000, 10, 90_000, 20]);
     let mut all: Vec<Vec<u8>> = cluster.files.values().flatten().cloned().collect();
     cluster.encode();
