@@ -8,6 +8,7 @@
 mod deleted_ids;
 mod recoding;
 mod recovery;
+mod refusal;
 mod restore;
 mod volume_change;
 
@@ -30,6 +31,7 @@ pub use self::{
     deleted_ids::DeletedIds,
     recoding::Recoding,
     recovery::Recovery,
+    refusal::Refusal,
     restore::RestoredVolume,
     volume_change::{NextEpoch, VolumeChange},
 };
@@ -213,33 +215,6 @@ pub enum Outcome {
     Committed { made: Vec<bool> },
     /// The command does not apply; nothing changed.
     Refused { refusal: Refusal },
-}
-
-/// Why a command does not apply.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-#[serde(tag = "because", rename_all = "snake_case")]
-pub enum Refusal {
-    /// All 64-bit needle keys are granted.
-    #[error("cannot assign a fid: all 64-bit needle keys are in use")]
-    OutOfKeys,
-    /// All 32-bit volume ids are used.
-    #[error("cannot create a volume: all volume IDs up to 4294967295 have been used")]
-    OutOfVolumeIds,
-    /// A volume needs a member.
-    #[error("invalid volume configuration: at least one replica is required")]
-    NoMembers,
-    /// Another volume has the id.
-    #[error("volume ID {id} is already in use in this cluster")]
-    VolumeIdTaken { id: VolumeId },
-    /// A volume of this id was deleted.
-    #[error("volume {id} was deleted, and its ID cannot be reused")]
-    VolumeIdDeleted { id: VolumeId },
-    /// Another cluster has volumes here.
-    #[error(
-        "cannot recover the cluster: the masters already belong to cluster {ours}, which has \
-         volumes"
-    )]
-    OtherCluster { ours: ClusterId },
 }
 
 impl Default for ClusterState {

@@ -31,7 +31,11 @@ pub use self::{
     foreign::{Foreign, ForeignVolumes},
 };
 use self::{level::StoredLevel, side_by_side::side_by_side};
-pub(crate) use self::{restore::IncomingVolume, witness::Witness};
+pub(crate) use self::{
+    restore::IncomingVolume,
+    stubs::{connect_stubs, shared_neighbours},
+    witness::Witness,
+};
 use crate::{
     disk::{DataDir, DataDirError, VolumeName},
     engine::{
@@ -162,7 +166,7 @@ impl Store {
 
     /// Whoever adds a volume makes sure that none with its id is served.
     fn insert(&self, volume: Arc<Volume>) {
-        self.connect_stub(&volume);
+        stubs::connect_stub(self, &volume);
         let mut volumes = self.0.volumes.write();
         volumes.insert(volume.id(), volume);
     }

@@ -18,7 +18,7 @@ use super::routes::{self, ShardQuery};
 use crate::{
     reader::on_blocking_pool,
     shards::{Distance, PAGE_BYTES, ShardAccess, ShardFile, ShardStore, Trailer},
-    store::{Neighbours, Store},
+    store::{Neighbours, Store, shared_neighbours},
 };
 
 /// A holder that takes longer for some pages has failed.
@@ -46,7 +46,7 @@ impl RemoteShards {
             local,
             peers,
             addresses: RwLock::default(),
-            neighbours: store.shared_neighbours(),
+            neighbours: shared_neighbours(store),
             failed_at: RwLock::default(),
             clock: store.shared().clock.clone(),
             runtime: Handle::current(),

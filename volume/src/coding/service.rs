@@ -27,7 +27,7 @@ use crate::{
     pacer::Pacer,
     reader::on_blocking_pool,
     shards::{ShardAccess, ShardStore},
-    store::Store,
+    store::{Store, connect_stubs},
 };
 
 /// Cheap to clone.
@@ -49,7 +49,7 @@ impl CodingService {
         let jobs = Jobs::new(clock.clone(), tasks.clone());
         let shards = Arc::new(on_blocking_pool(move || Ok(ShardStore::open(&dirs, clock))).await?);
         let remote = Arc::new(RemoteShards::new(&store, shards.clone(), links.peers.clone()));
-        store.connect_stubs(remote.clone());
+        connect_stubs(&store, remote.clone());
         Ok(Self { store, shards, remote, jobs, repair_rate: links.rate.clone() })
     }
 

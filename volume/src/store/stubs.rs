@@ -12,24 +12,23 @@ use crate::{
     shards::{ShardAccess, Stub, confirm_shards},
 };
 
-impl Store {
-    /// Has all present and future stubs read through `access`.
-    pub(crate) fn connect_stubs(&self, access: Arc<dyn ShardAccess>) {
-        self.0.shard_access.get_or_init(|| access);
-        self.open_volumes().iter().for_each(|volume| self.connect_stub(volume));
-    }
+/// Has all present and future stubs of `store` read through `access`.
+pub(crate) fn connect_stubs(store: &Store, access: Arc<dyn ShardAccess>) {
+    store.0.shard_access.get_or_init(|| access);
+    store.open_volumes().iter().for_each(|volume| connect_stub(store, volume));
+}
 
-    pub(super) fn connect_stub(&self, volume: &Volume) {
-        let file = stub_file(volume);
-        let stub = file.as_deref().and_then(VolumeFile::stub);
-        if let Some((stub, access)) = stub.zip(self.0.shard_access.get()) {
-            stub.connect(access);
-        }
+pub(super) fn connect_stub(store: &Store, volume: &Volume) {
+    let file = stub_file(volume);
+    let stub = file.as_deref().and_then(VolumeFile::stub);
+    if let Some((stub, access)) = stub.zip(store.0.shard_access.get()) {
+        stub.connect(access);
     }
+}
 
-    pub(crate) fn shared_neighbours(&self) -> Arc<Neighbours> {
-        self.0.neighbours.clone()
-    }
+/// For a reader of shards, which must not keep the store and its locks alive.
+pub(crate) fn shared_neighbours(store: &Store) -> Arc<Neighbours> {
+    store.0.neighbours.clone()
 }
 
 /// Refuses to give up the data of `old` for a received stub, unless all shards of that stub are intact.

@@ -57,7 +57,7 @@ impl Volume {
     /// Takes over a configuration, unless a newer one is here, and says how far the log goes. The first
     /// one admits a foreign volume into `cluster`.
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
-        let report = self.adopt_config(cluster, config)?;
+        let report = adopt_config(self, cluster, config)?;
         if conversion_of(self) != Conversion::Stranded {
             return Ok(report);
         }
@@ -70,48 +70,50 @@ impl Volume {
         }
         Ok(LogReport { tip: None, ..report })
     }
+}
 
-    fn adopt_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
-        let mut log = self.log_soon()?;
-        if self.obstacle.condition() == Some(Condition::Deleted) {
-            return Err(io::Error::other(
-                "the volume was deleted and can no longer be reconfigured",
-            ));
-        }
-        let now = self.clock().boot();
-        let is_recent = log.configured_at.is_some_and(|at| now.since(at) < REPEATED);
-        if config.epoch < log.config.epoch || (config.epoch == log.config.epoch && is_recent) {
-            return Ok(log.replica.report());
-        }
-        let was_foreign = self.is_foreign();
-        let before = std::mem::replace(&mut log.config, config.clone().into());
-        (log.cluster, log.configured_at) = (cluster, Some(now));
-        let event = Event::Configured(Box::new(config.clone()));
-        let stepped = log.step(event, self, &Brought::Nothing).map_err(io::Error::other);
-        let accepted = stepped.and_then(|()| {
-            let is_due = was_foreign || log.sidecar_is_unknown;
-            if is_due { log.write_sidecar(self) } else { Ok(()) }
-        });
-        if let Err(error) = accepted {
-            if config.placement.copies() == 1 {
-                (log.config, log.configured_at) = (before, None);
-                return Err(error);
-            }
-            // The masters go on without this copy, once they hear that it knows of that.
-            self.fail("writing the sidecar file", &error);
-            log.replica.step(Event::DiskFailed, &mut Vec::new());
-        }
-        log.settle(self);
-        if let Some(stub) = self.published().dat.stub() {
-            stub.follow(&config);
-        }
-        let served = Served::new(config, &log.replica, log.indexed);
-        *self.served.write() = served;
-        let (report, answers) = (log.replica.report(), std::mem::take(&mut log.answers));
-        drop(log);
-        send_all(answers);
-        Ok(report)
+fn adopt_config(
+    volume: &Volume,
+    cluster: ClusterId,
+    config: VolumeConfig,
+) -> io::Result<LogReport> {
+    let mut log = volume.log_soon()?;
+    if volume.obstacle.condition() == Some(Condition::Deleted) {
+        return Err(io::Error::other("the volume was deleted and can no longer be reconfigured"));
     }
+    let now = volume.clock().boot();
+    let is_recent = log.configured_at.is_some_and(|at| now.since(at) < REPEATED);
+    if config.epoch < log.config.epoch || (config.epoch == log.config.epoch && is_recent) {
+        return Ok(log.replica.report());
+    }
+    let was_foreign = volume.is_foreign();
+    let before = std::mem::replace(&mut log.config, config.clone().into());
+    (log.cluster, log.configured_at) = (cluster, Some(now));
+    let event = Event::Configured(Box::new(config.clone()));
+    let stepped = log.step(event, volume, &Brought::Nothing).map_err(io::Error::other);
+    let accepted = stepped.and_then(|()| {
+        let is_due = was_foreign || log.sidecar_is_unknown;
+        if is_due { log.write_sidecar(volume) } else { Ok(()) }
+    });
+    if let Err(error) = accepted {
+        if config.placement.copies() == 1 {
+            (log.config, log.configured_at) = (before, None);
+            return Err(error);
+        }
+        // The masters go on without this copy, once they hear that it knows of that.
+        volume.fail("writing the sidecar file", &error);
+        log.replica.step(Event::DiskFailed, &mut Vec::new());
+    }
+    log.settle(volume);
+    if let Some(stub) = volume.published().dat.stub() {
+        stub.follow(&config);
+    }
+    let served = Served::new(config, &log.replica, log.indexed);
+    *volume.served.write() = served;
+    let (report, answers) = (log.replica.report(), std::mem::take(&mut log.answers));
+    drop(log);
+    send_all(answers);
+    Ok(report)
 }
 
 impl Log {

@@ -1,4 +1,4 @@
-//! Shards in memory.
+//! Encodes bases into shards that are held in memory, by holders that may be dead or hang.
 
 use std::{io, ops::Range, sync::Arc};
 

@@ -23,8 +23,9 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
+from programs import find_program
+
 from isolation import isolate
-from peers.programs import find_program
 from process import ScriptError, ServerProcess
 from servers import get_json, request, say
 from wrk_load import Load
@@ -45,12 +46,13 @@ class Process(ServerProcess):
         self.name, self.log_path = directory.name, f"{directory}.log"
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
+        self.proc = Path("/proc", str(self.process.pid))
 
     def reset_peak(self) -> None:
-        Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")
+        (self.proc / "clear_refs").write_text("5")
 
     def peak_bytes(self) -> int:
-        lines = Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
+        lines = (self.proc / "status").read_text().splitlines()
         return next(int(line.split()[1]) << 10 for line in lines if line.startswith("VmHWM:"))
 
 
