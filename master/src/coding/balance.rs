@@ -104,3 +104,77 @@ fn move_one(
     loads[to].used_bytes += shard.size_bytes;
     Some((shard.id, loads[to].server))
 }
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::BootTime,
+        wire::{Coding, CodingReport, Epoch, Generation, GenerationId, Incarnation, ShardReport},
+    };
+
+    use super::*;
+    use crate::{
+        cluster_state::{ClusterState, Command, Recoding},
+        testing::{dir, heartbeat, plain_layout, server, volume},
+        topology::Topology,
+    };
+
+    /// Servers 1 to 4 have a shard of each of ten volumes, which takes this percentage of their disks. Server 5
+    /// is empty.
+    fn moves(percent: u64) -> Vec<ServerId> {
+        let (mut state, mut topology, layout) =
+            (ClusterState::default(), Topology::default(), plain_layout());
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: "001".parse().unwrap(),
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]; 10],
+        });
+        let (id, encoder) = (GenerationId::from(1), state.volume(volume(1)).unwrap().members[0]);
+        let generation = Generation {
+            id,
+            code: "2+2".parse().unwrap(),
+            encoder,
+            holders: (1..=4).map(server).collect(),
+        };
+        for id in (1..=10).map(volume) {
+            let coding =
+                Some(Coding { stage: CodingStage::Coded, generations: vec![generation.clone()] });
+            let recoding = Recoding {
+                id,
+                epoch: Epoch(1),
+                coding,
+                dismissed: Vec::new(),
+                stays_replicated: None,
+            };
+            state.apply(&Command::RecodeVolume(recoding));
+        }
+        let report = |number: u8| CodingReport {
+            server: server(u128::from(number) + 1),
+            run: Incarnation(1),
+            shards: Vec::from_iter((1..=10).map(|n| ShardReport {
+                id: ShardId { volume: volume(n), generation: id, number },
+                assigned_in: Epoch(1),
+                size_bytes: dir(9, 0).total_bytes / 1_000 * percent,
+                is_corrupt: false,
+                lost_pages: 0,
+            })),
+            replicas: Vec::new(),
+            jobs: Vec::new(),
+        };
+        for n in 1..=5 {
+            topology.receive(heartbeat(n, Vec::new()), BootTime::default()).unwrap();
+        }
+        let survey = Survey::new(&state, BTreeMap::new(), &Vec::from_iter((0..4).map(report)));
+        plan_shard_moves(Picture { state: &state, topology: &topology }, &survey)
+            .into_values()
+            .collect()
+    }
+
+    #[test]
+    fn a_new_server_gets_its_share_of_the_shards_unless_usage_is_even_enough() {
+        assert_eq!(moves(40), [server(5); 8]);
+        assert_eq!(moves(4), []);
+    }
+}
