@@ -30,6 +30,9 @@ use crate::{
 
 /// Between two turns while volumes are converted or repaired, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
+/// While every running job has more than this left, no step is about to be due.
+const LONG_JOB_BYTES: u64 = 64 << 20;
+const LONG_JOB_PAUSE: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Turns between two polls of a cluster without shards. One may turn up with a returning server.
 const TURNS_PER_IDLE_POLL: u32 = 30;
@@ -122,13 +125,16 @@ impl Coordinator {
         self.perform(work, id).await;
         let is_busy =
             has_changed || (self.turns_since_change < BUSY_TURNS && self.is_busy(&survey));
-        if is_busy { BUSY_PAUSE } else { PAUSE }
+        match least_left_bytes(&survey) {
+            _ if !is_busy => PAUSE,
+            Some(LONG_JOB_BYTES..) if !has_changed => LONG_JOB_PAUSE,
+            _ => BUSY_PAUSE,
+        }
     }
 
     fn is_busy(&self, survey: &Survey) -> bool {
-        let mut jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
         let is_converted = |coding: &Coding| coding.stage != CodingStage::Coded;
-        jobs.any(|(_, job)| matches!(job.state, CodingJobState::Running { .. }))
+        least_left_bytes(survey).is_some()
             || self.cluster.log.read(|state| {
                 state.configs().any(|config| config.coding.as_deref().is_some_and(is_converted))
             })
@@ -233,6 +239,18 @@ impl Work {
             shards.push((shard, decided_in));
         }
     }
+}
+
+/// What the running job that is nearest to its end has left.
+fn least_left_bytes(survey: &Survey) -> Option<u64> {
+    let jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
+    let left = jobs.filter_map(|(_, job)| match job.state {
+        CodingJobState::Running { done_bytes, total_bytes } => {
+            Some(total_bytes.saturating_sub(done_bytes))
+        }
+        _ => None,
+    });
+    left.min()
 }
 
 /// Whether a holder of a pending generation is alive but missed the poll. Its shard is not lost for that.

@@ -2,8 +2,9 @@
 
 use crc_fast::{CrcAlgorithm, Digest};
 
-/// From this length on, carry-less multiplication is faster than the CRC instruction alone.
-const FOLDED_FROM_BYTES: usize = 4 << 10;
+/// From this length on, carry-less multiplication is faster than the CRC instruction alone. It includes the
+/// pages of shards.
+const FOLDED_FROM_BYTES: usize = 4_000;
 
 /// The checksum of the data whose checksum is `crc`, followed by `bytes`. That of no data is 0.
 pub(crate) fn append_crc(crc: u32, bytes: &[u8]) -> u32 {
@@ -25,7 +26,7 @@ mod tests {
         #[test]
         fn both_implementations_agree_at_any_length_and_alignment(
             crc: u32,
-            bytes in prop::collection::vec(any::<u8>(), 4_000..9_000),
+            bytes in prop::collection::vec(any::<u8>(), 3_900..9_000),
             skipped in 0..64_usize,
         ) {
             let (_, bytes) = bytes.split_at(skipped);

@@ -18,7 +18,8 @@ pub(crate) struct StripeEncoder<S> {
     first_shard: ShardId,
     code: ErasureCode,
     coder: Coder,
-    payload: Vec<u8>,
+    /// The data pages of the current stripe, without their checksums yet.
+    pages: Vec<u8>,
     next_page: u64,
     checksums: Vec<ShardChecksum>,
     sink: S,
@@ -31,7 +32,7 @@ impl<S: FnMut(Vec<Bytes>) -> io::Result<()>> StripeEncoder<S> {
             first_shard,
             code,
             coder: codec_of(code)?.encoder(),
-            payload: Vec::new(),
+            pages: Vec::new(),
             next_page: 0,
             checksums: vec![ShardChecksum::default(); code.total_shards()],
             sink,
@@ -39,51 +40,46 @@ impl<S: FnMut(Vec<Bytes>) -> io::Result<()>> StripeEncoder<S> {
     }
 
     pub(crate) fn push(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        let stripe_bytes = self.code.data_shards() * BLOCK_PAGES as usize * PAYLOAD_BYTES;
+        let stripe_bytes = self.code.total_shards() * BLOCK_PAGES as usize * PAGE_BYTES;
+        let data_bytes = self.code.data_shards() * BLOCK_PAGES as usize * PAGE_BYTES;
         while !bytes.is_empty() {
-            let (piece, rest) = bytes.split_at(bytes.len().min(stripe_bytes - self.payload.len()));
-            self.payload.extend_from_slice(piece);
-            bytes = rest;
-            if self.payload.len() == stripe_bytes {
+            self.pages.reserve_exact(stripe_bytes - self.pages.len());
+            let room = PAYLOAD_BYTES - self.pages.len() % PAGE_BYTES;
+            let (piece, rest) = bytes.split_at(bytes.len().min(room));
+            self.pages.extend_from_slice(piece);
+            if piece.len() == room {
+                self.pages.extend_from_slice(&[0; PAGE_BYTES - PAYLOAD_BYTES]);
+            }
+            if self.pages.len() == data_bytes {
                 self.flush()?;
             }
+            bytes = rest;
         }
         Ok(())
     }
 
     /// Encodes the last stripe, and returns the checksum of each shard.
     pub(crate) fn finish(mut self) -> io::Result<Vec<u32>> {
-        if !self.payload.is_empty() {
+        if !self.pages.is_empty() {
             self.flush()?;
         }
         Ok(self.checksums.into_iter().map(|checksum| checksum.0).collect())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let data_shards = self.code.data_shards();
-        let pages = self.payload.len().div_ceil(data_shards * PAYLOAD_BYTES);
-        self.payload.resize(data_shards * pages * PAYLOAD_BYTES, 0);
-        let mut blocks: Vec<Vec<u8>> =
-            self.payload.chunks_exact(pages * PAYLOAD_BYTES).map(paginate).collect();
-        blocks.resize_with(self.code.total_shards(), || vec![0; pages * PAGE_BYTES]);
+        let (mut stripe, data_shards) = (std::mem::take(&mut self.pages), self.code.data_shards());
+        let pages = stripe.len().div_ceil(data_shards * PAGE_BYTES);
+        stripe.resize(self.code.total_shards() * pages * PAGE_BYTES, 0);
+        let mut blocks: Vec<&mut [u8]> = stripe.chunks_exact_mut(pages * PAGE_BYTES).collect();
         // The places of the checksums are coded too, and overwritten afterwards.
         let (data, parity) = blocks.split_at_mut(data_shards);
         self.coder.apply(data, parity).map_err(io::Error::other)?;
-        for ((number, block), checksum) in (0..).zip(&mut blocks).zip(&mut self.checksums) {
+        for ((number, block), checksum) in (0..).zip(blocks).zip(&mut self.checksums) {
             seal(ShardId { number, ..self.first_shard }, self.next_page, block);
             checksum.append(block);
         }
         self.next_page += pages as u64;
-        self.payload.clear();
-        (self.sink)(blocks.into_iter().map(Bytes::from).collect())
+        let mut stripe = Bytes::from(stripe);
+        (self.sink)(self.checksums.iter().map(|_| stripe.split_to(pages * PAGE_BYTES)).collect())
     }
-}
-
-fn paginate(payload: &[u8]) -> Vec<u8> {
-    let mut block = Vec::with_capacity(payload.len() / PAYLOAD_BYTES * PAGE_BYTES);
-    for page in payload.chunks_exact(PAYLOAD_BYTES) {
-        block.extend_from_slice(page);
-        block.extend_from_slice(&[0; PAGE_BYTES - PAYLOAD_BYTES]);
-    }
-    block
 }
