@@ -5,4 +5,5 @@ mod damage;
 mod fixture;
 mod lifecycle;
 mod offline;
+mod s3;
 mod servers;
