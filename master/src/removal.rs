@@ -13,7 +13,7 @@ use dulse_shared::{
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Deletion},
-    coding::is_forgotten,
+    coding::{coding_status, is_forgotten, needs_narrower_code},
     copies::{find_server, servers_at},
     copy_rooms::CopyRooms,
     health::named,
@@ -95,8 +95,19 @@ pub(crate) async fn drain(
                     "; no other server has capacity for {homeless} of them: add a volume server"
                 );
             }
+            if is_narrowing(cluster, server) {
+                done += "; too few failure domains remain for the present erasure code, so volumes get a \
+                         narrower one or are decoded";
+            }
             CopiesChanged { left, ..said(done) }
         }
+    })
+}
+
+fn is_narrowing(cluster: &Cluster, server: ServerId) -> bool {
+    cluster.look(|state, topology| {
+        let mut coded = state.configs().filter(|config| config.has_shard_on(server));
+        coded.any(|config| needs_narrower_code(state, topology, config, server))
     })
 }
 
@@ -189,7 +200,19 @@ pub(crate) async fn forget(
     delete_all(cluster, lost.volumes).await?;
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
-    Ok(said(format!("removed {address} from the cluster; {given_up}")))
+    let mut done = format!("removed {address} from the cluster; {given_up}");
+    let coded = coding_status(cluster).volumes.into_iter();
+    let unreadable: Vec<_> = coded
+        .filter(|volume| volume.tolerated_failures.is_none())
+        .map(|volume| volume.id)
+        .collect();
+    if !unreadable.is_empty() {
+        done += &format!(
+            "; erasure-coded {} can be read only if other unreachable servers return",
+            named(unreadable)
+        );
+    }
+    Ok(said(done))
 }
 
 /// Refuses to delete S3's collection, which would bypass its permissions and object locks.

@@ -1,6 +1,9 @@
 //! `dulse export`: the needles of a stopped server as files.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use clap::Args;
 use dulse_client::command::Bar;
@@ -11,7 +14,7 @@ use dulse_shared::{
 use dulse_volume::{
     disk::{Disk, RealDisk},
     offline::{
-        check::{bytes_to_check, count_shards},
+        check::{bytes_to_check, volumes_without_stub},
         export::{ExportOptions, ShardOptions, export_with_shards},
     },
 };
@@ -82,12 +85,8 @@ impl ExportArgs {
         if report.problems.more() > 0 {
             eprintln!("and {} more", report.problems.more());
         }
-        if !self.may_lose && count_shards(&*disk, dir).is_ok_and(|count| count > 0) {
-            eprintln!(
-                "note: erasure-coded volumes that have only a shard in {} were skipped: export them from a \
-                 directory with their .dat file",
-                dir.display()
-            );
+        if !self.may_lose && self.volume.is_none() {
+            note_skipped(&*disk, dir);
         }
         println!(
             "{} files with {} bytes written to {}; {} expired needles skipped",
@@ -97,5 +96,18 @@ impl ExportArgs {
             report.expired,
         );
         if report.problems.is_empty() { Ok(()) } else { Err(Exit::Told) }
+    }
+}
+
+fn note_skipped(disk: &dyn Disk, dir: &Path) {
+    let ids = volumes_without_stub(disk, dir).unwrap_or_default();
+    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
+    if !ids.is_empty() {
+        eprintln!(
+            "skipped the erasure-coded volumes that have only a shard in {} ({}): export them from a \
+             directory with their .dat file",
+            dir.display(),
+            ids.join(", ")
+        );
     }
 }

@@ -135,7 +135,7 @@ impl ProgressDisplay {
             (Some(failure), _) => format!("volume {id}: {failure}; retrying"),
             (None, Some(progress)) => format!("volume {id}: {}", progress.task),
             (None, None) if volume.stage == CodingStage::Coded => {
-                format!("volume {id}: adding replicas of its log")
+                format!("volume {id}: copying its stub to more servers")
             }
             (None, None) => return,
         };
@@ -189,7 +189,7 @@ pub(super) fn summary(status: &CodingStatus) -> String {
     if let Some(tolerated) = status.tolerated_failures {
         text += &format!(
             "tolerates losing {tolerated} of {failure_domains} failure domains (data), and \
-             {tolerated_master_failures} masters (availability)\n"
+             {tolerated_master_failures} of the masters (availability)\n"
         );
     }
     text

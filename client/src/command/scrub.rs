@@ -56,6 +56,8 @@ fn line(
     let what = match (fid, key) {
         (Some(fid), _) => format!("needle {fid} cannot be read"),
         (None, Some(key)) => format!("the needle with key {key} cannot be read"),
+        // About a shard or a stub. No record begins there.
+        (None, None) if *offset == 0 => return format!("volume {}: {reason}", scrub.job.volume),
         (None, None) => "corruption in garbage, no live needle is affected".to_owned(),
     };
     let (volume, server) = (scrub.job.volume, &server.server);

@@ -23,4 +23,5 @@ pub(crate) use board::{CodingBoard, is_forgotten};
 pub(crate) use coordinator::Coordinator;
 pub(crate) use metrics::register_metrics;
 pub(crate) use operator::change_coding;
+pub(crate) use sites::needs_narrower_code;
 pub(crate) use status::{coding_status, findings, notices};

@@ -160,6 +160,21 @@ impl Sites {
     }
 }
 
+/// Whether a coded volume has more shards than there are domains without `server`.
+pub(crate) fn needs_narrower_code(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+    server: ServerId,
+) -> bool {
+    let Some(generation) = config.coding.as_deref().and_then(|coding| coding.active()) else {
+        return false;
+    };
+    let mut sites = Sites::of(state, topology, config);
+    sites.rooms.retain(|room| room.server != server);
+    sites.domain_count() < generation.code.total_shards()
+}
+
 #[cfg(test)]
 mod tests {
     use dulse_shared::wire::Incarnation;

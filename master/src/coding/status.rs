@@ -27,7 +27,8 @@ pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
     let mut status = cluster.look(|state, topology| {
         let domains = Domains::of(state, topology);
         let mut status = CodingStatus::new(cluster.coding.settings().policy(state));
-        status.failure_domains = domains.count(topology.alive().map(|server| &*server.url));
+        let staying = topology.alive().filter(|server| !state.leaving.contains(&server.id));
+        status.failure_domains = domains.count(staying.map(|server| &*server.url));
         for config in state
             .configs()
             .filter(|config| config.coding.is_some() || !state.unmade.contains(&config.id))
@@ -35,9 +36,7 @@ pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
             let sound = topology.reports_of(config).filter(|(at, _)| has_sound_copy(at, config.id));
             let mut tolerated = domains.count(sound.map(|(at, _)| &*at.url)).checked_sub(1);
             if let Some(volume) = coded_volume(config, topology, &survey, tolerated) {
-                let replicated_bytes = volume.logical_bytes * config.placement.copies() as u64;
-                status.saved_bytes +=
-                    replicated_bytes.cast_signed() - volume.stored_bytes.cast_signed();
+                status.saved_bytes += saved_bytes(config, topology, &survey).unwrap_or(0);
                 tolerated = volume.tolerated_failures;
                 status.volumes.push(volume);
                 status.failures.extend(failed_job(&survey.view(config)));
@@ -56,6 +55,18 @@ pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
         .map(|(id, failure)| CodingFailure { volume: *id, error: failure.error.clone() });
     status.failures.extend(noted);
     status
+}
+
+/// What a coded volume saves when it has all its shards and stubs: a lost shard is no saving.
+fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> Option<i64> {
+    let coding = config.coding.as_deref().filter(|_| config.has_stubs())?;
+    let (generation, report) = (coding.active()?, topology.last_report_of(config)?);
+    let mut shards = survey.view(config).facts.shards.iter();
+    let (_, shard) = shards.find(|(_, shard)| shard.id.generation == generation.id)?;
+    let coded_bytes = shard.size_bytes * generation.code.total_shards() as u64
+        + report.size_bytes * config.log_copies() as u64;
+    let replicated_bytes = report.logical_bytes() * config.placement.copies() as u64;
+    Some(replicated_bytes.cast_signed() - coded_bytes.cast_signed())
 }
 
 /// `log_tolerates` further domain losses leave a member.

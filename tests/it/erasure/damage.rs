@@ -25,7 +25,8 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
     });
 
     flip(&cluster.shard_file(3), 4096 * 9);
-    assert!(cluster.run(&["volume", "scrub", "--volume", "1"], 1).contains("shard 3 has"));
+    let finding = format!("volume 1: shard 3 on {} has", cluster.address(cluster.holders()[3]));
+    assert!(cluster.run(&["volume", "scrub", "--volume", "1"], 1).contains(&finding));
     eventually("all shards are repaired", LIMIT, || {
         (0..4).all(|n| pages(&cluster, n) == intact[n]).then_some(())
     });

@@ -31,8 +31,8 @@ pub(super) struct RemoteShards {
     me: ServerId,
     local: Arc<ShardStore>,
     pub(super) peers: PeerClient,
-    /// Cluster ports, from the masters' polls. Until the first, those that came with configurations serve.
-    addresses: RwLock<HashMap<ServerId, String>>,
+    /// Addresses, from the masters' polls. Until the first, those that came with configurations serve.
+    polled: RwLock<HashMap<ServerId, Neighbour>>,
     neighbours: Arc<Neighbours>,
     failed_at: RwLock<HashMap<ServerId, BootTime>>,
     clock: Clock,
@@ -45,7 +45,7 @@ impl RemoteShards {
             me: store.server(),
             local,
             peers,
-            addresses: RwLock::default(),
+            polled: RwLock::default(),
             neighbours: shared_neighbours(store),
             failed_at: RwLock::default(),
             clock: store.shared().clock.clone(),
@@ -54,16 +54,18 @@ impl RemoteShards {
     }
 
     pub(super) fn meet(&self, servers: Vec<Neighbour>) {
-        let addresses = servers.into_iter().map(|known| (known.server, known.cluster_url));
-        self.addresses.write().extend(addresses);
+        self.polled.write().extend(servers.into_iter().map(|known| (known.server, known)));
     }
 
+    /// The cluster port of a server.
     pub(super) fn address(&self, server: ServerId) -> io::Result<String> {
-        let polled = self.addresses.read().get(&server).cloned();
-        let address =
-            polled.or_else(|| self.neighbours.find(server).map(|known| known.cluster_url));
-        address
-            .ok_or_else(|| io::Error::other(format!("the address of server {server} is unknown")))
+        let unknown = || io::Error::other(format!("the address of server {server} is unknown"));
+        self.find(server).map(|known| known.cluster_url).ok_or_else(unknown)
+    }
+
+    fn find(&self, server: ServerId) -> Option<Neighbour> {
+        let polled = self.polled.read().get(&server).cloned();
+        polled.or_else(|| self.neighbours.find(server))
     }
 
     async fn download(&self, holder: ServerId, query: &ShardQuery) -> io::Result<Bytes> {
@@ -149,6 +151,10 @@ impl ShardAccess for RemoteShards {
 
     fn note_slow(&self, holder: ServerId) {
         self.failed_at.write().insert(holder, self.clock.boot());
+    }
+
+    fn name_of(&self, holder: ServerId) -> String {
+        self.find(holder).map_or_else(|| format!("server {holder}"), |known| known.url)
     }
 
     fn runtime(&self) -> &Handle {

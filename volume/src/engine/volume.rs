@@ -340,10 +340,14 @@ impl Volume {
 fn trouble(volume: &Volume) -> Option<String> {
     let hangs = || volume.hangs().then_some("the disk is not responding");
     let of_disk = || volume.dir.failure().or_else(hangs).map(str::to_owned);
+    // One that is no member is about to go to the trash.
     let stranded = || {
-        let is_stranded = conversion_of(volume) == Conversion::Stranded;
-        is_stranded
-            .then(|| "this replica refers to shards that the volume no longer has".to_owned())
+        let is_stranded = conversion_of(volume) == Conversion::Stranded
+            && volume.config().has_member(volume.me.server);
+        is_stranded.then(|| {
+            "this replica refers to shards that the masters do not know: they may be outdated"
+                .to_owned()
+        })
     };
     volume.obstacle.sentence().or_else(of_disk).or_else(stranded)
 }

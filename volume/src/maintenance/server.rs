@@ -19,7 +19,11 @@ use super::{
     vacuum_schedule::DEFAULT_THRESHOLD,
     worker::Worker,
 };
-use crate::{engine::volume::Volume, reader::on_blocking_pool, store::Store};
+use crate::{
+    engine::{base::base_of, volume::Volume},
+    reader::on_blocking_pool,
+    store::Store,
+};
 
 /// The background work of a server. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -83,7 +87,16 @@ impl Maintenance {
             let threshold = asked.garbage_threshold.or(worker.routine.garbage_threshold);
             let threshold = threshold.unwrap_or(DEFAULT_THRESHOLD);
             let has_garbage = worker.candidate(&volume).is_above(threshold);
-            if has_garbage && volume.condition().takes_deletes() {
+            // One member's request re-encodes a coded volume for all.
+            let is_first = volume
+                .config()
+                .members
+                .first()
+                .is_some_and(|first| first.server == self.store.server());
+            if has_garbage
+                && (is_first || base_of(&volume).is_none())
+                && volume.condition().takes_deletes()
+            {
                 let mut vacuum = self.vacuum_of(&volume);
                 worker.ask((JobKind::Vacuum, volume.id()));
                 vacuum.job.phase = JobPhase::Waiting;

@@ -2,9 +2,12 @@
 //! program. Nothing is written: what can be mended, the next start of the server mends.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
 };
+
+use dulse_shared::id::VolumeId;
 
 use super::{
     directory::{Directory, OfflineError},
@@ -73,6 +76,16 @@ pub fn check_dir(
     let (volumes, mut findings) = (volumes.collect(), directory.findings);
     findings.extend(check_shards(&**disk, dir, progress)?);
     Ok(DirReport { dir: dir.to_owned(), volumes, findings })
+}
+
+/// The volumes of which a directory has a shard, but no volume file.
+pub fn volumes_without_stub(
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<BTreeSet<VolumeId>, OfflineError> {
+    let volumes = Directory::read(disk, dir)?.volumes;
+    let with_shard = list_shards(disk, dir)?.into_iter().map(|(shard, _)| shard.volume);
+    Ok(with_shard.filter(|id| volumes.iter().all(|name| name.id != *id)).collect())
 }
 
 /// The number of shard files in a directory.

@@ -64,6 +64,11 @@ pub(crate) trait ShardAccess: Send + Sync + Debug {
 
     fn note_slow(&self, holder: ServerId);
 
+    /// What operators call a holder.
+    fn name_of(&self, holder: ServerId) -> String {
+        format!("server {holder}")
+    }
+
     /// Where the futures of blocking callers run.
     fn runtime(&self) -> &Handle;
 }

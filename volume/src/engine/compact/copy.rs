@@ -27,6 +27,7 @@ use crate::{
         volume::Volume,
     },
     format::{IndexRow, Offset, RowSize, SUPERBLOCK_LEN, Superblock, Version},
+    shards::UNAVAILABLE,
 };
 
 /// Bytes that are read, and copied, at once, before others have their turn.
@@ -205,6 +206,8 @@ impl<'a> Copy<'a> {
             Ok(Ok(record)) if (record.key, record.size) == (key, size) => return Ok(record),
             Ok(Ok(_)) => "the index points to a different record".to_owned(),
             Ok(Err(error)) => error.to_string(),
+            // The needle is intact, and must not be given up.
+            Err(error) if error.kind() == UNAVAILABLE => return Err(error.into()),
             Err(error) => format!("disk read failed: {error}"),
         };
         Err(CompactionError::Damaged { key, offset, reason })

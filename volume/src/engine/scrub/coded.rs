@@ -18,7 +18,8 @@ pub(super) fn scrub_coded(volume: &Volume, stub: &Stub, pace: &Pace<'_>) -> Scru
     let mut scrub =
         CodedScrub { volume, stub, findings: ScrubFindings::default(), corrupt: BTreeSet::new() };
     if let Err(error) = stub.verify_rows() {
-        scrub.found(format!("{error}; it is rewritten from the shards"));
+        let dir = volume.dir().path().display();
+        scrub.found(format!("{error} in {dir}; it is rewritten from the shards"));
     }
     let is_first = volume.config().members.first() == Some(&volume.me);
     if let Some(base) = stub.base().ok().filter(|_| is_first) {
@@ -51,6 +52,7 @@ impl CodedScrub<'_> {
     fn shard(&mut self, base: &BaseReader, number: usize, pace: &Pace<'_>) -> bool {
         let (end, mut count) = (base.descriptor.shard_pages(), 0);
         let (holder, shard) = (base.holder(number), base.descriptor.shard_id(number));
+        let server = base.access.name_of(holder);
         for first in (0..end).step_by(PAGES_AT_ONCE as usize) {
             let pages = first..end.min(first + PAGES_AT_ONCE);
             if !pace((pages.end - first) * PAGE_BYTES as u64) {
@@ -63,14 +65,14 @@ impl CodedScrub<'_> {
                     self.corrupt.extend(corrupt.into_iter().take(room));
                 }
                 Err(error) => {
-                    self.found(format!("cannot verify shard {number}: {error}"));
+                    self.found(format!("cannot verify shard {number} on {server}: {error}"));
                     return true;
                 }
             }
         }
         if count > 0 {
             self.found(format!(
-                "shard {number} has {count} corrupt pages; it is rebuilt from the others"
+                "shard {number} on {server} has {count} corrupt pages; it is rebuilt from the others"
             ));
         }
         true
