@@ -14,10 +14,8 @@ use crate::reader::on_blocking_pool;
 
 /// How long the end of a job is reported.
 const REPORTED_FOR: Duration = Duration::from_secs(120);
-/// A job that failed does not start again sooner.
+/// A job that failed rests for this long, and for as long again as it ran.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// The same for a decoding, which writes most of a volume before it fails.
-const DECODE_PAUSE: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct JobId {
@@ -29,6 +27,7 @@ pub(super) struct JobId {
 #[derive(Debug)]
 struct Entry {
     state: CodingJobState,
+    started_at: BootTime,
     ended_at: Option<BootTime>,
 }
 
@@ -54,7 +53,7 @@ impl Progress {
         }
         let state =
             CodingJobState::Running { done_bytes: done_bytes.min(total_bytes), total_bytes };
-        self.jobs.entries.lock().insert(self.id, Entry { state, ended_at: None });
+        self.jobs.entries.lock().entry(self.id).and_modify(|entry| entry.state = state);
         Ok(())
     }
 }
@@ -75,8 +74,7 @@ impl Jobs {
         let may_repeat = |entry: &Entry| match (id.task, &entry.state, entry.ended_at) {
             (CodingTask::Encode | CodingTask::Verify, ..) | (.., None) => false,
             (_, CodingJobState::Failed { .. }, Some(at)) => {
-                self.clock.since(at)
-                    >= if id.task == CodingTask::Decode { DECODE_PAUSE } else { RETRY_PAUSE }
+                self.clock.since(at) >= RETRY_PAUSE + at.since(entry.started_at)
             }
             _ => true,
         };
@@ -84,7 +82,9 @@ impl Jobs {
             return;
         }
         let state = CodingJobState::Running { done_bytes: 0, total_bytes: 0 };
-        let before = entries.insert(id, Entry { state, ended_at: None }).map(|entry| entry.state);
+        let before = entries
+            .insert(id, Entry { state, started_at: self.clock.boot(), ended_at: None })
+            .map(|entry| entry.state);
         let (jobs, progress) = (self.clone(), Progress { jobs: self.clone(), id });
         self.tasks.spawn_in_background(async move {
             let result = on_blocking_pool(move || work(&progress)).await;
@@ -107,7 +107,11 @@ impl Jobs {
                 tracing::info!(volume = %id.volume, generation = %id.generation, "{} finished", id.task)
             }
         }
-        self.entries.lock().insert(id, Entry { state, ended_at: Some(self.clock.boot()) });
+        let ended_at = Some(self.clock.boot());
+        self.entries
+            .lock()
+            .entry(id)
+            .and_modify(|entry| (entry.state, entry.ended_at) = (state, ended_at));
     }
 
     pub(super) fn is_stopping(&self) -> bool {
