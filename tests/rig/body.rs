@@ -7,7 +7,9 @@ use crate::history::{Content, Version};
 /// The bytes of a version of a needle: one line that names both and the length of what follows.
 pub fn body(fid: Fid, version: Version, len: usize) -> Vec<u8> {
     let mut bytes = format!("{fid} {} {len}\n", version.0).into_bytes();
-    bytes.extend(filler(fid, version).take(len));
+    let total = bytes.len() + len;
+    filler(fid, version).take(len.div_ceil(8)).for_each(|word| bytes.extend_from_slice(&word));
+    bytes.truncate(total);
     bytes
 }
 
@@ -32,7 +34,7 @@ pub fn content_of(fid: Fid, bytes: &[u8]) -> Content {
 }
 
 /// No two needles or versions share it, and it does not repeat.
-fn filler(fid: Fid, version: Version) -> impl Iterator<Item = u8> {
+fn filler(fid: Fid, version: Version) -> impl Iterator<Item = [u8; 8]> {
     let mut state =
         fid.key.as_u64() ^ (u64::from(version.0) << 32) ^ u64::from(fid.volume.as_u32()) << 48;
     std::iter::from_fn(move || {
@@ -43,7 +45,6 @@ fn filler(fid: Fid, version: Version) -> impl Iterator<Item = u8> {
         mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         Some((mixed ^ (mixed >> 31)).to_le_bytes())
     })
-    .flatten()
 }
 
 #[cfg(test)]

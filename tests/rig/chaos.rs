@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::{clock::Clock, id::Fid};
+use dulse_shared::clock::Clock;
 
 use crate::{
     checks::{Limits, findings, longest_gap},
@@ -91,18 +91,8 @@ pub fn setting<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option
 fn read_back(cluster: &Cluster, stopwatch: &Stopwatch, history: &mut History) {
     let mut reader = Client::new("reader".to_owned(), cluster, stopwatch);
     let masters = cluster.masters();
-    let mut fids: Vec<Fid> = history
-        .operations
-        .iter()
-        .filter_map(|operation| match &operation.event {
-            Event::Put(fid, _, Outcome::Ok(()) | Outcome::Unknown(_)) => Some(*fid),
-            _ => None,
-        })
-        .collect();
-    fids.sort_by_key(|fid| fid.key);
-    fids.dedup();
     let begin = stopwatch.now();
-    for (n, fid) in fids.into_iter().enumerate() {
+    for (n, fid) in history.written().into_iter().enumerate() {
         let master = &masters[n % masters.len()];
         let mut is_known = reader.get_each_copy(master, fid, COPIES);
         while !is_known && stopwatch.now().since(begin) < READ_BACK_LIMIT {

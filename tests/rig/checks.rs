@@ -36,7 +36,14 @@ pub fn findings(history: &History, end: Moment, limits: Limits) -> Vec<String> {
     all.into_iter().flat_map(first_ones).collect()
 }
 
-fn first_ones(mut found: Vec<String>) -> Vec<String> {
+/// The findings about needles alone, for runs whose faults may stop all masters.
+pub fn needle_findings(history: &History) -> Vec<String> {
+    let all = [needles::wrong_reads(history), needles::not_read_back(history)];
+    all.into_iter().flat_map(first_ones).collect()
+}
+
+/// The first few findings of one kind.
+pub fn first_ones(mut found: Vec<String>) -> Vec<String> {
     let left_out = found.len().saturating_sub(MAX_SHOWN);
     found.truncate(MAX_SHOWN);
     if left_out > 0 {

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use dulse_shared::id::Fid;
+use dulse_shared::id::{Fid, VolumeId};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use reqwest::Method;
 
@@ -27,11 +27,23 @@ use crate::{
 
 /// Long enough that the servers have processors left, short beside an election.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Bodies up to here are batched by a volume server; the large ones are written alone and streamed.
-const SMALL: usize = 64 << 10;
+/// Small bodies are batched by a volume server; the large ones are written alone and streamed.
 const LARGE: usize = (3 << 20) / 2;
-/// One body in so many is large.
-const LARGE_ONE_IN: u32 = 40;
+const FULL_LOAD: Load =
+    Load { pause: PAUSE, small_bytes: 64 << 10, large_one_in: 40, max_needles: usize::MAX };
+
+/// How much a user writes.
+#[derive(Clone, Copy)]
+pub struct Load {
+    /// Between two turns.
+    pub pause: Duration,
+    /// Most bodies are shorter.
+    pub small_bytes: usize,
+    /// One body in so many is large.
+    pub large_one_in: u32,
+    /// With so many needles, it uploads no new one until it has deleted one.
+    pub max_needles: usize,
+}
 
 /// Clients at work.
 pub struct Clients {
@@ -51,19 +63,30 @@ pub struct Client {
 impl Clients {
     /// One client for each master that asks for fids, and `users` that use them.
     pub fn start(cluster: &Cluster, stopwatch: &Stopwatch, seed: u64, users: u64) -> Self {
-        let stopping = Arc::new(AtomicBool::new(false));
-        let mut clients = Self { stopping, threads: Vec::new() };
+        let mut clients = Self::users(cluster, stopwatch, seed, users, FULL_LOAD);
         for master in cluster.masters() {
             let name = format!("asker of {}", master.0);
             let client = Client::new(name, cluster, stopwatch);
-            clients.spawn(client, move |client| {
+            clients.spawn(client, PAUSE, move |client| {
                 client.assign(&master);
             });
         }
+        clients
+    }
+
+    /// Only the users.
+    pub fn users(
+        cluster: &Cluster,
+        stopwatch: &Stopwatch,
+        seed: u64,
+        users: u64,
+        load: Load,
+    ) -> Self {
+        let mut clients = Self { stopping: Arc::default(), threads: Vec::new() };
         for n in 0..users {
             let client = Client::new(format!("user {n}"), cluster, stopwatch);
-            let mut user = User { rng: StdRng::seed_from_u64(seed ^ n), needles: Vec::new() };
-            clients.spawn(client, move |client| user.use_one(client));
+            let mut user = User { rng: StdRng::seed_from_u64(seed ^ n), load, needles: Vec::new() };
+            clients.spawn(client, load.pause, move |client| user.use_one(client));
         }
         clients
     }
@@ -75,12 +98,17 @@ impl Clients {
         ended.flatten().collect()
     }
 
-    fn spawn(&mut self, mut client: Client, mut turn: impl FnMut(&mut Client) + Send + 'static) {
+    fn spawn(
+        &mut self,
+        mut client: Client,
+        pause: Duration,
+        mut turn: impl FnMut(&mut Client) + Send + 'static,
+    ) {
         let stopping = Arc::clone(&self.stopping);
         self.threads.push(std::thread::spawn(move || {
             while !stopping.load(Ordering::Relaxed) {
                 turn(&mut client);
-                sleep(PAUSE);
+                sleep(pause);
             }
             client.done
         }));
@@ -90,6 +118,7 @@ impl Clients {
 /// What a client that uses needles goes by.
 struct User {
     rng: StdRng,
+    load: Load,
     /// What it wrote and did not delete. Nobody else writes these.
     needles: Vec<Needle>,
 }
@@ -104,7 +133,9 @@ impl User {
     /// A new needle written and read, and something done to one of the others.
     fn use_one(&mut self, client: &mut Client) {
         let master = client.masters.choose(&mut self.rng).unwrap().clone();
-        if let Some((fid, url)) = client.assign(&master) {
+        if self.needles.len() < self.load.max_needles
+            && let Some((fid, url)) = client.assign(&master)
+        {
             let needle = Needle { fid, url, version: Version(1) };
             client.put(&needle, self.len());
             client.get(&needle);
@@ -137,8 +168,8 @@ impl User {
     }
 
     fn len(&mut self) -> usize {
-        let is_large = self.rng.random_ratio(1, LARGE_ONE_IN);
-        self.rng.random_range(0..if is_large { LARGE } else { SMALL })
+        let is_large = self.rng.random_ratio(1, self.load.large_one_in);
+        self.rng.random_range(0..if is_large { LARGE } else { self.load.small_bytes })
     }
 }
 
@@ -152,6 +183,21 @@ impl Client {
     /// What it was answered.
     pub fn into_operations(self) -> Vec<Operation> {
         self.done
+    }
+
+    /// Uploads a needle, unless the fid that it gets is of another volume or the upload fails.
+    pub fn upload_to(&mut self, volume: VolumeId, len: usize) -> Option<Fid> {
+        let master = self.masters[0].clone();
+        let (fid, url) = self.assign(&master).filter(|(fid, _)| fid.volume == volume)?;
+        self.put(&Needle { fid, url, version: Version(1) }, len);
+        matches!(self.done.last()?.event, Event::Put(_, _, Outcome::Ok(()))).then_some(fid)
+    }
+
+    /// Tries once to delete a needle on any of its members.
+    pub fn delete_anywhere(&mut self, fid: Fid) {
+        if let Some(url) = self.locate(&self.masters[0], fid) {
+            self.delete(&Needle { fid, url, version: Version(1) });
+        }
     }
 
     /// Asks this master for a fid; where to write it, if there is one.

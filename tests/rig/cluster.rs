@@ -5,6 +5,8 @@
 //! Each has default ports at its own address, and they know each other by a cluster secret. A
 //! process dies with the thread that starts it, so one thread starts all of a cluster.
 
+mod machines;
+
 use std::{thread::sleep, time::Duration};
 
 use rustix::process::Signal;
@@ -59,6 +61,10 @@ pub struct Layout {
     pub gateways: usize,
     /// Whether snapshots, catalog scrubs and garbage collection come within seconds.
     pub has_short_thresholds: bool,
+    /// Further environment variables of all servers.
+    pub settings: &'static [(&'static str, &'static str)],
+    /// Whether masters and volume servers have disks whose power can be cut.
+    pub has_ext4: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,7 +81,7 @@ struct Node {
     address: String,
     dir: std::path::PathBuf,
     process: Process,
-    /// Of a volume server. After the process, which has files open there.
+    /// After the process, which has files open there.
     disk: Option<SmallDisk>,
 }
 
@@ -94,7 +100,8 @@ pub struct Cluster {
 
 fn has_all_copies(health: &Value) -> bool {
     let volumes = health["volumes"].as_object();
-    volumes.is_some_and(|volumes| volumes.keys().all(|standing| standing == "writable"))
+    let is_whole = |standing: &String| standing == "writable" || standing == "full";
+    volumes.is_some_and(|volumes| volumes.keys().all(is_whole))
 }
 
 impl Role {
@@ -120,7 +127,10 @@ impl Layout {
     /// Variables, not flags: a role or an earlier release that lacks the setting ignores them.
     fn envs(self) -> Vec<(String, String)> {
         let short = SHORT_THRESHOLDS.iter().filter(|_| self.has_short_thresholds);
-        short.map(|(name, value)| (name.to_string(), value.to_string())).collect()
+        short
+            .chain(self.settings)
+            .map(|(name, value)| (name.to_string(), value.to_string()))
+            .collect()
     }
 
     fn members(self) -> Vec<(String, Role)> {
@@ -173,7 +183,10 @@ impl Cluster {
             let output = tempfile::tempdir().unwrap();
             let process =
                 Process::new(output, args).envs(layout.envs()).run_by(network.runner(name));
-            let disk = (*role == Role::Volume).then(|| SmallDisk::mount(&dir));
+            let disk = match layout.has_ext4 {
+                true => Some(SmallDisk::mount_ext4(&dir).expect("an ext4 on a loop device")),
+                false => (*role == Role::Volume).then(|| SmallDisk::mount(&dir)),
+            };
             Node { name: name.clone(), role: *role, address: address.clone(), dir, process, disk }
         };
         let nodes = members.iter().map(node).collect();
@@ -224,6 +237,12 @@ impl Cluster {
 
     /// Runs an administrative command: whether it succeeded, and what it printed.
     pub fn command(&self, words: &[&str]) -> (bool, String) {
+        let mut command = self.start_command(words);
+        (command.wait_for_exit().success(), command.stdout() + &command.stderr())
+    }
+
+    /// Starts an administrative command, which is killed when dropped.
+    pub fn start_command(&self, words: &[&str]) -> Process {
         let args = words.iter().map(ToString::to_string).chain([self.secret.clone()]).collect();
         let masters: Vec<&str> =
             self.nodes.iter().filter(|n| n.is_master()).map(|n| &*n.address).collect();
@@ -231,7 +250,7 @@ impl Cluster {
         let command = Process::new(tempfile::tempdir().unwrap(), args);
         let mut command = command.envs(envs).run_by(self.network.runner(CLIENT));
         command.spawn();
-        (command.wait_for_exit().success(), command.stdout() + &command.stderr())
+        command
     }
 
     /// The names of those that hold volumes.

@@ -129,6 +129,18 @@ impl History {
         })
     }
 
+    /// Every needle that a put may have written.
+    pub fn written(&self) -> Vec<Fid> {
+        let puts = self.operations.iter().filter_map(|operation| match &operation.event {
+            Event::Put(fid, _, Outcome::Ok(()) | Outcome::Unknown(_)) => Some(*fid),
+            _ => None,
+        });
+        let mut fids: Vec<Fid> = puts.collect();
+        fids.sort_by_key(|fid| fid.key);
+        fids.dedup();
+        fids
+    }
+
     /// One line for each request, in order of their starts, and for each isolation.
     pub fn lines(&self) -> String {
         let mut sorted: Vec<&Operation> = self.operations.iter().collect();

@@ -18,6 +18,7 @@ mod checks;
 mod client;
 mod cluster;
 mod disk;
+mod erasure;
 mod fault;
 mod history;
 mod http;

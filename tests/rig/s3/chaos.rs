@@ -28,8 +28,15 @@ use crate::{
 };
 
 /// Three masters, three volume servers and three gateways, each both embedded and standalone.
-const LAYOUT: Layout =
-    Layout { both: 2, masters: 1, volume_servers: 1, gateways: 1, has_short_thresholds: true };
+const LAYOUT: Layout = Layout {
+    both: 2,
+    masters: 1,
+    volume_servers: 1,
+    gateways: 1,
+    has_short_thresholds: true,
+    settings: &[],
+    has_ext4: false,
+};
 const DEFAULT_FAULTS: usize = 6;
 /// The S3 operations that the workload records.
 const OPERATION_KINDS: usize = 8;

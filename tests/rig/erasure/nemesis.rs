@@ -1,0 +1,225 @@
+//! Injects a fault while a volume is in the stage that it is aimed at.
+//!
+//! The victim is paused first. Only if the volume is then still in the stage does the fault follow, and count.
+//! A fault is undone, and the cluster converges, before the next: so none exceeds the tolerance of two replicas.
+
+use std::{collections::BTreeMap, thread::sleep, time::Duration};
+
+use dulse_shared::id::VolumeId;
+use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
+use rustix::process::Signal;
+
+use super::{
+    observe::{self, LIMIT, SHARD, STAGED_SHARD, Sight},
+    operator::{Operator, spoil_pages},
+    plan::{Aim, Kind, Stage, Victim},
+};
+use crate::{
+    cluster::Cluster,
+    fault::{Target, Ways},
+    history::Stopwatch,
+    process::eventually,
+};
+
+/// After so many misses, the stage is taken to be unreachable.
+const ATTEMPTS: usize = 30;
+/// A stage that has not begun by then was missed, or its command refused.
+const BEGIN_LIMIT: Duration = Duration::from_secs(5);
+const WATCH_PAUSE: Duration = Duration::from_millis(2);
+/// The leader learns of corruption with its next poll.
+const RESCRUB_PAUSE: Duration = Duration::from_secs(1);
+/// The first guess of how long a stage lasts.
+const FIRST_WINDOW: Duration = Duration::from_millis(250);
+/// The longest faults outlast the failure detector and both repair delays.
+const LASTS_MS: std::ops::Range<u64> = 200..3_000;
+
+pub struct Nemesis<'a> {
+    cluster: &'a mut Cluster,
+    operator: &'a mut Operator,
+    stopwatch: Stopwatch,
+    rng: StdRng,
+    /// How long after its beginning a stage can be hit. A miss shortens it, and a hit lengthens it.
+    windows: BTreeMap<Stage, Duration>,
+}
+
+impl<'a> Nemesis<'a> {
+    pub fn new(
+        cluster: &'a mut Cluster,
+        operator: &'a mut Operator,
+        stopwatch: Stopwatch,
+        rng: StdRng,
+    ) -> Self {
+        Self { cluster, operator, stopwatch, rng, windows: BTreeMap::new() }
+    }
+
+    /// Tries until the fault has hit. Returns the findings of reading the volume back afterwards.
+    pub fn strike(&mut self, aim: Aim) -> Vec<String> {
+        for _ in 0..ATTEMPTS {
+            let volume = self.operator.prepare(self.cluster, aim.stage);
+            let window = *self.windows.entry(aim.stage).or_insert(FIRST_WINDOW);
+            // Most of a stage's work is early. The rest of it waits for the leader's next poll.
+            let delay = window.mul_f64(self.rng.random::<f64>().powi(2));
+            let is_hit = self.attempt(aim, volume, delay);
+            if aim.stage == Stage::Repair || aim.kind == Kind::Spoil {
+                self.scrub(volume);
+            }
+            if is_hit {
+                self.windows.insert(aim.stage, window.mul_f64(1.2));
+                observe::await_convergence(self.cluster);
+                let mut needles = self.operator.needles();
+                needles.retain(|fid| fid.volume == volume);
+                return self.operator.read_back(self.cluster, &needles, LIMIT);
+            }
+            self.windows.insert(aim.stage, delay.max(window / 3));
+        }
+        panic!("{aim:?} has missed {ATTEMPTS} times");
+    }
+
+    /// Whether the fault has hit.
+    fn attempt(&mut self, aim: Aim, volume: VolumeId, delay: Duration) -> bool {
+        self.cluster.assert_no_panic();
+        let leader = self.cluster.resolve(&Target::Leader);
+        let _command = self.operator.begin(self.cluster, volume, aim.stage);
+        let Some(sight) = self.await_stage(aim, volume) else { return self.miss(aim, "no stage") };
+        let Some(victims) = self.victims(aim, &sight, leader) else {
+            return self.miss(aim, "no victim");
+        };
+        sleep(delay);
+        self.signal(&victims, Signal::STOP);
+        let is_in_stage = |cluster: &Cluster| Sight::of(cluster, volume).stage() == Some(aim.stage);
+        let ways = *[Ways::Both, Ways::Inbound, Ways::Outbound].choose(&mut self.rng).unwrap();
+        let (moment, is_writing) = (self.stopwatch.now(), self.is_writing(volume));
+        if !is_in_stage(self.cluster) || !self.inject(aim.kind, &victims, volume, ways) {
+            self.signal(&victims, Signal::CONT);
+            return self.miss(aim, "no fault");
+        }
+        let is_hit = !aim.kind.lets_run() || is_in_stage(self.cluster);
+        if aim.kind.lets_run() {
+            self.signal(&victims, Signal::CONT);
+        }
+        let Aim { stage, kind, victim } = aim;
+        let verdict = if is_hit { "hit" } else { "late" };
+        let files = if is_writing { "writing" } else { "waiting" };
+        println!(
+            "{verdict}: {stage:?} {kind:?} {victim:?} {files} at {moment}, volume {volume}, {victims:?}"
+        );
+        let lasts = Duration::from_millis(self.rng.random_range(LASTS_MS));
+        if !matches!(kind, Kind::Spoil | Kind::Blackout) {
+            sleep(lasts);
+        }
+        self.undo(kind, &victims, ways);
+        self.cluster.wait_until_whole();
+        is_hit
+    }
+
+    fn miss(&self, aim: Aim, why: &str) -> bool {
+        println!("miss: {aim:?} at {}: {why}", self.stopwatch.now());
+        false
+    }
+
+    /// A shard can be corrupted only once it has pages.
+    fn await_stage(&self, aim: Aim, volume: VolumeId) -> Option<Sight> {
+        let stopwatch = Stopwatch::start();
+        while stopwatch.now().0 < BEGIN_LIMIT {
+            let sight = Sight::of(self.cluster, volume);
+            let awaits_shards = aim.kind == Kind::Spoil && aim.stage == Stage::Encoding;
+            let has_shard =
+                |name: &String| !observe::files(self.cluster, name, volume, SHARD).is_empty();
+            if sight.stage() == Some(aim.stage)
+                && (!awaits_shards || self.cluster.volume_servers().iter().any(has_shard))
+            {
+                return Some(sight);
+            }
+            sleep(WATCH_PAUSE);
+        }
+        None
+    }
+
+    /// Whether any server has an unfinished shard, stub or replica of the volume.
+    fn is_writing(&self, volume: VolumeId) -> bool {
+        self.cluster.volume_servers().iter().any(|name| {
+            let has = |suffix| !observe::files(self.cluster, name, volume, suffix).is_empty();
+            has(STAGED_SHARD) || has(".cpd")
+        })
+    }
+
+    fn victims(&mut self, aim: Aim, sight: &Sight, leader: String) -> Option<Vec<String>> {
+        let (generation, name) = (sight.generation()?, |id| observe::name_of(self.cluster, id));
+        let members = sight.config.members.iter().filter_map(|member| name(member.server));
+        let members: Vec<String> = members.collect();
+        let worker = match aim.stage {
+            Stage::Encoding | Stage::Vacuum => name(generation.encoder.server)?,
+            Stage::Repair => sight.shard_writer.clone()?,
+            Stage::Switching | Stage::Decoding => members.first()?.clone(),
+        };
+        let mut candidates: Vec<String> = match aim.victim {
+            Victim::All => return Some(self.cluster.names()),
+            Victim::Leader => return Some(vec![leader]),
+            Victim::Worker => return Some(vec![worker]),
+            Victim::Member => members.clone(),
+            Victim::Holder => generation.holders.iter().filter_map(|id| name(*id)).collect(),
+        };
+        candidates.retain(|name| *name != worker);
+        if aim.kind != Kind::Spoil && candidates.iter().any(|name| !members.contains(name)) {
+            candidates.retain(|name| !members.contains(name));
+        }
+        Some(vec![candidates.choose(&mut self.rng)?.clone()])
+    }
+
+    /// The victims are paused. Returns whether there was anything to harm.
+    fn inject(&mut self, kind: Kind, victims: &[String], volume: VolumeId, ways: Ways) -> bool {
+        let victim = &victims[0];
+        match kind {
+            Kind::Stop => {}
+            Kind::Kill => self.cluster.kill(victim),
+            Kind::Cut => self.cluster.cut(victim, ways),
+            Kind::Wipe => {
+                self.cluster.kill(victim);
+                self.cluster.disk(victim).clear();
+            }
+            Kind::Spoil => {
+                let suffixes = [STAGED_SHARD, SHARD].into_iter();
+                let shards =
+                    suffixes.flat_map(|end| observe::files(self.cluster, victim, volume, end));
+                return shards.filter(|shard| spoil_pages(shard, &mut self.rng)).count() > 0;
+            }
+            Kind::Fill => self.cluster.disk(victim).fill(),
+            Kind::Fail => self.cluster.fail_disk(victim),
+            Kind::Power | Kind::Blackout => self.cluster.cut_power(victims),
+        }
+        true
+    }
+
+    fn undo(&mut self, kind: Kind, victims: &[String], ways: Ways) {
+        self.cluster.assert_no_panic();
+        for victim in victims {
+            match kind {
+                Kind::Spoil => {}
+                Kind::Stop => self.cluster.signal(victim, Signal::CONT),
+                Kind::Cut => self.cluster.reconnect(victim, ways),
+                Kind::Fill => self.cluster.disk(victim).free(),
+                Kind::Fail => self.cluster.mend_disk(victim),
+                Kind::Kill | Kind::Wipe | Kind::Power | Kind::Blackout => {
+                    self.cluster.spawn(victim)
+                }
+            }
+        }
+    }
+
+    /// A restart forgets corruption that was found. Left in place, it would add to the next fault.
+    fn scrub(&self, volume: VolumeId) {
+        let words = ["volume", "scrub", "--volume", &volume.to_string()];
+        eventually("a scrub finds no errors", LIMIT, || {
+            observe::await_convergence(self.cluster);
+            let is_clean = self.cluster.command(&words).1.contains("no errors");
+            if !is_clean {
+                sleep(RESCRUB_PAUSE);
+            }
+            is_clean.then_some(())
+        });
+    }
+
+    fn signal(&self, names: &[String], signal: Signal) {
+        names.iter().for_each(|name| self.cluster.signal(name, signal));
+    }
+}
