@@ -83,7 +83,12 @@ impl SmallDisk {
         eventually("the disk is unmounted", UNMOUNT_LIMIT, || {
             succeeds(Command::new("umount").arg(&self.dir)).then_some(())
         });
-        must(&mut self.device.as_ref().expect("it is an ext4").mount_image(&self.dir));
+        // Another mount namespace may keep the dead file system, and mounting the same image would revive that.
+        let device = self.device.as_ref().expect("it is an ext4");
+        let copy = device.image().with_extension("copy");
+        must(Command::new("cp").arg("--sparse=always").arg(device.image()).arg(&copy));
+        fs::rename(copy, device.image()).unwrap();
+        must(&mut device.mount_image(&self.dir));
     }
 
     /// Where it is mounted.

@@ -95,7 +95,8 @@ impl Network {
 
     /// What runs a program in a member's namespace, and has it die with the thread that starts it.
     pub fn runner(&self, name: &str) -> Vec<String> {
-        let enter = ["ip", "netns", "exec", &self.member(name).namespace];
+        // `ip netns exec` would also copy the mounts, and keep every disk that is unmounted later.
+        let enter = ["nsenter", &format!("--net={}", self.namespace_file(name).display())];
         enter.iter().chain(&DIES_WITH_US).map(|word| (*word).to_owned()).collect()
     }
 

@@ -26,7 +26,7 @@ use crate::{
 const DEFAULT_FAULTS: usize = 5;
 const USERS: u64 = 2;
 const LOAD: Load = Load {
-    pause: Duration::from_millis(25),
+    pause: Duration::from_millis(40),
     small_bytes: 16 << 10,
     large_one_in: 200,
     max_needles: 300,

@@ -60,6 +60,9 @@ impl<'a> Nemesis<'a> {
             // Most of a stage's work is early. The rest of it waits for the leader's next poll.
             let delay = window.mul_f64(self.rng.random::<f64>().powi(2));
             let is_hit = self.attempt(aim, volume, delay);
+            if aim.stage == Stage::Vacuum {
+                self.operator.finish_vacuum(self.cluster, volume);
+            }
             if aim.stage == Stage::Repair || aim.kind == Kind::Spoil {
                 self.scrub(volume);
             }

@@ -6,7 +6,7 @@ use std::{
     fs::{self, OpenOptions},
     os::unix::fs::FileExt,
     path::Path,
-    thread::sleep,
+    thread::{self, sleep},
     time::Duration,
 };
 
@@ -37,9 +37,11 @@ const PAGE_BYTES: u64 = 4096;
 const FLIPS_PER_SHARD: usize = 4;
 /// No volume has fewer members.
 const REPLICAS: usize = 2;
+const READERS: usize = 4;
 
 pub struct Operator {
     client: Client,
+    readers: [Client; READERS],
     rng: StdRng,
     /// The needles of each volume, and how many of them, from the first on, were not deleted.
     needles: BTreeMap<VolumeId, (Vec<Fid>, usize)>,
@@ -58,7 +60,9 @@ impl Operator {
             let fids: Vec<Fid> = LARGE_NEEDLES.into_iter().chain(small).map(upload).collect();
             needles.insert(volume, (fids, LARGE_NEEDLES.len() + SMALL_NEEDLES));
         }
-        Self { client, rng, needles }
+        let readers =
+            std::array::from_fn(|n| Client::new(format!("reader {n}"), cluster, stopwatch));
+        Self { client, readers, rng, needles }
     }
 
     /// A volume that can enter the stage. One is encoded or decoded first if none can.
@@ -93,11 +97,20 @@ impl Operator {
                 self.damage_shard(cluster, volume);
                 cluster.start_command(&["volume", "scrub", "--volume", &id])
             }
-            Stage::Vacuum if is_vacuum_allowed(cluster, volume) && self.delete_one(volume) => {
+            Stage::Vacuum if self.rng.random_ratio(2, 3) && self.give_garbage(cluster, volume) => {
                 let words = ["volume", "vacuum", "--volume", &id, "--garbage-threshold", "0"];
                 cluster.start_command(&words)
             }
             Stage::Encoding | Stage::Vacuum | Stage::Switching => self.encode(cluster, volume),
+        }
+    }
+
+    /// Completes a vacuum that has failed. Otherwise the members wait for the leader's next attempt, and their
+    /// scrubs wait for them.
+    pub fn finish_vacuum(&mut self, cluster: &Cluster, volume: VolumeId) {
+        observe::await_convergence(cluster);
+        if !is_vacuum_allowed(cluster, volume) {
+            self.encode(cluster, volume).wait_for_exit();
         }
     }
 
@@ -124,10 +137,10 @@ impl Operator {
         }
     }
 
-    /// Tries to delete a needle of the volume, unless only those are left that stay.
-    fn delete_one(&mut self, volume: VolumeId) -> bool {
+    /// Tries to delete a needle, if the volume can be vacuumed and has one to spare.
+    fn give_garbage(&mut self, cluster: &Cluster, volume: VolumeId) -> bool {
         let (fids, live) = self.needles.get_mut(&volume).unwrap();
-        let has_spare = *live > KEPT;
+        let has_spare = *live > KEPT && is_vacuum_allowed(cluster, volume);
         if has_spare {
             *live -= 1;
             self.client.delete_anywhere(fids[*live]);
@@ -142,24 +155,38 @@ impl Operator {
 
     /// Reads the needles from every member. Returns a finding for each that one does not serve within `limit`.
     pub fn read_back(&mut self, cluster: &Cluster, fids: &[Fid], limit: Duration) -> Vec<String> {
-        let (masters, mut unread) = (cluster.masters(), fids.to_vec());
-        let mut retrying: Option<Stopwatch> = None;
-        loop {
-            let master = masters.choose(&mut self.rng).unwrap();
-            unread.retain(|fid| !self.client.get_each_copy(master, *fid, REPLICAS));
-            if unread.is_empty() || retrying.get_or_insert_with(Stopwatch::start).now().0 >= limit {
-                return unread
-                    .iter()
-                    .map(|fid| format!("{fid} is unreadable on a member"))
-                    .collect();
-            }
-            sleep(POLL);
-        }
+        let master = cluster.masters().choose(&mut self.rng).unwrap().clone();
+        let shares = fids.chunks(fids.len().div_ceil(READERS));
+        let unread: Vec<Fid> = thread::scope(|scope| {
+            let (master, work) = (&master, self.readers.iter_mut().zip(shares));
+            let threads: Vec<_> = work
+                .map(|(reader, share)| scope.spawn(move || read_all(reader, master, share, limit)))
+                .collect();
+            threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+        });
+        unread.iter().map(|fid| format!("{fid} is unreadable on a member")).collect()
     }
 
     /// What its requests were answered.
     pub fn into_operations(self) -> Vec<Operation> {
-        self.client.into_operations()
+        self.readers.into_iter().chain([self.client]).flat_map(Client::into_operations).collect()
+    }
+}
+
+/// Returns the needles that a member still does not serve `limit` after the first pass.
+fn read_all(
+    reader: &mut Client,
+    master: &(String, String),
+    fids: &[Fid],
+    limit: Duration,
+) -> Vec<Fid> {
+    let (mut unread, mut retrying) = (fids.to_vec(), None);
+    loop {
+        unread.retain(|fid| !reader.get_each_copy(master, *fid, REPLICAS));
+        if unread.is_empty() || retrying.get_or_insert_with(Stopwatch::start).now().0 >= limit {
+            return unread;
+        }
+        sleep(POLL);
     }
 }
 
