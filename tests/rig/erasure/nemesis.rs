@@ -21,6 +21,8 @@ use crate::{
     process::eventually,
 };
 
+/// A shard, and a stub or replica, that is being written.
+const UNFINISHED: [&str; 2] = [STAGED_SHARD, ".cpd"];
 /// After so many misses, the stage is taken to be unreachable.
 const ATTEMPTS: usize = 30;
 /// A stage that has not begun by then was missed, or its command refused.
@@ -58,7 +60,7 @@ impl<'a> Nemesis<'a> {
             let volume = self.operator.prepare(self.cluster, aim.stage);
             let window = *self.windows.entry(aim.stage).or_insert(FIRST_WINDOW);
             // Most of a stage's work is early. The rest of it waits for the leader's next poll.
-            let delay = window.mul_f64(self.rng.random::<f64>().powi(2));
+            let delay = window.mul_f64(self.rng.random::<f64>().powi(3));
             let is_hit = self.attempt(aim, volume, delay);
             if aim.stage == Stage::Vacuum {
                 self.operator.finish_vacuum(self.cluster, volume);
@@ -91,7 +93,7 @@ impl<'a> Nemesis<'a> {
         self.signal(&victims, Signal::STOP);
         let is_in_stage = |cluster: &Cluster| Sight::of(cluster, volume).stage() == Some(aim.stage);
         let ways = *[Ways::Both, Ways::Inbound, Ways::Outbound].choose(&mut self.rng).unwrap();
-        let (moment, is_writing) = (self.stopwatch.now(), self.is_writing(volume));
+        let (moment, is_writing) = (self.stopwatch.now(), self.has_file(volume, &UNFINISHED));
         if !is_in_stage(self.cluster) || !self.inject(aim.kind, &victims, volume, ways) {
             self.signal(&victims, Signal::CONT);
             return self.miss(aim, "no fault");
@@ -120,29 +122,37 @@ impl<'a> Nemesis<'a> {
         false
     }
 
-    /// A shard can be corrupted only once it has pages.
-    fn await_stage(&self, aim: Aim, volume: VolumeId) -> Option<Sight> {
-        let stopwatch = Stopwatch::start();
-        while stopwatch.now().0 < BEGIN_LIMIT {
+    /// A stage begins with a change of epoch, so most faults also wait for its first file. A shard can be
+    /// corrupted only once it has pages.
+    fn await_stage(&mut self, aim: Aim, volume: VolumeId) -> Option<Sight> {
+        let awaits_shard = aim.kind == Kind::Spoil && aim.stage == Stage::Encoding;
+        let awaited: &[&str] = match self.rng.random_ratio(3, 4) {
+            _ if awaits_shard => &[SHARD],
+            true => &UNFINISHED,
+            false => &[""],
+        };
+        let (stopwatch, mut has_begun) = (Stopwatch::start(), false);
+        while has_begun || stopwatch.now().0 < BEGIN_LIMIT {
             let sight = Sight::of(self.cluster, volume);
-            let awaits_shards = aim.kind == Kind::Spoil && aim.stage == Stage::Encoding;
-            let has_shard =
-                |name: &String| !observe::files(self.cluster, name, volume, SHARD).is_empty();
-            if sight.stage() == Some(aim.stage)
-                && (!awaits_shards || self.cluster.volume_servers().iter().any(has_shard))
-            {
-                return Some(sight);
+            match sight.stage() == Some(aim.stage) {
+                true if self.has_file(volume, awaited) => return Some(sight),
+                true => has_begun = true,
+                false if has_begun => break,
+                false => {}
             }
+            assert!(stopwatch.now().0 < LIMIT, "volume {volume} is stuck in {:?}", aim.stage);
             sleep(WATCH_PAUSE);
         }
         None
     }
 
-    /// Whether any server has an unfinished shard, stub or replica of the volume.
-    fn is_writing(&self, volume: VolumeId) -> bool {
+    /// Whether any server has a file of the volume with one of these endings.
+    fn has_file(&self, volume: VolumeId, suffixes: &[&str]) -> bool {
         self.cluster.volume_servers().iter().any(|name| {
-            let has = |suffix| !observe::files(self.cluster, name, volume, suffix).is_empty();
-            has(STAGED_SHARD) || has(".cpd")
+            let files = observe::files(self.cluster, name, volume, "");
+            files
+                .iter()
+                .any(|file| suffixes.iter().any(|end| file.to_string_lossy().ends_with(end)))
         })
     }
 
