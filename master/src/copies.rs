@@ -1,7 +1,7 @@
 //! What operators want of copies: how many a collection has, which one of a volume is the good one, and
 //! which server is away for a while only.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, Collection, ReplicaPlacement, ServerId, VolumeId},
@@ -107,6 +107,14 @@ async fn go_on_with(
             tokio::time::sleep(LEASE).await;
         }
         let Choice { epoch, good, others, .. } = choice;
+        let may_keep =
+            |config: &VolumeConfig| cluster.coding.survey().may_keep_only(config, good.server);
+        if !cluster.log.read(|state| state.volume(id).is_some_and(may_keep)) {
+            let message = format!(
+                "{server} has only a stub of volume {id}, whose shards are incomplete: choose another replica"
+            );
+            return Err(Problem::new(Code::Conflict, message));
+        }
         if !has_copy(cluster, peers, own, id, good.server).await {
             obstacle = format!("{server} did not confirm that it has a replica; try again");
             continue;
@@ -213,12 +221,15 @@ fn choose(
     })
 }
 
-/// The servers that have or had this address.
+/// The servers that have or had this address. A public address that several share, such as that of a
+/// machine with several disks, names none of them.
 pub(crate) fn servers_at<'a>(
     topology: &'a Topology,
     address: &str,
 ) -> impl Iterator<Item = &'a VolumeServer> {
-    topology.servers().filter(move |s| s.url == address || s.public_url == address)
+    let public = topology.servers().filter(|server| server.public_url == address);
+    let is_shared = public.map(|server| &server.url).collect::<BTreeSet<_>>().len() > 1;
+    topology.servers().filter(move |s| s.url == address || (s.public_url == address && !is_shared))
 }
 
 /// The server with this address; of several that had it the one that is there.

@@ -138,7 +138,8 @@ fn find_gone(
     }
     // Another one may have come up at its address.
     let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.heard);
-    let server = gone.map_or_else(|| find_server(topology, named), Ok)?;
+    let by_id = || topology.server(named.parse().ok()?);
+    let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
     if server.is_alive {
         let message =
             format!("cannot forget {named} while it is running: drain it first, then stop it");
@@ -153,7 +154,7 @@ pub(crate) async fn forget(
     address: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let (server, run, lost) = cluster.look(|state, topology| {
+    let (server, run, lost, has_shards) = cluster.look(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
         let is_gone = |holder: Member| {
             holder.server == server || state.has_forgotten(holder.server, holder.run)
@@ -167,13 +168,18 @@ pub(crate) async fn forget(
             (is_holder && config.holders().all(is_gone)) || loses_shards(config)
         };
         let lost = Doomed::of(state.configs().filter(is_only), topology);
-        Ok::<_, Problem>((server, run, lost))
+        let has_shards = |config| cluster.coding.survey().has_enough_shards(config);
+        Ok::<_, Problem>((server, run, lost, state.configs().filter(is_only).any(has_shards)))
     })?;
     if !lost.volumes.is_empty() && !is_sure {
-        let done = format!(
+        let mut done = format!(
             "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server loses this data",
             lost.names()
         );
+        if has_shards {
+            done += "; its shards are still readable, and would go to the trash: save their files \
+                     first with `dulse export --may-lose`";
+        }
         return Ok(CopiesChanged { is_asked: true, ..said(done) });
     }
     let given_up = match lost.volumes.len() {

@@ -2,6 +2,8 @@
 
 mod cluster;
 mod damage;
+mod fixture;
 mod lifecycle;
 mod offline;
+mod s3;
 mod servers;

@@ -13,7 +13,7 @@ use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
     net::address::ServerAddress,
-    wire::{HeartbeatAnswer, MasterReport},
+    wire::{HeartbeatAnswer, MasterReport, Warning},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -34,6 +34,8 @@ pub struct Masters {
     list: Mutex<List>,
     /// Those to report to.
     wanted: watch::Sender<HashSet<ServerAddress>>,
+    /// What they are told on behalf of the process that runs this server.
+    pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
 
 /// What the last report to an address came to.
@@ -73,7 +75,8 @@ impl Masters {
     /// With those that were named.
     pub fn new(named: Vec<ServerAddress>) -> Self {
         let list = List { named, ..List::default() };
-        Self { wanted: watch::Sender::new(list.wanted()), list: Mutex::new(list) }
+        let wanted = watch::Sender::new(list.wanted());
+        Self { wanted, list: Mutex::new(list), process_warnings: Mutex::default() }
     }
 
     /// Takes note of a report that `master` took, and of the masters that it names.
@@ -144,6 +147,10 @@ impl List {
     fn learn(&mut self, from: &ServerAddress, masters: &[MasterReport], is_leader: bool) {
         if is_leader {
             self.told.retain(|node, _| masters.iter().any(|master| master.node == *node));
+        }
+        // A port that several masters share may be answered by another one than before.
+        if let Some(this) = masters.iter().find(|master| master.is_this_one) {
+            self.told.retain(|node, at| at != from || *node == this.node);
         }
         for master in masters {
             if self.told.get(&master.node).is_some_and(|at| self.answers(at)) {
@@ -266,6 +273,15 @@ mod tests {
             list.outcomes.insert(at(gone), Outcome::Failed);
         }
         assert_eq!(wanted(&list), ["b", "d", "e", "name", "stranger"]);
+    }
+
+    #[test]
+    fn every_master_is_reported_to_after_another_one_answers_at_a_shared_port() {
+        let mut list = list(&["shared"]);
+        take(&mut list, "shared", &["a", "b"], "a", true);
+        take(&mut list, "b", &["a", "b"], "b", false);
+        take(&mut list, "shared", &["a", "b"], "b", true);
+        assert_eq!(wanted(&list), ["a", "b"]);
     }
 
     #[test]
