@@ -81,6 +81,8 @@ fn open(archive: &Path) {
         .flag("--s3-gc-grace=2s")
         .start();
     expected.verify(&server);
+    let coding = get(&format!("{}/cluster/erasure-coding", server.master_url())).json();
+    assert_eq!(coding["policy"], "off", "an upgraded cluster codes nothing until it is asked to");
 
     let fid = submit(&server.master_url(), "new file");
     assert_eq!(expected.files.insert(fid, Some("new file".to_owned())), None, "a fid is reused");
