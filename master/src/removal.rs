@@ -179,7 +179,8 @@ pub(crate) async fn forget(
             (is_holder && config.holders().all(is_gone)) || loses_shards(config)
         };
         let lost = Doomed::of(state.configs().filter(is_only), topology);
-        let has_shards = |config| cluster.coding.survey().has_enough_shards(config);
+        let has_shards =
+            |config| !loses_shards(config) && cluster.coding.survey().has_enough_shards(config);
         Ok::<_, Problem>((server, run, lost, state.configs().filter(is_only).any(has_shards)))
     })?;
     if !lost.volumes.is_empty() && !is_sure {

@@ -144,14 +144,16 @@ impl Survey {
     }
 
     /// Whether a coded volume can never be read again: more shards than it can lose are missing from running
-    /// servers or lie on those that are `gone`, and no full replica is known.
+    /// servers or lie on those that are `gone`, and no full replica is known. The poll may still list a server
+    /// that is gone.
     pub(crate) fn is_lost(&self, config: &VolumeConfig, gone: impl Fn(ServerId) -> bool) -> bool {
         let view = self.view(config);
         let coded = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded);
         let Some(generation) = coded.and_then(|coding| coding.active()) else { return false };
         let is_lost = |(number, holder): &(usize, &ServerId)| {
-            let has_it = |(_, shard): &(ServerId, ShardReport)| {
+            let has_it = |(server, shard): &(ServerId, ShardReport)| {
                 (shard.id.generation, usize::from(shard.id.number)) == (generation.id, *number)
+                    && !gone(*server)
             };
             !view.facts.shards.iter().any(has_it)
                 && ((self.responded.contains(holder) && !self.troubled.contains(holder))
@@ -159,7 +161,7 @@ impl Survey {
         };
         generation.holders.iter().enumerate().filter(is_lost).count()
             > generation.code.parity_shards()
-            && view.facts.replicas.values().all(|replica| replica.base.is_some())
+            && view.facts.replicas.iter().all(|(at, replica)| replica.base.is_some() || gone(*at))
     }
 }
 
