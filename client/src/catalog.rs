@@ -14,7 +14,12 @@ use dulse_shared::{
 };
 use futures_util::future::BoxFuture;
 
-use crate::{client::Client, error::ClientError, masters_work::is_for_another};
+use crate::{
+    client::Client,
+    complete_replicas::{Replica, complete_replicas},
+    error::ClientError,
+    masters_work::is_for_another,
+};
 
 /// A page of rows comes from a file.
 const READ_LIMIT: Duration = Duration::from_secs(5);
@@ -65,20 +70,22 @@ impl S3Catalog {
         default_if_no_route(self.0.post_to_the_leader(protocol::SALVAGE, &(), SALVAGE_LIMIT).await)
     }
 
-    /// The volumes of a collection on the servers that are there.
+    /// The volumes of a collection, each with the running servers that have a complete replica.
     pub async fn held_volumes(&self, collection: &Collection) -> Result<Vec<Held>, ClientError> {
-        let mut held: BTreeMap<VolumeId, Vec<String>> = BTreeMap::new();
+        let mut held: BTreeMap<VolumeId, Vec<Replica>> = BTreeMap::new();
         for server in self.0.health().await?.servers {
             if server.state != "alive" {
                 continue;
             }
             let (address, path) = (server.cluster_url, "/admin/volumes");
             let volumes: HeldVolumes = self.0.peers().fetch(&address, path, LIST_LIMIT).await?;
-            for config in volumes.volumes.iter().filter(|config| config.collection == *collection) {
-                held.entry(config.id).or_default().push(address.clone());
+            for config in volumes.volumes.into_iter().filter(|c| c.collection == *collection) {
+                let replica = Replica { address: address.clone(), server: volumes.server, config };
+                held.entry(replica.config.id).or_default().push(replica);
             }
         }
-        Ok(held.into_iter().collect())
+        let complete = held.iter().map(|(id, replicas)| (*id, complete_replicas(replicas)));
+        Ok(complete.filter(|(_, addresses)| !addresses.is_empty()).collect())
     }
 
     /// Needles of a volume from one key on, and what is stored with them, from the first server that tells.

@@ -24,6 +24,7 @@ mod chunks;
 mod client;
 mod cluster_health;
 pub mod command;
+mod complete_replicas;
 mod copies_work;
 mod deprecated;
 mod download;
