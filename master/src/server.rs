@@ -226,7 +226,7 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     let gauges = Gauges::register(&http.metrics, cluster.clone());
     let inner = tasks.clone();
     tasks.spawn("master tick", async move {
-        while pause(&inner, TICK).await {
+        while inner.pause(TICK).await {
             cluster.tick();
             gauges.update(&cluster);
         }
@@ -238,7 +238,7 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     });
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());
     tasks.spawn("unfinished volumes", async move {
-        while pause(&inner, UNFINISHED_TICK).await {
+        while inner.pause(UNFINISHED_TICK).await {
             assigner.executor().complete_creations().await;
             assigner.executor().delete_expired().await;
         }
@@ -257,7 +257,7 @@ fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
                 () = inner.stopped() => return,
             }
             cluster.refresh();
-            if !pause(&inner, APPLIED_PAUSE).await {
+            if !inner.pause(APPLIED_PAUSE).await {
                 return;
             }
         }
@@ -297,14 +297,6 @@ fn check_peers(peers: &[ServerAddress], here: &ServerAddress) -> Result<(), Mast
     }
     let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
     Err(MasterStartError::NotAmongPeers { here: here.to_string(), peers: peers.join(",") })
-}
-
-/// Waits; `false` once everything is to stop.
-async fn pause(tasks: &Tasks, length: Duration) -> bool {
-    tokio::select! {
-        () = tokio::time::sleep(length) => true,
-        () = tasks.stopped() => false,
-    }
 }
 
 mod several_disks;

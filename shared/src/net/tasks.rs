@@ -128,6 +128,14 @@ impl Tasks {
         self.stopping.cancelled().await;
     }
 
+    /// Sleeps for `length`. Returns `false` as soon as the tasks are asked to stop.
+    pub async fn pause(&self, length: Duration) -> bool {
+        tokio::select! {
+            () = tokio::time::sleep(length) => true,
+            () = self.stopped() => false,
+        }
+    }
+
     /// A token that is cancelled when [`Tasks::stop`] or [`Tasks::fail`] is called.
     pub(super) fn stopping(&self) -> CancellationToken {
         self.stopping.child_token()

@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     directory::{self, MASTER_DIR},
-    machine::{Machine, TICK, pause},
+    machine::{Machine, TICK},
     routing::LiveVolume,
     state::{Seat, State},
     survey::name_of,
@@ -242,7 +242,7 @@ async fn wait_for(
         if let Some(seat) = find(&mut machine.state.lock()) {
             return Some(seat);
         }
-        pause(keeper, TICK).await;
+        keeper.pause(TICK).await;
     }
     None
 }
@@ -266,7 +266,7 @@ impl<'a> Run<'a> {
     /// Resolves when the disk has failed or was exchanged, or the process stops.
     async fn unseated(&self) -> End {
         while self.machine.state.lock().seat(self.seat.disk) == Some(self.seat) {
-            if !pause(self.keeper, TICK).await {
+            if !self.keeper.pause(TICK).await {
                 return End::Stopping;
             }
         }

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use dulse_master::{MasterConfig, MasterOptions};
-use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
+use dulse_shared::net::metrics::Metrics;
 use dulse_volume::VolumeServerConfig;
 use parking_lot::Mutex;
 
@@ -49,13 +49,5 @@ impl Machine {
             Some(format!("disk {} ({host}:{port}) has failed: {why}", dir.display()))
         };
         self.dirs.iter().enumerate().filter_map(message).collect()
-    }
-}
-
-/// Waits; `false` once `tasks` are to stop.
-pub(super) async fn pause(tasks: &Tasks, length: Duration) -> bool {
-    tokio::select! {
-        () = tokio::time::sleep(length) => true,
-        () = tasks.stopped() => false,
     }
 }

@@ -11,7 +11,7 @@ use dulse_shared::{
     wire::{ChangeCopies, Code, Warning},
 };
 
-use super::machine::{Machine, TICK, pause};
+use super::machine::{Machine, TICK};
 
 /// Between two rounds, each of which asks the leader if there is work.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ const ROUND_PAUSE: Duration = Duration::from_secs(1);
 pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     let (shared, inner) = (machine.clone(), tasks.clone());
     tasks.spawn("disk findings", async move {
-        while pause(&inner, TICK).await {
+        while inner.pause(TICK).await {
             report_failures(&shared);
         }
     });

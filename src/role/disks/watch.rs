@@ -10,7 +10,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
     directory,
-    machine::{Machine, pause},
+    machine::Machine,
     state::{Condition, Mount},
     survey::name_of,
 };
@@ -39,7 +39,7 @@ pub(super) async fn watch(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
         };
         probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| found.is_ok());
         note(&machine, disk, found);
-        if !pause(&tasks, LOOK_PAUSE).await {
+        if !tasks.pause(LOOK_PAUSE).await {
             return;
         }
     }
