@@ -10,6 +10,7 @@ use dulse_shared::{
 };
 
 use super::{
+    FidApiArgs,
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
     ready::ReadyText,
@@ -32,8 +33,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
     };
     let listening = listening::among(&args.cluster.peers, args.port, &args.listen)?;
     let config = master_config(dir, ports, &listening, &args.cluster);
-    let mut options = args.cluster.coding.apply(args.cluster.raft.options());
-    options.s3_only = args.fid_api.s3_only;
+    let options = master_options(&args.cluster, args.fid_api);
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, options, &listening, tasks).await
     })
@@ -82,6 +82,12 @@ pub(super) fn master_config(
         repair_delay: args.repair_delay,
         max_needle_bytes: MAX_NEEDLE_BYTES,
     }
+}
+
+pub(super) fn master_options(args: &ClusterArgs, fid_api: FidApiArgs) -> MasterOptions {
+    let mut options = args.coding.apply(args.raft.options());
+    options.s3_only = fid_api.s3_only;
+    options
 }
 
 /// Several machines mean several copies, unless somebody says otherwise.

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use dulse_master::{Master, MasterConfig, MasterOptions, VolumesBeside};
+use dulse_master::{Master, MasterConfig, VolumesBeside};
 use dulse_shared::{
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
     wire::DiskType,
@@ -17,7 +17,7 @@ use super::{
     disks::{refuse_one_of_several, run_on_disks},
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
-    master::{MasterPorts, master_config, start_master},
+    master::{MasterPorts, master_config, master_options, start_master},
     ready::{ReadyText, reachable_host},
     volume::{MAX_NEEDLE_BYTES, VolumePlace, start_volume, volume_config, with_limits},
 };
@@ -88,13 +88,6 @@ impl Plan {
     }
 }
 
-/// The same with one directory and with several.
-pub(super) fn master_options(args: &ServerArgs) -> MasterOptions {
-    let mut options = args.cluster.coding.apply(args.cluster.raft.options());
-    options.s3_only = args.fid_api.s3_only;
-    options
-}
-
 /// A command to try, for the master at `url`.
 pub(super) fn first_command(args: &ServerArgs, url: &str) -> String {
     let curl = args.listen.tls.authority.curl();
@@ -112,7 +105,13 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let master =
         master_config(plan.dir.join("master"), plan.master, &plan.listening, &plan.args.cluster);
     let master = MasterConfig { beside, ..master };
-    let master = start_master(master, master_options(&plan.args), &metrics, tasks).await?;
+    let master = start_master(
+        master,
+        master_options(&plan.args.cluster, plan.args.fid_api),
+        &metrics,
+        tasks,
+    )
+    .await?;
     let place = VolumePlace {
         dirs: plan.volume_dirs,
         port: plan.args.volume_port,

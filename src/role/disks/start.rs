@@ -42,9 +42,9 @@ use crate::{
     role::{
         lifetime::{self, Running},
         listening::{self, cluster_port},
-        master::{MasterPorts, master_config},
+        master::{MasterPorts, master_config, master_options},
         ready::ReadyText,
-        server::{first_command, master_options},
+        server::first_command,
         volume::{VolumePlace, volume_config, with_limits},
     },
     s3::{S3Settings, remote_masters, start_s3_on},
@@ -194,7 +194,7 @@ async fn start(
         dirs,
         volumes,
         masters: plan.master_configs(),
-        master_options: master_options(&plan.args),
+        master_options: master_options(&plan.args.cluster, plan.args.fid_api),
         fid_api: plan.args.fid_api,
         metrics: Metrics::default(),
     });
