@@ -27,6 +27,7 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::recoding::TWO_REPLICAS;
 pub use self::{
     deleted_ids::DeletedIds,
     recoding::Recoding,

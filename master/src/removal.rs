@@ -13,11 +13,11 @@ use dulse_shared::{
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Deletion},
-    coding::{coding_status, is_forgotten, needs_narrower_code},
+    coding::{coding_status, needs_narrower_code},
     copies::{find_server, servers_at},
     copy_rooms::CopyRooms,
     health::named,
-    placement::takes_volumes,
+    placement::{is_forgotten, takes_volumes},
     plan::replication::Room,
     topology::{Topology, VolumeServer},
 };

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{ClusterState, NextEpoch, Outcome, VolumeChange};
 
 /// Two replicas on any two servers of a rack.
-const TWO_REPLICAS: ReplicaPlacement = ReplicaPlacement::from_byte(1);
+pub(crate) const TWO_REPLICAS: ReplicaPlacement = ReplicaPlacement::from_byte(1);
 
 /// One volume's next coding state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]

@@ -9,7 +9,11 @@ use dulse_shared::{
     wire::{CodingStage, CopiesChanged, DiskType, ShardId, VolumeConfig},
 };
 
-use super::{begin::Picture, board::Survey, sites::Sites};
+use super::{
+    begin::Picture,
+    board::Survey,
+    sites::{Sites, other_holders},
+};
 use crate::{
     cluster::Cluster,
     plan::balance::{Load, MAX_MOVES, TOLERANCE, loads},
@@ -81,9 +85,7 @@ fn move_one(
     let from = loads.iter().rposition(|load| generation.holders.contains(&load.server))?;
     let number = generation.holders.iter().position(|holder| *holder == loads[from].server)?;
     let shard = view.shard(generation, number)?;
-    let others = generation.holders.iter().filter(|holder| **holder != loads[from].server);
-    let others = others.filter_map(|holder| picture.topology.server(*holder));
-    let others: Vec<(&str, &str)> = others.map(|server| (&*server.url, &*server.rack)).collect();
+    let others = other_holders(picture.topology, generation, loads[from].server);
     let sites = Sites::of(picture.state, picture.topology, config);
     let mut rooms = sites.candidates(&others, shard.size_bytes);
     rooms.retain(|room| {

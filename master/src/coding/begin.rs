@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use dulse_shared::{
-    id::{ReplicaPlacement, ServerId},
+    id::ServerId,
     wire::{
         Coding, Condition, ErasureCode, Generation, GenerationId, Member, VolumeConfig,
         VolumeReport, VolumeState,
@@ -12,7 +12,7 @@ use dulse_shared::{
 
 use super::sites::Sites;
 use crate::{
-    cluster_state::{ClusterState, Recoding},
+    cluster_state::{ClusterState, Recoding, TWO_REPLICAS},
     copy_rooms::CopyRooms,
     plan::{
         coding::{begin_decoding, begin_encoding},
@@ -135,7 +135,7 @@ impl Picture<'_> {
                 code.parity_shards() + 1
             ));
         }
-        let doubled = VolumeConfig { placement: ReplicaPlacement::from_byte(1), ..config.clone() };
+        let doubled = VolumeConfig { placement: TWO_REPLICAS, ..config.clone() };
         let mut rooms = CopyRooms::new(self.state, self.topology, std::iter::empty());
         if config.placement.copies() == 1 && rooms.find(&doubled, None, |_| false) == Room::Nowhere
         {

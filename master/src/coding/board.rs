@@ -23,7 +23,6 @@ use crate::{
     cluster_state::ClusterState,
     config::MasterOptions,
     plan::coding::{CodingView, VolumeFacts},
-    topology::Topology,
 };
 
 /// The longest pause between two attempts on a volume.
@@ -162,14 +161,6 @@ impl Survey {
         generation.holders.iter().enumerate().filter(is_lost).count()
             > generation.code.parity_shards()
             && view.facts.replicas.iter().all(|(at, replica)| replica.base.is_some() || gone(*at))
-    }
-}
-
-/// Whether an operator has given up a server that is not running.
-pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
-    match topology.server(server) {
-        Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
-        None => state.forgotten.contains_key(&server),
     }
 }
 

@@ -103,11 +103,10 @@ impl Coordinator {
         self.turns_since_poll += 1;
         let is_coded =
             cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
-        if is_coded
-            || !cluster.coding.survey().volumes.is_empty()
-            || self.turns_since_poll >= TURNS_PER_IDLE_POLL
-        {
-            cluster.coding.publish(Arc::new(self.poller.poll(&cluster, &self.peers, id).await));
+        let has_shards = is_coded || !cluster.coding.survey().volumes.is_empty();
+        if has_shards || self.turns_since_poll >= TURNS_PER_IDLE_POLL {
+            let survey = self.poller.poll(&cluster, &self.peers, id, has_shards).await;
+            cluster.coding.publish(Arc::new(survey));
             self.turns_since_poll = 0;
         }
         if !cluster.log.leads() {

@@ -19,7 +19,7 @@ mod sites;
 mod status;
 
 pub(crate) use balance::balance_shards;
-pub(crate) use board::{CodingBoard, is_forgotten};
+pub(crate) use board::CodingBoard;
 pub(crate) use coordinator::Coordinator;
 pub(crate) use metrics::register_metrics;
 pub(crate) use operator::change_coding;

@@ -31,6 +31,7 @@ impl Poller {
         cluster: &Cluster,
         peers: &PeerClient,
         id: ClusterId,
+        with_replicas: bool,
     ) -> Survey {
         let (servers, runs): (Vec<Neighbour>, BTreeMap<ServerId, Incarnation>) =
             cluster.look(|_, topology| {
@@ -46,8 +47,6 @@ impl Poller {
         if servers != self.servers {
             (self.servers, self.told) = (servers, HashMap::new());
         }
-        let with_replicas = !cluster.coding.survey().volumes.is_empty()
-            || cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
         let ask = async |known: &Neighbour| {
             let is_told = self.told.get(&known.server) == runs.get(&known.server);
             let servers = if is_told { Vec::new() } else { self.servers.clone() };

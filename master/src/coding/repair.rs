@@ -18,12 +18,13 @@ use dulse_shared::{
 
 use super::{
     begin::Picture,
-    board::{CodingBoard, Survey, is_forgotten},
+    board::{CodingBoard, Survey},
     schedule::{has_capacity, is_complete},
-    sites::Sites,
+    sites::{Sites, other_holders},
 };
 use crate::{
     cluster_state::Recoding,
+    placement::is_forgotten,
     plan::coding::{CodingView, adopt_shard},
 };
 
@@ -201,10 +202,7 @@ impl Planner<'_> {
         id: ShardId,
     ) -> Option<ServerId> {
         let holder = *generation.holders.get(usize::from(id.number))?;
-        let others = generation.holders.iter().filter(|other| **other != holder);
-        let others = others.filter_map(|other| self.picture.topology.server(*other));
-        let others: Vec<(&str, &str)> =
-            others.map(|server| (&*server.url, &*server.rack)).collect();
+        let others = other_holders(self.picture.topology, generation, holder);
         let sizes =
             view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);
         let shard_bytes = sizes.map(|(_, shard)| shard.size_bytes).max()?;

@@ -11,11 +11,11 @@ use dulse_shared::{
 
 use super::{
     begin::{Picture, check_kind},
-    board::{CodingBoard, CodingSettings, Survey, is_forgotten},
+    board::{CodingBoard, CodingSettings, Survey},
     repair::is_rebuilding,
     sites::Sites,
 };
-use crate::cluster_state::Recoding;
+use crate::{cluster_state::Recoding, placement::is_forgotten};
 
 /// How long a volume rests after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);

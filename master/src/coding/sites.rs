@@ -10,13 +10,12 @@ use std::{
 
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
-    wire::{ErasureCode, VolumeConfig},
+    wire::{ErasureCode, Generation, VolumeConfig},
 };
 
-use super::board::is_forgotten;
 use crate::{
     cluster_state::ClusterState,
-    placement::{ServerRoom, host_of, rooms},
+    placement::{ServerRoom, host_of, is_forgotten, rooms},
     topology::Topology,
 };
 
@@ -158,6 +157,17 @@ impl Sites {
         counts.iter().take(self.placement.other_racks().into()).sum::<usize>()
             <= code.parity_shards()
     }
+}
+
+/// The addresses and racks of a generation's known holders, other than `holder`.
+pub(super) fn other_holders<'a>(
+    topology: &'a Topology,
+    generation: &Generation,
+    holder: ServerId,
+) -> Vec<(&'a str, &'a str)> {
+    let others = generation.holders.iter().filter(|other| **other != holder);
+    let known = others.filter_map(|other| topology.server(*other));
+    known.map(|server| (&*server.url, &*server.rack)).collect()
 }
 
 /// Whether a coded volume has more shards than there are domains without `server`.

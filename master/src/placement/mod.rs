@@ -11,7 +11,7 @@ mod wish;
 pub use choice::check_copies;
 pub(crate) use choice::{place_copy, place_volumes};
 pub(crate) use error::PlacementError;
-pub(crate) use room::{ServerRoom, host_of, rooms, takes_volumes};
+pub(crate) use room::{ServerRoom, host_of, is_forgotten, rooms, takes_volumes};
 pub(crate) use wish::LocationWish;
 
 #[cfg(test)]

@@ -66,6 +66,14 @@ pub(crate) fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool
     server.takes_writes() && !state.leaving.contains(&server.id)
 }
 
+/// Whether an operator has given up a server that is not running.
+pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
+    match topology.server(server) {
+        Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
+        None => state.forgotten.contains_key(&server),
+    }
+}
+
 /// The machine of a server at this address.
 pub(crate) fn host_of(url: &str) -> &str {
     url.rsplit_once(':').map_or(url, |(host, _)| host)
@@ -115,8 +123,8 @@ fn machines_by_rack<'a>(
 ) -> HashMap<(&'a str, &'a str), BTreeSet<&'a str>> {
     let mut machines: HashMap<_, BTreeSet<_>> = HashMap::new();
     for server in topology.servers() {
-        let has_left = state.leaving.contains(&server.id)
-            || (!server.is_alive && state.has_forgotten(server.id, server.incarnation));
+        let has_left =
+            state.leaving.contains(&server.id) || is_forgotten(state, topology, server.id);
         if !has_left && server.dirs.iter().any(|dir| dir.disk == *disk) {
             let rack = (&*server.data_center, &*server.rack);
             machines.entry(rack).or_default().insert(host_of(&server.url));
