@@ -161,6 +161,7 @@ struct Export<'a> {
 #[derive(Clone, Copy)]
 struct Source<'a> {
     dat: &'a dyn VolumeFile,
+    dat_len: u64,
     version: Version,
     own_from: u64,
 }
@@ -188,7 +189,12 @@ impl Export<'_> {
                 }
                 (found, _) => found.map_err(OfflineError::at(&dat_path))?,
             };
-        let source = Source { dat: &*files.dat, version: files.superblock.version, own_from };
+        let source = Source {
+            dat: &*files.dat,
+            dat_len: files.dat_len,
+            version: files.superblock.version,
+            own_from,
+        };
         self.needles(name, source, &found, progress)
     }
 
@@ -206,6 +212,7 @@ impl Export<'_> {
             Ok((found, dat)) => {
                 let source = Source {
                     dat: &*dat,
+                    dat_len: base.descriptor.records_end,
                     version: CURRENT_VERSION,
                     own_from: base.descriptor.own_from,
                 };
@@ -374,7 +381,7 @@ impl Export<'_> {
 }
 
 fn read_needle(source: Source<'_>, offset: u64, len: u64) -> Result<Needle, String> {
-    if offset.saturating_add(len) > source.dat.len().map_err(|error| error.to_string())? {
+    if offset.saturating_add(len) > source.dat_len {
         return Err("the record extends past the end of the volume file".to_owned());
     }
     let capacity = usize::try_from(len).map_err(|error| error.to_string())?;
