@@ -8,37 +8,12 @@
 # strace, mkfs.ext4 and loop devices. Each run's log stays in target/erasure-chaos.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-faults=${1:-300} clusters=${2:-3} per_run=50
-if ! [[ "$faults $clusters" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]]; then
-  echo "FAULTS and CLUSTERS must be positive numbers" >&2
-  exit 2
-fi
-rig=$(cargo test --workspace --test rig --no-run --message-format=json-render-diagnostics |
-  sed -n 's/.*"executable":"\([^"]*\/rig-[^"]*\)".*/\1/p')
-logs=target/erasure-chaos
-rm -rf "$logs"
-mkdir -p "$logs"
-unset DULSE_RIG_SEED
-export DULSE_RIG=require DULSE_TEST_BINARY=$DULSE rig logs
+source scripts/lib/rig_runs.sh
+prepare_runs target/erasure-chaos "$@"
 
-# The arguments are the run's name, its number of faults, and its test.
-run() {
-  local log="$logs/$1.log"
-  if DULSE_RIG_FAULTS=$2 "$rig" "$3" --include-ignored --nocapture >"$log" 2>&1 && grep -q '^result: ' "$log"; then
-    sed -n "s/^result: /run $1: /p" "$log"
-  else
-    echo "run $1 FAILED, see $log"
-    grep -m1 -B2 -A3 'panicked at' "$log"
-    return 1
-  fi
-}
-export -f run
-
-run control 0 a_loss_beyond_the_tolerance_is_found
+run_once control 0 a_loss_beyond_the_tolerance_is_found
 SECONDS=0
-for ((number = 1, left = faults; left > 0; number++, left -= per_run)); do
-  echo "$number $((left < per_run ? left : per_run)) erasure_coding_survives_aimed_faults"
-done | xargs -P "$clusters" -L 1 bash -c 'run "$@"' run || exit 1
+run_all 50 erasure_coding_survives_aimed_faults
 
 # A hit is logged as `hit: STAGE KIND VICTIM writing|waiting ...`.
 awk '

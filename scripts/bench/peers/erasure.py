@@ -23,10 +23,10 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 
-from programs import find_program
-
 from isolation import isolate
 from process import ScriptError, ServerProcess
+from programs import find_program
+from s3_deployment import wait_until
 from servers import get_json, request, say
 from wrk_load import Load
 
@@ -37,6 +37,7 @@ SMALL_BYTES, LARGE_BYTES = 4 << 10, 1 << 20
 SMALL_PER_LARGE = 10
 CONNECTIONS = 16
 WRITERS = 4
+WAIT_LIMIT_S = 120
 
 
 class Process(ServerProcess):
@@ -96,25 +97,13 @@ def seaweedfs(program: str) -> System:
     )
 
 
-def wait_until(what: str, probe: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 120
-    while time.monotonic() < deadline:
-        try:
-            if probe():
-                return
-        except (OSError, http.client.HTTPException):
-            pass
-        time.sleep(0.2)
-    raise ScriptError(f"timed out until {what}")
-
-
 class Cluster:
     def __init__(self, system: System, stack: ExitStack) -> None:
         self.system, self.root = system, SCRATCH / system.name
         stack.callback(shutil.rmtree, self.root)
         self.master = self.start(stack, "master", 9333, system.master)
         self.servers = [self.start(stack, f"volume{n}", 8080 + n, system.volume) for n in range(SERVERS)]
-        wait_until("all servers have joined", self.is_complete)
+        wait_until("all servers have joined", self.is_complete, WAIT_LIMIT_S)
 
     def start(self, stack: ExitStack, name: str, port: int, command: Callable[[Path, int], list[str]]) -> Process:
         process = Process(self.root / name, f"{self.system.host}:{port}", command(self.root / name, port))
@@ -182,7 +171,7 @@ class Cluster:
             sample = random.sample(sorted(files), 200)
             return all(request(server.address, "GET", f"/{fid}")[2] == files[fid] for fid in sample)
 
-        wait_until("the files read correctly", are_correct)
+        wait_until("the files read correctly", are_correct, WAIT_LIMIT_S)
         rates = []
         # The first round fills the page cache.
         for _ in range(rounds + 1):

@@ -38,7 +38,6 @@ from pathlib import Path
 from typing import TypeVar
 
 from chart import draw
-from programs import VARIABLES, executable, find_program, read_version
 from results import KIB, MIB, Results, SystemInfo
 from schedule import Schedule
 from systems import STORES
@@ -46,6 +45,7 @@ from tables import markdown
 
 from isolation import isolate
 from process import ScriptError
+from programs import VARIABLES, executable, find_program, read_version
 
 T = TypeVar("T")
 
