@@ -95,7 +95,7 @@ fn await_finding(server: &Server, code: &str) -> String {
     })
 }
 
-/// Waits for three masters, so many volume servers, and no finding.
+/// Waits for three masters, `disks` volume servers, and no finding.
 fn await_whole(server: &Server, disks: usize) {
     eventually("the cluster is whole", LIMIT, || {
         let health = health(server);

@@ -39,9 +39,9 @@ pub struct Load {
     pub pause: Duration,
     /// Most bodies are shorter.
     pub small_bytes: usize,
-    /// One body in so many is large.
+    /// The average number of bodies per large one.
     pub large_one_in: u32,
-    /// With so many needles, it uploads no new one until it has deleted one.
+    /// At this limit, the user uploads no new needle until it has deleted one.
     pub max_needles: usize,
 }
 

@@ -134,8 +134,8 @@ impl<'a> CodingView<'a> {
             && active.is_none_or(|generation| self.is_complete(generation))
     }
 
-    /// Whether the epoch is writable, and every member has confirmed in it that it is a sound stub of `base`,
-    /// or a sound full replica if there is none.
+    /// Whether the epoch is writable, and every member has confirmed in it that it is an intact stub of
+    /// `base`, or an intact full replica if `base` is `None`.
     fn all_members_use(&self, base: Option<GenerationId>) -> bool {
         let confirms = |replica: &ReplicaReport| {
             replica.epoch == self.config.epoch && replica.base == base && replica.is_sound

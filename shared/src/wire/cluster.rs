@@ -77,7 +77,7 @@ impl VolumeConfig {
         self.coding.as_deref().and_then(Coding::established_code).is_some()
     }
 
-    /// Whether the server is to hold one of its shards.
+    /// Whether one of its shards is assigned to the server.
     pub fn has_shard_on(&self, server: ServerId) -> bool {
         let mut generations = self.coding.iter().flat_map(|coding| &coding.generations);
         generations.any(|generation| generation.holders.contains(&server))

@@ -215,7 +215,7 @@ pub enum Conversion {
 }
 
 impl Conversion {
-    /// For a stub of the generation `base`, or a full replica if there is none.
+    /// For a stub of the generation `base`, or for a full replica if `base` is `None`.
     pub fn of(coding: Option<&Coding>, base: Option<GenerationId>) -> Self {
         let Some((coding, active)) = coding.and_then(|coding| Some((coding, coding.active()?)))
         else {

@@ -23,7 +23,7 @@ use crate::exit::Exit;
 /// The directories that could be read.
 type Found<'a> = Vec<(&'a Path, Contents)>;
 
-/// Identifies the disks, and initializes those that were never seen. The process runs so many `masters`.
+/// Identifies the disks, and initializes those that were never seen. `masters` is the number in this process.
 pub(super) fn survey(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
     let locks = lock_all(dirs)?;
     let (mut found, mut absent) = (Found::new(), Vec::new());

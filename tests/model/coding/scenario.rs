@@ -167,7 +167,7 @@ impl Scenario {
         !self.removed.contains(&rule)
     }
 
-    /// The needle's version after so many writes, or `None` if it is deleted.
+    /// The needle's version after `writes` writes, or `None` if it is deleted.
     pub(super) fn version_after(&self, writes: u8) -> Option<u8> {
         let last = self.writes[..usize::from(writes)].last();
         (last != Some(&Write::Delete)).then_some(writes)

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use super::{
     observe::{self, LIMIT, SHARD, STAGED_SHARD, Sight},
-    operator::{Operator, spoil_pages},
+    operator::{Operator, corrupt_pages},
     plan::{Aim, Kind, Stage, Victim},
 };
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
 
 /// A shard, and a stub or replica, that is being written.
 const UNFINISHED: [&str; 2] = [STAGED_SHARD, ".cpd"];
-/// After so many misses, the stage is taken to be unreachable.
+/// The number of misses after which a stage counts as unreachable.
 const ATTEMPTS: usize = 30;
 /// A stage that has not begun by then was missed, or its command refused.
 const BEGIN_LIMIT: Duration = Duration::from_secs(5);
@@ -194,7 +194,7 @@ impl<'a> Nemesis<'a> {
                 let suffixes = [STAGED_SHARD, SHARD].into_iter();
                 let shards =
                     suffixes.flat_map(|end| observe::files(self.cluster, victim, volume, end));
-                return shards.filter(|shard| spoil_pages(shard, &mut self.rng)).count() > 0;
+                return shards.filter(|shard| corrupt_pages(shard, &mut self.rng)).count() > 0;
             }
             Kind::Fill => self.cluster.disk(victim).fill(),
             Kind::Fail => self.cluster.fail_disk(victim),

@@ -31,7 +31,7 @@ const VOLUMES: u32 = 3;
 const LARGE_NEEDLES: [usize; 2] = [1_200_000, 1_500_000];
 const SMALL_NEEDLES: usize = 30;
 const SMALL_BYTES: usize = 40_000;
-/// So many needles of a volume are never deleted.
+/// The number of needles per volume that are never deleted.
 const KEPT: usize = 12;
 const PAGE_BYTES: u64 = 4096;
 const FLIPS_PER_SHARD: usize = 4;
@@ -133,7 +133,7 @@ impl Operator {
             // It may have been discarded just now.
             drop(fs::remove_file(shard));
         } else {
-            spoil_pages(shard, &mut self.rng);
+            corrupt_pages(shard, &mut self.rng);
         }
     }
 
@@ -197,7 +197,7 @@ fn is_vacuum_allowed(cluster: &Cluster, volume: VolumeId) -> bool {
 }
 
 /// Inverts bytes in a few pages of a shard. Returns whether it has any.
-pub fn spoil_pages(shard: &Path, rng: &mut StdRng) -> bool {
+pub fn corrupt_pages(shard: &Path, rng: &mut StdRng) -> bool {
     let Ok(file) = OpenOptions::new().read(true).write(true).open(shard) else { return false };
     let paged_bytes = file.metadata().unwrap().len() / PAGE_BYTES * PAGE_BYTES;
     if paged_bytes == 0 {

@@ -107,7 +107,7 @@ impl ShardStore {
         Ok(())
     }
 
-    /// Begins to write a shard of about so many bytes.
+    /// Begins to write a shard whose estimated size is `bytes`.
     pub(crate) fn create(
         self: &Arc<Self>,
         id: ShardId,
