@@ -21,6 +21,7 @@ pub async fn check(catalog: &dyn Catalog) -> Checked {
     scans_page_in_byte_order(catalog).await?;
     scans_fold_prefixes_and_cut_values(catalog).await?;
     one_of_competing_commits_wins(catalog).await?;
+    writes_to_a_counter_add_up(catalog).await?;
     no_reader_sees_part_of_a_commit(catalog).await?;
     an_export_is_one_state(catalog).await?;
     reset(catalog, &[]).await
@@ -61,6 +62,25 @@ async fn a_failed_condition_changes_nothing(catalog: &dyn Catalog) -> Checked {
         assert_eq!(catalog.commit(&commit).await?, outcome, "{commit:?}");
         assert_eq!(revision(catalog, "z").await? != before, holds, "{commit:?}");
     }
+    Ok(())
+}
+
+async fn writes_to_a_counter_add_up(catalog: &dyn Catalog) -> Checked {
+    let value = async || {
+        let row = catalog.get(&["+n".to_owned()]).await?.pop().flatten();
+        Ok::<_, Problem>(row.map(|row| row.value.to_string()))
+    };
+    try_join_all((0..20).map(|_| write(catalog, &[("+n", Some("1 -2"))]))).await?;
+    assert_eq!(value().await?.as_deref(), Some("20 -40"));
+    let before = revision(catalog, "+n").await?;
+    write(catalog, &[("+n", Some("1")), ("+n", Some("1 0 5"))]).await?;
+    assert_eq!(value().await?.as_deref(), Some("22 -40 5"));
+    let stale = Commit { expect: vec![("+n".to_owned(), before)], ..writing(&[("+n", Some("1"))]) };
+    assert_eq!(catalog.commit(&stale).await?, Conflict);
+    write(catalog, &[("+n", None), ("+n", Some("7"))]).await?;
+    assert_eq!(value().await?.as_deref(), Some("7"));
+    write(catalog, &[("+n", None)]).await?;
+    assert_eq!(value().await?, None);
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 /// 2. A commit is applied at most once. No layer resends one that may have arrived.
 /// 3. A key never shows the same revision for two different writes, even after a delete.
 /// 4. Corruption is an error. It is never a wrong row, an absent row or a conflict.
+/// 5. From feature level 2, a write to a [counter](crate::counter) is added to its value.
 pub trait Catalog: Send + Sync {
     /// The rows with these keys, in the same order, all from one state.
     fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>>;

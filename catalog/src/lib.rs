@@ -7,6 +7,7 @@
 pub mod checksum;
 pub mod conformance;
 mod contract;
+pub mod counter;
 mod memory;
 pub mod protocol;
 pub mod row_stream;

@@ -6,7 +6,10 @@ use dulse_shared::wire::{Commit, FeatureLevel, Item, Page, Problem, Row, Scan, b
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use parking_lot::Mutex;
 
-use crate::contract::{Catalog, CommitOutcome, Export};
+use crate::{
+    contract::{Catalog, CommitOutcome, Export},
+    counter,
+};
 
 /// Rows in a map, for tests and simulations.
 #[derive(Debug, Default)]
@@ -64,6 +67,11 @@ impl State {
         let revision = self.last_revision;
         for (key, value) in &commit.rows {
             match value.clone() {
+                Some(added) if counter::is_counter(key) => {
+                    let stored = self.rows.get(key.as_str()).map(|row| &*row.value);
+                    let value = counter::add(stored, &added);
+                    self.rows.insert(key.as_str().into(), Row { revision, value })
+                }
                 Some(value) => self.rows.insert(key.as_str().into(), Row { revision, value }),
                 None => self.rows.remove(key.as_str()),
             };

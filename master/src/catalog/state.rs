@@ -10,6 +10,7 @@ use std::{
     sync::Arc,
 };
 
+use dulse_catalog::counter;
 use dulse_shared::wire::{Commit, Row};
 
 use super::{corruption::corrupt, file::Format, merge::Window, view::View};
@@ -72,7 +73,10 @@ impl State {
         for commit in commits {
             let holds = self.holds(commit, &pending)?;
             if holds {
-                pending.extend(changes_of(commit, entry));
+                for (key, change) in changes_of(commit, entry) {
+                    let change = self.summed(&key, change, &pending)?;
+                    pending.insert(key, change);
+                }
             }
             held.push(holds);
         }
@@ -115,11 +119,29 @@ impl State {
     }
 
     pub(super) fn revision(&self, key: &str, pending: &Changes) -> io::Result<u64> {
-        let row = match pending.get(key).or_else(|| self.changed.get(key)) {
-            Some(change) => change.row(),
-            None => self.view.row(key)?,
+        Ok(self.row(key, pending)?.map_or(0, |row| row.revision))
+    }
+
+    fn row(&self, key: &str, pending: &Changes) -> io::Result<Option<Row>> {
+        match pending.get(key).or_else(|| self.changed.get(key)) {
+            Some(change) => Ok(change.row()),
+            None => self.view.row(key),
+        }
+    }
+
+    /// The change as it is stored: a write to a counter includes the counter's value.
+    pub(super) fn summed(
+        &self,
+        key: &str,
+        change: Change,
+        pending: &Changes,
+    ) -> io::Result<Change> {
+        let Some(added) = change.value.as_ref().filter(|_| counter::is_counter(key)) else {
+            return Ok(change);
         };
-        Ok(row.map_or(0, |row| row.revision))
+        let stored = self.row(key, pending)?;
+        let value = Some(counter::add(stored.as_ref().map(|row| &*row.value), added));
+        Ok(Change { value, ..change })
     }
 
     pub(super) fn has_rows(&self, from: &str, to: &str, pending: &Changes) -> io::Result<bool> {

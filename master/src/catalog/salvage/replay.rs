@@ -47,6 +47,7 @@ impl<'a> Replay<'a> {
                     Decision::Conflicted => {}
                     Decision::Held => {
                         for (key, change) in changes {
+                            let change = self.state.summed(&key, change, &self.dropped)?;
                             self.dropped.remove(&key);
                             self.state.changed.insert(key, change);
                         }

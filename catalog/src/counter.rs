@@ -1,0 +1,41 @@
+//! Counter rows, to which a write is added. Writers need not read them, so they never conflict.
+//!
+//! A value is a list of integers, separated by spaces. A missing row or field is zero. Deleting a counter
+//! resets it.
+
+use std::sync::Arc;
+
+/// The first byte of a counter's key.
+pub const PREFIX: u8 = b'+';
+
+/// Whether writes to this key are added to its value.
+pub fn is_counter(key: &str) -> bool {
+    key.as_bytes().first() == Some(&PREFIX)
+}
+
+fn fields(value: &str) -> impl Iterator<Item = i64> {
+    value.split_ascii_whitespace().map(|field| field.parse().unwrap_or(0))
+}
+
+/// The first `N` fields of a value.
+pub fn parse<const N: usize>(value: &str) -> [i64; N] {
+    let mut fields = fields(value);
+    std::array::from_fn(|_| fields.next().unwrap_or(0))
+}
+
+/// The value with these fields.
+pub fn encode(fields: &[i64]) -> Arc<str> {
+    fields.iter().map(i64::to_string).collect::<Vec<_>>().join(" ").into()
+}
+
+/// The value of a counter after a write.
+pub fn add(stored: Option<&str>, written: &str) -> Arc<str> {
+    let mut sums: Vec<i64> = fields(stored.unwrap_or_default()).collect();
+    for (index, added) in fields(written).enumerate() {
+        match sums.get_mut(index) {
+            Some(sum) => *sum = sum.saturating_add(added),
+            None => sums.push(added),
+        }
+    }
+    encode(&sums)
+}
