@@ -14,6 +14,7 @@ use crate::{
         check,
         quarantine::{self, InProgress, PurgeReport},
         rebuild::{OnConflict, RebuildReport, RebuildRun},
+        recount,
     },
 };
 
@@ -104,7 +105,9 @@ impl Admin {
 
     /// Turns quarantined needles back into objects, and resumes the workers of an outdated catalog.
     pub async fn finish_rebuild(&self, run: &RebuildRun) -> Result<RebuildReport, Problem> {
-        Ok(run.finish(&self.0.storage).await?)
+        let report = run.finish(&self.0.storage).await?;
+        recount::finish(self.0.store()).await?;
+        Ok(report)
     }
 
     /// Has the quarantined needles deleted permanently, except those under object lock.

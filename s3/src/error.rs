@@ -43,6 +43,18 @@ pub(crate) enum Error {
     BadDigest { algorithm: String, expected: String, computed: String },
     #[error("invalid request body: {0}")]
     IncompleteBody(String),
+    #[error("{0}")]
+    QuotaExceeded(String),
+    #[error("{0}")]
+    BlockedPublicAccess(&'static str),
+    #[error("the bucket does not allow ACLs: its object ownership is BucketOwnerEnforced")]
+    AclsDisabled,
+    #[error("BucketOwnerEnforced disables ACLs, so the bucket's ACL must be private")]
+    AclInUse,
+    #[error("invalid policy: {0}")]
+    MalformedPolicy(String),
+    #[error("{1}")]
+    Account(AccountFault, String),
     #[error("too many concurrent changes to the same resource: try again")]
     Contention,
     #[error("another request is completing this multipart upload")]
@@ -59,6 +71,16 @@ pub(crate) enum Error {
     NewerFormat { key: String, format: u32 },
     #[error(transparent)]
     Cluster(#[from] Problem),
+}
+
+/// Why a change of users, their keys or their policies was refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum AccountFault {
+    NotFound,
+    Exists,
+    InUse,
+    OverLimit,
+    InvalidInput,
 }
 
 impl Error {

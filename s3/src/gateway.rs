@@ -11,14 +11,14 @@ use dulse_shared::{
 use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
-    auth::principals::Identities,
+    auth::{bucket_rules::PolicyCache, identities::Identities},
     data::{
         http_needles::{HttpNeedles, HttpTransport},
         storage::{Sizes, Storage},
     },
     error::Error,
     metadata::{access_keys::Keys, buckets, lifecycle::RuleCache, rows::Bucket, store::Store},
-    workers::scheduler,
+    workers::{bucket_metrics::BucketMetrics, scheduler},
 };
 
 const DEFAULT_GC_GRACE: Duration = Duration::from_secs(15 * 60);
@@ -49,6 +49,8 @@ pub struct GatewayConfig {
     pub clock: Clock,
     /// How long deleted or overwritten data is kept. At least a second, and the same on all gateways.
     pub gc_grace: Duration,
+    /// Whether the metrics have each bucket's usage and quota, and so its name.
+    pub has_bucket_metrics: bool,
 }
 
 impl GatewayConfig {
@@ -69,6 +71,7 @@ impl GatewayConfig {
             tokens: TokenKeys::default(),
             clock: Clock::default(),
             gc_grace: DEFAULT_GC_GRACE,
+            has_bucket_metrics: false,
         }
     }
 }
@@ -79,7 +82,9 @@ pub struct Gateway {
     pub(crate) storage: Arc<Storage>,
     pub(crate) identities: Arc<Identities>,
     pub(crate) lifecycle_rules: Arc<RuleCache>,
+    pub(crate) policies: Arc<PolicyCache>,
     has_unique_name: bool,
+    has_bucket_metrics: bool,
 }
 
 impl Gateway {
@@ -101,13 +106,16 @@ impl Gateway {
             storage: Arc::new(Storage::new(store, needles, name, Sizes::STANDARD)),
             identities: Arc::new(Identities::new(config.keys)),
             lifecycle_rules: Arc::default(),
+            policies: Arc::default(),
             has_unique_name: config.has_unique_name,
+            has_bucket_metrics: config.has_bucket_metrics,
         }
     }
 
     /// Runs garbage collection, lifecycle rules and the other background work until `tasks` stop.
     pub fn spawn_workers(&self, metrics: &Metrics, tasks: &Tasks) {
-        scheduler::spawn(self.storage.clone(), self.has_unique_name, metrics, tasks);
+        let buckets = self.has_bucket_metrics.then(|| BucketMetrics::register(metrics));
+        scheduler::spawn(self.storage.clone(), self.has_unique_name, buckets, metrics, tasks);
     }
 
     /// Creates a private bucket unless one with this name exists. The name must pass [`crate::check_bucket_name`].

@@ -3,6 +3,7 @@
 //! `api` speaks the protocol and `workers` runs in the background. Both use `auth`, `data` and `metadata`,
 //! never the reverse. An upload goes into needles first, and exists once one commit has referenced them.
 
+mod access_admin;
 mod admin;
 mod api;
 mod auth;
@@ -17,6 +18,7 @@ mod metadata;
 mod simulation;
 mod workers;
 
+pub use access_admin::{AccessAdmin, KeyInfo, Question, UserInfo, Verdict};
 pub use admin::{Admin, NeedleInfo, check_rows, gc_lease_holder};
 pub use api::{AccessLog, PortConfig, S3Port, check_bucket_name};
 pub use compat::{
@@ -29,8 +31,10 @@ pub use metadata::access_keys::{
     Identity, Keys, Permission, Permission as Right, delete_access_key, list_access_keys,
     put_access_key,
 };
+pub use metadata::rows::Quota;
 pub use workers::{
     backup,
+    bucket_metrics::BucketUsage,
     quarantine::PurgeReport,
     rebuild::{OnConflict, RebuildReport, RebuildRun},
 };

@@ -1,18 +1,21 @@
 //! What `dulse s3` does beside running a gateway.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use clap::{Subcommand, ValueEnum};
+use clap::Subcommand;
 use dulse_client::S3Catalog;
 use dulse_s3::{
-    Identity, Keys, OnConflict, Permission, delete_access_key, gc_lease_holder, list_access_keys,
-    put_access_key,
+    AccessAdmin, KeyInfo, Keys, OnConflict, Permission, gc_lease_holder, list_access_keys,
 };
-use serde_json::json;
 use tokio::net::TcpStream;
 
-use super::maintenance::{DataArgs, failed, say};
-use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
+use super::{
+    keys::{self, KeyCommand},
+    maintenance::{DataArgs, failed, say},
+    usage::{self, UsageCommand},
+    users::{self, UserCommand},
+};
+use crate::{administration::AdminArgs, exit::Exit};
 
 /// A gateway that runs takes a connection within this time.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
@@ -34,38 +37,12 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// List the access keys and their permissions.
-    Keys {
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Create an access key, for the buckets that it creates or for those given with --bucket.
-    #[command(before_help = "Examples:\n  \
-        dulse s3 add-key\n  \
-        dulse s3 add-key --bucket photos --bucket films --right read\n  \
-        dulse s3 add-key --bucket '*' --right all")]
-    AddKey {
-        /// An existing or future bucket; * means all.
-        #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
-        bucket: Vec<String>,
-        /// Permission on those buckets.
-        #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
-        right: RightArg,
-        #[command(flatten)]
-        output: OutputArgs,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
-    /// Delete an access key. Its buckets are kept.
-    #[command(before_help = "Example:\n  dulse s3 delete-key DULSE0123456789ABCDE")]
-    DeleteKey {
-        #[arg(value_name = "ACCESS KEY")]
-        access_key: String,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    #[command(flatten)]
+    Keys(KeyCommand),
+    #[command(flatten)]
+    Users(UserCommand),
+    #[command(flatten)]
+    Usage(UsageCommand),
     /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
     /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
@@ -112,50 +89,13 @@ pub(crate) enum S3Command {
     },
 }
 
-/// What a key may do in a bucket.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum RightArg {
-    /// Read and list objects.
-    Read,
-    /// Also upload and delete objects.
-    Write,
-    /// Also change bucket settings.
-    All,
-}
-
 /// Does what is asked.
 pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
     match command {
         S3Command::Env { endpoint, admin } => print_env(endpoint, &admin).await?,
-        S3Command::Keys { output, admin } => {
-            let callers =
-                list_access_keys(&S3Catalog::from(admin.connect()?)).await.map_err(failed)?;
-            for (access_key, identity) in callers {
-                print_key(&access_key, &identity, output.json);
-            }
-        }
-        S3Command::AddKey { bucket, right, output, admin } => {
-            let right = match right {
-                RightArg::Read => Permission::Read,
-                RightArg::Write => Permission::Write,
-                RightArg::All => Permission::All,
-            };
-            let Keys { access_key, secret_key } = Keys::random();
-            let rights =
-                bucket.into_iter().map(|bucket| (bucket.trim().to_owned(), right)).collect();
-            let identity = Identity { secret_key, rights };
-            let catalog = S3Catalog::from(admin.connect()?);
-            put_access_key(&catalog, &access_key, &identity).await.map_err(failed)?;
-            print_key(&access_key, &identity, output.json);
-        }
-        S3Command::DeleteKey { access_key, admin } => {
-            let catalog = S3Catalog::from(admin.connect()?);
-            if !delete_access_key(&catalog, &access_key).await.map_err(failed)? {
-                return Err(Exit::Failed(format!(
-                    "access key {access_key} not found: see `dulse s3 keys`"
-                )));
-            }
-        }
+        S3Command::Keys(command) => keys::run(command).await?,
+        S3Command::Users(command) => users::run(command).await?,
+        S3Command::Usage(command) => usage::run(command).await?,
         S3Command::Check { quarantine, data } => {
             let maintenance = data.connect().await?;
             if quarantine {
@@ -210,18 +150,18 @@ pub(crate) async fn find_endpoint(catalog: &S3Catalog, admin: &AdminArgs) -> Res
     Ok(admin.http()?.url(&gateway, ""))
 }
 
-/// A stored access key with every permission on every bucket.
+/// The stored access key with every permission on every bucket that lasts longest.
 pub(crate) async fn find_full_access_key(catalog: &S3Catalog) -> Result<Keys, Exit> {
-    let callers = list_access_keys(catalog).await.map_err(failed)?;
-    let may_all = |(_, identity): &(String, Identity)| {
-        identity.rights.contains(&("*".to_owned(), Permission::All))
-    };
-    let Some((access_key, identity)) = callers.into_iter().find(may_all) else {
+    let mut keys = AccessAdmin::new(Arc::new(catalog.clone())).keys().await.map_err(failed)?;
+    let everything = ("*".to_owned(), Permission::All);
+    keys.retain(|key| key.is_active && key.rights.iter().flatten().any(|it| *it == everything));
+    keys.sort_by_key(|key| std::cmp::Reverse(key.expires_ms.unwrap_or(u64::MAX)));
+    let Some(KeyInfo { access_key, secret_key, .. }) = keys.into_iter().next() else {
         let text = "no access key has full permissions: create one with `dulse s3 add-key --bucket '*' \
          --right all`";
         return Err(Exit::Failed(text.to_owned()));
     };
-    Ok(Keys { access_key, secret_key: identity.secret_key })
+    Ok(Keys { access_key, secret_key })
 }
 
 fn parse_endpoint(text: &str) -> Result<String, String> {
@@ -241,16 +181,4 @@ async fn check_that_it_answers(gateway: &str) -> Result<(), Exit> {
          seconds"
     );
     Err(Exit::Failed(text))
-}
-
-fn print_key(access_key: &str, identity: &Identity, is_json: bool) {
-    let Identity { secret_key, rights } = identity;
-    if is_json {
-        let key = json!({"access_key": access_key, "secret_key": secret_key, "rights": rights});
-        return say(&format!("{key}"));
-    }
-    let rights: Vec<String> =
-        rights.iter().map(|(bucket, right)| format!("{bucket}:{right:?}").to_lowercase()).collect();
-    let rights = if rights.is_empty() { "its own buckets".to_owned() } else { rights.join(" ") };
-    say(&format!("{access_key}  {secret_key}  {rights}"));
 }

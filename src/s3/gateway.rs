@@ -62,6 +62,9 @@ pub(crate) struct S3Args {
     /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
+    /// Whether /metrics has each bucket's name, usage and quota [default: true, but false for `dulse s3`].
+    #[arg(long, value_name = "BOOL", env = "DULSE_S3_BUCKET_METRICS")]
+    s3_bucket_metrics: Option<bool>,
 }
 
 /// What the flags name, read before anything is started.
@@ -71,6 +74,7 @@ pub(crate) struct S3Settings {
     buckets: Vec<String>,
     config: PortConfig,
     gc_grace: Duration,
+    has_bucket_metrics: Option<bool>,
 }
 
 impl S3Args {
@@ -87,7 +91,14 @@ impl S3Args {
             };
             config.access_log = Some(AccessLog::open(path).map_err(unusable)?);
         }
-        Ok(S3Settings { port: self.s3_port, keys, buckets, config, gc_grace: self.s3_gc_grace })
+        Ok(S3Settings {
+            port: self.s3_port,
+            keys,
+            buckets,
+            config,
+            gc_grace: self.s3_gc_grace,
+            has_bucket_metrics: self.s3_bucket_metrics,
+        })
     }
 }
 
@@ -217,6 +228,8 @@ async fn serve(
     config.keys = settings.keys;
     config.tokens = at.tokens.clone();
     config.gc_grace = settings.gc_grace;
+    // A standalone gateway serves its metrics to every S3 client.
+    config.has_bucket_metrics = settings.has_bucket_metrics.unwrap_or(is_server);
     let gateway = Gateway::open(config);
     gateway.spawn_workers(metrics, tasks);
     // Before the port answers, so that a passing health check implies the buckets.

@@ -2,9 +2,12 @@
 
 mod command;
 mod gateway;
+mod keys;
 mod maintenance;
 mod remote;
 mod root_key;
+mod usage;
+mod users;
 
 pub(crate) use self::{
     command::{administer, await_first_start, find_endpoint, find_full_access_key},

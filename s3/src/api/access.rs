@@ -1,45 +1,41 @@
-//! Authorizes each request: finds the permissions that it needs and their resources, and asks `auth`.
+//! Authorizes each request: reads what the decision depends on, finds the actions, and asks `auth`.
 
+use http::Method;
 use s3s::{S3Error, S3Result, s3_error};
 
-use super::{acl, context::Context, request::routes::Access};
+use super::{
+    condition_keys::{MAX_VALUE_BYTES, RequestKeys},
+    context::Context,
+    grants,
+    request::routes::Access,
+};
 use crate::{
-    auth::authorize::{Action, Resource, authorize, is_granted_by},
-    error::Error,
+    auth::{
+        authorize::{Resource, authorize, is_exempt_from_bucket_policy},
+        bucket_rules::BucketRules,
+        decision::{Decision, Source},
+        policy::{
+            action::{AclNeed, Action},
+            statement::ACCOUNT,
+        },
+        principals::Principal,
+    },
+    error::{Error, Result},
     metadata::{
-        access_keys::Permission,
+        acl::AclPermission,
         buckets,
         keys::ObjectPath,
         objects::{self, Found},
-        rows::{Acl, Bucket},
+        rows::{Bucket, Object, ObjectMetadata},
         uploads,
     },
 };
 
-/// What a request needs in a bucket.
-#[derive(Clone, Copy)]
-pub(super) struct Need<'a> {
-    /// For the message.
-    purpose: &'a str,
-    permission: Permission,
-    /// A grant in the bucket's ACL that suffices too.
-    by_acl: Option<Permission>,
-}
+const BYPASS: &str = "x-amz-bypass-governance-retention";
 
-impl<'a> Need<'a> {
-    pub(super) const DELETE_VERSION: Self = Self::key("deleting a version", Permission::Write);
-
-    pub(super) const fn key(purpose: &'a str, permission: Permission) -> Self {
-        Self { purpose, permission, by_acl: None }
-    }
-
-    fn or_acl(self, granted: Permission) -> Self {
-        Self { by_acl: Some(granted), ..self }
-    }
-}
-
-pub(super) async fn check(cx: &Context) -> S3Result<()> {
-    let (bucket, name) = (&*cx.head.bucket, cx.operation.name);
+/// Also records in the context what was read, so that the handler acts on what was authorized.
+pub(super) async fn check(cx: &mut Context) -> S3Result<()> {
+    let name = cx.operation.name;
     match cx.operation.access {
         Access::Signed | Access::NewBucket if cx.principal.access_key().is_none() => {
             return Err(s3_error!(
@@ -47,134 +43,287 @@ pub(super) async fn check(cx: &Context) -> S3Result<()> {
                 "access denied: the operation {name} requires a signed request"
             ));
         }
-        Access::NewBucket
-            if !authorize(&cx.principal, Action::CreateBucket, Resource::default()) =>
-        {
-            return Err(denied(cx, "*", Need::key(name, Permission::All)));
-        }
-        Access::Signed | Access::NewBucket => return Ok(()),
-        Access::Key(permission) => require(cx, bucket, Need::key(name, permission)).await?,
-        Access::BucketAcl(permission) => {
-            require(cx, bucket, Need::key(name, permission).or_acl(permission)).await?;
-            for need in further_needs(cx)? {
-                require(cx, bucket, need).await?;
-            }
-        }
-        Access::Upload(permission) => {
-            Box::pin(check_upload(cx, Need::key(name, permission))).await?
-        }
-        Access::ObjectAcl => {}
+        Access::Signed | Access::Read => return Ok(()),
+        Access::NewBucket => return check_new_bucket(cx),
+        Access::NewObject => check_new_object(cx).await?,
+        Access::Bucket(action) => Box::pin(check_bucket(cx, action)).await?,
+        Access::Upload(action) => Box::pin(check_upload(cx, action)).await?,
+        Access::Version(action) => Box::pin(check_version(cx, action)).await?,
+        Access::Delete => Box::pin(check_delete(cx)).await?,
     }
-    check_owner(cx, bucket, "x-amz-expected-bucket-owner").await
+    check_owner(cx, &cx.head.bucket, &cx.grounds.rules.bucket, "x-amz-expected-bucket-owner")
 }
 
-/// What a write needs beyond the permission to write.
-fn further_needs(cx: &Context) -> S3Result<Vec<Need<'static>>> {
-    let mut needs = Vec::new();
-    if acl::parse(cx.member("x-amz-acl"))? != Acl::Private {
+async fn read_rules(cx: &Context, name: &str) -> Result<BucketRules> {
+    cx.gateway.policies.rules(cx.store(), name, buckets::find(cx.store(), name).await?).await
+}
+
+async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
+    let bucket = buckets::find(cx.store(), &cx.head.bucket).await?;
+    // Whoever may replace the policy can do so even if it is unreadable.
+    cx.grounds.rules = match is_exempt_from_bucket_policy(&cx.principal, action, &bucket) {
+        true => BucketRules { bucket, policy: None },
+        false => cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?,
+    };
+    require(cx, action, cx.resource())
+}
+
+/// The creator will own the bucket, so only a deny or a session policy can refuse its settings.
+fn check_new_bucket(cx: &Context) -> S3Result<()> {
+    require(cx, Action::CreateBucket, Resource { rules: None, ..cx.resource() })?;
+    let owner = cx.principal.user_name().unwrap_or_default().to_owned();
+    let rules = BucketRules { bucket: Bucket { owner, ..Bucket::default() }, policy: None };
+    let has_lock = is_on(cx, "x-amz-bucket-object-lock-enabled");
+    let has_tags = cx.document.as_ref().is_some_and(|it| it.child("Tags").is_some());
+    let settings = [
+        (grants::shares_access(cx), Action::PutBucketAcl),
+        (has_lock, Action::PutBucketObjectLockConfiguration),
+        (has_lock, Action::PutBucketVersioning),
+        (has_tags, Action::PutBucketTagging),
+        (cx.member("x-amz-object-ownership").is_some(), Action::PutBucketOwnershipControls),
+    ];
+    require_each(cx, settings, Resource::bucket(&cx.head.bucket, &rules))
+}
+
+async fn check_new_object(cx: &mut Context) -> S3Result<()> {
+    let rows = objects::look_up_current(cx.store().catalog(), cx.path()).await?;
+    let bucket = rows[0].decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
+    cx.grounds.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
+    *cx.grounds.rows.get_mut() = Some(Box::new(rows));
+    let resource = cx.resource();
+    require(cx, Action::PutObject, resource)?;
+    if grants::shares_access(cx) {
         // As on AWS, whoever uploads by a bucket's ACL chooses the ACL of that object.
-        needs.push(Need::key("setting an ACL", Permission::All).or_acl(Permission::Write));
+        let acl_need = Some(AclNeed::Bucket(AclPermission::Write));
+        require(cx, Action::PutObjectAcl, Resource { acl_need, ..resource })?;
     }
-    if cx.member("x-amz-tagging").is_some() {
-        needs.push(Need::key("tagging an object", Permission::Write));
-    }
-    if cx.member("x-amz-object-lock-mode").or(cx.member("x-amz-object-lock-legal-hold")).is_some() {
-        needs.push(Need::key("locking an object", Permission::All));
-    }
-    if cx
-        .member("x-amz-bypass-governance-retention")
-        .is_some_and(|it| !it.eq_ignore_ascii_case("false"))
-    {
-        needs.push(Need::key("bypassing governance retention", Permission::All));
-    }
-    if cx.head.method == http::Method::DELETE && cx.version_id().is_some() {
-        needs.push(Need::DELETE_VERSION);
-    }
-    Ok(needs)
+    let settings = [
+        (cx.member("x-amz-tagging").is_some(), Action::PutObjectTagging),
+        (cx.member("x-amz-object-lock-mode").is_some(), Action::PutObjectRetention),
+        (cx.member("x-amz-object-lock-legal-hold").is_some(), Action::PutObjectLegalHold),
+    ];
+    require_each(cx, settings, resource)
 }
 
-async fn check_upload(cx: &Context, need: Need<'_>) -> S3Result<()> {
-    let Err(refusal) = require(cx, &cx.head.bucket, need).await else { return Ok(()) };
-    require(cx, &cx.head.bucket, need.or_acl(Permission::Write)).await?;
-    match uploads::find(cx.store(), cx.path(), cx.head.query.get("uploadId").unwrap_or_default())
-        .await
-    {
-        Ok(upload) if upload.value.initiator != cx.principal.access_key().unwrap_or_default() => {
-            Err(refusal)
-        }
-        // A repeated completion still succeeds.
-        Ok(_) | Err(Error::NoSuchUpload) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
-}
-
-pub(super) async fn check_owner(cx: &Context, bucket: &str, header: &str) -> S3Result<()> {
-    match cx.head.header(header) {
-        Some(owner) if owner != Box::pin(buckets::find(cx.store(), bucket)).await?.owner => {
-            Err(s3_error!(
-                AccessDenied,
-                "access denied: the account ID in the {header} header does not match the owner of \
-                 bucket {bucket}"
-            ))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Reads the bucket only if the caller's own permissions do not suffice.
-pub(super) async fn require(cx: &Context, name: &str, need: Need<'_>) -> S3Result<()> {
-    if authorize(
-        &cx.principal,
-        Action::Use(need.permission),
-        Resource { bucket: name, ..Resource::default() },
-    ) {
+/// A bucket's ACL lets a writer use only the uploads that it began.
+async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
+    cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
+    let without_acl = |cx: &Context| {
+        require(cx, action, Resource { acl_need: Some(AclNeed::Never), ..cx.resource() })
+    };
+    if !cx.has_policies() && without_acl(cx).is_ok() {
         return Ok(());
     }
-    let Bucket { owner, acl, .. } = Box::pin(buckets::find(cx.store(), name)).await?;
-    let owned = Resource { bucket: name, owner: Some(&owner), acl: Acl::Private };
-    let is_allowed = authorize(&cx.principal, Action::Use(need.permission), owned)
-        || need.by_acl.is_some_and(|granted| is_granted_by(acl, &cx.principal, granted));
-    if is_allowed { Ok(()) } else { Err(denied(cx, name, need)) }
+    let id = cx.head.query.get("uploadId").unwrap_or_default();
+    match uploads::find(cx.store(), cx.path(), id).await {
+        Ok(upload) => {
+            cx.grounds.upload_headers = upload.value.condition_headers;
+            if upload.value.initiator != cx.principal.user_name().unwrap_or_default() {
+                return without_acl(cx);
+            }
+        }
+        // A repeated completion still succeeds.
+        Err(Error::NoSuchUpload) => {}
+        Err(error) => return Err(error.into()),
+    }
+    require(cx, action, cx.resource())
 }
 
-/// Whether the caller may read an object that has this ACL.
-pub(super) fn may_read(cx: &Context, name: &str, bucket: &Bucket, acl: Acl) -> bool {
-    authorize(
-        &cx.principal,
-        Action::Use(Permission::Read),
-        Resource { bucket: name, owner: Some(&bucket.owner), acl },
-    )
+async fn check_version(cx: &mut Context, action: Action) -> S3Result<()> {
+    let action = action.on_version(cx.version_id());
+    let Found { bucket, version } =
+        match objects::find_with_bucket(cx.store(), cx.path(), cx.version_id()).await {
+            Ok(found) => found,
+            Err(error) => {
+                cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
+                require(cx, action, cx.resource())?;
+                // The handler reports it, after the faults of the request itself.
+                cx.grounds.version = Some(Box::new(Err(error)));
+                return Ok(());
+            }
+        };
+    cx.grounds.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
+    require_on_version(cx, action, &version.value.metadata)?;
+    cx.grounds.version = Some(Box::new(Ok(version.value)));
+    Ok(())
 }
 
-/// A version that the caller may read. Only those who may list the bucket learn that it does not exist.
+fn require_on_version(cx: &Context, action: Action, metadata: &ObjectMetadata) -> S3Result<()> {
+    require(cx, action, cx.resource().with_object(metadata))?;
+    require_each(cx, [(is_on(cx, BYPASS), Action::BypassGovernanceRetention)], cx.resource())
+}
+
+/// Changes the metadata of the request's version, which is authorized again as the commit finds it.
+pub(super) async fn edit_version(
+    cx: &Context,
+    change: impl Fn(&mut ObjectMetadata) -> Result<()>,
+) -> S3Result<Object> {
+    let Access::Version(action) = cx.operation.access else {
+        return Err(Error::internal("this operation does not change a version").into());
+    };
+    let authorized_change = |metadata: &mut ObjectMetadata| {
+        require_on_version(cx, action.on_version(cx.version_id()), metadata)?;
+        Ok(change(metadata)?)
+    };
+    objects::edit(cx.store(), cx.path(), cx.version_id(), authorized_change).await
+}
+
+/// Without a policy all keys of DeleteObjects are alike, so the request is refused before its body is read.
+async fn check_delete(cx: &mut Context) -> S3Result<()> {
+    cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
+    match cx.head.method {
+        Method::DELETE => require_delete(cx, &cx.head.key, cx.version_id()),
+        _ if cx.has_policies() => Ok(()),
+        _ => require_delete(cx, "*", None),
+    }
+}
+
+pub(super) fn require_delete(cx: &Context, key: &str, version_id: Option<&str>) -> S3Result<()> {
+    let (resource, mut keys) = (cx.resource().with_key(key), RequestKeys::of(cx));
+    keys.version_id = version_id;
+    require_with(cx, Action::DeleteObject.on_version(version_id), resource, &keys)?;
+    match is_on(cx, BYPASS) {
+        true => require_with(cx, Action::BypassGovernanceRetention, resource, &keys),
+        false => Ok(()),
+    }
+}
+
+fn is_on(cx: &Context, header: &str) -> bool {
+    cx.member(header).is_some_and(|value| !value.eq_ignore_ascii_case("false"))
+}
+
+pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &str) -> S3Result<()> {
+    let is_owner = |id: &str| id == bucket.owner || id == ACCOUNT;
+    match cx.head.header(header).is_none_or(is_owner) {
+        true => Ok(()),
+        false => Err(s3_error!(
+            AccessDenied,
+            "access denied: the account ID in the {header} header does not match the owner of \
+             bucket {name}"
+        )),
+    }
+}
+
+/// A version that the caller may read. Only those who may list it learn that it does not exist.
 pub(super) async fn find_readable(
     cx: &Context,
     path: ObjectPath<'_>,
-    version: Option<&str>,
+    version_id: Option<&str>,
 ) -> S3Result<Found> {
-    let need = Need::key("reading an object", Permission::Read);
-    match objects::find_with_bucket(cx.store(), path, version).await {
-        Ok(found) if may_read(cx, path.bucket, &found.bucket, found.version.value.metadata.acl) => {
-            Ok(found)
-        }
-        Ok(_) => Err(denied(cx, path.bucket, need)),
-        // The object may be public, so an outage must not become a 403.
-        Err(error @ Error::Cluster(_)) => Err(error.into()),
-        Err(error) => {
-            require(cx, path.bucket, need.or_acl(Permission::Read)).await.and(Err(error.into()))
-        }
+    let Found { bucket, version } =
+        match objects::find_with_bucket(cx.store(), path, version_id).await {
+            Ok(found) => found,
+            // The object may be public, so an outage must not become a 403.
+            Err(error @ Error::Cluster(_)) => return Err(error.into()),
+            Err(error) => return Err(Box::pin(disclose(cx, path, version_id, error)).await),
+        };
+    let rules = cx.gateway.policies.rules(cx.store(), path.bucket, bucket).await?;
+    let resource = Resource::bucket(path.bucket, &rules)
+        .with_key(path.key)
+        .with_object(&version.value.metadata);
+    let (mut keys, operation) = (RequestKeys::of(cx), cx.operation.name);
+    keys.version_id = version_id;
+    require_with(cx, Action::GetObject.on_version(version_id), resource, &keys)?;
+    if operation == "GetObjectAttributes" {
+        require_with(cx, Action::GetObjectAttributes.on_version(version_id), resource, &keys)?;
     }
+    if operation == "CopyObject" && !cx.replaces_tags() && !version.value.metadata.tags.is_empty() {
+        require_with(cx, Action::GetObjectTagging.on_version(version_id), resource, &keys)?;
+    }
+    let header = match cx.operation.access {
+        Access::Read => "x-amz-expected-bucket-owner",
+        _ => "x-amz-source-expected-bucket-owner",
+    };
+    check_owner(cx, path.bucket, &rules.bucket, header)?;
+    Ok(Found { bucket: rules.bucket, version })
 }
 
-fn denied(cx: &Context, bucket: &str, need: Need<'_>) -> S3Error {
-    let permission = format!("{:?}", need.permission).to_lowercase();
-    let caller = cx
-        .principal
-        .access_key()
-        .map_or("an anonymous request".to_owned(), |key| format!("access key {key}"));
-    s3_error!(
-        AccessDenied,
-        "{} requires the permission `{permission}` on bucket {bucket}, which {caller} does not have",
-        need.purpose
-    )
+/// The error of a failed read, or the refusal that an existing object would have got.
+async fn disclose(
+    cx: &Context,
+    path: ObjectPath<'_>,
+    version_id: Option<&str>,
+    error: Error,
+) -> S3Error {
+    let rules = match read_rules(cx, path.bucket).await {
+        Ok(rules) => rules,
+        Err(error) => return error.into(),
+    };
+    let (resource, mut keys) = (Resource::bucket(path.bucket, &rules), RequestKeys::of(cx));
+    (keys.prefix, keys.version_id) = (Some(path.key), version_id);
+    if require_with(cx, Action::ListBucket, resource, &keys).is_ok() {
+        return error.into();
+    }
+    let (action, resource) =
+        (Action::GetObject.on_version(version_id), resource.with_key(path.key));
+    require_with(cx, action, resource, &keys).err().unwrap_or_else(|| {
+        s3_error!(
+            AccessDenied,
+            "access denied: the object is not readable, or does not exist and {} may not list the \
+             bucket",
+            cx.principal
+        )
+    })
+}
+
+pub(super) fn decide<'a>(cx: &'a Context, action: Action, resource: Resource<'a>) -> Decision<'a> {
+    let keys = RequestKeys::of(cx);
+    let decision = authorize(&cx.principal, action, resource, &keys);
+    if keys.is_oversized.get() { Decision::NotAllowed } else { decision }
+}
+
+pub(super) fn require(cx: &Context, action: Action, resource: Resource<'_>) -> S3Result<()> {
+    require_with(cx, action, resource, &RequestKeys::of(cx))
+}
+
+fn require_each<const N: usize>(
+    cx: &Context,
+    actions: [(bool, Action); N],
+    resource: Resource<'_>,
+) -> S3Result<()> {
+    let mut needed = actions.into_iter().filter(|(is_needed, _)| *is_needed);
+    needed.try_for_each(|(_, action)| require(cx, action, resource))
+}
+
+fn require_with(
+    cx: &Context,
+    action: Action,
+    resource: Resource<'_>,
+    keys: &RequestKeys<'_>,
+) -> S3Result<()> {
+    let decision = authorize(&cx.principal, action, resource, keys);
+    if keys.is_oversized.get() {
+        return Err(s3_error!(
+            AccessDenied,
+            "access denied: a header or parameter that a policy tests exceeds {MAX_VALUE_BYTES} bytes"
+        ));
+    }
+    enforce(decision, &cx.principal, action, resource)
+}
+
+/// The message names no statement: the caller may not be allowed to read the policy.
+pub(super) fn enforce(
+    decision: Decision<'_>,
+    caller: &Principal,
+    action: Action,
+    resource: Resource<'_>,
+) -> S3Result<()> {
+    let cause = match decision {
+        Decision::Allowed(_) => return Ok(()),
+        Decision::Denied(Source::UserPolicy(_), _) => "a user policy denies it".to_owned(),
+        Decision::Denied(source, _) => format!("{source} denies it"),
+        Decision::OutsideSession => "the session policy does not allow it".to_owned(),
+        Decision::NotAllowed => {
+            let scope = match resource.rules.is_some() && action.is_s3() {
+                true => format!("bucket {}", resource.bucket),
+                false => "every bucket".to_owned(),
+            };
+            let permission = action.permission();
+            format!(
+                "it requires the permission `{permission}` on {scope}, or a policy that allows it"
+            )
+        }
+    };
+    let arn = resource.arn();
+    Err(s3_error!(AccessDenied, "access denied: {caller} may not {action} on {arn}: {cause}"))
 }

@@ -1,160 +1,84 @@
-//! The canned ACLs of buckets and objects.
+//! The operations on the ACLs of buckets and objects.
 
-use std::collections::BTreeSet;
-
-use s3s::{S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*};
 
 use super::{
+    access, bucket_access,
     context::Context,
-    fields::{owner, path_of},
-    xml_body::malformed,
+    fields::owner,
+    grants::{self, GROUP_URI},
 };
-use crate::metadata::{
-    buckets, objects,
-    rows::{self, Acl, ObjectMetadata},
-    store::Store,
-    xml::Element,
+use crate::{
+    error::Error,
+    metadata::{
+        acl::{self, Acl},
+        rows::{self, ObjectMetadata},
+    },
 };
 
-/// The bucket's owner has every permission anyway, so the ACLs that grant only that are private.
-pub(super) fn parse(name: Option<&str>) -> S3Result<Acl> {
-    match name {
-        None | Some("private" | "bucket-owner-read" | "bucket-owner-full-control") => {
-            Ok(Acl::Private)
-        }
-        Some("authenticated-read") => Ok(Acl::AuthenticatedRead),
-        Some("public-read") => Ok(Acl::PublicRead),
-        Some("public-read-write") => Ok(Acl::PublicReadWrite),
-        Some(name) => Err(s3_error!(
-            InvalidArgument,
-            "invalid canned ACL {name:?}: use private, authenticated-read, public-read or public-read-write"
-        )),
+pub(super) async fn put_bucket_acl(cx: &Context) -> S3Result<()> {
+    let authorized = &cx.grounds.rules.bucket;
+    let acl = grants::in_request(cx, &authorized.owner, authorized).await?;
+    let change = |bucket: &mut rows::Bucket| {
+        grants::check_permitted(&acl, bucket)?;
+        bucket.acl = acl.clone();
+        Ok(())
+    };
+    bucket_access::edit(cx, change).await
+}
+
+pub(super) fn bucket_acl(cx: &Context) -> GetBucketAclOutput {
+    let bucket = &cx.grounds.rules.bucket;
+    GetBucketAclOutput {
+        grants: Some(shown(&bucket.acl, &bucket.owner, bucket)),
+        owner: Some(owner(&bucket.owner)),
     }
 }
 
-/// The ACL in the header, or the one that has exactly the grants in the body.
-async fn requested(cx: &Context) -> S3Result<Acl> {
-    let policy = match (cx.member("x-amz-acl"), &cx.document) {
-        (name @ Some(_), None) => return parse(name),
-        (None, Some(policy)) => policy,
-        // Some SDKs always send the root element.
-        (name @ Some(_), Some(policy)) if policy.children.is_empty() => return parse(name),
-        _ => {
-            return Err(s3_error!(
-                InvalidRequest,
-                "the request must have exactly one ACL: in x-amz-acl or in the body"
-            ));
-        }
-    };
-    let owner = buckets::find(cx.store(), &cx.head.bucket).await?.owner;
-    let sent = grants_in(policy).map_err(malformed)?;
-    let keeps_owner =
-        policy.child("Owner").and_then(|it| it.text_of("ID")).is_none_or(|id| id == owner);
-    let is_sent = |acl: &Acl| {
-        let pair = |grant: Grant| {
-            Some((
-                grant.grantee.and_then(|it| it.uri.or(it.id))?,
-                grant.permission?.as_str().to_owned(),
-            ))
-        };
-        keeps_owner
-            && grants(*acl, &owner).into_iter().filter_map(pair).collect::<BTreeSet<_>>() == sent
-    };
-    let canned = [Acl::Private, Acl::AuthenticatedRead, Acl::PublicRead, Acl::PublicReadWrite];
-    canned.into_iter().find(is_sent).ok_or_else(|| {
-        s3_error!(
-            NotImplemented,
-            "custom ACL grants are not implemented: use a canned ACL such as private or public-read"
-        )
-    })
-}
-
-/// Each grantee's identifier with its permission.
-fn grants_in(policy: &Element) -> Result<BTreeSet<(String, String)>, String> {
-    policy.check_children(&["Owner", "AccessControlList"])?;
-    let pair = |grant: &Element| {
-        grant.check_children(&["Grantee", "Permission"])?;
-        let fields = grant.child("Grantee").into_iter().flat_map(|grantee| &grantee.children);
-        let identifier = fields.filter(|it| it.name != "DisplayName").map(|it| &*it.text).collect();
-        Ok((identifier, grant.text_of("Permission").unwrap_or_default().to_owned()))
-    };
-    policy
-        .child("AccessControlList")
-        .into_iter()
-        .flat_map(|list| &list.children)
-        .map(pair)
-        .collect()
-}
-
-pub(super) async fn put_bucket_acl(cx: &Context, input: PutBucketAclInput) -> S3Result<()> {
-    let (store, acl) = (cx.store(), requested(cx).await?);
-    let change = |bucket: &mut rows::Bucket| {
-        bucket.acl = acl;
-        Ok(())
-    };
-    Ok(buckets::edit(store, &input.bucket, change).await?)
-}
-
-pub(super) async fn bucket_acl(store: &Store, name: &str) -> S3Result<GetBucketAclOutput> {
-    let bucket = buckets::find(store, name).await?;
-    Ok(GetBucketAclOutput {
-        grants: Some(grants(bucket.acl, &bucket.owner)),
-        owner: Some(owner(&bucket.owner)),
-    })
-}
-
-pub(super) async fn policy_status(
-    store: &Store,
-    name: &str,
-) -> S3Result<GetBucketPolicyStatusOutput> {
-    let is_public = Some(buckets::find(store, name).await?.acl != Acl::Private);
-    Ok(GetBucketPolicyStatusOutput { policy_status: Some(PolicyStatus { is_public }) })
-}
-
-pub(super) async fn put_object_acl(cx: &Context, input: PutObjectAclInput) -> S3Result<()> {
-    let (store, acl) = (cx.store(), requested(cx).await?);
+pub(super) async fn put_object_acl(cx: &Context) -> S3Result<()> {
+    let bucket = &cx.grounds.rules.bucket;
+    let object_owner = bucket.owner_of(&cx.version()?.metadata);
+    let acl = grants::in_request(cx, object_owner, bucket).await?;
+    grants::check_permitted(&acl, bucket)?;
     let change = |metadata: &mut ObjectMetadata| {
-        metadata.acl = acl;
+        // The grants were written for that owner.
+        if bucket.owner_of(metadata) != object_owner {
+            return Err(Error::Contention);
+        }
+        metadata.acl = acl.clone();
         Ok(())
     };
-    objects::edit(store, path_of!(input), input.version_id.as_deref(), change).await?;
-    Ok(())
+    access::edit_version(cx, change).await.map(drop)
 }
 
-pub(super) async fn object_acl(
-    store: &Store,
-    input: GetObjectAclInput,
-) -> S3Result<GetObjectAclOutput> {
-    let object = objects::find(store, path_of!(input), input.version_id.as_deref()).await?.value;
-    let bucket = buckets::find(store, &input.bucket).await?;
-    let grants = Some(grants(object.metadata.acl, &bucket.owner));
-    Ok(GetObjectAclOutput { grants, owner: Some(owner(&bucket.owner)), request_charged: None })
+pub(super) fn object_acl(cx: &Context) -> S3Result<GetObjectAclOutput> {
+    let (bucket, metadata) = (&cx.grounds.rules.bucket, &cx.version()?.metadata);
+    let name = bucket.owner_of(metadata);
+    let grants = Some(shown(&metadata.acl, name, bucket));
+    Ok(GetObjectAclOutput { grants, owner: Some(owner(name)), request_charged: None })
 }
 
-fn grants(acl: Acl, owner: &str) -> Vec<Grant> {
-    let grant = |group: Option<&str>, permission| {
-        let user = group.is_none().then(|| owner.to_owned());
-        let grantee = Grantee {
-            display_name: user.clone(),
-            email_address: None,
-            id: user,
-            type_: Type::from_static(if group.is_some() {
-                Type::GROUP
-            } else {
-                Type::CANONICAL_USER
-            }),
-            uri: group.map(|group| format!("http://acs.amazonaws.com/groups/global/{group}")),
+/// The grants that are in force.
+fn shown(acl: &Acl, owner: &str, bucket: &rows::Bucket) -> Vec<Grant> {
+    let mut grants = if bucket.has_acls() { acl } else { &Acl::Private }.grants(owner);
+    grants.retain(|(grantee, _)| !(grantee.is_public() && bucket.blocks().ignore_public_acls));
+    let grant = |(grantee, permission): (acl::Grantee, acl::AclPermission)| {
+        let (id, group) = match grantee {
+            acl::Grantee::User(name) => (Some(name), None),
+            acl::Grantee::Authenticated => (None, Some("AuthenticatedUsers")),
+            acl::Grantee::Everyone => (None, Some("AllUsers")),
         };
-        Grant { grantee: Some(grantee), permission: Some(Permission::from_static(permission)) }
-    };
-    let mut grants = match acl {
-        Acl::Private => Vec::new(),
-        Acl::AuthenticatedRead => vec![grant(Some("AuthenticatedUsers"), "READ")],
-        Acl::PublicRead => vec![grant(Some("AllUsers"), "READ")],
-        Acl::PublicReadWrite => {
-            vec![grant(Some("AllUsers"), "READ"), grant(Some("AllUsers"), "WRITE")]
+        let grantee = Grantee {
+            display_name: id.clone(),
+            email_address: None,
+            type_: Type::from_static(if id.is_some() { Type::CANONICAL_USER } else { Type::GROUP }),
+            id,
+            uri: group.map(|group| format!("{GROUP_URI}{group}")),
+        };
+        Grant {
+            grantee: Some(grantee),
+            permission: Some(Permission::from_static(permission.name())),
         }
     };
-    grants.push(grant(None, "FULL_CONTROL"));
-    grants
+    grants.into_iter().map(grant).collect()
 }

@@ -7,19 +7,31 @@ use s3s::{
 };
 
 use super::{
-    access::may_read,
-    acl,
+    access::{decide, require},
+    bucket_access::{apply_ownership, parse_ownership},
     context::Context,
     fields::{owner, time_of},
+    grants,
     settings::Setting,
     tagging::check_bucket_tags,
     xml_body::{document, malformed, to_xml},
 };
-use crate::metadata::{
-    buckets, keys, object_lock,
-    rows::{Acl, Bucket, Versioning},
-    store::Store,
-    xml::Element,
+use crate::{
+    auth::{
+        authorize::Resource,
+        bucket_rules::BucketRules,
+        decision::{Decision, Grant},
+        policy::action::Action,
+    },
+    error::Error,
+    metadata::{
+        buckets, keys,
+        level::require_access_control,
+        object_lock,
+        rows::{Bucket, Versioning},
+        store::Store,
+        xml::Element,
+    },
 };
 
 const MAX_LISTED: i32 = 10_000;
@@ -29,10 +41,18 @@ pub(super) const REGION: &str = "us-east-1";
 pub(super) async fn create(cx: &Context, input: CreateBucketInput) -> S3Result<CreateBucketOutput> {
     let mut bucket = Bucket {
         created_ms: cx.store().now().await?.latest_ms(),
-        owner: cx.principal.access_key().unwrap_or_default().to_owned(),
-        acl: acl::parse(input.acl.as_ref().map(BucketCannedACL::as_str))?,
+        owner: cx.principal.user_name().unwrap_or_default().to_owned(),
         ..Bucket::default()
     };
+    bucket.acl = grants::in_headers(cx, &bucket.owner, &bucket).await?;
+    if let Some(name) = cx.member("x-amz-object-ownership") {
+        apply_ownership(&mut bucket, Some(parse_ownership(name)?))?;
+        match require_access_control(cx.store().catalog()).await {
+            // Earlier releases accept the settings that keep ACLs, without effect.
+            Err(Error::InvalidRequest(_)) if bucket.has_acls() => bucket.ownership = None,
+            result => result?,
+        }
+    }
     if input.object_lock_enabled_for_bucket == Some(true) {
         object_lock::enable(&mut bucket);
     }
@@ -72,19 +92,32 @@ fn configure(bucket: &mut Bucket, configuration: &Element) -> S3Result<()> {
     Ok(())
 }
 
-/// The buckets that the caller owns or was granted; public ones of other owners are not listed.
+/// Whether the caller's own permissions reach a bucket. Other owners' shared buckets are not listed.
+fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> bool {
+    let rules = BucketRules { bucket, policy: None };
+    [Action::ListBucket, Action::GetBucketLocation].into_iter().any(|action| {
+        let decision = decide(cx, action, Resource::bucket(name, &rules));
+        matches!(decision, Decision::Allowed(grant) if !matches!(grant, Grant::BucketAcl))
+    })
+}
+
+/// All buckets with `s3:ListAllMyBuckets`, and without it those that the caller uses.
 pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
     let limit = match input.max_buckets.unwrap_or(MAX_LISTED) {
         limit @ 1.. => limit.min(MAX_LISTED).unsigned_abs() as usize,
         _ => return Err(s3_error!(InvalidArgument, "max-buckets must be positive")),
+    };
+    let lists_all = match decide(cx, Action::ListAllMyBuckets, Resource::default()) {
+        Decision::NotAllowed | Decision::OutsideSession => false,
+        _ => require(cx, Action::ListAllMyBuckets, Resource::default()).map(|()| true)?,
     };
     let prefix = keys::bucket(input.prefix.as_deref().unwrap_or_default());
     let from = input.continuation_token.as_ref().map(|last| keys::bucket(last) + "\0");
     let mut walk = cx.store().walk(prefix).starting_at(from.unwrap_or_default());
     let (mut buckets, mut continuation_token) = (Vec::<dto::Bucket>::new(), None);
     while let Some(row) = walk.next::<Bucket>().await? {
-        let name = keys::name_of(&row.key);
-        if !may_read(cx, name, &row.value, Acl::Private) {
+        let (name, created_ms) = (keys::name_of(&row.key), row.value.created_ms);
+        if !lists_all && !is_listed(cx, name, row.value) {
             continue;
         }
         if buckets.len() == limit {
@@ -93,14 +126,14 @@ pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<List
         }
         buckets.push(dto::Bucket {
             name: Some(name.to_owned()),
-            creation_date: Some(time_of(row.value.created_ms)),
+            creation_date: Some(time_of(created_ms)),
             ..dto::Bucket::default()
         });
     }
     Ok(ListBucketsOutput {
         buckets: Some(buckets),
         continuation_token,
-        owner: cx.principal.access_key().map(owner),
+        owner: cx.principal.user_name().map(owner),
         prefix: input.prefix.clone(),
     })
 }

@@ -1,19 +1,25 @@
 //! What handlers know about a request besides the fields that `s3s` has parsed.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 
 use super::{
-    request::{head::Head, routes::Operation},
+    request::{head::Head, origin::Origin, routes::Operation},
     response::additions::Additions,
 };
 use crate::{
-    auth::principals::Principal,
+    auth::{authorize::Resource, bucket_rules::BucketRules, principals::Principal},
     data::ingest::Payload,
     error::{Error, Result},
     gateway::Gateway,
-    metadata::{keys::ObjectPath, store::Store, xml::Element},
+    metadata::{
+        keys::ObjectPath,
+        objects::CurrentRows,
+        rows::{Bucket, Object},
+        store::Store,
+        xml::Element,
+    },
 };
 
 pub(super) struct Context {
@@ -22,14 +28,56 @@ pub(super) struct Context {
     pub(super) head: Head,
     pub(super) operation: &'static Operation,
     pub(super) principal: Principal,
-    pub(super) is_tls: bool,
+    pub(super) origin: Origin,
+    pub(super) grounds: Grounds,
     /// The verified XML body.
     pub(super) document: Option<Element>,
     pub(super) payload: Mutex<Option<Payload>>,
     pub(super) additions: Arc<Additions>,
 }
 
+/// What authorization has read. Empty for the operations that their handlers authorize.
+#[derive(Default)]
+pub(super) struct Grounds {
+    pub(super) rules: BucketRules,
+    /// For a new object.
+    pub(super) rows: Mutex<Option<Box<CurrentRows>>>,
+    /// For an operation on a version's metadata.
+    pub(super) version: Option<Box<Result<Object>>>,
+    /// For a request of a multipart upload, if a policy could test them.
+    pub(super) upload_headers: BTreeMap<String, String>,
+}
+
 impl Context {
+    /// The request's bucket, or its object if it names one.
+    pub(super) fn resource(&self) -> Resource<'_> {
+        let key = Some(&*self.head.key).filter(|key| !key.is_empty());
+        Resource { key, ..Resource::bucket(&self.head.bucket, &self.grounds.rules) }
+    }
+
+    pub(super) fn has_policies(&self) -> bool {
+        self.grounds.rules.policy.is_some() || self.principal.has_policies()
+    }
+
+    /// The version that the request was authorized for.
+    pub(super) fn version(&self) -> Result<&Object> {
+        let found = self.grounds.version.as_deref();
+        found.ok_or_else(|| Error::internal("no version was read"))?.as_ref().map_err(Error::clone)
+    }
+
+    /// Refuses a later bucket with the name of the one that the request was authorized for.
+    pub(super) fn check_same_bucket(&self, bucket: &Bucket) -> Result<()> {
+        let authorized = &self.grounds.rules.bucket;
+        match (bucket.created_ms, &bucket.owner) == (authorized.created_ms, &authorized.owner) {
+            true => Ok(()),
+            false => Err(Error::NoSuchBucket),
+        }
+    }
+
+    pub(super) fn replaces_tags(&self) -> bool {
+        self.member("x-amz-tagging-directive") == Some("REPLACE")
+    }
+
     pub(super) fn store(&self) -> &Store {
         self.gateway.store()
     }

@@ -4,14 +4,13 @@ use futures_util::{StreamExt, stream};
 use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
-    access::{Need, require},
+    access::require_delete,
     context::Context,
     fields::{governance, path_of},
     request::head::check_key,
     xml_body::document,
 };
 use crate::metadata::{
-    buckets,
     history::{EtagPattern, Preconditions},
     objects,
     store::Store,
@@ -59,7 +58,6 @@ pub(super) async fn delete_objects(
     input: DeleteObjectsInput,
 ) -> S3Result<DeleteObjectsOutput> {
     let Delete { objects, quiet } = document(cx, Some(input.delete))?;
-    buckets::find(cx.store(), &input.bucket).await?;
     if objects.len() > MAX_KEYS {
         return Err(s3_error!(MalformedXML, "one request can delete at most 1000 objects"));
     }
@@ -115,15 +113,13 @@ async fn delete_listed(
             "an object key in a DeleteObjects request must not be empty"
         ));
     }
+    require_delete(cx, &input.key, input.version_id.as_deref())?;
     // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.
     if let Err(error) = check_key(&input.key)
         && input.version_id.is_none()
         && objects::find(cx.store(), path_of!(input), None).await.is_err()
     {
         return Err(error);
-    }
-    if input.version_id.is_some() {
-        require(cx, &input.bucket, Need::DELETE_VERSION).await?;
     }
     delete_object(cx.store(), input, Preconditions { if_match, if_none_match: None }).await
 }

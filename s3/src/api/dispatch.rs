@@ -12,9 +12,11 @@ use s3s::{
 };
 
 use super::{
+    bucket_access,
     context::Context,
     errors,
     operations::Handlers,
+    quota,
     request::{
         head::METADATA_PREFIX,
         query::{PATH, canonical},
@@ -32,6 +34,9 @@ impl Dispatcher {
 
     pub(super) async fn call(&self, context: Context) -> S3Result<Response> {
         let (additions, operation) = (context.additions.clone(), context.operation.name);
+        if let Some(response) = respond_directly(&context).await {
+            return response;
+        }
         let request =
             rebuild(context).map_err(|cause| s3_error!(InvalidURI, "invalid request: {cause}"))?;
         let response = self.0.call(request).await;
@@ -42,6 +47,17 @@ impl Dispatcher {
             false => Err(errors::from_response(response, operation)),
         }
     }
+}
+
+/// For the operations that `s3s` does not know, or whose response is not XML.
+async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
+    Some(match cx.operation.name {
+        "GetBucketPolicy" => Box::pin(bucket_access::policy(cx)).await,
+        "GetBucketUsage" => Box::pin(quota::usage(cx)).await,
+        "PutBucketQuota" => Box::pin(quota::put(cx)).await,
+        "DeleteBucketQuota" => Box::pin(quota::set(cx, None)).await,
+        _ => return None,
+    })
 }
 
 /// Conditions are left to the handlers: `s3s` refuses valid spellings of them.

@@ -10,11 +10,18 @@ use super::{
     request::head::header_of,
     response::{access_log::Entry, additions::XML_DECLARATION},
 };
-use crate::{error::Error, metadata::xml::Element};
+use crate::{
+    error::{AccountFault, Error},
+    metadata::xml::Element,
+};
+
+/// MinIO's clients require it in the errors of the query APIs.
+pub(super) const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
-        let mapped = Self::with_message(code_of(&error), error.to_string());
+        let mut mapped = Self::with_message(code_of(&error), error.to_string());
+        status_of(&error).into_iter().for_each(|status| mapped.set_status_code(status));
         match error {
             Error::NoSuchKey { delete_marker: Some(id) } | Error::DeleteMarker(id) => with_headers(
                 mapped,
@@ -37,8 +44,12 @@ pub(super) fn with_headers(
 
 /// A 400 with a code that `s3s` does not know.
 pub(super) fn bad_request(code: &'static str, message: String) -> S3Error {
+    with_status(StatusCode::BAD_REQUEST, code, message)
+}
+
+pub(super) fn with_status(status: StatusCode, code: &'static str, message: String) -> S3Error {
     let mut error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
-    error.set_status_code(StatusCode::BAD_REQUEST);
+    error.set_status_code(status);
     error
 }
 
@@ -80,8 +91,22 @@ pub(super) fn to_response(error: &S3Error, request: &Entry) -> Response {
     let fields = fields.iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| {
         format!("<{name}>{}</{name}>", partial_escape(text.replace(is_unreadable, "\u{fffd}")))
     });
-    (status, headers, format!("{XML_DECLARATION}<Error>{}</Error>", fields.collect::<String>()))
-        .into_response()
+    let mut xml = format!("<Error>{}</Error>", fields.collect::<String>());
+    if request.is_query_api {
+        xml = format!("<ErrorResponse xmlns=\"{STS_NAMESPACE}\">{xml}</ErrorResponse>");
+    }
+    (status, headers, format!("{XML_DECLARATION}{xml}")).into_response()
+}
+
+/// For the codes that `s3s` does not know.
+fn status_of(error: &Error) -> Option<StatusCode> {
+    match error {
+        Error::QuotaExceeded(_) => Some(StatusCode::FORBIDDEN),
+        Error::Account(AccountFault::NotFound, _) => Some(StatusCode::NOT_FOUND),
+        Error::Account(AccountFault::InvalidInput, _) => Some(StatusCode::BAD_REQUEST),
+        Error::Account(..) => Some(StatusCode::CONFLICT),
+        _ => None,
+    }
 }
 
 /// Transient failures are 503, which clients retry.
@@ -105,6 +130,21 @@ fn code_of(error: &Error) -> S3ErrorCode {
         Error::PartTooSmall => S3ErrorCode::EntityTooSmall,
         Error::BadDigest { .. } => S3ErrorCode::BadDigest,
         Error::IncompleteBody(_) => S3ErrorCode::IncompleteBody,
+        Error::QuotaExceeded(_) => S3ErrorCode::Custom("QuotaExceeded".into()),
+        Error::BlockedPublicAccess(_) => S3ErrorCode::AccessDenied,
+        Error::AclsDisabled => S3ErrorCode::AccessControlListNotSupported,
+        Error::AclInUse => S3ErrorCode::InvalidBucketAclWithObjectOwnership,
+        Error::MalformedPolicy(_) => S3ErrorCode::MalformedPolicy,
+        Error::Account(fault, _) => S3ErrorCode::Custom(
+            match fault {
+                AccountFault::NotFound => "NoSuchEntity",
+                AccountFault::Exists => "EntityAlreadyExists",
+                AccountFault::InUse => "DeleteConflict",
+                AccountFault::OverLimit => "LimitExceeded",
+                AccountFault::InvalidInput => "ValidationError",
+            }
+            .into(),
+        ),
         Error::Contention => S3ErrorCode::SlowDown,
         Error::CompletionSuperseded => S3ErrorCode::OperationAborted,
         Error::BatchSealed | Error::OutcomeUnknown(_) => S3ErrorCode::ServiceUnavailable,

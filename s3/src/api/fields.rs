@@ -45,13 +45,13 @@ pub(super) fn governance(bypass: Option<bool>) -> Governance {
     if bypass == Some(true) { Governance::Bypass } else { Governance::Enforce }
 }
 
-pub(super) fn owner(access_key: &str) -> dto::Owner {
-    let name = Some(access_key.to_owned());
+pub(super) fn owner(user: &str) -> dto::Owner {
+    let name = Some(user.to_owned());
     dto::Owner { display_name: name.clone(), id: name }
 }
 
-pub(super) fn initiator(access_key: &str) -> dto::Initiator {
-    let dto::Owner { display_name, id } = owner(access_key);
+pub(super) fn initiator(user: &str) -> dto::Initiator {
+    let dto::Owner { display_name, id } = owner(user);
     dto::Initiator { display_name, id }
 }
 

@@ -10,7 +10,8 @@ use s3s::{
 };
 
 use super::{
-    acl,
+    context::Context,
+    grants,
     object_lock::{parse_legal_hold, parse_retention},
     request::head::Head,
     tagging,
@@ -32,11 +33,12 @@ const STORED_HEADERS: [&str; 7] = [
 ];
 
 /// For PutObject, CopyObject and CreateMultipartUpload, with the two fields that `s3s` has decoded.
-pub(super) fn metadata_of(
-    head: &Head,
+pub(super) async fn metadata_of(
+    cx: &Context,
     user_defined: Option<dto::Metadata>,
     retain_until: Option<Timestamp>,
 ) -> S3Result<ObjectMetadata> {
+    let head = &cx.head;
     let user_defined: BTreeMap<_, _> = user_defined.into_iter().flatten().collect();
     if size_of_entries(&user_defined) > MAX_METADATA_BYTES {
         return Err(s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB"));
@@ -54,6 +56,7 @@ pub(super) fn metadata_of(
             ));
         }
     };
+    let (acl, owner) = grants::for_new_object(cx).await?;
     Ok(ObjectMetadata {
         headers: stored_headers(head)?,
         user_defined,
@@ -62,7 +65,8 @@ pub(super) fn metadata_of(
         has_legal_hold: head
             .header("x-amz-object-lock-legal-hold")
             .map_or(Ok(false), parse_legal_hold)?,
-        acl: acl::parse(head.header("x-amz-acl"))?,
+        acl,
+        owner,
     })
 }
 

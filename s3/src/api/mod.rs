@@ -3,10 +3,13 @@
 //! Only this module uses `s3s`.
 
 mod access;
+mod accounts;
 mod acl;
 mod attributes;
+mod bucket_access;
 mod buckets;
 mod checksums;
+mod condition_keys;
 mod conditions;
 mod context;
 mod cors;
@@ -14,6 +17,7 @@ mod delete;
 mod dispatch;
 mod errors;
 mod fields;
+mod grants;
 mod headers;
 mod lifecycle;
 mod listing;
@@ -25,6 +29,7 @@ mod port;
 mod post;
 mod probes;
 mod put;
+mod quota;
 mod read;
 mod request;
 mod response;

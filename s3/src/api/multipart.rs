@@ -1,15 +1,18 @@
 //! The operations of multipart uploads.
 
+use dulse_catalog::FeatureLevel;
 use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
     checksums::{checksum_type, checksums_of, parse_algorithm, set_checksums, type_of},
+    condition_keys::upload_headers,
     conditions::preconditions,
     context::Context,
     fields::{MAX_PARTS, initiator, limit, owner, part_number, path_of, time_of},
     headers::metadata_of,
     lifecycle::add_expiration,
     put::copy_source,
+    quota,
     request::payload::MAX_BODY_BYTES,
     xml_body::document,
 };
@@ -21,7 +24,7 @@ use crate::{
         write::put_part,
     },
     metadata::{
-        buckets, keys,
+        keys,
         objects::{Purpose, read_history},
         rows::{self, Upload},
         store::Store,
@@ -33,8 +36,8 @@ pub(super) async fn create(
     cx: &Context,
     input: CreateMultipartUploadInput,
 ) -> S3Result<CreateMultipartUploadOutput> {
-    let metadata = metadata_of(&cx.head, input.metadata, input.object_lock_retain_until_date)?;
-    let initiator = cx.principal.access_key().unwrap_or_default().to_owned();
+    let metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
+    let initiator = cx.principal.user_name().unwrap_or_default().to_owned();
     let checksum = requested_checksum(cx)?;
     // MinIO's clients send their conditions here, for the moment at which the upload begins.
     if cx.member("if-match").or(cx.member("if-none-match")).is_some() {
@@ -42,7 +45,10 @@ pub(super) async fn create(
         preconditions(&cx.head).check(history.current.as_ref())?;
     }
     let checksum_type = checksum.as_ref().map(|(_, is_composite)| checksum_type(*is_composite));
-    let upload = Upload { initiator, metadata, checksum, ..Upload::default() };
+    let mut upload = Upload { initiator, metadata, checksum, ..Upload::default() };
+    if cx.store().has_level(FeatureLevel::ACCESS_CONTROL) {
+        upload.condition_headers = upload_headers(cx);
+    }
     Ok(CreateMultipartUploadOutput {
         upload_id: Some(uploads::create(cx.store(), path_of!(input), upload).await?),
         bucket: Some(input.bucket),
@@ -80,6 +86,7 @@ pub(super) async fn upload_part(
     input: UploadPartInput,
 ) -> S3Result<UploadPartOutput> {
     let (storage, payload) = (&cx.gateway.storage, cx.take_payload()?);
+    quota::check_part(cx, payload.size).await?;
     let part = put_part(
         storage,
         path_of!(input),
@@ -120,6 +127,7 @@ pub(super) async fn copy_part(
     if size > MAX_BODY_BYTES {
         return Err(s3_error!(InvalidRequest, "a multipart upload part must not exceed 5 GiB"));
     }
+    quota::check_part(cx, size).await?;
     let payload = Payload::new(read(storage, from, &source, range).await?, size);
     cx.additions.accept(None)?;
     let part = put_part(
@@ -163,13 +171,13 @@ pub(super) async fn complete(
     if completion.parts.is_empty() {
         return Err(s3_error!(MalformedXML, "CompleteMultipartUpload requires at least one part"));
     }
-    let bucket = buckets::find(cx.store(), &input.bucket).await?;
+    let bucket = &cx.grounds.rules.bucket;
     let object = completion::complete(&cx.gateway.storage, &completion).await?;
-    add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, &bucket, &input.key, &object)?;
+    add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, bucket, &input.key, &object)?;
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
-        location: Some(cx.head.url(cx.is_tls)),
+        location: Some(cx.head.url(cx.origin.is_tls)),
         e_tag: Some(ETag::Strong(object.etag.clone())),
         checksum_type: type_of(&object.checksums),
         version_id: object.version_id(),

@@ -3,16 +3,16 @@
 use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
+    access::edit_version,
     context::Context,
     errors::bad_request,
-    fields::{governance, path_of, time_of},
+    fields::{governance, time_of},
     settings,
     xml_body::document,
 };
 use crate::metadata::{
-    buckets, object_lock, objects,
+    object_lock,
     rows::{ObjectMetadata, Retention},
-    store::Store,
 };
 
 pub(super) async fn put_configuration(
@@ -60,23 +60,19 @@ pub(super) async fn put_retention(cx: &Context, input: PutObjectRetentionInput) 
             ));
         }
     };
-    require_enabled(cx.store(), &input.bucket).await?;
+    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
     let (now, governance) =
         (cx.store().now().await?, governance(input.bypass_governance_retention));
     object_lock::require_future(retention, now)?;
     let change =
         |metadata: &mut _| object_lock::set_retention(metadata, retention, governance, now);
-    objects::edit(cx.store(), path_of!(input), input.version_id.as_deref(), change).await?;
+    edit_version(cx, change).await?;
     Ok(())
 }
 
-pub(super) async fn retention(
-    cx: &Context,
-    input: GetObjectRetentionInput,
-) -> S3Result<GetObjectRetentionOutput> {
-    require_enabled(cx.store(), &input.bucket).await?;
-    let object =
-        objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
+pub(super) fn retention(cx: &Context) -> S3Result<GetObjectRetentionOutput> {
+    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
+    let object = cx.version()?;
     let retention = object.metadata.retention.ok_or_else(|| {
         s3_error!(NoSuchObjectLockConfiguration, "the object version has no retention period")
     })?;
@@ -90,33 +86,24 @@ pub(super) async fn retention(
 pub(super) async fn put_legal_hold(cx: &Context, input: PutObjectLegalHoldInput) -> S3Result<()> {
     let ObjectLockLegalHold { status } = document(cx, input.legal_hold)?;
     let is_on = parse_legal_hold(status.as_ref().map_or("", ObjectLockLegalHoldStatus::as_str))?;
-    require_enabled(cx.store(), &input.bucket).await?;
+    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
     let change = |metadata: &mut ObjectMetadata| {
         metadata.has_legal_hold = is_on;
         Ok(())
     };
-    objects::edit(cx.store(), path_of!(input), input.version_id.as_deref(), change).await?;
+    edit_version(cx, change).await?;
     Ok(())
 }
 
-pub(super) async fn legal_hold(
-    cx: &Context,
-    input: GetObjectLegalHoldInput,
-) -> S3Result<GetObjectLegalHoldOutput> {
-    require_enabled(cx.store(), &input.bucket).await?;
-    let object =
-        objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
+pub(super) fn legal_hold(cx: &Context) -> S3Result<GetObjectLegalHoldOutput> {
+    object_lock::require_enabled(&cx.grounds.rules.bucket)?;
+    let object = cx.version()?;
     let status = Some(ObjectLockLegalHoldStatus::from_static(if object.metadata.has_legal_hold {
         "ON"
     } else {
         "OFF"
     }));
     Ok(GetObjectLegalHoldOutput { legal_hold: Some(ObjectLockLegalHold { status }) })
-}
-
-/// Object lock is never disabled again, so no commit has to depend on this.
-async fn require_enabled(store: &Store, bucket: &str) -> S3Result<()> {
-    Ok(object_lock::require_enabled(&buckets::find(store, bucket).await?)?)
 }
 
 /// In whole seconds, as responses show it.

@@ -1,4 +1,4 @@
-//! The handler of each operation in `request::routes`, except for those in `read`.
+//! The handler of each operation in `request::routes`, except for those that bypass `s3s`.
 
 use std::sync::Arc;
 
@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use s3s::{S3, S3Request, S3Response, S3Result, dto::*, s3_error};
 
 use super::{
-    acl, attributes, buckets, conditions::preconditions, context::Context, cors, delete,
-    fields::path_of, lifecycle, listing, multipart, object_lock, put, settings, tagging,
+    acl, attributes, bucket_access, buckets, conditions::preconditions, context::Context, cors,
+    delete, fields::path_of, lifecycle, listing, multipart, object_lock, put, settings, tagging,
     xml_body::document,
 };
 use crate::metadata;
@@ -23,6 +23,7 @@ macro_rules! operations {
                 &self,
                 request: S3Request<$input_type>,
             ) -> S3Result<S3Response<$output>> {
+                #[allow(unused_variables, reason = "not every handler needs both")]
                 let ($cx, $input) = (context_of(&request.extensions)?, request.input);
                 let output: $output = $body;
                 Ok(S3Response::new(output))
@@ -46,7 +47,6 @@ operations! { cx, input:
         buckets::create(cx, input).await?
     }
     head_bucket(HeadBucketInput) -> HeadBucketOutput {
-        metadata::buckets::find(cx.store(), &input.bucket).await?;
         HeadBucketOutput { bucket_region: Some(buckets::REGION.to_owned()), ..Default::default() }
     }
     delete_bucket(DeleteBucketInput) -> DeleteBucketOutput {
@@ -57,7 +57,6 @@ operations! { cx, input:
         buckets::list(cx, input).await?
     }
     get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput {
-        metadata::buckets::find(cx.store(), &input.bucket).await?;
         GetBucketLocationOutput::default()
     }
     put_bucket_versioning(PutBucketVersioningInput) -> PutBucketVersioningOutput {
@@ -118,13 +117,13 @@ operations! { cx, input:
     }
 
     get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput {
-        tagging::get(cx, input).await?
+        tagging::get(cx)?
     }
     put_object_tagging(PutObjectTaggingInput) -> PutObjectTaggingOutput {
         tagging::put(cx, input).await?
     }
     delete_object_tagging(DeleteObjectTaggingInput) -> DeleteObjectTaggingOutput {
-        tagging::delete(cx.store(), input).await?
+        tagging::delete(cx).await?
     }
     put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput {
         let tagging = document(cx, Some(input.tagging))?;
@@ -185,35 +184,62 @@ operations! { cx, input:
         PutObjectRetentionOutput::default()
     }
     get_object_retention(GetObjectRetentionInput) -> GetObjectRetentionOutput {
-        object_lock::retention(cx, input).await?
+        object_lock::retention(cx)?
     }
     put_object_legal_hold(PutObjectLegalHoldInput) -> PutObjectLegalHoldOutput {
         object_lock::put_legal_hold(cx, input).await?;
         PutObjectLegalHoldOutput::default()
     }
     get_object_legal_hold(GetObjectLegalHoldInput) -> GetObjectLegalHoldOutput {
-        object_lock::legal_hold(cx, input).await?
+        object_lock::legal_hold(cx)?
     }
 
     put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput {
-        acl::put_bucket_acl(cx, input).await?;
+        acl::put_bucket_acl(cx).await?;
         PutBucketAclOutput::default()
     }
     get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput {
-        acl::bucket_acl(cx.store(), &input.bucket).await?
-    }
-    get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput {
-        metadata::buckets::find(cx.store(), &input.bucket).await?;
-        Err(s3_error!(NoSuchBucketPolicy, "the bucket has no policy"))?
-    }
-    get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput {
-        acl::policy_status(cx.store(), &input.bucket).await?
+        acl::bucket_acl(cx)
     }
     put_object_acl(PutObjectAclInput) -> PutObjectAclOutput {
-        acl::put_object_acl(cx, input).await?;
+        acl::put_object_acl(cx).await?;
         PutObjectAclOutput::default()
     }
     get_object_acl(GetObjectAclInput) -> GetObjectAclOutput {
-        acl::object_acl(cx.store(), input).await?
+        acl::object_acl(cx)?
+    }
+
+    delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput {
+        bucket_access::delete_policy(cx).await?;
+        DeleteBucketPolicyOutput::default()
+    }
+    get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput {
+        bucket_access::policy_status(cx)
+    }
+    put_bucket_ownership_controls(PutBucketOwnershipControlsInput)
+        -> PutBucketOwnershipControlsOutput {
+        bucket_access::put_ownership(cx, input.ownership_controls).await?;
+        PutBucketOwnershipControlsOutput::default()
+    }
+    get_bucket_ownership_controls(GetBucketOwnershipControlsInput)
+        -> GetBucketOwnershipControlsOutput {
+        GetBucketOwnershipControlsOutput { ownership_controls: Some(bucket_access::ownership(cx)?) }
+    }
+    delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput)
+        -> DeleteBucketOwnershipControlsOutput {
+        bucket_access::delete_ownership(cx).await?;
+        DeleteBucketOwnershipControlsOutput::default()
+    }
+    put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput {
+        bucket_access::put_block(cx, input.public_access_block_configuration).await?;
+        PutPublicAccessBlockOutput::default()
+    }
+    get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput {
+        let block = bucket_access::block(cx)?;
+        GetPublicAccessBlockOutput { public_access_block_configuration: Some(block) }
+    }
+    delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput {
+        bucket_access::set_block(cx, None).await?;
+        DeletePublicAccessBlockOutput::default()
     }
 }

@@ -7,8 +7,8 @@ use dulse_shared::net::tasks::Tasks;
 use s3s::{S3Result, s3_error};
 
 use super::{
-    access,
-    context::Context,
+    access, accounts, bucket_access,
+    context::{Context, Grounds},
     dispatch::Dispatcher,
     post::Success,
     read,
@@ -17,18 +17,19 @@ use super::{
         form::{Form, is_form},
         head::Head,
         members,
+        origin::Origin,
         payload::Content,
         post_policy,
         routes::{BodyKind, Operation},
     },
     response::{access_log::Entry, keep_alive},
     signing::{
-        authenticate::{authenticate, authenticate_form},
+        authenticate::{Authenticated, authenticate, authenticate_form},
         sigv4::ChunkVerifier,
     },
     xml_body,
 };
-use crate::{auth::principals::Principal, gateway::Gateway};
+use crate::{auth::policy::document::MAX_POLICY_BYTES, error::Error, gateway::Gateway};
 
 const FORM_BUDGET_BYTES: usize = 512 << 20;
 /// A parsed document takes several times the size of its text.
@@ -59,10 +60,15 @@ impl Pipeline {
             entry.operation = "PostObject";
             return Box::pin(self.serve_form(head, body, entry)).await;
         }
+        if accounts::is_call(&head) {
+            let origin = self.origin(entry);
+            return Box::pin(accounts::serve(&self.gateway, head, body, origin, entry)).await;
+        }
         let operation = Operation::of(&head)?;
         entry.operation = operation.name;
-        let (principal, verifier) = authenticate(&self.gateway, &head, operation).await?;
-        let context = self.admit(head, operation, principal, entry).await?;
+        let mut caller = authenticate(&self.gateway, &head, Some(operation)).await?;
+        let verifier = caller.chunks.take();
+        let context = self.admit(head, operation, caller, entry).await?;
         if matches!(operation.name, "GetObject" | "HeadObject") {
             return read::respond(&context).await;
         }
@@ -80,10 +86,10 @@ impl Pipeline {
             in_time(Form::read(post.header("content-type").unwrap_or_default(), body)).await?;
         let put = form.to_put(&post)?;
         entry.key.clone_from(&put.key);
-        let principal = authenticate_form(&self.gateway, &form).await?;
+        let caller = authenticate_form(&self.gateway, &form).await?;
         let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
         let (success, operation) = (Success::of(&form, &put, self.is_tls)?, Operation::of(&put)?);
-        let context = self.admit(put, operation, principal, entry).await?;
+        let context = self.admit(put, operation, caller, entry).await?;
 
         let (min_bytes, max_bytes) = sizes.into_inner();
         let _reserved = self
@@ -100,30 +106,38 @@ impl Pipeline {
         success.respond(self.execute(context, RequestBody::new(file.into()), None).await?)
     }
 
+    fn origin(&self, entry: &Entry) -> Origin {
+        let now_secs = self.gateway.store().clock.wall_secs();
+        Origin { remote: entry.remote, is_tls: self.is_tls, now_secs, signing: None }
+    }
+
     async fn admit(
         &self,
         mut head: Head,
         operation: &'static Operation,
-        principal: Principal,
+        Authenticated { principal, signing, .. }: Authenticated,
         entry: &mut Entry,
     ) -> S3Result<Context> {
-        entry.principal = principal.access_key().map(str::to_owned);
+        entry.set_caller(&principal);
         head.normalize()?;
         // An unknown subresource is not a call of the plain verb, in logs and metrics either.
         members::check_parameters(&head, operation, entry.principal.is_none())
             .inspect_err(|_| entry.operation = "Unknown")?;
         members::check_headers(&head, operation)?;
-        let context = Context {
+        let mut context = Context {
             gateway: self.gateway.clone(),
             head,
             operation,
             principal,
-            is_tls: self.is_tls,
+            origin: Origin { signing, ..self.origin(entry) },
+            grounds: Grounds::default(),
             document: None,
             payload: None.into(),
             additions: Arc::default(),
         };
-        access::check(&context).await?;
+        if !operation.is_authorized_with_body() {
+            access::check(&mut context).await?;
+        }
         Ok(context)
     }
 
@@ -147,7 +161,19 @@ impl Pipeline {
                 let size = xml_body::expected_size(&content)?;
                 let _reserved = self.documents.reserve(&context.principal, size).await?;
                 context.document = in_time(xml_body::read(content, size)).await?;
+                if context.operation.is_authorized_with_body() {
+                    access::check(&mut context).await?;
+                }
                 self.dispatcher.call(context).await
+            }
+            BodyKind::Policy => {
+                let text =
+                    in_time(content.read(MAX_POLICY_BYTES as u64)).await?.ok_or_else(|| {
+                        Error::MalformedPolicy(format!(
+                            "it exceeds the limit of {MAX_POLICY_BYTES} bytes"
+                        ))
+                    })?;
+                Box::pin(bucket_access::put_policy(&context, text)).await
             }
             BodyKind::None | BodyKind::Copied => {
                 if !in_time(content.ends_at_once()).await? {

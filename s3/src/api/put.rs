@@ -3,7 +3,7 @@
 use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
-    access::{self, Need},
+    access,
     checksums::{parse_algorithm, set_checksums, type_of},
     conditions::{check_source, preconditions},
     context::Context,
@@ -15,14 +15,13 @@ use super::{
 use crate::{
     data::{ingest::Payload, read::read, write},
     metadata::{
-        access_keys::Permission,
         keys::ObjectPath,
         rows::{Object, ObjectMetadata},
     },
 };
 
 pub(super) async fn put_object(cx: &Context, input: PutObjectInput) -> S3Result<PutObjectOutput> {
-    let metadata = metadata_of(&cx.head, input.metadata, input.object_lock_retain_until_date)?;
+    let metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
     let object = store(cx, cx.take_payload()?, &metadata).await?;
     let mut output = PutObjectOutput {
         e_tag: Some(ETag::Strong(object.etag)),
@@ -37,10 +36,10 @@ pub(super) async fn copy_object(
     cx: &Context,
     input: CopyObjectInput,
 ) -> S3Result<CopyObjectOutput> {
-    let mut metadata = metadata_of(&cx.head, input.metadata, input.object_lock_retain_until_date)?;
+    let mut metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
     let (from, source) = copy_source(cx, &input.copy_source).await?;
     let replaces_metadata = cx.member("x-amz-metadata-directive") == Some("REPLACE");
-    let replaces_tags = cx.member("x-amz-tagging-directive") == Some("REPLACE");
+    let replaces_tags = cx.replaces_tags();
     let has_effect = from != cx.path()
         || matches!(input.copy_source, CopySource::Bucket { version_id: Some(_), .. })
         || replaces_metadata
@@ -62,9 +61,6 @@ pub(super) async fn copy_object(
         ));
     }
     if !replaces_tags {
-        if !source.metadata.tags.is_empty() {
-            access::require(cx, from.bucket, Need::key("copying tags", Permission::Read)).await?;
-        }
         metadata.tags.clone_from(&source.metadata.tags);
     }
     if !replaces_metadata {
@@ -96,6 +92,7 @@ pub(super) async fn copy_object(
 async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
     let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
     let rules = cx.gateway.lifecycle_rules.clone();
+    payload.authorized_rows = cx.grounds.rows.lock().take();
     payload.on_version = Some(Box::new(move |bucket, version| {
         add_expiration(&additions, &rules, bucket, &key, version)?;
         additions.accept(version.version_id().as_deref())
@@ -120,7 +117,6 @@ pub(super) async fn copy_source<'a>(
     };
     let path = ObjectPath { bucket, key };
     let object = access::find_readable(cx, path, version_id.as_deref()).await?.version.value;
-    access::check_owner(cx, bucket, "x-amz-source-expected-bucket-owner").await?;
     check_source(&cx.head, &object)?;
     cx.additions.set_header("x-amz-copy-source-version-id", object.version_id().as_deref())?;
     Ok((path, object))

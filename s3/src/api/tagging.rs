@@ -2,32 +2,19 @@
 
 use s3s::{S3Result, dto::*, s3_error};
 
-use super::{context::Context, fields::path_of, request::query::Query, xml_body::document};
-use crate::metadata::{
-    keys::ObjectPath,
-    objects,
-    rows::{ObjectMetadata, Tags},
-    store::Store,
-};
+use super::{access::edit_version, context::Context, request::query::Query, xml_body::document};
+use crate::metadata::rows::{ObjectMetadata, Tags};
 
 const MAX_OBJECT_TAGS: usize = 10;
 const MAX_BUCKET_TAGS: usize = 50;
 const MAX_KEY_CHARS: usize = 128;
 const MAX_VALUE_CHARS: usize = 256;
 
-pub(super) async fn get(
-    cx: &Context,
-    input: GetObjectTaggingInput,
-) -> S3Result<GetObjectTaggingOutput> {
-    let object =
-        objects::find(cx.store(), path_of!(input), input.version_id.as_deref()).await?.value;
-    let version_id = object.version_id();
-    let tags = object
-        .metadata
-        .tags
-        .into_iter()
-        .map(|(key, value)| Tag { key: Some(key), value: Some(value) });
-    Ok(GetObjectTaggingOutput { tag_set: tags.collect(), version_id })
+pub(super) fn get(cx: &Context) -> S3Result<GetObjectTaggingOutput> {
+    let object = cx.version()?;
+    let tags = object.metadata.tags.clone().into_iter();
+    let tag_set = tags.map(|(key, value)| Tag { key: Some(key), value: Some(value) }).collect();
+    Ok(GetObjectTaggingOutput { tag_set, version_id: object.version_id() })
 }
 
 pub(super) async fn put(
@@ -35,31 +22,19 @@ pub(super) async fn put(
     input: PutObjectTaggingInput,
 ) -> S3Result<PutObjectTaggingOutput> {
     let tags = validate_set(&document(cx, Some(input.tagging))?, MAX_OBJECT_TAGS)?;
-    let version_id =
-        replace(cx.store(), path_of!(input), input.version_id.as_deref(), tags).await?;
-    Ok(PutObjectTaggingOutput { version_id })
+    Ok(PutObjectTaggingOutput { version_id: replace(cx, tags).await? })
 }
 
-pub(super) async fn delete(
-    store: &Store,
-    input: DeleteObjectTaggingInput,
-) -> S3Result<DeleteObjectTaggingOutput> {
-    let version_id =
-        replace(store, path_of!(input), input.version_id.as_deref(), Tags::new()).await?;
-    Ok(DeleteObjectTaggingOutput { version_id })
+pub(super) async fn delete(cx: &Context) -> S3Result<DeleteObjectTaggingOutput> {
+    Ok(DeleteObjectTaggingOutput { version_id: replace(cx, Tags::new()).await? })
 }
 
-async fn replace(
-    store: &Store,
-    path: ObjectPath<'_>,
-    version: Option<&str>,
-    tags: Tags,
-) -> S3Result<Option<String>> {
+async fn replace(cx: &Context, tags: Tags) -> S3Result<Option<String>> {
     let change = |metadata: &mut ObjectMetadata| {
         metadata.tags.clone_from(&tags);
         Ok(())
     };
-    Ok(objects::edit(store, path, version, change).await?.version_id())
+    Ok(edit_version(cx, change).await?.version_id())
 }
 
 /// The tags of an `x-amz-tagging` header.

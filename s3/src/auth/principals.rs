@@ -1,91 +1,110 @@
-//! Resolves access keys to identities, through a short-lived cache.
+//! The caller of a request, with everything that its permissions depend on. Pure.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
-use dulse_shared::clock::BootTime;
-use parking_lot::Mutex;
-
+use super::policy::document::Policy;
 use crate::{
     error::{Error, Result},
     metadata::{
-        access_keys::{self, ALL_BUCKETS, Identity, Keys, Permission},
-        store::Store,
+        access_keys::{ALL_BUCKETS, Permission, Rights},
+        users::UserRow,
     },
 };
-
-/// A changed or deleted key keeps working for this long.
-const CACHE_TTL: Duration = Duration::from_secs(5);
-const MAX_CACHED: usize = 1_000;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Principal {
     Anonymous,
-    Key { access_key: String, identity: Arc<Identity> },
+    Signed(Arc<Credential>),
+}
+
+/// An access key or a temporary credential.
+#[derive(Debug)]
+pub(crate) struct Credential {
+    pub(crate) access_key: String,
+    pub(crate) secret_key: String,
+    pub(crate) expires_ms: Option<u64>,
+    pub(crate) user: Arc<User>,
+    pub(crate) session: Option<Session>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Session {
+    /// Limits the user's permissions.
+    pub(crate) policy: Option<Policy>,
+}
+
+#[derive(Debug)]
+pub(crate) struct User {
+    pub(crate) name: String,
+    pub(crate) rights: Option<Rights>,
+    /// By name.
+    pub(crate) policies: Vec<(String, Policy)>,
 }
 
 impl Principal {
-    pub(crate) fn access_key(&self) -> Option<&str> {
+    pub(crate) fn credential(&self) -> Option<&Credential> {
         match self {
             Self::Anonymous => None,
-            Self::Key { access_key, .. } => Some(access_key),
+            Self::Signed(credential) => Some(credential),
+        }
+    }
+
+    pub(crate) fn access_key(&self) -> Option<&str> {
+        self.credential().map(|credential| &*credential.access_key)
+    }
+
+    pub(crate) fn user(&self) -> Option<&User> {
+        self.credential().map(|credential| &*credential.user)
+    }
+
+    pub(crate) fn user_name(&self) -> Option<&str> {
+        self.user().map(|user| &*user.name)
+    }
+
+    pub(crate) fn session_policy(&self) -> Option<&Policy> {
+        self.credential()?.session.as_ref()?.policy.as_ref()
+    }
+
+    pub(crate) fn has_policies(&self) -> bool {
+        self.session_policy().is_some() || self.user().is_some_and(|it| !it.policies.is_empty())
+    }
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.credential() {
+            None => f.write_str("an anonymous request"),
+            Some(it) if it.access_key == it.user.name => write!(f, "access key {}", it.access_key),
+            Some(it) => write!(f, "user {}", it.user.name),
         }
     }
 }
 
-pub(crate) struct Identities {
-    /// A key with every permission from this gateway's own configuration.
-    configured: Option<Keys>,
-    cache: Mutex<HashMap<String, (BootTime, Arc<Identity>)>>,
-}
-
-impl Identities {
-    pub(crate) fn new(configured: Option<Keys>) -> Self {
-        Self { configured, cache: Mutex::default() }
+impl User {
+    /// An access key that is its own user.
+    pub(crate) fn of_key(access_key: &str, rights: Rights) -> Self {
+        Self { name: access_key.to_owned(), rights: Some(rights), policies: Vec::new() }
     }
 
-    /// The configured key, or else the first stored one with every permission.
-    pub(crate) async fn administrator(&self, store: &Store) -> Result<String> {
-        if let Some(keys) = &self.configured {
-            return Ok(keys.access_key.clone());
-        }
-        access_keys::ensure_first(store.catalog()).await?;
-        let everything = (ALL_BUCKETS.to_owned(), Permission::All);
-        let mut stored = access_keys::list_access_keys(store.catalog()).await?.into_iter();
-        let found = stored.find(|(_, identity)| identity.rights.contains(&everything));
-        found
-            .map(|(access_key, _)| access_key)
-            .ok_or(Error::InvalidRequest("no access key has the permission `all` on every bucket"))
-    }
-
-    /// A key with an empty secret authenticates nobody, so it counts as unknown.
-    pub(crate) async fn find(
-        &self,
-        store: &Store,
-        access_key: &str,
-    ) -> Result<Option<Arc<Identity>>> {
-        let identity = match self.configured.as_ref().filter(|keys| keys.access_key == access_key) {
-            Some(keys) => Some(Arc::new(Identity::all(keys.secret_key.clone()))),
-            None => self.find_stored(store, access_key).await?,
-        };
-        Ok(identity.filter(|identity| !identity.secret_key.is_empty()))
-    }
-
-    async fn find_stored(&self, store: &Store, access_key: &str) -> Result<Option<Arc<Identity>>> {
-        let now = store.clock.boot();
-        if let Some((read_at, identity)) = self.cache.lock().get(access_key)
-            && now.since(*read_at) < CACHE_TTL
-        {
-            return Ok(Some(identity.clone()));
-        }
-        let identity =
-            Box::pin(access_keys::find(store.catalog(), access_key)).await?.map(Arc::new);
-        if let Some(identity) = &identity {
-            let mut cache = self.cache.lock();
-            if cache.len() >= MAX_CACHED {
-                cache.clear();
+    /// A policy that cannot be read is an error: it may deny requests.
+    pub(crate) fn of_row(name: &str, row: UserRow) -> Result<Self> {
+        let parse = |(policy, text): (String, String)| match Policy::for_identity(&text) {
+            Ok(parsed) => Ok((policy, parsed)),
+            Err(cause) => {
+                Err(Error::Corrupt(format!("invalid policy {policy} of {name}: {cause}")))
             }
-            cache.insert(access_key.to_owned(), (now, identity.clone()));
-        }
-        Ok(identity)
+        };
+        let policies = row.policies.into_iter().map(parse).collect::<Result<_>>()?;
+        Ok(Self { name: name.to_owned(), rights: row.rights, policies })
+    }
+
+    /// The built-in permission that includes `needed` on a bucket, with the bucket that it names.
+    pub(crate) fn right(&self, bucket: &str, needed: Permission) -> Option<&(String, Permission)> {
+        let mut rights = self.rights.iter().flatten();
+        rights.find(|(name, granted)| (name == ALL_BUCKETS || name == bucket) && *granted >= needed)
+    }
+
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.right(ALL_BUCKETS, Permission::All).is_some()
     }
 }

@@ -14,7 +14,7 @@ use super::{
     ingest::store_bytes,
     record::Record,
     storage::Storage,
-    write::{admit, release_on_error},
+    write::{admit, check_quota, contended, release_on_error},
 };
 use crate::{
     error::{Error, Result},
@@ -127,6 +127,7 @@ async fn assemble(
         ..describe(upload_id, &closed.value, &parts)
     };
     request.expected.verify(&object)?;
+    check_quota(&mut store.begin(), &history, &object).await?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
     let (data, mut needles) = store_manifests(storage, record, &parts).await?;
@@ -137,12 +138,13 @@ async fn assemble(
         let now = store.now().await?;
         object.metadata = admit(&history, &closed.value.metadata, preconditions, now)?;
         let version = history.put(&mut txn.writes, object.clone(), now)?;
+        check_quota(&mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(closed);
         if storage.fids.commit(store, &mut txn, &mut needles).await? {
             return Ok(version);
         }
-        store.turns.wait(*path, &mut turn).await;
+        store.turns.wait(contended(&history), &mut turn).await;
         if uploads::find(store, *path, upload_id).await?.revision != closed.revision {
             return Err(Error::CompletionSuperseded);
         }

@@ -28,7 +28,10 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    metadata::rows::{Bucket, Checksums, Object, Piece},
+    metadata::{
+        objects::CurrentRows,
+        rows::{Bucket, Checksums, Object, Piece},
+    },
 };
 
 /// Needles in flight: one receives bytes while the others are synced.
@@ -51,6 +54,8 @@ pub(crate) struct Payload {
     pub(crate) trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
     /// Sees the version that the body is to become: before it is read, and before each attempt to commit.
     pub(crate) on_version: Option<VersionHook>,
+    /// The rows that the upload was authorized with. Reading them again would cost a round trip.
+    pub(crate) authorized_rows: Option<Box<CurrentRows>>,
 }
 
 /// An error cancels the upload.
@@ -67,6 +72,7 @@ impl Payload {
             algorithms: Vec::new(),
             trailer: None,
             on_version: None,
+            authorized_rows: None,
         }
     }
 }

@@ -28,7 +28,9 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    pub(crate) fn new(path: ObjectPath<'_>, object: Object) -> Self {
+    pub(crate) fn new(path: ObjectPath<'_>, mut object: Object) -> Self {
+        // A rebuild makes every object private, and grants could be large.
+        (object.metadata.acl, object.metadata.owner) = Default::default();
         let (bucket, key) = (path.bucket.to_owned(), path.key.to_owned());
         Self { bucket, bucket_created_ms: None, key, object, part: None, offset: 0 }
     }

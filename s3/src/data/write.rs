@@ -13,9 +13,10 @@ use crate::{
         history::{History, Preconditions},
         keys::{self, ObjectPath},
         object_lock,
-        objects::{Purpose, read_history},
+        objects::{Purpose, history_from, read_history},
         rows::{Bucket, Object, ObjectMetadata, Part, Upload, fids},
         transaction::Transaction,
+        usage,
     },
 };
 
@@ -29,7 +30,10 @@ pub(crate) async fn put_object(
 ) -> Result<Object> {
     let store = &storage.store;
     let mut txn = store.begin();
-    let mut history = read_history(&mut txn, path, Purpose::Put).await?;
+    let mut history = match payload.authorized_rows.take() {
+        Some(rows) => history_from(&mut txn, path, *rows, Purpose::Put).await?,
+        None => read_history(&mut txn, path, Purpose::Put).await?,
+    };
     let now = store.now().await?;
     object_lock::require_future(requested.retention, now)?;
     let object = Object {
@@ -39,6 +43,7 @@ pub(crate) async fn put_object(
         metadata: admit(&history, requested, preconditions, now)?,
         ..Object::default()
     };
+    check_quota(&mut store.begin(), &history, &object).await?;
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object).in_bucket(&history.bucket);
@@ -52,11 +57,12 @@ pub(crate) async fn put_object(
             let now = store.now().await?;
             object.metadata = admit(&history, requested, preconditions, now)?;
             let version = history.put(&mut txn.writes, object.clone(), now)?;
+            check_quota(&mut txn, &history, &version).await?;
             on_version(&history.bucket, &version)?;
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
                 return Ok(version);
             }
-            store.turns.wait(path, &mut turn).await;
+            store.turns.wait(contended(&history), &mut turn).await;
             let Bucket { created_ms, owner, .. } = history.bucket;
             history = read_history(&mut txn, path, Purpose::Put).await?;
             // The request was not authorized for a later bucket of the same name.
@@ -78,6 +84,21 @@ pub(super) fn admit(
 ) -> Result<ObjectMetadata> {
     preconditions.check(history.current.as_ref())?;
     object_lock::apply_default(&history.bucket, requested, now)
+}
+
+pub(super) async fn check_quota(
+    txn: &mut Transaction<'_>,
+    history: &History<'_>,
+    version: &Object,
+) -> Result<()> {
+    let Some(quota) = history.bucket.quota else { return Ok(()) };
+    Box::pin(usage::enforce_quota(txn, history.path.bucket, quota, history.growth(version))).await
+}
+
+/// What writers queue for after a conflict. Near a quota, all writers of a bucket conflict.
+pub(super) fn contended<'a>(history: &History<'a>) -> ObjectPath<'a> {
+    let key = if history.bucket.quota.is_some() { "" } else { history.path.key };
+    ObjectPath { key, ..history.path }
 }
 
 pub(crate) async fn put_part(

@@ -1,4 +1,8 @@
-//! The access keys that the catalog holds, with their secrets and permissions.
+//! The access keys that the catalog holds, with their secrets.
+//!
+//! A key belongs to a user. One that names none is its own user, and has the permissions in its own row.
+
+use std::fmt;
 
 use dulse_catalog::{Catalog, Problem};
 use serde::{Deserialize, Serialize};
@@ -7,6 +11,7 @@ use super::{
     codec::{self, RowValue},
     keys::{self, Table},
     transaction::Transaction,
+    users,
     walk::Walk,
 };
 use crate::error::Result;
@@ -46,7 +51,66 @@ pub enum Permission {
     All,
 }
 
-impl RowValue for Identity {}
+impl fmt::Display for Permission {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::All => "all",
+        })
+    }
+}
+
+/// Built-in permissions by bucket, as in [`Identity::rights`].
+pub(crate) type Rights = Vec<(String, Permission)>;
+
+/// The row of an access key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AccessKey {
+    pub(crate) secret_key: String,
+    /// Unused if it has a user.
+    #[serde(default)]
+    pub(crate) rights: Rights,
+    /// Format 2, like the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) user: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) created_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_inactive: bool,
+}
+
+impl RowValue for AccessKey {
+    const NEWEST_FORMAT: u32 = 2;
+
+    fn format(&self) -> u32 {
+        let has_time = self.created_ms.is_some() || self.expires_ms.is_some();
+        if self.user.is_some() || has_time || self.is_inactive { 2 } else { 1 }
+    }
+}
+
+impl From<Identity> for AccessKey {
+    fn from(Identity { secret_key, rights }: Identity) -> Self {
+        Self { secret_key, rights, ..Self::default() }
+    }
+}
+
+impl AccessKey {
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+    }
+
+    /// The built-in permissions of its user, if that has any.
+    pub(crate) async fn effective_rights(&self, catalog: &dyn Catalog) -> Result<Option<Rights>> {
+        match &self.user {
+            Some(name) => Ok(users::find(catalog, name).await?.and_then(|user| user.rights)),
+            None => Ok(Some(self.rights.clone())),
+        }
+    }
+}
 
 impl Keys {
     /// New random credentials.
@@ -64,28 +128,39 @@ impl Identity {
     }
 }
 
-pub(crate) async fn find(catalog: &dyn Catalog, access_key: &str) -> Result<Option<Identity>> {
+pub(crate) async fn find(catalog: &dyn Catalog, access_key: &str) -> Result<Option<AccessKey>> {
     Ok(codec::get(catalog, Table::AccessKeys.key(access_key)).await?.map(|row| row.value))
 }
 
 /// Creates a key with every permission if the catalog has no key at all.
 pub(crate) async fn ensure_first(catalog: &dyn Catalog) -> Result<()> {
     let mut txn = Transaction::new(catalog);
-    while txn.first::<Identity>(Table::AccessKeys.prefix(), 1).await?.is_empty() {
+    while txn.first::<AccessKey>(Table::AccessKeys.prefix(), 1).await?.is_empty() {
         let Keys { access_key, secret_key } = Keys::random();
-        txn.writes.put(Table::AccessKeys.key(access_key), &Identity::all(secret_key))?;
+        txn.writes
+            .put(Table::AccessKeys.key(access_key), &AccessKey::from(Identity::all(secret_key)))?;
         txn.commit().await?;
     }
     Ok(())
 }
 
-/// All access keys, in order.
-pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Identity)>, Problem> {
+/// The rows of all access keys, in order.
+pub(crate) async fn all(catalog: &dyn Catalog) -> Result<Vec<(String, AccessKey)>> {
     let rows = Walk::new(catalog, Table::AccessKeys.prefix()).all().await?;
     Ok(rows.into_iter().map(|row| (keys::name_of(&row.key).to_owned(), row.value)).collect())
 }
 
-/// Creates or replaces an access key.
+/// All access keys, in order, with the built-in permissions of their users. Policies are not shown.
+pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Identity)>, Problem> {
+    let mut listed = Vec::new();
+    for (access_key, row) in all(catalog).await? {
+        let rights = row.effective_rights(catalog).await?.unwrap_or_default();
+        listed.push((access_key, Identity { secret_key: row.secret_key, rights }));
+    }
+    Ok(listed)
+}
+
+/// Creates or replaces an access key that is its own user.
 pub async fn put_access_key(
     catalog: &dyn Catalog,
     access_key: &str,
@@ -93,8 +168,8 @@ pub async fn put_access_key(
 ) -> Result<(), Problem> {
     let mut txn = Transaction::new(catalog);
     loop {
-        txn.get::<Identity>(Table::AccessKeys.key(access_key)).await?;
-        txn.writes.put(Table::AccessKeys.key(access_key), identity)?;
+        txn.get::<AccessKey>(Table::AccessKeys.key(access_key)).await?;
+        txn.writes.put(Table::AccessKeys.key(access_key), &AccessKey::from(identity.clone()))?;
         if txn.commit().await? {
             return Ok(());
         }
@@ -104,7 +179,7 @@ pub async fn put_access_key(
 /// Deletes an access key, and returns whether it existed. Its buckets remain.
 pub async fn delete_access_key(catalog: &dyn Catalog, access_key: &str) -> Result<bool, Problem> {
     let mut txn = Transaction::new(catalog);
-    while let Some(row) = txn.get::<Identity>(Table::AccessKeys.key(access_key)).await? {
+    while let Some(row) = txn.get::<AccessKey>(Table::AccessKeys.key(access_key)).await? {
         txn.writes.delete(row.key);
         if txn.commit().await? {
             return Ok(true);

@@ -1,10 +1,12 @@
 //! Creating, changing and deleting buckets.
 
+use dulse_catalog::FeatureLevel;
+
 use super::{
     codec,
     keys::{self, Table},
     object_lock, restore,
-    rows::{Bucket, Object, Versioning},
+    rows::{Bucket, Metering, Object, Versioning},
     store::Store,
     uploads,
 };
@@ -35,7 +37,12 @@ pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result
                 )));
             }
         }
-        txn.writes.put(keys::bucket(name), bucket)?;
+        let is_metered = store.has_level(FeatureLevel::ACCESS_CONTROL);
+        let metering = if is_metered { Metering::Exact } else { Metering::Off };
+        txn.writes.put(keys::bucket(name), &Bucket { metering, ..bucket.clone() })?;
+        if is_metered {
+            txn.writes.delete(Table::Usage.key(name));
+        }
         if txn.commit().await? {
             return Ok(true);
         }
@@ -47,7 +54,8 @@ pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result
     let lacks_setting = bucket.settings.iter().any(|(name, xml)| {
         name != object_lock::SETTING && existing.settings.get(name) != Some(xml)
     });
-    if existing.acl != bucket.acl || lacks_lock || lacks_setting {
+    let lacks_ownership = bucket.ownership.is_some() && bucket.ownership != existing.ownership;
+    if existing.acl != bucket.acl || lacks_lock || lacks_setting || lacks_ownership {
         return Err(Error::BucketAlreadyOwned);
     }
     Ok(false)
@@ -69,6 +77,8 @@ pub(crate) async fn delete(store: &Store, name: &str) -> Result<()> {
         let is_last = open.len() < ABORTED_PER_COMMIT;
         if is_last {
             txn.writes.delete(bucket.key);
+            txn.writes.delete(Table::BucketPolicies.key(name));
+            txn.writes.delete(Table::Usage.key(name));
         }
         if txn.commit().await? && is_last {
             return Ok(());

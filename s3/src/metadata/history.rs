@@ -11,6 +11,7 @@ use super::{
     object_lock::{self, Governance},
     rows::{Bucket, Object, Versioning},
     transaction::Writes,
+    usage::Usage,
 };
 use crate::error::{Error, Result};
 
@@ -118,13 +119,20 @@ impl History<'_> {
     ) -> Result<()> {
         writes.delete(version.key.clone());
         Garbage::of_object(&version.value).enqueue(writes, now.garbage_due_ms)?;
+        let mut has_current = self.current.as_ref().is_some_and(|it| it.key != version.key);
         if self.newest().is_some_and(|newest| newest.key == version.key)
             && let Some(next) = self.noncurrent.iter().find(|next| next.key != version.key)
             && !next.value.is_marker
         {
             writes.delete(next.key.clone());
             writes.put(keys::object(self.path), &next.value)?;
+            has_current = true;
         }
+        self.record_usage(
+            writes,
+            Usage::default().minus(Usage::of_version(&version.value)),
+            has_current,
+        );
         Ok(())
     }
 
@@ -149,6 +157,20 @@ impl History<'_> {
             true => writes.put(keys::version(self.path, object.stamp), object)?,
             false => writes.put(keys::object(self.path), object)?,
         }
+        let has_current = if newer.is_some() { self.current.is_some() } else { !object.is_marker };
+        self.record_usage(writes, self.growth(object), has_current);
         Ok(replaced.map(|replaced| &replaced.value))
+    }
+
+    /// What inserting `object` adds to the bucket's versions and bytes.
+    pub(crate) fn growth(&self, object: &Object) -> Usage {
+        let replaced = self.null.as_ref().filter(|_| !object.is_versioned);
+        let freed = replaced.map(|replaced| Usage::of_version(&replaced.value));
+        Usage::of_version(object).minus(freed.unwrap_or_default())
+    }
+
+    fn record_usage(&self, writes: &mut Writes, change: Usage, has_current: bool) {
+        let objects = i64::from(has_current) - i64::from(self.current.is_some());
+        Usage { objects, ..change }.record(writes, self.path.bucket, &self.bucket);
     }
 }

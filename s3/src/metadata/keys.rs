@@ -11,13 +11,16 @@ use crate::error::{Error, Result};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Table {
+    Usage = dulse_catalog::counter::PREFIX,
     AccessKeys = b'a',
     Buckets = b'b',
     Lease = b'd',
     SealedBatches = b'e',
     OpenBatches = b'f',
     Holds = b'h',
+    Users = b'i',
     BackupSeries = b'k',
+    BucketPolicies = b'l',
     Objects = b'o',
     Parts = b'p',
     Quarantine = b'q',
@@ -89,7 +92,7 @@ fn field(key: &str, index: usize) -> &str {
     key.get(1..).and_then(|fields| fields.split('\0').nth(index)).unwrap_or_default()
 }
 
-/// The name in the key of a bucket or an access key.
+/// The name in the key of a bucket, a user or an access key.
 pub(crate) fn name_of(key: &str) -> &str {
     field(key, 0)
 }

@@ -1,7 +1,9 @@
 //! S3's metadata in the catalog: row keys and types, pure transitions, and the only commit path.
 
 pub(crate) mod access_keys;
+pub(crate) mod acl;
 pub(crate) mod batches;
+pub(crate) mod bucket_policies;
 pub(crate) mod buckets;
 pub(crate) mod clock;
 pub(crate) mod codec;
@@ -10,6 +12,7 @@ pub(crate) mod history;
 pub(crate) mod holds;
 pub(crate) mod keys;
 pub(crate) mod lease;
+pub(crate) mod level;
 pub(crate) mod lifecycle;
 pub(crate) mod object_lock;
 pub(crate) mod objects;
@@ -20,5 +23,7 @@ pub(crate) mod store;
 pub(crate) mod transaction;
 pub(crate) mod turns;
 pub(crate) mod uploads;
+pub(crate) mod usage;
+pub(crate) mod users;
 pub(crate) mod walk;
 pub(crate) mod xml;

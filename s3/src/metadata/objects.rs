@@ -1,8 +1,10 @@
 //! Finding, editing and deleting object versions: the reads and commits around [`History`]'s transitions.
 
+use dulse_catalog::Catalog;
+
 use super::{
     clock::Time,
-    codec,
+    codec::{self, Lookup},
     history::{History, Preconditions, StoredVersion},
     keys::{self, ObjectPath},
     object_lock::{self, Governance},
@@ -28,8 +30,30 @@ pub(crate) async fn read_history<'a>(
     path: ObjectPath<'a>,
     purpose: Purpose,
 ) -> Result<History<'a>> {
+    let rows = look_up_current(txn.catalog, path).await?;
+    history_from(txn, path, rows, purpose).await
+}
+
+/// The rows of a bucket and of a key's current version, from one state.
+pub(crate) type CurrentRows = [Lookup; 2];
+
+pub(crate) async fn look_up_current(
+    catalog: &dyn Catalog,
+    path: ObjectPath<'_>,
+) -> Result<CurrentRows> {
+    path.validate()?;
+    codec::lookup(catalog, [keys::bucket(path.bucket), keys::object(path)]).await
+}
+
+/// Like [`read_history`], with rows that the same request has read before.
+pub(crate) async fn history_from<'a>(
+    txn: &mut Transaction<'_>,
+    path: ObjectPath<'a>,
+    rows: CurrentRows,
+    purpose: Purpose,
+) -> Result<History<'a>> {
     let mut history =
-        read_newest(txn, path, if purpose == Purpose::Remove { 2 } else { 1 }).await?;
+        read_newest(txn, path, rows, if purpose == Purpose::Remove { 2 } else { 1 }).await?;
     if purpose == Purpose::InsertNull
         || (purpose == Purpose::Put && !history.is_versioning_enabled())
     {
@@ -42,10 +66,11 @@ pub(crate) async fn read_history<'a>(
 async fn read_newest<'a>(
     txn: &mut Transaction<'_>,
     path: ObjectPath<'a>,
+    [bucket, current]: CurrentRows,
     count: usize,
 ) -> Result<History<'a>> {
-    path.validate()?;
-    let [bucket, current] = txn.lookup([keys::bucket(path.bucket), keys::object(path)]).await?;
+    txn.require_unchanged(&bucket);
+    txn.require_unchanged(&current);
     let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     let current = current.decode()?;
     let noncurrent = match bucket.versioning {
@@ -179,8 +204,9 @@ pub(crate) async fn find_with_bucket(
     id: Option<&str>,
 ) -> Result<Found> {
     let Some(id) = id else {
+        let rows = look_up_current(store.catalog(), path).await?;
         let History { bucket, current, noncurrent, .. } =
-            read_newest(&mut store.begin(), path, 1).await?;
+            read_newest(&mut store.begin(), path, rows, 1).await?;
         let marker = noncurrent.first().filter(|newest| newest.value.is_marker);
         return current.map(|version| Found { bucket, version }).ok_or_else(|| Error::NoSuchKey {
             delete_marker: marker.map(|marker| marker.value.version()),
@@ -246,12 +272,12 @@ pub(crate) async fn stage_removal(
 }
 
 /// Changes the metadata of a version, and returns the result.
-pub(crate) async fn edit(
+pub(crate) async fn edit<E: From<Error>>(
     store: &Store,
     path: ObjectPath<'_>,
     id: Option<&str>,
-    change: impl Fn(&mut ObjectMetadata) -> Result<()>,
-) -> Result<Object> {
+    change: impl Fn(&mut ObjectMetadata) -> Result<(), E>,
+) -> Result<Object, E> {
     let (mut txn, mut turn) = (store.begin(), None);
     loop {
         let version = find(store, path, id).await?;

@@ -5,7 +5,11 @@ use std::collections::BTreeMap;
 use dulse_shared::id::Fid;
 use serde::{Deserialize, Serialize};
 
-use super::{codec::RowValue, keys};
+use super::{
+    acl::{Acl, Ownership, PublicAccessBlock},
+    codec::RowValue,
+    keys,
+};
 use crate::error::{Error, Result};
 
 /// The id of a version that was stored while versioning was not enabled.
@@ -20,7 +24,7 @@ pub(crate) type Tags = BTreeMap<String, String>;
 pub(crate) struct Bucket {
     #[serde(rename = "made_ms")]
     pub(crate) created_ms: u64,
-    /// The access key that created it.
+    /// The user who created it.
     pub(crate) owner: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) acl: Acl,
@@ -30,6 +34,39 @@ pub(crate) struct Bucket {
     /// Configurations in S3's XML, by the name of their root element.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) settings: BTreeMap<String, String>,
+    /// Identifies the policy in its own row. Format 2, like the following fields.
+    #[serde(rename = "policy", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) policy_digest: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ownership: Option<Ownership>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) public_access_block: Option<PublicAccessBlock>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) metering: Metering,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) quota: Option<Quota>,
+}
+
+/// The state of a bucket's usage counter.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Metering {
+    #[default]
+    Off,
+    /// Commits add to the counter, but it lacks what the bucket had before.
+    Counting,
+    Exact,
+}
+
+/// The most that a bucket may hold, noncurrent versions included.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Quota {
+    /// The total size of its objects.
+    pub max_bytes: Option<u64>,
+    /// Their number.
+    pub max_versions: Option<u64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -88,17 +125,9 @@ pub(crate) struct ObjectMetadata {
     pub(crate) acl: Acl,
     #[serde(rename = "is_held", default, skip_serializing_if = "is_default")]
     pub(crate) has_legal_hold: bool,
-}
-
-/// A canned ACL.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Acl {
-    #[default]
-    Private,
-    AuthenticatedRead,
-    PublicRead,
-    PublicReadWrite,
+    /// The uploader, if the bucket's ownership controls made it the owner. Format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -142,6 +171,9 @@ pub(crate) struct Upload {
     /// The attempt that is completing it. No part changes meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) closed_by: Option<u64>,
+    /// The headers of its first request that policies can test. They apply to its other requests too. Format 2.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) condition_headers: BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -155,19 +187,62 @@ pub(crate) struct Part {
     pub(crate) checksums: Checksums,
 }
 
-impl RowValue for Bucket {}
-impl RowValue for Upload {}
+impl RowValue for Bucket {
+    const NEWEST_FORMAT: u32 = 2;
+
+    fn format(&self) -> u32 {
+        let has_access_control = !self.acl.is_canned()
+            || self.policy_digest.is_some()
+            || self.ownership.is_some()
+            || self.public_access_block.is_some();
+        if has_access_control || self.metering != Metering::Off { 2 } else { 1 }
+    }
+}
+
+impl RowValue for Upload {
+    const NEWEST_FORMAT: u32 = 2;
+
+    fn format(&self) -> u32 {
+        if self.condition_headers.is_empty() { self.metadata.format() } else { 2 }
+    }
+}
+
 impl RowValue for Part {}
 
 impl RowValue for Object {
     const NEWEST_FORMAT: u32 = 2;
 
     fn format(&self) -> u32 {
-        if self.id.is_some() { 2 } else { 1 }
+        if self.id.is_some() { 2 } else { self.metadata.format() }
     }
 
     fn head(&self) -> Option<String> {
         Some(format!("{} {} {}", self.stamp, self.size, self.etag))
+    }
+}
+
+impl Bucket {
+    /// The owner of one of its objects.
+    pub(crate) fn owner_of<'a>(&'a self, object: &'a ObjectMetadata) -> &'a str {
+        object.owner.as_ref().filter(|_| self.lets_writers_own()).unwrap_or(&self.owner)
+    }
+
+    pub(crate) fn lets_writers_own(&self) -> bool {
+        self.ownership.is_some() && self.has_acls()
+    }
+
+    pub(crate) fn has_acls(&self) -> bool {
+        self.ownership != Some(Ownership::BucketOwnerEnforced)
+    }
+
+    pub(crate) fn blocks(&self) -> PublicAccessBlock {
+        self.public_access_block.unwrap_or_default()
+    }
+}
+
+impl ObjectMetadata {
+    fn format(&self) -> u32 {
+        if self.acl.is_canned() && self.owner.is_none() { 1 } else { 2 }
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
-use dulse_catalog::{Catalog, Commit, CommitOutcome};
+use dulse_catalog::{Catalog, Commit, CommitOutcome, counter};
 use dulse_shared::wire::behind_all;
 
 use super::{
@@ -26,6 +26,14 @@ impl Writes {
     pub(crate) fn put(&mut self, key: String, value: &impl RowValue) -> Result<()> {
         self.0.insert(key, Some(codec::encode(value)?));
         Ok(())
+    }
+
+    /// Adds to a counter.
+    pub(crate) fn add(&mut self, key: String, fields: &[i64]) {
+        let (added, slot) = (counter::encode(fields), self.0.entry(key).or_default());
+        *slot = Some(
+            slot.as_ref().map_or(added.clone(), |earlier| counter::add(Some(earlier), &added)),
+        );
     }
 
     pub(crate) fn delete(&mut self, key: String) {
@@ -55,10 +63,13 @@ impl<'a> Transaction<'a> {
         keys: [String; N],
     ) -> Result<[Lookup; N]> {
         let found = codec::lookup(self.catalog, keys).await?;
-        for Lookup { key, row } in &found {
-            self.conditions.expect.push((key.clone(), row.as_ref().map_or(0, |row| row.revision)));
-        }
+        found.iter().for_each(|lookup| self.require_unchanged(lookup));
         Ok(found)
+    }
+
+    /// Makes the commit depend on the result of a lookup, be it a row or an absence.
+    pub(crate) fn require_unchanged(&mut self, Lookup { key, row }: &Lookup) {
+        self.conditions.expect.push((key.clone(), row.as_ref().map_or(0, |row| row.revision)));
     }
 
     pub(crate) async fn get<T: RowValue>(&mut self, key: String) -> Result<Option<Stored<T>>> {
@@ -125,14 +136,15 @@ impl<'a> Transaction<'a> {
 
     /// Whether the catalog shows every write of a commit. If not, the outcome is still unknown.
     async fn is_visible(&self, commit: &Commit) -> bool {
+        let rows = || commit.rows.iter().filter(|(key, _)| !counter::is_counter(key));
         // An absent row alone proves nothing: another commit may have moved or replaced it.
-        if commit.rows.iter().all(|(_, value)| value.is_none()) {
+        if rows().all(|(_, value)| value.is_none()) {
             return false;
         }
-        let keys: Vec<String> = commit.rows.iter().map(|(key, _)| key.clone()).collect();
+        let keys: Vec<String> = rows().map(|(key, _)| key.clone()).collect();
         self.catalog.get(&keys).await.is_ok_and(|found| {
             let found = found.iter().map(|row| row.as_ref().map(|row| &row.value));
-            found.eq(commit.rows.iter().map(|(_, value)| value.as_ref()))
+            found.eq(rows().map(|(_, value)| value.as_ref()))
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Work outside requests: garbage collection, lifecycle, quarantine, check, rebuild and support for backups.
 
 pub mod backup;
+pub(crate) mod bucket_metrics;
 pub(crate) mod check;
 pub(crate) mod collector;
 pub(crate) mod lifecycle;
@@ -10,6 +11,7 @@ pub(crate) mod rebuild;
 mod rebuild_buckets;
 mod rebuild_outdated;
 mod rebuild_parts;
+pub(crate) mod recount;
 pub(crate) mod references;
 pub(crate) mod scheduler;
 pub(crate) mod sealing;

@@ -13,12 +13,14 @@ use super::{
     rebuild_buckets::{self, Needs},
     rebuild_outdated,
     rebuild_parts::{self, MultipartPlan},
+    recount,
     references::filter_map,
 };
 use crate::{
     data::{checksums, read, record::Record, storage::Storage},
     error::{Error, Result},
     metadata::{
+        acl::Acl,
         codec::{self, Stored},
         history::History,
         keys::{self, ObjectPath, Table},
@@ -26,7 +28,7 @@ use crate::{
         objects::{Purpose, read_history},
         outdated::{self, Marker},
         restore,
-        rows::{Acl, Bucket, Object, Piece, fids},
+        rows::{Bucket, Object, Piece, fids},
         store::Store,
         transaction::Transaction,
     },
@@ -137,6 +139,8 @@ impl RebuildRun {
                 rebuild_outdated::remove_marker(store, marker).await?;
             }
         }
+        // A salvage may have dropped rows that the counters include.
+        recount::mark(store, |_| true).await?;
         report.is_outdated = outdated::marker(store.catalog()).await?.is_some();
         Ok(report)
     }

@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
 use parking_lot::Mutex;
 
-use super::{collector::Collector, lifecycle, metrics::WorkerMetrics, sealing, status};
+use super::{
+    bucket_metrics::BucketMetrics, collector::Collector, lifecycle, metrics::WorkerMetrics,
+    recount, sealing, status,
+};
 use crate::{
     data::storage::Storage,
     error::Result,
@@ -28,10 +31,12 @@ enum Worker {
     Sealing,
     Status,
     Lifecycle,
+    Recount,
+    BucketMetrics,
 }
 
 /// Each worker, its name, and the ticks between two of its passes.
-const WORKERS: [(Worker, &str, u32); 7] = [
+const WORKERS: [(Worker, &str, u32); 9] = [
     (Worker::Lease, "lease", 1),
     (Worker::Downloads, "downloads", 1),
     (Worker::Batches, "batches", 1),
@@ -39,12 +44,15 @@ const WORKERS: [(Worker, &str, u32); 7] = [
     (Worker::Sealing, "sealing", 6),
     (Worker::Status, "status", 3),
     (Worker::Lifecycle, "lifecycle", 720),
+    (Worker::Recount, "recount", 12),
+    (Worker::BucketMetrics, "bucket_metrics", 2),
 ];
 
 struct Scheduler {
     storage: Arc<Storage>,
     collector: Collector,
     metrics: WorkerMetrics,
+    bucket_metrics: Option<BucketMetrics>,
     state: Mutex<State>,
 }
 
@@ -60,13 +68,20 @@ struct State {
 pub(crate) fn spawn(
     storage: Arc<Storage>,
     has_unique_name: bool,
+    bucket_metrics: Option<BucketMetrics>,
     metrics: &Metrics,
     tasks: &Tasks,
 ) {
     let collector = Collector::default();
     let metrics = WorkerMetrics::register(metrics, collector.deleted_needles.clone());
     WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
-    let scheduler = Arc::new(Scheduler { storage, collector, metrics, state: Mutex::default() });
+    let scheduler = Arc::new(Scheduler {
+        storage,
+        collector,
+        metrics,
+        bucket_metrics,
+        state: Mutex::default(),
+    });
     let inner = tasks.clone();
     spawn_until_stopped(tasks, async move {
         while let Err(error) = scheduler.start(has_unique_name).await {
@@ -124,8 +139,9 @@ impl Scheduler {
         let state = *self.state.lock();
         match worker {
             Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
+            Worker::BucketMetrics => true,
             _ if !state.has_lease || state.is_restoring => false,
-            Worker::Sealing => true,
+            Worker::Sealing | Worker::Recount => true,
             Worker::Collector | Worker::Lifecycle => {
                 let is_current = outdated::is_current(self.storage.store.catalog()).await;
                 // Expected after an election. The lease worker reports a catalog that is unavailable.
@@ -160,6 +176,11 @@ impl Scheduler {
                 Ok(())
             }
             Worker::Lifecycle => lifecycle::expire(store).await,
+            Worker::Recount => recount::start_metering(store).await,
+            Worker::BucketMetrics => match &self.bucket_metrics {
+                Some(metrics) => metrics.refresh(store).await,
+                None => Ok(()),
+            },
         }
     }
 

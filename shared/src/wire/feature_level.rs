@@ -18,6 +18,8 @@ impl FeatureLevel {
     pub const PROTECTED_S3: Self = Self(2);
     /// Erasure-coded volumes.
     pub const ERASURE_CODING: Self = Self(2);
+    /// S3 policies, users, ACL grants, usage counters and quotas.
+    pub const ACCESS_CONTROL: Self = Self(2);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::PROTECTED_S3;
 

@@ -3,8 +3,9 @@
 use quick_xml::escape::escape;
 
 use crate::{
-    api::{access::may_read, context::Context, request::query::canonical},
-    metadata::rows::{Bucket, ObjectMetadata},
+    api::{access::decide, context::Context, request::query::canonical},
+    auth::policy::action::Action,
+    metadata::rows::ObjectMetadata,
 };
 
 /// The additional XML of each listed object, in order.
@@ -18,9 +19,17 @@ impl ListedMetadata {
     }
 
     /// Shows only what HeadObject and GetObjectTagging would show to the caller.
-    pub(super) fn push(&mut self, cx: &Context, bucket: &Bucket, metadata: &ObjectMetadata) {
+    pub(super) fn push(
+        &mut self,
+        cx: &Context,
+        key: &str,
+        version_id: Option<&str>,
+        metadata: &ObjectMetadata,
+    ) {
+        let resource = cx.resource().with_key(key).with_object(metadata);
+        let may = |action: Action| decide(cx, action.on_version(version_id), resource).is_allowed();
         let mut xml = String::new();
-        if may_read(cx, &cx.head.bucket, bucket, metadata.acl) {
+        if may(Action::GetObject) {
             let user_defined =
                 metadata.user_defined.iter().map(|(name, value)| entry(&capitalized(name), value));
             let entries: String = metadata
@@ -31,7 +40,7 @@ impl ListedMetadata {
                 .collect();
             xml += &format!("<UserMetadata>{entries}</UserMetadata>");
         }
-        if !metadata.tags.is_empty() && may_read(cx, &cx.head.bucket, bucket, Default::default()) {
+        if !metadata.tags.is_empty() && may(Action::GetObjectTagging) {
             xml += &entry(
                 "UserTags",
                 &canonical(metadata.tags.iter().map(|(key, value)| (&**key, &**value))),

@@ -23,7 +23,7 @@ use crate::{
         request::query::PATH,
     },
     metadata::{
-        buckets, codec,
+        codec,
         keys::Table,
         rows::{Object, ObjectSummary},
     },
@@ -101,12 +101,12 @@ pub(in crate::api) async fn list_v1(
 }
 
 async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<Listed> {
-    let bucket = buckets::find(cx.store(), query.bucket).await?;
-    let owner = has_owner.then(|| owner(&bucket.owner));
+    let bucket = &cx.grounds.rules.bucket;
     let (mut listed, mut last) = (Listed::default(), None::<Arc<str>>);
     let mut walk = query.walk(cx.store(), Table::Objects, None);
     let mut metadata = ListedMetadata::if_requested(cx);
-    if metadata.is_none() {
+    let is_detailed = metadata.is_some() || (has_owner && bucket.lets_writers_own());
+    if !is_detailed {
         walk = walk.heads_only();
     }
     let mut left = query.limit;
@@ -121,16 +121,15 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
                 key.into()
             }
             Item::Row(key, row) => {
+                let object = is_detailed.then(|| codec::decode::<Object>(&key, &row.value));
+                let details = object.transpose()?.unwrap_or_default().metadata;
                 if let Some(metadata) = &mut metadata {
-                    metadata.push(
-                        cx,
-                        &bucket,
-                        &codec::decode::<Object>(&key, &row.value)?.metadata,
-                    );
+                    metadata.push(cx, query.name(&key), None, &details);
                 }
+                let owner = has_owner.then(|| owner(bucket.owner_of(&details)));
                 let head = row.value.lines().next().unwrap_or_default();
                 let entry = entry(query.encode(query.name(&key)), &ObjectSummary::parse(head)?);
-                listed.objects.push(dto::Object { owner: owner.clone(), ..entry });
+                listed.objects.push(dto::Object { owner, ..entry });
                 key
             }
         });

@@ -10,7 +10,7 @@ use super::query::{ListQuery, query};
 use crate::{
     api::fields::{initiator, limit, owner, time_of},
     metadata::{
-        buckets, codec,
+        codec,
         keys::{self, Table},
         rows::Upload,
         store::Store,
@@ -24,7 +24,6 @@ pub(in crate::api) async fn list_uploads(
     let limit = limit(input.max_uploads)?;
     let after = input.key_marker.as_deref().unwrap_or_default();
     let query = query!(input, after, limit);
-    buckets::find(store, query.bucket).await?;
     let mut walk = query.walk(
         store,
         Table::Uploads,

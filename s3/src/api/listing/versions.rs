@@ -24,7 +24,7 @@ use crate::{
         fields::{limit, owner, time_of},
     },
     metadata::{
-        buckets, codec,
+        codec,
         keys::{self, ObjectPath, Table},
         objects::{self, Purpose},
         rows::{Bucket, NULL_VERSION, Object},
@@ -69,19 +69,18 @@ async fn all_versions(
     after_version: Option<&str>,
 ) -> S3Result<ListedVersions> {
     let (store, limit) = (cx.store(), query.limit.unsigned_abs() as usize);
-    let bucket = buckets::find(store, query.bucket).await?;
+    let bucket = &cx.grounds.rules.bucket;
     let last = match after_version.filter(|id| !id.is_empty() && !query.after.is_empty()) {
         Some(NULL_VERSION) => Some(null_stamp(store, query).await?),
         Some(id) => objects::check_version_id(id).map(|()| Some(id.to_owned()))?,
         None => None,
     };
-    let entries = read_entries(store, query, &bucket, last.as_deref()).await?;
+    let entries = read_entries(store, query, bucket, last.as_deref()).await?;
     let mut previous = match &last {
         Some(last) if was_newest_listed(store, query, last).await? => Some(query.after),
         _ => None,
     };
-    let (mut listed, mut metadata, owner) =
-        (ListedVersions::default(), ListedMetadata::if_requested(cx), owner(&bucket.owner));
+    let (mut listed, mut metadata) = (ListedVersions::default(), ListedMetadata::if_requested(cx));
     let mut has_null = None;
     for ((name, _), object) in entries.iter().take(limit) {
         listed.next = Some((name.clone(), object.as_ref().map(Object::version)));
@@ -93,9 +92,10 @@ async fn all_versions(
         if !object.is_versioned && has_null.replace(name) == Some(name) {
             continue;
         }
+        let owner = owner(bucket.owner_of(&object.metadata));
         listed.add(query.encode(name), object, previous.replace(name) != Some(name), &owner);
         if let Some(metadata) = metadata.as_mut().filter(|_| !object.is_marker) {
-            metadata.push(cx, &bucket, &object.metadata);
+            metadata.push(cx, name, Some(&object.version()), &object.metadata);
         }
     }
     listed.next.take_if(|_| entries.len() <= limit);

@@ -174,7 +174,8 @@ impl Form {
         }
         let key = self.expand(self.required("key")?)?;
         check_key(&key)?;
-        let is_kept = |name: &str| ["host", "x-forwarded-proto"].contains(&name);
+        let is_kept =
+            |name: &str| ["host", "referer", "user-agent", "x-forwarded-proto"].contains(&name);
         let kept = post.headers.iter().filter(|(name, _)| is_kept(name.as_str()));
         let headers = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
         let mut put = Head { method: Method::PUT, key, headers, ..post.clone() };

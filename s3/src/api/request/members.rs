@@ -17,6 +17,7 @@ const COMMON_HEADERS: &[&str] = &[
     "x-amz-decoded-content-length",
     "x-amz-expected-bucket-owner",
     "x-amz-sdk-checksum-algorithm",
+    "x-amz-security-token",
     "x-amz-trailer",
 ];
 
@@ -27,7 +28,6 @@ const HARMLESS_HEADERS: &[&str] = &[
     "x-amz-object-annotation-directive",
     "x-amz-optional-object-attributes",
     "x-amz-request-payer",
-    "x-amz-security-token",
     "x-amz-storage-class",
     "x-amz-te",
     "x-amz-user-agent",
@@ -74,9 +74,7 @@ const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
     "metadataTable",
     "metrics",
     "notification",
-    "ownershipControls",
     "part",
-    "publicAccessBlock",
     "renameObject",
     "replication",
     "requestPayment",
@@ -104,7 +102,7 @@ pub(crate) fn check_parameters(
 ) -> S3Result<()> {
     for (index, (name, value)) in head.query.pairs().enumerate() {
         if !operation.takes_parameter(name) {
-            let is_public_link = is_anonymous && operation.access == Access::ObjectAcl;
+            let is_public_link = is_anonymous && operation.access == Access::Read;
             if !is_harmless_parameter(head, name, value, is_public_link) {
                 let method = &head.method;
                 return Err(s3_error!(
@@ -167,7 +165,7 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         // On a delete it could be meant as the parameter versionId.
         "x-amz-version-id" => operation.takes_header(METADATA_PREFIX),
         "x-amz-bucket-namespace" => value == "global",
-        "x-amz-object-ownership" => ["BucketOwnerPreferred", "ObjectWriter"].contains(&value),
+        "x-amz-confirm-remove-self-bucket-access" => is_off,
         _ if name.starts_with("x-minio-") => is_off,
         _ => {
             operation.takes_header(name)
@@ -185,9 +183,7 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
 fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
     let advice = match name {
         "x-amz-meta-snowball-auto-extract" => "upload the archive's files one by one",
-        "x-amz-object-ownership" => "ACLs cannot be disabled",
         _ if name.contains("server-side-encryption") => "server-side encryption is not available",
-        _ if name.starts_with("x-amz-grant-") => "use a canned ACL",
         _ if name.starts_with("x-amz-checksum-") => "use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256",
         _ => "omit it",
     };

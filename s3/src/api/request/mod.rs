@@ -5,6 +5,7 @@ pub(super) mod chunked;
 pub(super) mod form;
 pub(super) mod head;
 pub(super) mod members;
+pub(super) mod origin;
 pub(super) mod payload;
 pub(super) mod post_policy;
 pub(super) mod query;

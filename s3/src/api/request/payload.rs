@@ -118,6 +118,7 @@ impl Content {
             algorithms,
             trailer: Some(Box::new(move || Ok(trailing.lock().clone()))),
             on_version: None,
+            authorized_rows: None,
         })
     }
 

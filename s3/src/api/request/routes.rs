@@ -4,9 +4,9 @@
 
 use s3s::{S3Result, s3_error};
 
-use self::Access::{BucketAcl, Key, NewBucket, ObjectAcl, Signed, Upload};
+use self::Access::{Bucket, Delete, NewBucket, NewObject, Read, Signed, Upload, Version};
 use super::head::{Head, METADATA_PREFIX};
-use crate::metadata::access_keys::Permission::{self, All, Read, Write};
+use crate::auth::policy::action::Action;
 
 type Names = &'static [&'static str];
 
@@ -21,19 +21,24 @@ pub(crate) struct Operation {
     headers: &'static [Names],
 }
 
-/// Who may call an operation. An ACL grants only what AWS's table of ACL permissions lists.
+/// How an operation is authorized.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {
+    /// Any key may call it, and the handler shows what that may see.
     Signed,
     NewBucket,
-    /// The bucket's owner, or a key with this permission.
-    Key(Permission),
-    /// The same, or a grantee of the bucket's ACL.
-    BucketAcl(Permission),
-    /// The same, or the upload's initiator while the bucket's ACL lets it write.
-    Upload(Permission),
-    /// The handler decides, by the ACL of the version that it reads.
-    ObjectAcl,
+    /// An action on the bucket.
+    Bucket(Action),
+    /// `s3:PutObject`, and an action for each setting in the headers.
+    NewObject,
+    /// An action on the key of a multipart upload.
+    Upload(Action),
+    /// An action on an existing version's metadata, or its variant for a named version.
+    Version(Action),
+    /// `s3:GetObject`, which the handler checks on the version that it reads.
+    Read,
+    /// `s3:DeleteObject`, on each key.
+    Delete,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,8 +50,18 @@ pub(crate) enum BodyKind {
     Xml,
     /// XML that only the handler reads, because `s3s` does not know all of it.
     XmlTree,
+    /// A bucket policy.
+    Policy,
 }
 
+const ACL: Names = &[
+    "x-amz-acl",
+    "x-amz-grant-full-control",
+    "x-amz-grant-read",
+    "x-amz-grant-read-acp",
+    "x-amz-grant-write",
+    "x-amz-grant-write-acp",
+];
 const BYPASS: Names = &["x-amz-bypass-governance-retention"];
 const CONDITIONS: Names = &["if-match", "if-none-match"];
 /// Of the body, unless an operation lists them as its own.
@@ -69,7 +84,6 @@ const COPY_SOURCE: Names = &[
 ];
 const NEW_OBJECT: Names = &[
     METADATA_PREFIX,
-    "x-amz-acl",
     "x-amz-object-lock-legal-hold",
     "x-amz-object-lock-mode",
     "x-amz-object-lock-retain-until-date",
@@ -96,49 +110,127 @@ const ON_SERVICE: &[Operation] = &[operation("ListBuckets", "GET", "", Signed).p
 ])];
 
 const ON_BUCKET: &[Operation] = &[
-    operation("GetBucketAcl", "GET", "acl", Key(All)),
-    operation("PutBucketAcl", "PUT", "acl", Key(All))
+    operation("GetBucketAcl", "GET", "acl", Bucket(Action::GetBucketAcl)),
+    operation("PutBucketAcl", "PUT", "acl", Bucket(Action::PutBucketAcl))
         .body(BodyKind::XmlTree)
-        .headers(&[&["x-amz-acl"]]),
-    operation("GetBucketCors", "GET", "cors", Key(Read)),
-    operation("PutBucketCors", "PUT", "cors", Key(All)).body(BodyKind::Xml),
-    operation("DeleteBucketCors", "DELETE", "cors", Key(All)),
-    operation("GetBucketTagging", "GET", "tagging", Key(Read)),
-    operation("PutBucketTagging", "PUT", "tagging", Key(All)).body(BodyKind::Xml),
-    operation("DeleteBucketTagging", "DELETE", "tagging", Key(All)),
-    operation("GetBucketLifecycleConfiguration", "GET", "lifecycle", Key(Read)),
-    operation("PutBucketLifecycleConfiguration", "PUT", "lifecycle", Key(All))
-        .body(BodyKind::Xml)
-        .headers(&[&["x-amz-transition-default-minimum-object-size"]]),
-    operation("DeleteBucketLifecycle", "DELETE", "lifecycle", Key(All)),
-    operation("GetBucketLocation", "GET", "location", Key(Read)),
-    operation("GetBucketPolicy", "GET", "policy", Key(Read)),
-    operation("GetBucketPolicyStatus", "GET", "policyStatus", Key(Read)),
-    operation("GetBucketVersioning", "GET", "versioning", Key(Read)),
-    operation("PutBucketVersioning", "PUT", "versioning", Key(All)).body(BodyKind::Xml),
-    operation("GetObjectLockConfiguration", "GET", "object-lock", Key(Read)),
-    operation("PutObjectLockConfiguration", "PUT", "object-lock", Key(All)).body(BodyKind::Xml),
-    operation("DeleteObjects", "POST", "delete", BucketAcl(Write))
-        .body(BodyKind::Xml)
-        .headers(&[BYPASS]),
-    operation("ListMultipartUploads", "GET", "uploads", BucketAcl(Read)).parameters(&[
-        "delimiter",
-        "encoding-type",
-        "prefix",
-        "key-marker",
-        "max-uploads",
-        "upload-id-marker",
-    ]),
-    operation("ListObjectVersions", "GET", "versions", BucketAcl(Read)).parameters(&[
-        "delimiter",
-        "encoding-type",
-        "prefix",
-        "key-marker",
-        "max-keys",
-        "metadata",
-        "version-id-marker",
-    ]),
-    operation("ListObjectsV2", "GET", "list-type", BucketAcl(Read)).parameters(&[
+        .headers(&[ACL]),
+    operation("GetBucketCors", "GET", "cors", Bucket(Action::GetBucketCORS)),
+    operation("PutBucketCors", "PUT", "cors", Bucket(Action::PutBucketCORS)).body(BodyKind::Xml),
+    operation("DeleteBucketCors", "DELETE", "cors", Bucket(Action::PutBucketCORS)),
+    operation("GetBucketTagging", "GET", "tagging", Bucket(Action::GetBucketTagging)),
+    operation("PutBucketTagging", "PUT", "tagging", Bucket(Action::PutBucketTagging))
+        .body(BodyKind::Xml),
+    operation("DeleteBucketTagging", "DELETE", "tagging", Bucket(Action::PutBucketTagging)),
+    operation(
+        "GetBucketLifecycleConfiguration",
+        "GET",
+        "lifecycle",
+        Bucket(Action::GetLifecycleConfiguration),
+    ),
+    operation(
+        "PutBucketLifecycleConfiguration",
+        "PUT",
+        "lifecycle",
+        Bucket(Action::PutLifecycleConfiguration),
+    )
+    .body(BodyKind::Xml)
+    .headers(&[&["x-amz-transition-default-minimum-object-size"]]),
+    operation(
+        "DeleteBucketLifecycle",
+        "DELETE",
+        "lifecycle",
+        Bucket(Action::PutLifecycleConfiguration),
+    ),
+    operation("GetBucketLocation", "GET", "location", Bucket(Action::GetBucketLocation)),
+    operation("GetBucketPolicy", "GET", "policy", Bucket(Action::GetBucketPolicy)),
+    operation("PutBucketPolicy", "PUT", "policy", Bucket(Action::PutBucketPolicy))
+        .body(BodyKind::Policy),
+    operation("DeleteBucketPolicy", "DELETE", "policy", Bucket(Action::DeleteBucketPolicy)),
+    operation(
+        "GetBucketOwnershipControls",
+        "GET",
+        "ownershipControls",
+        Bucket(Action::GetBucketOwnershipControls),
+    ),
+    operation(
+        "PutBucketOwnershipControls",
+        "PUT",
+        "ownershipControls",
+        Bucket(Action::PutBucketOwnershipControls),
+    )
+    .body(BodyKind::Xml),
+    operation(
+        "DeleteBucketOwnershipControls",
+        "DELETE",
+        "ownershipControls",
+        Bucket(Action::PutBucketOwnershipControls),
+    ),
+    operation(
+        "GetPublicAccessBlock",
+        "GET",
+        "publicAccessBlock",
+        Bucket(Action::GetBucketPublicAccessBlock),
+    ),
+    operation(
+        "PutPublicAccessBlock",
+        "PUT",
+        "publicAccessBlock",
+        Bucket(Action::PutBucketPublicAccessBlock),
+    )
+    .body(BodyKind::Xml),
+    operation(
+        "DeletePublicAccessBlock",
+        "DELETE",
+        "publicAccessBlock",
+        Bucket(Action::PutBucketPublicAccessBlock),
+    ),
+    operation("GetBucketUsage", "GET", "usage", Bucket(Action::GetBucketUsage)),
+    operation("PutBucketQuota", "PUT", "quota", Bucket(Action::SetBucketQuota))
+        .body(BodyKind::XmlTree),
+    operation("DeleteBucketQuota", "DELETE", "quota", Bucket(Action::SetBucketQuota)),
+    operation(
+        "GetBucketPolicyStatus",
+        "GET",
+        "policyStatus",
+        Bucket(Action::GetBucketPolicyStatus),
+    ),
+    operation("GetBucketVersioning", "GET", "versioning", Bucket(Action::GetBucketVersioning)),
+    operation("PutBucketVersioning", "PUT", "versioning", Bucket(Action::PutBucketVersioning))
+        .body(BodyKind::Xml),
+    operation(
+        "GetObjectLockConfiguration",
+        "GET",
+        "object-lock",
+        Bucket(Action::GetBucketObjectLockConfiguration),
+    ),
+    operation(
+        "PutObjectLockConfiguration",
+        "PUT",
+        "object-lock",
+        Bucket(Action::PutBucketObjectLockConfiguration),
+    )
+    .body(BodyKind::Xml),
+    operation("DeleteObjects", "POST", "delete", Delete).body(BodyKind::Xml).headers(&[BYPASS]),
+    operation("ListMultipartUploads", "GET", "uploads", Bucket(Action::ListBucketMultipartUploads))
+        .parameters(&[
+            "delimiter",
+            "encoding-type",
+            "prefix",
+            "key-marker",
+            "max-uploads",
+            "upload-id-marker",
+        ]),
+    operation("ListObjectVersions", "GET", "versions", Bucket(Action::ListBucketVersions))
+        .parameters(&[
+            "delimiter",
+            "encoding-type",
+            "prefix",
+            "key-marker",
+            "max-keys",
+            "metadata",
+            "version-id-marker",
+        ]),
+    operation("ListObjectsV2", "GET", "list-type", Bucket(Action::ListBucket)).parameters(&[
         "delimiter",
         "encoding-type",
         "prefix",
@@ -148,80 +240,85 @@ const ON_BUCKET: &[Operation] = &[
         "metadata",
         "start-after",
     ]),
-    operation("ListObjects", "GET", "", BucketAcl(Read)).parameters(&[
+    operation("ListObjects", "GET", "", Bucket(Action::ListBucket)).parameters(&[
         "delimiter",
         "encoding-type",
         "prefix",
         "marker",
         "max-keys",
     ]),
-    operation("HeadBucket", "HEAD", "", BucketAcl(Read)),
-    operation("CreateBucket", "PUT", "", NewBucket).body(BodyKind::XmlTree).headers(&[&[
-        "x-amz-acl",
-        "x-amz-bucket-namespace",
-        "x-amz-bucket-object-lock-enabled",
-        "x-amz-object-ownership",
-    ]]),
-    operation("DeleteBucket", "DELETE", "", Key(All)),
+    operation("HeadBucket", "HEAD", "", Bucket(Action::ListBucket)),
+    operation("CreateBucket", "PUT", "", NewBucket).body(BodyKind::XmlTree).headers(&[
+        ACL,
+        &["x-amz-bucket-namespace", "x-amz-bucket-object-lock-enabled", "x-amz-object-ownership"],
+    ]),
+    operation("DeleteBucket", "DELETE", "", Bucket(Action::DeleteBucket)),
 ];
 
 const ON_OBJECT: &[Operation] = &[
-    operation("GetObjectAcl", "GET", "acl", Key(All)).parameters(&["versionId"]),
-    operation("PutObjectAcl", "PUT", "acl", Key(All))
+    operation("GetObjectAcl", "GET", "acl", Version(Action::GetObjectAcl))
+        .parameters(&["versionId"]),
+    operation("PutObjectAcl", "PUT", "acl", Version(Action::PutObjectAcl))
         .body(BodyKind::XmlTree)
         .parameters(&["versionId"])
-        .headers(&[&["x-amz-acl"]]),
-    operation("GetObjectAttributes", "GET", "attributes", ObjectAcl)
+        .headers(&[ACL]),
+    operation("GetObjectAttributes", "GET", "attributes", Read)
         .parameters(&["versionId"])
         .headers(&[&["x-amz-max-parts", "x-amz-object-attributes", "x-amz-part-number-marker"]]),
-    operation("GetObjectLegalHold", "GET", "legal-hold", Key(Read)).parameters(&["versionId"]),
-    operation("PutObjectLegalHold", "PUT", "legal-hold", Key(All))
+    operation("GetObjectLegalHold", "GET", "legal-hold", Version(Action::GetObjectLegalHold))
+        .parameters(&["versionId"]),
+    operation("PutObjectLegalHold", "PUT", "legal-hold", Version(Action::PutObjectLegalHold))
         .body(BodyKind::Xml)
         .parameters(&["versionId"]),
-    operation("GetObjectRetention", "GET", "retention", Key(Read)).parameters(&["versionId"]),
-    operation("PutObjectRetention", "PUT", "retention", Key(All))
+    operation("GetObjectRetention", "GET", "retention", Version(Action::GetObjectRetention))
+        .parameters(&["versionId"]),
+    operation("PutObjectRetention", "PUT", "retention", Version(Action::PutObjectRetention))
         .body(BodyKind::Xml)
         .parameters(&["versionId"])
         .headers(&[BYPASS]),
-    operation("GetObjectTagging", "GET", "tagging", Key(Read)).parameters(&["versionId"]),
-    operation("PutObjectTagging", "PUT", "tagging", Key(Write))
+    operation("GetObjectTagging", "GET", "tagging", Version(Action::GetObjectTagging))
+        .parameters(&["versionId"]),
+    operation("PutObjectTagging", "PUT", "tagging", Version(Action::PutObjectTagging))
         .body(BodyKind::Xml)
         .parameters(&["versionId"]),
-    operation("DeleteObjectTagging", "DELETE", "tagging", Key(Write)).parameters(&["versionId"]),
-    operation("CreateMultipartUpload", "POST", "uploads", BucketAcl(Write)).headers(&[
+    operation("DeleteObjectTagging", "DELETE", "tagging", Version(Action::DeleteObjectTagging))
+        .parameters(&["versionId"]),
+    operation("CreateMultipartUpload", "POST", "uploads", NewObject).headers(&[
         NEW_OBJECT,
+        ACL,
         CONDITIONS,
         &["x-amz-checksum-algorithm", "x-amz-checksum-type"],
     ]),
-    operation("UploadPartCopy", "PUT", "uploadId", Upload(Write))
+    operation("UploadPartCopy", "PUT", "uploadId", Upload(Action::PutObject))
         .body(BodyKind::Copied)
         .parameters(&["partNumber"])
         .headers(&[COPY_SOURCE, &["x-amz-copy-source-range"]]),
-    operation("UploadPart", "PUT", "uploadId", Upload(Write))
+    operation("UploadPart", "PUT", "uploadId", Upload(Action::PutObject))
         .body(BodyKind::Data)
         .parameters(&["partNumber"]),
-    operation("CompleteMultipartUpload", "POST", "uploadId", Upload(Write))
+    operation("CompleteMultipartUpload", "POST", "uploadId", Upload(Action::PutObject))
         .body(BodyKind::Xml)
         .headers(&[CONDITIONS, CHECKSUMS, &["x-amz-mp-object-size"]]),
-    operation("AbortMultipartUpload", "DELETE", "uploadId", Upload(Write)),
-    operation("ListParts", "GET", "uploadId", Upload(Read))
+    operation("AbortMultipartUpload", "DELETE", "uploadId", Upload(Action::AbortMultipartUpload)),
+    operation("ListParts", "GET", "uploadId", Upload(Action::ListMultipartUploadParts))
         .parameters(&["max-parts", "part-number-marker"]),
-    operation("GetObject", "GET", "", ObjectAcl)
+    operation("GetObject", "GET", "", Read)
         .parameters(READ_PARAMETERS)
         .headers(&[&["x-amz-checksum-mode"]]),
-    operation("HeadObject", "HEAD", "", ObjectAcl)
+    operation("HeadObject", "HEAD", "", Read)
         .parameters(READ_PARAMETERS)
         .headers(&[&["x-amz-checksum-mode"]]),
-    operation("CopyObject", "PUT", "", BucketAcl(Write)).body(BodyKind::Copied).headers(&[
+    operation("CopyObject", "PUT", "", NewObject).body(BodyKind::Copied).headers(&[
         NEW_OBJECT,
+        ACL,
         CONDITIONS,
         COPY_SOURCE,
         &["x-amz-checksum-algorithm", "x-amz-metadata-directive", "x-amz-tagging-directive"],
     ]),
-    operation("PutObject", "PUT", "", BucketAcl(Write))
+    operation("PutObject", "PUT", "", NewObject)
         .body(BodyKind::Data)
-        .headers(&[NEW_OBJECT, CONDITIONS]),
-    operation("DeleteObject", "DELETE", "", BucketAcl(Write))
+        .headers(&[NEW_OBJECT, ACL, CONDITIONS]),
+    operation("DeleteObject", "DELETE", "", Delete)
         .parameters(&["versionId"])
         .headers(&[CONDITIONS, BYPASS]),
 ];
@@ -292,6 +389,12 @@ impl Operation {
         head.method == self.method
             && is_selected()
             && (self.body != BodyKind::Copied || has_source())
+    }
+
+    /// Whether its XML body has condition keys or settings, so that it is authorized once that is read.
+    pub(crate) fn is_authorized_with_body(&self) -> bool {
+        self.access == NewBucket
+            || (matches!(self.access, Version(_)) && self.body == BodyKind::Xml)
     }
 
     pub(crate) fn takes_parameter(&self, name: &str) -> bool {

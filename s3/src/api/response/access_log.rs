@@ -11,6 +11,8 @@ use std::{
 use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 
+use crate::auth::principals::Principal;
+
 /// Lines that may wait; more are dropped and counted.
 const QUEUE_LINES: usize = 16_384;
 const LINES_PER_WRITE: usize = 256;
@@ -23,6 +25,8 @@ pub(crate) struct Entry {
     pub(crate) remote: Option<std::net::IpAddr>,
     /// The authenticated access key.
     pub(crate) principal: Option<String>,
+    /// Its user, who stays the same when keys are rotated or temporary.
+    pub(crate) user: Option<String>,
     pub(crate) operation: &'static str,
     pub(crate) bucket: String,
     pub(crate) key: String,
@@ -31,6 +35,16 @@ pub(crate) struct Entry {
     pub(crate) bytes_received: u64,
     pub(crate) bytes_sent: u64,
     pub(crate) latency_ms: f64,
+    /// IAM and STS have their own form of error.
+    #[serde(skip)]
+    pub(crate) is_query_api: bool,
+}
+
+impl Entry {
+    pub(crate) fn set_caller(&mut self, principal: &Principal) {
+        self.principal = principal.access_key().map(str::to_owned);
+        self.user = principal.user_name().map(str::to_owned);
+    }
 }
 
 /// Where a port logs its requests.

@@ -5,3 +5,4 @@ pub(super) mod additions;
 pub(super) mod keep_alive;
 pub(super) mod object_headers;
 pub(super) mod observation;
+pub(super) mod xml_document;

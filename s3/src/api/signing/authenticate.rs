@@ -6,13 +6,20 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     sigv2,
-    sigv4::{self, ChunkVerifier, Credential},
+    sigv4::{self, ChunkVerifier},
 };
 use crate::{
-    api::request::{form::Form, head::Head, routes::Operation},
-    auth::principals::Principal,
+    api::request::{
+        form::Form,
+        head::Head,
+        origin::{Signing, format_time},
+        routes::Operation,
+    },
+    auth::{
+        principals::{Credential, Principal},
+        sessions,
+    },
     gateway::Gateway,
-    metadata::access_keys::Identity,
 };
 
 pub(super) enum Signature<'a> {
@@ -63,12 +70,13 @@ impl<'a> Signature<'a> {
     pub(super) fn verify(
         &self,
         head: &Head,
-        operation: &Operation,
+        operation: Option<&Operation>,
         secret_key: &str,
     ) -> S3Result<Option<ChunkVerifier>> {
         match self {
             Self::V2(signature) => {
-                sigv2::check_coverage(operation)?;
+                let unsigned = || s3_error!(InvalidRequest, "IAM and STS requests require SigV4");
+                sigv2::check_coverage(operation.ok_or_else(unsigned)?)?;
                 signature.verify(head, secret_key)?.then_some(None).ok_or_else(|| mismatch(head))
             }
             Self::V4(signature) => {
@@ -80,40 +88,62 @@ impl<'a> Signature<'a> {
     }
 }
 
-/// `head` must be as it was sent.
+pub(crate) struct Authenticated {
+    pub(crate) principal: Principal,
+    pub(crate) signing: Option<Signing>,
+    pub(crate) chunks: Option<ChunkVerifier>,
+}
+
+const ANONYMOUS: Authenticated =
+    Authenticated { principal: Principal::Anonymous, signing: None, chunks: None };
+const TOKEN: &str = "x-amz-security-token";
+
+/// `head` must be as it was sent. A request of a query API has no `operation`.
 pub(crate) async fn authenticate(
     gateway: &Gateway,
     head: &Head,
-    operation: &Operation,
-) -> S3Result<(Principal, Option<ChunkVerifier>)> {
+    operation: Option<&Operation>,
+) -> S3Result<Authenticated> {
     let Some(signature) = Signature::of(head, gateway.store().clock.wall_secs())? else {
-        return Ok((Principal::Anonymous, None));
+        return Ok(ANONYMOUS);
     };
-    let identity = identity_of(gateway, signature.access_key()).await?;
-    let chunks = signature.verify(head, operation, &identity.secret_key)?;
-    Ok((Principal::Key { access_key: signature.access_key().to_owned(), identity }, chunks))
+    let token = || {
+        let in_query = head.query.pairs().find(|(name, _)| name.eq_ignore_ascii_case(TOKEN));
+        head.header(TOKEN).or(in_query.map(|(_, token)| token))
+    };
+    let credential = credential_of(gateway, signature.access_key(), token).await?;
+    let chunks = signature.verify(head, operation, &credential.secret_key)?;
+    let place = if head.is_presigned() { "REST-QUERY-STRING" } else { "REST-HEADER" };
+    let signing = Some(Signing { place, is_v4: matches!(signature, Signature::V4(_)) });
+    Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks })
 }
 
 /// A form's signature covers its policy, which has an expiration of its own.
-pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Result<Principal> {
+pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Result<Authenticated> {
     let has_any = |names: [&str; 2]| names.iter().any(|name| form.field(name).is_some());
-    let (access_key, credential) = if has_any(["x-amz-signature", "x-amz-credential"]) {
+    let (access_key, scope) = if has_any(["x-amz-signature", "x-amz-credential"]) {
         sigv4::check_algorithm(form.required("x-amz-algorithm")?)?;
-        let credential =
-            Credential::parse(form.required("x-amz-credential")?, form.required("x-amz-date")?)?;
-        (credential.access_key, Some(credential))
+        let scope = sigv4::Credential::parse(
+            form.required("x-amz-credential")?,
+            form.required("x-amz-date")?,
+        )?;
+        (scope.access_key, Some(scope))
     } else if has_any(["signature", "awsaccesskeyid"]) {
         (form.required("awsaccesskeyid")?, None)
     } else {
-        return Ok(Principal::Anonymous);
+        return Ok(ANONYMOUS);
     };
-    let (identity, policy) = (identity_of(gateway, access_key).await?, form.required("policy")?);
-    let is_valid = match credential.map(|it| it.signing_key(&identity.secret_key)) {
+    let credential = credential_of(gateway, access_key, || form.field(TOKEN)).await?;
+    let (policy, secret_key) = (form.required("policy")?, &credential.secret_key);
+    let signing = Some(Signing { place: "POST", is_v4: scope.is_some() });
+    let is_valid = match scope.map(|it| it.signing_key(secret_key)) {
         Some(key) => sigv4::is_signed(&key, policy, form.required("x-amz-signature")?),
-        None => sigv2::is_signed(&identity.secret_key, policy, form.required("signature")?),
+        None => sigv2::is_signed(secret_key, policy, form.required("signature")?),
     };
     match is_valid {
-        true => Ok(Principal::Key { access_key: access_key.to_owned(), identity }),
+        true => {
+            Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks: None })
+        }
         false => Err(s3_error!(
             SignatureDoesNotMatch,
             "the signature does not match the POST policy: check the secret key"
@@ -121,10 +151,42 @@ pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Resul
     }
 }
 
-/// The message leaves the key out: people paste their secret there.
-async fn identity_of(gateway: &Gateway, access_key: &str) -> S3Result<Arc<Identity>> {
-    let identity = gateway.identities.find(gateway.store(), access_key).await?;
-    identity.ok_or_else(|| s3_error!(InvalidAccessKeyId, "the access key does not exist"))
+/// The messages leave the key out: people paste their secret there.
+async fn credential_of<'a>(
+    gateway: &Gateway,
+    access_key: &str,
+    token: impl Fn() -> Option<&'a str>,
+) -> S3Result<Arc<Credential>> {
+    let (identities, store) = (&gateway.identities, gateway.store());
+    let Some(token) = sessions::is_temporary(access_key).then(token).flatten() else {
+        return identities.find(store, access_key).await?.ok_or_else(|| {
+            s3_error!(
+                InvalidAccessKeyId,
+                "the access key does not exist, is inactive, or is temporary and lacks its session token"
+            )
+        });
+    };
+    let session = Box::pin(identities.find_session(store, token)).await?;
+    session.filter(|session| session.access_key == access_key).ok_or_else(|| {
+        s3_error!(
+            InvalidAccessKeyId,
+            "the session token is invalid, or the access key that it was issued to is deleted or inactive"
+        )
+    })
+}
+
+/// Only after the signature was verified, so that strangers learn nothing about a key.
+fn unexpired(gateway: &Gateway, credential: Arc<Credential>) -> S3Result<Principal> {
+    match credential.expires_ms {
+        Some(expires_ms) if expires_ms <= gateway.store().clock.wall_ns() / 1_000_000 => {
+            let time = format_time(expires_ms);
+            Err(match credential.session {
+                Some(_) => s3_error!(ExpiredToken, "the session token expired at {time}"),
+                None => s3_error!(InvalidAccessKeyId, "the access key expired at {time}"),
+            })
+        }
+        _ => Ok(Principal::Signed(credential)),
+    }
 }
 
 fn mismatch(head: &Head) -> S3Error {

@@ -44,7 +44,7 @@ pub(super) struct Credential<'a> {
 impl<'a> Credential<'a> {
     pub(super) fn parse(text: &'a str, timestamp: &str) -> S3Result<Self> {
         let fields: Vec<&str> = text.rsplitn(5, '/').collect();
-        let ["aws4_request", "s3" | "sts", _, date, access_key] = fields[..] else {
+        let ["aws4_request", "s3" | "sts" | "iam", _, date, access_key] = fields[..] else {
             return Err(malformed("the credential must be KEY/DATE/REGION/s3/aws4_request"));
         };
         if timestamp.get(..8) != Some(date) {

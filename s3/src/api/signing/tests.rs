@@ -77,8 +77,9 @@ fn signed(
 fn admit(request: &Request<()>, secret: &str, now: u64) -> S3Result<(Head, Option<ChunkVerifier>)> {
     let mut head = Head::parse(request.clone().into_parts().0, &["localhost".to_owned()])?;
     let operation = Operation::of(&head)?;
-    let verifier =
-        Signature::of(&head, now)?.map(|it| it.verify(&head, operation, secret)).transpose()?;
+    let verifier = Signature::of(&head, now)?
+        .map(|it| it.verify(&head, Some(operation), secret))
+        .transpose()?;
     head.normalize()?;
     members::check_parameters(&head, operation, false)?;
     members::check_headers(&head, operation)?;

@@ -1,0 +1,64 @@
+//! The STS operations. There are no roles: as in MinIO, a session has its caller's permissions, narrowed by
+//! its own policy.
+
+use std::time::Duration;
+
+use s3s::{S3Result, s3_error};
+
+use super::call::Call;
+use crate::{
+    api::{access::enforce, request::origin::format_time, response::xml_document::element},
+    auth::{
+        authorize::Resource,
+        decision::Decision,
+        policy::{
+            action::Action,
+            statement::{ACCOUNT, user_arn},
+        },
+        sessions,
+    },
+};
+
+const DEFAULT_DURATION: Duration = Duration::from_secs(3_600);
+/// As long as a presigned URL can last.
+const MAX_DURATION_SECS: u64 = 7 * 86_400;
+
+/// A session gains nothing, so every key may ask for one unless a policy denies it.
+pub(super) fn assume_role(call: &Call<'_>) -> S3Result<String> {
+    let Some(parent) = call.principal.credential().filter(|it| it.session.is_none()) else {
+        return Err(s3_error!(
+            AccessDenied,
+            "access denied: temporary credentials cannot ask for further ones"
+        ));
+    };
+    let resource = Resource { user: Some(call.caller()), ..Resource::default() };
+    let decision = call.decide(Action::AssumeRole, resource);
+    if !matches!(decision, Decision::NotAllowed) {
+        enforce(decision, &call.principal, Action::AssumeRole, resource)?;
+    }
+    let duration = call.duration(MAX_DURATION_SECS)?.unwrap_or(DEFAULT_DURATION);
+    let expires_ms = (call.origin.now_secs + duration.as_secs()) * 1_000;
+    let (session, token) = sessions::issue(
+        parent,
+        expires_ms,
+        call.optional("Policy"),
+        call.gateway.store().random(),
+    )?;
+    let credentials = [
+        element("AccessKeyId", &session.access_key),
+        element("SecretAccessKey", &session.secret_key),
+        element("SessionToken", token),
+        element("Expiration", format_time(session.expires_ms.unwrap_or(expires_ms))),
+    ];
+    let user =
+        element("Arn", user_arn(call.caller())) + &element("AssumedRoleId", session.access_key);
+    Ok(format!(
+        "<Credentials>{}</Credentials><AssumedRoleUser>{user}</AssumedRoleUser>",
+        credentials.concat()
+    ))
+}
+
+pub(super) fn caller_identity(call: &Call<'_>) -> String {
+    let name = call.caller();
+    [element("Arn", user_arn(name)), element("UserId", name), element("Account", ACCOUNT)].concat()
+}

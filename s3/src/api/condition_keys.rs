@@ -1,0 +1,143 @@
+//! The values of the condition keys in a request.
+//!
+//! An input counts only where it has an effect, or a caller could meet a condition with a header that is
+//! then ignored.
+
+use std::{borrow::Cow, cell::Cell, collections::BTreeMap};
+
+use percent_encoding::percent_decode_str;
+use s3s::dto::{Timestamp, TimestampFormat};
+
+use super::{
+    context::Context,
+    request::{origin::format_time, query::Query, routes::Access},
+};
+use crate::auth::policy::key::{self, Key};
+
+/// Bounds the time that matching wildcards can take.
+pub(super) const MAX_VALUE_BYTES: usize = 4 << 10;
+const LOCK_MODE: &str = "x-amz-object-lock-mode";
+const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
+const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
+const TAGGING: &str = "x-amz-tagging";
+/// These describe one request of a multipart upload. All others describe the object.
+const PER_REQUEST: [&str; 4] =
+    ["if-match", "if-none-match", "x-amz-content-sha256", "x-amz-copy-source"];
+
+pub(super) struct RequestKeys<'a> {
+    cx: &'a Context,
+    /// Replaces the request's own `versionId`.
+    pub(super) version_id: Option<&'a str>,
+    /// Replaces the request's own `prefix`.
+    pub(super) prefix: Option<&'a str>,
+    /// Whether a policy has tested a value that is too long.
+    pub(super) is_oversized: Cell<bool>,
+}
+
+impl<'a> RequestKeys<'a> {
+    pub(super) fn of(cx: &'a Context) -> Self {
+        Self { cx, version_id: cx.version_id(), prefix: None, is_oversized: Cell::new(false) }
+    }
+
+    fn header(&self, name: &str) -> Option<&'a str> {
+        let cx = self.cx;
+        match name {
+            "x-amz-content-sha256" => cx.head.header(name),
+            _ if matches!(cx.operation.access, Access::Upload(_))
+                && !PER_REQUEST.contains(&name) =>
+            {
+                cx.grounds.upload_headers.get(name).map(String::as_str)
+            }
+            "x-amz-storage-class" if cx.operation.access == Access::NewObject => {
+                cx.head.header(name)
+            }
+            TAGGING if cx.operation.name == "CopyObject" && !cx.replaces_tags() => None,
+            _ => cx.member(name),
+        }
+    }
+
+    /// An element of the XML body, or else the header with the same meaning.
+    fn element_or_header(&self, root: &str, child: &str, header: &str) -> Option<&'a str> {
+        match &self.cx.document {
+            Some(document) if document.name.ends_with(root) => document.text_of(child),
+            _ => self.header(header),
+        }
+    }
+
+    fn retain_until_secs(&self) -> Option<u64> {
+        let text = self.element_or_header("Retention", "RetainUntilDate", RETAIN_UNTIL)?;
+        let time =
+            time::OffsetDateTime::from(Timestamp::parse(TimestampFormat::DateTime, text).ok()?);
+        time.unix_timestamp().try_into().ok()
+    }
+
+    /// Invalid tags are refused later.
+    fn tags(&self) -> Vec<(String, String)> {
+        match self.cx.document.as_ref().and_then(|document| document.child("TagSet")) {
+            Some(set) if self.cx.operation.name == "PutObjectTagging" => {
+                let tags = set.tags().unwrap_or_default().into_iter();
+                tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+            }
+            _ => self.header(TAGGING).and_then(Query::parse).unwrap_or_default().0,
+        }
+    }
+
+    fn unchecked_value(&self, key: &Key) -> Option<Cow<'a, str>> {
+        let Context { head, operation, origin, .. } = self.cx;
+        match key {
+            Key::VersionId => self.version_id.map(Cow::from),
+            Key::Parameter("prefix") if self.prefix.is_some() => self.prefix.map(Cow::from),
+            Key::Parameter(name) => {
+                head.query.get(name).filter(|_| operation.takes_parameter(name)).map(Cow::from)
+            }
+            // In one spelling, as it is resolved.
+            Key::Header(name @ "x-amz-copy-source") => {
+                let source = percent_decode_str(self.header(name)?).decode_utf8_lossy();
+                Some(source.trim_start_matches('/').to_owned().into())
+            }
+            Key::Header(name) => self.header(name).map(Cow::from),
+            Key::CreatesObject => {
+                let creates = ["PutObject", "CopyObject", "CompleteMultipartUpload"];
+                Some(creates.contains(&operation.name).to_string().into())
+            }
+            Key::RequestTag(name) => {
+                self.tags().into_iter().find(|(key, _)| key == name).map(|(_, value)| value.into())
+            }
+            Key::LockMode => self.element_or_header("Retention", "Mode", LOCK_MODE).map(Cow::from),
+            Key::LegalHold => {
+                self.element_or_header("LegalHold", "Status", LEGAL_HOLD).map(Cow::from)
+            }
+            Key::RetainUntil => Some(format_time(self.retain_until_secs()? * 1_000).into()),
+            Key::RemainingRetentionDays => {
+                let secs = self.retain_until_secs()?.saturating_sub(origin.now_secs);
+                Some(secs.div_ceil(86_400).to_string().into())
+            }
+            _ => origin.value(head, key),
+        }
+    }
+}
+
+impl key::Context for RequestKeys<'_> {
+    fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
+        let value = self.unchecked_value(key)?;
+        self.is_oversized.set(self.is_oversized.get() || value.len() > MAX_VALUE_BYTES);
+        Some(value).filter(|value| value.len() <= MAX_VALUE_BYTES)
+    }
+
+    fn request_tag_keys(&self) -> Vec<String> {
+        let mut keys: Vec<String> = self.tags().into_iter().map(|(key, _)| key).collect();
+        if keys.iter().map(String::len).sum::<usize>() > 2 * MAX_VALUE_BYTES {
+            self.is_oversized.set(true);
+            keys.clear();
+        }
+        keys
+    }
+}
+
+/// What CreateMultipartUpload stores, so that a policy judges the upload's later requests like its first.
+pub(super) fn upload_headers(cx: &Context) -> BTreeMap<String, String> {
+    let keys = RequestKeys::of(cx);
+    let names = key::HEADERS.iter().chain(&[LOCK_MODE, LEGAL_HOLD, RETAIN_UNTIL, TAGGING]);
+    let stored = names.filter(|name| !PER_REQUEST.contains(name));
+    stored.filter_map(|name| Some(((*name).to_owned(), keys.header(name)?.to_owned()))).collect()
+}

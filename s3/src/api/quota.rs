@@ -1,0 +1,59 @@
+//! The operations on a bucket's usage and quota, which are dulse's own.
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use s3s::S3Result;
+
+use super::{
+    context::Context,
+    response::xml_document::{element, optional, respond},
+    xml_body::malformed,
+};
+use crate::{
+    metadata::{
+        rows::Quota,
+        usage::{self, Usage},
+    },
+    workers::bucket_metrics::BucketUsage,
+};
+
+pub(super) async fn usage(cx: &Context) -> S3Result<Response> {
+    let (bucket, usage) = usage::find(cx.store(), &cx.head.bucket).await?;
+    let BucketUsage { bytes, objects, versions, quota, .. } =
+        BucketUsage::new(&cx.head.bucket, &bucket, usage);
+    let mut xml = [
+        optional("Bytes", bytes),
+        optional("Objects", objects),
+        optional("Versions", versions),
+        element("Exact", usage.is_some()),
+    ]
+    .concat();
+    if bucket.quota.is_some() {
+        let limits =
+            optional("MaxBytes", quota.max_bytes) + &optional("MaxVersions", quota.max_versions);
+        xml += &format!("<Quota>{limits}</Quota>");
+    }
+    Ok(respond(&format!("<BucketUsage>{xml}</BucketUsage>")))
+}
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let document = cx.document.as_ref().filter(|it| it.name == "Quota" && !it.children.is_empty());
+    let document =
+        document.ok_or_else(|| malformed("it must be a Quota with MaxBytes or MaxVersions"))?;
+    document.check_children(&["MaxBytes", "MaxVersions"]).map_err(malformed)?;
+    let limit = |name| document.value(name).map_err(malformed);
+    set(cx, Some(Quota { max_bytes: limit("MaxBytes")?, max_versions: limit("MaxVersions")? }))
+        .await
+}
+
+pub(super) async fn set(cx: &Context, quota: Option<Quota>) -> S3Result<Response> {
+    usage::set_quota(cx.store(), &cx.head.bucket, quota).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// Parts count once their upload is completed. One that cannot fit is refused at once.
+pub(super) async fn check_part(cx: &Context, size: u64) -> S3Result<()> {
+    let Some(quota) = cx.grounds.rules.bucket.quota else { return Ok(()) };
+    let growth = Usage { bytes: size.cast_signed(), ..Usage::default() };
+    Ok(usage::enforce_quota(&mut cx.store().begin(), &cx.head.bucket, quota, growth).await?)
+}

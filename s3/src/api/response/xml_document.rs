@@ -1,0 +1,23 @@
+//! The XML of responses that `s3s` does not know.
+
+use std::fmt::Display;
+
+use axum::response::{IntoResponse, Response};
+use http::header;
+use quick_xml::escape::partial_escape;
+
+use super::additions::{XML_DECLARATION, escape_controls};
+
+/// An element with text.
+pub(crate) fn element(name: &str, text: impl Display) -> String {
+    format!("<{name}>{}</{name}>", partial_escape(text.to_string()))
+}
+
+pub(crate) fn optional(name: &str, text: Option<impl Display>) -> String {
+    text.map(|text| element(name, text)).unwrap_or_default()
+}
+
+pub(crate) fn respond(root: &str) -> Response {
+    let body = escape_controls([XML_DECLARATION, root].concat().into());
+    ([(header::CONTENT_TYPE, "application/xml")], body).into_response()
+}

@@ -1,0 +1,56 @@
+//! A bucket together with its parsed policy. Policies are cached by their digest, so none is ever stale.
+
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
+
+use super::policy::document::Policy;
+use crate::{
+    error::{Error, Result},
+    metadata::{bucket_policies, rows::Bucket, store::Store},
+};
+
+const MAX_CACHED: usize = 1_000;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BucketRules {
+    pub(crate) bucket: Bucket,
+    pub(crate) policy: Option<Arc<Policy>>,
+}
+
+#[derive(Default)]
+pub(crate) struct PolicyCache(Mutex<HashMap<String, Arc<Policy>>>);
+
+impl PolicyCache {
+    /// If the policy has to be read, the result may have a later state of the bucket.
+    pub(crate) async fn rules(
+        &self,
+        store: &Store,
+        name: &str,
+        bucket: Bucket,
+    ) -> Result<BucketRules> {
+        let Some(digest) = &bucket.policy_digest else {
+            return Ok(BucketRules { bucket, policy: None });
+        };
+        let policy = self.0.lock().get(digest).cloned();
+        match policy {
+            Some(_) => Ok(BucketRules { bucket, policy }),
+            None => Box::pin(self.load(store, name)).await,
+        }
+    }
+
+    pub(crate) async fn load(&self, store: &Store, name: &str) -> Result<BucketRules> {
+        let (bucket, text) = bucket_policies::find(store, name).await?;
+        let policy = text.map(|text| Policy::for_bucket(&text, name).map(Arc::new)).transpose();
+        let policy = policy
+            .map_err(|cause| Error::Corrupt(format!("invalid policy of bucket {name}: {cause}")))?;
+        if let Some(entry) = bucket.policy_digest.clone().zip(policy.clone()) {
+            let mut cache = self.0.lock();
+            if cache.len() >= MAX_CACHED {
+                cache.clear();
+            }
+            cache.extend([entry]);
+        }
+        Ok(BucketRules { bucket, policy })
+    }
+}

@@ -1,0 +1,81 @@
+//! The result of the access decision, with its reason.
+
+use std::fmt;
+
+use super::policy::statement::Statement;
+use crate::metadata::access_keys::Permission;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Decision<'a> {
+    Allowed(Grant<'a>),
+    /// By a statement with the effect Deny.
+    Denied(Source<'a>, &'a Statement),
+    /// The session policy does not allow it, whatever the user may do.
+    OutsideSession,
+    NotAllowed,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Grant<'a> {
+    Statement(Source<'a>, &'a Statement),
+    BuiltIn(&'a (String, Permission)),
+    OwnBuckets,
+    BucketOwner,
+    ObjectOwner,
+    BucketAcl,
+    ObjectAcl,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Source<'a> {
+    UserPolicy(&'a str),
+    SessionPolicy,
+    BucketPolicy,
+}
+
+impl Decision<'_> {
+    pub(crate) fn is_allowed(self) -> bool {
+        matches!(self, Self::Allowed(_))
+    }
+}
+
+impl fmt::Display for Decision<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Allowed(grant) => write!(f, "allowed by {grant}"),
+            Self::Denied(source, statement) => {
+                write!(f, "denied by statement {} of {source}", statement.label)
+            }
+            Self::OutsideSession => f.write_str("denied: the session policy does not allow it"),
+            Self::NotAllowed => f.write_str("denied: no policy, permission or ACL allows it"),
+        }
+    }
+}
+
+impl fmt::Display for Grant<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Statement(source, statement) => {
+                write!(f, "statement {} of {source}", statement.label)
+            }
+            Self::BuiltIn((bucket, permission)) => {
+                write!(f, "the built-in permission `{permission}` on {bucket}")
+            }
+            Self::OwnBuckets => f.write_str("the built-in permission to create buckets"),
+            Self::BucketOwner => f.write_str("ownership of the bucket"),
+            Self::ObjectOwner => f.write_str("ownership of the object"),
+            Self::BucketAcl => f.write_str("the bucket's ACL"),
+            Self::ObjectAcl => f.write_str("the object's ACL"),
+        }
+    }
+}
+
+impl fmt::Display for Source<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UserPolicy(name) => write!(f, "the user policy {name}"),
+            Self::SessionPolicy => f.write_str("the session policy"),
+            Self::BucketPolicy => f.write_str("the bucket policy"),
+        }
+    }
+}

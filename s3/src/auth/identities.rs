@@ -1,0 +1,185 @@
+//! Resolves access keys and session tokens to credentials, through a short-lived cache.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use dulse_shared::clock::BootTime;
+use parking_lot::Mutex;
+
+use super::{
+    principals::{Credential, User},
+    sessions::Claims,
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{
+        access_keys::{self, AccessKey, Identity, Keys},
+        store::Store,
+        users,
+    },
+};
+
+/// A changed or deleted key, user or user policy keeps its effect for this long.
+const CACHE_TTL: Duration = Duration::from_secs(5);
+const MAX_CACHED: usize = 1_000;
+
+/// With the time before their rows were read.
+type Cache = Mutex<HashMap<String, (BootTime, Arc<Credential>)>>;
+
+pub(crate) struct Identities {
+    /// A key with every permission from this gateway's own configuration.
+    configured: Option<Arc<Credential>>,
+    by_access_key: Cache,
+    by_token: Cache,
+    /// Entries that were read before this are not used.
+    changed_at: Mutex<BootTime>,
+}
+
+impl Identities {
+    pub(crate) fn new(configured: Option<Keys>) -> Self {
+        let configured = configured.map(|Keys { access_key, secret_key }| {
+            let Identity { secret_key, rights } = Identity::all(secret_key);
+            let user = Arc::new(User::of_key(&access_key, rights));
+            Arc::new(Credential { access_key, secret_key, expires_ms: None, user, session: None })
+        });
+        let (by_access_key, by_token, changed_at) = Default::default();
+        Self { configured, by_access_key, by_token, changed_at }
+    }
+
+    pub(crate) fn is_configured(&self, name: &str) -> bool {
+        self.configured.as_ref().is_some_and(|root| root.access_key == name)
+    }
+
+    /// The configured key, or else the first user with every permission.
+    pub(crate) async fn administrator(&self, store: &Store) -> Result<String> {
+        if let Some(root) = &self.configured {
+            return Ok(root.access_key.clone());
+        }
+        access_keys::ensure_first(store.catalog()).await?;
+        for (access_key, row) in access_keys::all(store.catalog()).await? {
+            if let Some(user) = user_of(store, &access_key, &row).await?
+                && user.is_administrator()
+            {
+                return Ok(user.name);
+            }
+        }
+        Err(Error::InvalidRequest("no access key has the permission `all` on every bucket"))
+    }
+
+    /// Makes a change of users or keys take effect on this gateway at once.
+    pub(crate) fn forget(&self, store: &Store) {
+        *self.changed_at.lock() = store.clock.boot();
+    }
+
+    /// None for a key that is unknown or inactive. The caller checks its expiry.
+    pub(crate) async fn find(
+        &self,
+        store: &Store,
+        access_key: &str,
+    ) -> Result<Option<Arc<Credential>>> {
+        Ok(self.find_with_age(store, access_key).await?.map(|(_, credential)| credential))
+    }
+
+    async fn find_with_age(
+        &self,
+        store: &Store,
+        access_key: &str,
+    ) -> Result<Option<(BootTime, Arc<Credential>)>> {
+        let now = store.clock.boot();
+        let found = match self.configured.as_ref().filter(|root| root.access_key == access_key) {
+            Some(root) => Some((now, root.clone())),
+            None => match self.cached(&self.by_access_key, access_key, now) {
+                None => Box::pin(self.load(store, access_key, now)).await?,
+                cached => cached,
+            },
+        };
+        // An empty secret authenticates nobody.
+        Ok(found.filter(|(_, credential)| !credential.secret_key.is_empty()))
+    }
+
+    async fn load(
+        &self,
+        store: &Store,
+        access_key: &str,
+        now: BootTime,
+    ) -> Result<Option<(BootTime, Arc<Credential>)>> {
+        let row = access_keys::find(store.catalog(), access_key).await?;
+        let Some(row) = row.filter(|row| !row.is_inactive) else { return Ok(None) };
+        let Some(user) = user_of(store, access_key, &row).await? else { return Ok(None) };
+        if self.is_configured(&user.name) {
+            return Err(Error::InvalidRequest(
+                "the key's user has the name of this gateway's root key, whose buckets it would own",
+            ));
+        }
+        let credential = Credential {
+            access_key: access_key.to_owned(),
+            secret_key: row.secret_key,
+            expires_ms: row.expires_ms,
+            user: Arc::new(user),
+            session: None,
+        };
+        Ok(Some(insert(&self.by_access_key, access_key, now, credential)))
+    }
+
+    /// None if the token is invalid, or the key that asked for it is gone.
+    pub(crate) async fn find_session(
+        &self,
+        store: &Store,
+        token: &str,
+    ) -> Result<Option<Arc<Credential>>> {
+        if let Some((_, cached)) = self.cached(&self.by_token, token, store.clock.boot()) {
+            return Ok(Some(cached));
+        }
+        let Some(claims) = Claims::parse(token) else { return Ok(None) };
+        let Some((read_at, parent)) = self.find_with_age(store, &claims.parent).await? else {
+            return Ok(None);
+        };
+        let credential = claims.into_credential(&parent, token).ok();
+        Ok(credential.map(|credential| insert(&self.by_token, token, read_at, credential).1))
+    }
+
+    fn cached(
+        &self,
+        cache: &Cache,
+        name: &str,
+        now: BootTime,
+    ) -> Option<(BootTime, Arc<Credential>)> {
+        let changed_at = *self.changed_at.lock();
+        let is_fresh = |read_at: BootTime| now.since(read_at) < CACHE_TTL && read_at > changed_at;
+        cache.lock().get(name).filter(|(read_at, _)| is_fresh(*read_at)).cloned()
+    }
+}
+
+fn insert(
+    cache: &Cache,
+    name: &str,
+    read_at: BootTime,
+    credential: Credential,
+) -> (BootTime, Arc<Credential>) {
+    let (mut cache, entry) = (cache.lock(), (read_at, Arc::new(credential)));
+    if cache.len() >= MAX_CACHED {
+        cache.clear();
+    }
+    cache.insert(name.to_owned(), entry.clone());
+    entry
+}
+
+/// None if the key's user does not exist.
+pub(crate) async fn user_of(
+    store: &Store,
+    access_key: &str,
+    row: &AccessKey,
+) -> Result<Option<User>> {
+    let Some(name) = &row.user else {
+        return Ok(Some(User::of_key(access_key, row.rights.clone())));
+    };
+    users::find(store.catalog(), name).await?.map(|row| User::of_row(name, row)).transpose()
+}
+
+/// The user with this name: one with a row, or an access key that is its own user.
+pub(crate) async fn find_user(store: &Store, name: &str) -> Result<Option<User>> {
+    if let Some(row) = users::find(store.catalog(), name).await? {
+        return User::of_row(name, row).map(Some);
+    }
+    let key = access_keys::find(store.catalog(), name).await?.filter(|key| key.user.is_none());
+    Ok(key.map(|key| User::of_key(name, key.rights)))
+}

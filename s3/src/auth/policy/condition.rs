@@ -1,0 +1,204 @@
+//! The conditions of a statement, with AWS's rules for keys that a request lacks.
+
+use std::{cmp::Ordering, net::IpAddr};
+
+use ipnet::IpNet;
+use time::{
+    Date, OffsetDateTime,
+    format_description::well_known::{Iso8601, Rfc3339},
+};
+
+use super::{
+    key::{Context, Key},
+    pattern::{Pattern, Wildcards},
+};
+
+/// One key under one operator. It holds if any of its operands matches, or for a negated operator none.
+#[derive(Debug)]
+pub(super) struct Condition {
+    key: Key,
+    test: Test,
+    is_negated: bool,
+    /// The result if the request lacks the key.
+    if_absent: bool,
+    /// For a key with several values: whether all must pass, instead of any.
+    needs_all: bool,
+}
+
+#[derive(Debug)]
+enum Test {
+    Like(Vec<Pattern>),
+    EqualsIgnoringCase(Vec<Pattern>),
+    Number(Comparison, Vec<f64>),
+    /// In seconds since 1970.
+    Date(Comparison, Vec<f64>),
+    Address(Vec<IpNet>),
+    /// Every value has this result.
+    Present(bool),
+}
+
+type Comparison = fn(Ordering) -> bool;
+
+impl Condition {
+    pub(super) fn parse(operator: &str, key: &str, operands: &[String]) -> Result<Self, String> {
+        let unknown =
+            || format!("the condition operator {operator:?} is unknown or not implemented");
+        let (quantifier, name) = operator.split_once(':').unwrap_or(("", operator));
+        let (name, if_exists) =
+            name.strip_suffix("IfExists").map_or((name, false), |it| (it, true));
+        let parsed_key = Key::parse(key)?;
+        if operator == "Null" {
+            let wanted = parse_each(operands, "true or false", parse_bool)?;
+            let (test, if_absent) =
+                (Test::Present(wanted.contains(&false)), wanted.contains(&true));
+            return Ok(Self {
+                key: parsed_key,
+                test,
+                is_negated: false,
+                if_absent,
+                needs_all: false,
+            });
+        }
+        let is_negated = name.contains("Not");
+        let if_absent = match quantifier {
+            "ForAllValues" => true,
+            "ForAnyValue" => if_exists,
+            "" if parsed_key == Key::RequestTagKeys => {
+                return Err(format!("{key} has several values: use ForAllValues or ForAnyValue"));
+            }
+            "" => if_exists || is_negated,
+            _ => return Err(unknown()),
+        };
+        let test = parse_test(name, operands)?.ok_or_else(unknown)?;
+        let needs_all = quantifier == "ForAllValues";
+        Ok(Self { key: parsed_key, test, is_negated, if_absent, needs_all })
+    }
+
+    pub(super) fn holds(&self, context: &dyn Context) -> bool {
+        let passes = |value: &str| self.test.matches(value, context) != self.is_negated;
+        if self.key != Key::RequestTagKeys {
+            return context.value(&self.key).map_or(self.if_absent, |value| passes(&value));
+        }
+        match &context.request_tag_keys()[..] {
+            [] => self.if_absent,
+            values if self.needs_all => values.iter().all(|value| passes(value)),
+            values => values.iter().any(|value| passes(value)),
+        }
+    }
+
+    /// Whether only fixed users or a limited network can meet it, which makes a statement not public.
+    pub(super) fn limits_callers(&self) -> bool {
+        let is_limited = |net: &IpNet| net.prefix_len() >= net.max_prefix_len() / 4;
+        let is_fixed = match (&self.key, &self.test) {
+            (Key::SourceIp, Test::Address(networks)) => networks.iter().all(is_limited),
+            (Key::UserName | Key::PrincipalArn, Test::Like(names)) => {
+                names.iter().all(Pattern::is_fixed)
+            }
+            _ => false,
+        };
+        is_fixed && !self.is_negated && !self.if_absent
+    }
+}
+
+impl Test {
+    fn matches(&self, value: &str, context: &dyn Context) -> bool {
+        let compares = |number: Option<f64>, comparison: &Comparison, operands: &[f64]| {
+            let order = |operand| number?.partial_cmp(operand);
+            operands.iter().any(|operand| order(operand).is_some_and(comparison))
+        };
+        match self {
+            Self::Like(patterns) => patterns.iter().any(|pattern| pattern.matches(value, context)),
+            Self::EqualsIgnoringCase(patterns) => {
+                let value = value.to_lowercase();
+                let mut texts = patterns.iter().filter_map(|pattern| pattern.expand(context));
+                texts.any(|text| text.to_lowercase() == value)
+            }
+            Self::Number(comparison, operands) => {
+                compares(parse_number(value), comparison, operands)
+            }
+            Self::Date(comparison, operands) => compares(parse_date(value), comparison, operands),
+            Self::Address(networks) => value
+                .parse::<IpAddr>()
+                .is_ok_and(|address| networks.iter().any(|network| network.contains(&address))),
+            Self::Present(result) => *result,
+        }
+    }
+}
+
+/// None for an unknown operator. A negated operator gets the test of its positive form.
+fn parse_test(operator: &str, operands: &[String]) -> Result<Option<Test>, String> {
+    let patterns = |wildcards| {
+        operands.iter().map(|text| Pattern::parse(text, wildcards)).collect::<Result<_, _>>()
+    };
+    let comparison = |family| operator.strip_prefix(family).and_then(parse_comparison);
+    if let Some(comparison) = comparison("Numeric") {
+        return Ok(Some(Test::Number(comparison, parse_each(operands, "a number", parse_number)?)));
+    }
+    if let Some(comparison) = comparison("Date") {
+        let dates = parse_each(operands, "a date such as 2030-01-31T12:00:00Z", parse_date)?;
+        return Ok(Some(Test::Date(comparison, dates)));
+    }
+    Ok(Some(match operator {
+        "StringEquals" | "StringNotEquals" => Test::Like(patterns(Wildcards::Literal)?),
+        "StringLike" | "StringNotLike" | "ArnLike" | "ArnNotLike" | "ArnEquals"
+        | "ArnNotEquals" => Test::Like(patterns(Wildcards::Special)?),
+        "StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase" => {
+            Test::EqualsIgnoringCase(patterns(Wildcards::Literal)?)
+        }
+        "Bool" => {
+            let values = parse_each(operands, "true or false", parse_bool)?;
+            Test::Like(values.iter().map(|value| Pattern::wildcards(&value.to_string())).collect())
+        }
+        "IpAddress" | "NotIpAddress" => {
+            Test::Address(parse_each(operands, "an IP address or a CIDR block", parse_network)?)
+        }
+        _ => return Ok(None),
+    }))
+}
+
+fn parse_comparison(name: &str) -> Option<Comparison> {
+    Some(match name {
+        "Equals" | "NotEquals" => Ordering::is_eq,
+        "LessThan" => Ordering::is_lt,
+        "LessThanEquals" => Ordering::is_le,
+        "GreaterThan" => Ordering::is_gt,
+        "GreaterThanEquals" => Ordering::is_ge,
+        _ => return None,
+    })
+}
+
+fn parse_each<T>(
+    operands: &[String],
+    expected: &str,
+    parse: fn(&str) -> Option<T>,
+) -> Result<Vec<T>, String> {
+    let parse_one = |text: &String| {
+        parse(text).ok_or_else(|| format!("the condition value {text:?} must be {expected}"))
+    };
+    operands.iter().map(parse_one).collect()
+}
+
+fn parse_bool(text: &str) -> Option<bool> {
+    text.to_ascii_lowercase().parse().ok()
+}
+
+fn parse_number(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|number: &f64| number.is_finite())
+}
+
+/// Seconds since 1970, a time with its offset, or a day.
+fn parse_date(text: &str) -> Option<f64> {
+    let as_time = || {
+        let time = OffsetDateTime::parse(text, &Rfc3339);
+        time.or_else(|_| OffsetDateTime::parse(text, &Iso8601::DEFAULT)).ok()
+    };
+    let as_day = || {
+        let day = Date::parse(text, &Iso8601::DEFAULT).ok().filter(|_| !text.contains('T'))?;
+        Some(day.midnight().assume_utc())
+    };
+    parse_number(text).or_else(|| Some(as_time().or_else(as_day)?.unix_timestamp() as f64))
+}
+
+fn parse_network(text: &str) -> Option<IpNet> {
+    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
+}

@@ -1,0 +1,84 @@
+//! A whole policy, and the rules that depend on what it is attached to.
+
+use super::{
+    json::{Json, refuse_remaining},
+    pattern::Pattern,
+    statement::{Effect, Query, S3_ARN, Statement},
+};
+
+/// As for a bucket policy on AWS.
+pub(crate) const MAX_POLICY_BYTES: usize = 20 << 10;
+const VERSION: &str = "2012-10-17";
+/// It has no variables.
+const OLD_VERSION: &str = "2008-10-17";
+
+#[derive(Debug)]
+pub(crate) struct Policy(Vec<Statement>);
+
+impl Policy {
+    /// The policy of a user or a session.
+    pub(crate) fn for_identity(text: &str) -> Result<Self, String> {
+        Self::parse(text, |statement| match statement.principals {
+            Some(_) => Err("only a bucket policy has a Principal".to_owned()),
+            None => Ok(()),
+        })
+    }
+
+    pub(crate) fn for_bucket(text: &str, bucket: &str) -> Result<Self, String> {
+        let arn = format!("{S3_ARN}{bucket}");
+        let is_in_bucket = |pattern: &Pattern| match pattern.literal_start().strip_prefix(&arn) {
+            Some(rest) => rest.is_empty() || rest.starts_with('/'),
+            None => !pattern.is_fixed() && arn.starts_with(pattern.literal_start()),
+        };
+        Self::parse(text, |statement| {
+            if statement.principals.is_none() {
+                return Err("Principal is required".to_owned());
+            }
+            match statement.resources.items.iter().all(is_in_bucket) {
+                true => Ok(()),
+                false => Err(format!("every resource must be {arn} or begin with {arn}/")),
+            }
+        })
+    }
+
+    fn parse(text: &str, check: impl Fn(&Statement) -> Result<(), String>) -> Result<Self, String> {
+        if text.len() > MAX_POLICY_BYTES {
+            return Err(format!("it has {} bytes; the limit is {MAX_POLICY_BYTES}", text.len()));
+        }
+        let json = serde_json::from_str::<Json>(text.trim_start_matches('\u{feff}'));
+        let mut members = json.map_err(|error| error.to_string())?.into_object("a policy")?;
+        let version = members.remove("Version").map(|it| it.into_text("Version")).transpose()?;
+        match version.as_deref().unwrap_or(OLD_VERSION) {
+            VERSION => {}
+            OLD_VERSION if !text.contains("${") => {}
+            OLD_VERSION => return Err(format!("variables require \"Version\": \"{VERSION}\"")),
+            other => return Err(format!("Version must be {VERSION}, not {other:?}")),
+        }
+        // MinIO writes `ID`.
+        for name in ["Id", "ID"] {
+            members.remove(name).map(|id| id.into_text(name)).transpose()?;
+        }
+        let statements = members.remove("Statement");
+        refuse_remaining(&members)?;
+        let statements = statements.ok_or("Statement is required")?.into_list("Statement")?;
+        let parse = |(json, position)| {
+            let statement = Statement::parse(json, position);
+            let checked = statement.and_then(|statement| check(&statement).map(|()| statement));
+            checked.map_err(|cause| format!("statement {position}: {cause}"))
+        };
+        statements.into_iter().zip(1..).map(parse).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The statements with this effect that apply to a request.
+    pub(crate) fn applying<'a, 'q>(
+        &'a self,
+        effect: Effect,
+        query: Query<'q>,
+    ) -> impl Iterator<Item = &'a Statement> + use<'a, 'q> {
+        self.0.iter().filter(move |it| it.effect == effect && it.applies_to(query))
+    }
+
+    pub(crate) fn is_public(&self) -> bool {
+        self.0.iter().any(Statement::is_public)
+    }
+}

@@ -1,0 +1,90 @@
+//! Reads a policy's JSON strictly: nothing in it may be dropped unseen.
+
+use std::{collections::BTreeMap, fmt};
+
+use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+
+/// Numbers and booleans mean the same as their text.
+pub(super) enum Json {
+    Text(String),
+    List(Vec<Json>),
+    Object(Members),
+}
+
+pub(super) type Members = BTreeMap<String, Json>;
+
+impl Json {
+    pub(super) fn into_object(self, name: &str) -> Result<Members, String> {
+        match self {
+            Self::Object(members) => Ok(members),
+            _ => Err(format!("{name} must be a JSON object")),
+        }
+    }
+
+    pub(super) fn into_text(self, name: &str) -> Result<String, String> {
+        match self {
+            Self::Text(text) => Ok(text),
+            _ => Err(format!("{name} must be a string")),
+        }
+    }
+
+    /// A single value stands for a list of one.
+    pub(super) fn into_list(self, name: &str) -> Result<Vec<Self>, String> {
+        match self {
+            Self::List(items) if items.is_empty() => Err(format!("{name} must not be empty")),
+            Self::List(items) => Ok(items),
+            single => Ok(vec![single]),
+        }
+    }
+
+    pub(super) fn into_texts(self, name: &str) -> Result<Vec<String>, String> {
+        self.into_list(name)?.into_iter().map(|item| item.into_text(name)).collect()
+    }
+}
+
+/// Refuses the members that a parser has left.
+pub(super) fn refuse_remaining(members: &Members) -> Result<(), String> {
+    members.keys().next().map_or(Ok(()), |name| Err(format!("the element {name:?} is unknown")))
+}
+
+impl<'de> Deserialize<'de> for Json {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(JsonVisitor)
+    }
+}
+
+struct JsonVisitor;
+
+macro_rules! visit_as_text {
+    ($($method:ident($kind:ty))*) => {
+        $(fn $method<E>(self, value: $kind) -> Result<Json, E> {
+            Ok(Json::Text(value.to_string()))
+        })*
+    };
+}
+
+impl<'de> Visitor<'de> for JsonVisitor {
+    type Value = Json;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string, number, boolean, list or object")
+    }
+
+    visit_as_text! { visit_str(&str) visit_bool(bool) visit_i64(i64) visit_u64(u64) visit_f64(f64) }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Json, A::Error> {
+        std::iter::from_fn(|| items.next_element().transpose())
+            .collect::<Result<_, _>>()
+            .map(Json::List)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Json, A::Error> {
+        let mut members = Members::new();
+        while let Some((name, value)) = entries.next_entry::<String, Json>()? {
+            if members.insert(name.clone(), value).is_some() {
+                return Err(de::Error::custom(format!("the element {name:?} is given twice")));
+            }
+        }
+        Ok(Json::Object(members))
+    }
+}

@@ -1,0 +1,162 @@
+//! The grammar and the condition rules, as AWS's policy reference states them.
+
+use proptest::{prelude::*, sample::Index};
+
+use super::{
+    action::Action,
+    document::Policy,
+    key::Key,
+    statement::{Effect, Query},
+};
+
+fn document(statement: &str) -> String {
+    format!(r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow",{statement}}}}}"#)
+}
+
+fn applies(policy: &Policy, action: Action, arn: &str, context: &[(&str, &str)]) -> bool {
+    let context: Vec<_> =
+        context.iter().map(|(key, value)| (Key::parse(key).unwrap(), value.to_string())).collect();
+    let query = Query { user: Some("bob"), action, arn, context: &context };
+    policy.applying(Effect::Allow, query).next().is_some()
+}
+
+fn holds(condition: &str, context: &[(&str, &str)]) -> bool {
+    let text = document(&format!(r#""Action":"*","Resource":"*","Condition":{{{condition}}}"#));
+    applies(&Policy::for_identity(&text).unwrap(), Action::GetObject, "arn:aws:s3:::b/k", context)
+}
+
+#[test]
+fn each_operator_compares_as_documented() {
+    for (operator, operands, matching, other) in [
+        ("StringEquals", r#"["a*","b"]"#, "a*", "ab"),
+        ("StringNotEquals", r#"["a","b"]"#, "c", "b"),
+        ("StringEqualsIgnoreCase", r#""É""#, "é", "e"),
+        ("StringNotEqualsIgnoreCase", r#""A""#, "b", "a"),
+        ("StringLike", r#""a?c*""#, "abcd", "acd"),
+        ("StringNotLike", r#"["a*","b*"]"#, "ca", "bc"),
+        ("ArnLike", r#""arn:*:user/b*""#, "arn:aws:user/bob", "arn:aws:user/al"),
+        ("NumericEquals", "10", "10.0", "ten"),
+        ("NumericNotEquals", "[1,2]", "3", "2"),
+        ("NumericLessThan", "10", "9", "10"),
+        ("NumericLessThanEquals", "10", "10", "11"),
+        ("NumericGreaterThan", r#""9""#, "10", "9"),
+        ("NumericGreaterThanEquals", "9", "9", "8"),
+        ("DateLessThan", r#""2030-01-02""#, "2030-01-01T23:59:59Z", "2030-01-02T00:00:00Z"),
+        ("DateGreaterThan", r#""1970-01-01T01:01:00+01:00""#, "61", "60"),
+        ("Bool", "false", "false", "true"),
+        ("IpAddress", r#"["10.0.0.0/8","::1"]"#, "10.9.8.7", "11.0.0.1"),
+        ("NotIpAddress", r#""2001:db8::/32""#, "10.0.0.1", "2001:db8::5"),
+    ] {
+        let condition = format!(r#""{operator}":{{"AWS:referer":{operands}}}"#);
+        assert!(holds(&condition, &[("aws:Referer", matching)]), "{operator}");
+        assert!(!holds(&condition, &[("aws:Referer", other)]), "{operator}");
+        assert_eq!(holds(&condition, &[]), operator.contains("Not"), "{operator} without the key");
+        let if_exists = condition.replace(operator, &format!("{operator}IfExists"));
+        assert!(holds(&if_exists, &[]) && !holds(&if_exists, &[("aws:Referer", other)]));
+    }
+}
+
+#[test]
+fn null_tests_presence_and_every_condition_must_hold() {
+    let present = [("s3:prefix", "")];
+    assert!(holds(r#""Null":{"s3:prefix":"true"}"#, &[]));
+    assert!(!holds(r#""Null":{"s3:prefix":"true"}"#, &present));
+    assert!(holds(r#""Null":{"s3:prefix":false}"#, &present));
+    assert!(!holds(r#""Null":{"s3:prefix":false,"s3:delimiter":false}"#, &present));
+    assert!(!holds(r#""Null":{"s3:prefix":false},"Bool":{"aws:SecureTransport":true}"#, &present));
+}
+
+#[test]
+fn set_operators_quantify_over_the_request_tags() {
+    let (all, any) = (
+        r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a","b"]}"#,
+        r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["a","b"]}"#,
+    );
+    let (a, c) = (("s3:RequestObjectTag/a", ""), ("s3:RequestObjectTag/c", ""));
+    for (tags, expected) in [
+        (&[][..], (true, false)),
+        (&[a], (true, true)),
+        (&[a, c], (false, true)),
+        (&[c], (false, false)),
+    ] {
+        assert_eq!((holds(all, tags), holds(any, tags)), expected, "{tags:?}");
+    }
+}
+
+#[test]
+fn negated_elements_select_everything_else() {
+    let text = document(r#""NotAction":"S3:delete*","NotResource":"arn:aws:s3:::b/private/*""#);
+    let policy = Policy::for_identity(&text).unwrap();
+    assert!(applies(&policy, Action::PutObject, "arn:aws:s3:::b/public", &[]));
+    assert!(!applies(&policy, Action::DeleteObjectVersion, "arn:aws:s3:::b/public", &[]));
+    assert!(!applies(&policy, Action::PutObject, "arn:aws:s3:::b/private/a/b", &[]));
+}
+
+const VALID: &str = r#"{"Version":"2012-10-17","Statement":[{"Sid":"","Effect":"Allow",
+    "Principal":{"AWS":["arn:aws:iam::1:user/bob"]},"Action":["s3:GetObject"],
+    "Resource":["arn:aws:s3:::bucket/${aws:username}/*"],
+    "Condition":{"IpAddress":{"aws:SourceIp":"10.0.0.0/8"}}}]}"#;
+
+#[test]
+fn what_would_be_ignored_or_misread_is_refused_by_name() {
+    Policy::for_bucket(VALID, "bucket").unwrap();
+    for (from, to, message) in [
+        ("s3:GetObject", "s3:GetObjects", "s3:GetObjects"),
+        ("aws:SourceIp", "aws:SourceVpc", "aws:SourceVpc"),
+        ("IpAddress", "IPAddress", "IPAddress"),
+        ("IpAddress", "NullIfExists", "NullIfExists"),
+        ("10.0.0.0/8", "10.0.0/8", "CIDR"),
+        ("Condition", "Conditions", "Conditions"),
+        ("\"Sid\":\"\"", "\"Effect\":\"Deny\"", "given twice"),
+        ("\"Sid\":\"\"", "\"NotAction\":\"*\"", "cannot be combined"),
+        ("\"Allow\"", "\"allow\"", "Effect"),
+        ("\"Principal\"", "\"NotPrincipal\"", "requires the effect Deny"),
+        ("\"AWS\"", "\"Service\"", "Service"),
+        ("user/bob", "user/*", "one user"),
+        ("user/bob", "role/bob", "one user"),
+        ("1:user/bob", "123456789012:root", "one user"),
+        ("[\"s3:GetObject\"]", "[]", "must not be empty"),
+        (":::bucket/", ":::bucket2/", "every resource"),
+        ("arn:aws:s3:::bucket/", "bucket/", "the resource"),
+        ("aws:username", "jwt:sub", "jwt:sub"),
+        ("2012-10-17", "2008-10-17", "variables require"),
+        ("2012-10-17", "2024-01-01", "Version"),
+        ("{\"aws:SourceIp\":\"10.0.0.0/8\"}", "{}", "has no key"),
+        ("\"Sid\":\"", &format!("\"Sid\":\"{}", "x".repeat(20 << 10)), "the limit"),
+    ] {
+        let error = Policy::for_bucket(&VALID.replace(from, to), "bucket").unwrap_err();
+        assert!(error.contains(message), "{to}: {error}");
+    }
+    assert!(Policy::for_identity(VALID).unwrap_err().contains("Principal"));
+}
+
+#[test]
+fn a_policy_is_public_unless_it_fixes_the_caller() {
+    for (condition, is_public) in [
+        (r#""IpAddress":{"aws:SourceIp":"10.0.0.0/8"}"#, false),
+        (r#""StringEquals":{"aws:username":"bob"}"#, false),
+        (r#""IpAddress":{"aws:SourceIp":"0.0.0.0/1"}"#, true),
+        (r#""NotIpAddress":{"aws:SourceIp":"10.0.0.0/8"}"#, true),
+        (r#""StringEqualsIfExists":{"aws:username":"bob"}"#, true),
+        (r#""StringLike":{"aws:username":"*"}"#, true),
+        (r#""StringEquals":{"aws:Referer":"secret"}"#, true),
+    ] {
+        let statement =
+            format!(r#""Principal":"*","Action":"*","Resource":"*","Condition":{{{condition}}}"#);
+        let policy = Policy::for_bucket(&document(&statement), "bucket").unwrap();
+        assert_eq!(policy.is_public(), is_public, "{condition}");
+    }
+    assert!(!Policy::for_bucket(VALID, "bucket").unwrap().is_public());
+}
+
+proptest! {
+    #[test]
+    fn fuzz_policies(at: Index, len in 0..9_usize, junk in "[\"{}\\[\\]:,$*?é/a0]{0,6}") {
+        let (mut text, at) = (VALID.to_owned(), at.index(VALID.len()));
+        text.replace_range(at..VALID.len().min(at + len), &junk);
+        if let Ok(policy) = Policy::for_bucket(&text, "bucket") {
+            let context = [("aws:username", "bob"), ("aws:SourceIp", "10.0.0.1")];
+            prop_assert!(!applies(&policy, Action::CreateUser, "arn:aws:iam::0:user/x", &context));
+        }
+    }
+}

@@ -1,0 +1,16 @@
+//! Refuses settings that a gateway of an earlier release would misread or ignore.
+
+use dulse_catalog::{Catalog, FeatureLevel};
+
+use crate::error::{Error, Result};
+
+/// For policies, users, ACL grants and quotas.
+pub(crate) async fn require_access_control(catalog: &dyn Catalog) -> Result<()> {
+    match catalog.feature_level().await? >= FeatureLevel::ACCESS_CONTROL {
+        true => Ok(()),
+        false => Err(Error::InvalidRequest(
+            "older gateways would ignore this setting: upgrade every server, then run `dulse \
+             cluster finalize-upgrade`",
+        )),
+    }
+}

@@ -1,0 +1,165 @@
+//! The commands for access keys.
+
+use std::{sync::Arc, time::Duration};
+
+use clap::{Args, Subcommand, ValueEnum};
+use dulse_client::S3Catalog;
+use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
+use serde_json::json;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::maintenance::{failed, say};
+use crate::{
+    administration::AdminArgs,
+    cli::{OutputArgs, parse_duration},
+    cli_values::parse_interval,
+    exit::Exit,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyCommand {
+    /// List the access keys and their permissions.
+    Keys {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Create an access key: for a user, for the buckets that it creates, or for those given with --bucket.
+    #[command(before_help = "Examples:\n  \
+        dulse s3 add-key\n  \
+        dulse s3 add-key --bucket photos --bucket films --right read\n  \
+        dulse s3 add-key --bucket '*' --right all\n  \
+        dulse s3 add-key --user backup --expires-in 90d")]
+    AddKey {
+        #[command(flatten)]
+        rights: RightsArgs,
+        /// An existing user, whose permissions the key has.
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["bucket", "right"])]
+        user: Option<String>,
+        /// How long the key works [default: until it is deleted].
+        #[arg(long, value_name = "TIME", value_parser = parse_interval)]
+        expires_in: Option<Duration>,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Replace an access key by a new one with the same permissions and buckets.
+    #[command(before_help = "Example:\n  dulse s3 rotate-key DULSE0123456789ABCDE --grace 1h")]
+    RotateKey {
+        #[arg(value_name = "ACCESS KEY")]
+        access_key: String,
+        /// How long the old key keeps working.
+        #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+        grace: Duration,
+        /// How long the new key works [default: until it is deleted].
+        #[arg(long, value_name = "TIME", value_parser = parse_interval)]
+        expires_in: Option<Duration>,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Delete an access key. Its buckets are kept.
+    #[command(before_help = "Example:\n  dulse s3 delete-key DULSE0123456789ABCDE")]
+    DeleteKey {
+        #[arg(value_name = "ACCESS KEY")]
+        access_key: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+/// Built-in permissions.
+#[derive(Debug, Args)]
+pub(crate) struct RightsArgs {
+    /// An existing or future bucket; * means all.
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
+    bucket: Vec<String>,
+    /// Permission on those buckets.
+    #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
+    right: RightArg,
+}
+
+/// What a key may do in a bucket.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum RightArg {
+    /// Read and list objects.
+    Read,
+    /// Also upload and delete objects.
+    Write,
+    /// Also change bucket settings.
+    All,
+}
+
+impl RightsArgs {
+    pub(super) fn read(self) -> Vec<(String, Permission)> {
+        let right = match self.right {
+            RightArg::Read => Permission::Read,
+            RightArg::Write => Permission::Write,
+            RightArg::All => Permission::All,
+        };
+        self.bucket.into_iter().map(|bucket| (bucket.trim().to_owned(), right)).collect()
+    }
+}
+
+pub(super) fn connect(admin: &AdminArgs) -> Result<AccessAdmin, Exit> {
+    Ok(AccessAdmin::new(Arc::new(S3Catalog::from(admin.connect()?))))
+}
+
+pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
+    match command {
+        KeyCommand::Keys { output, admin } => {
+            let keys = connect(&admin)?.keys().await.map_err(failed)?;
+            keys.iter().for_each(|key| print_key(key, output.json));
+        }
+        KeyCommand::AddKey { rights, user, expires_in, output, admin } => {
+            let key = match user {
+                Some(user) => connect(&admin)?.create_user_key(&user, expires_in).await,
+                None => connect(&admin)?.create_own_key(rights.read(), expires_in).await,
+            };
+            print_key(&key.map_err(failed)?, output.json);
+        }
+        KeyCommand::RotateKey { access_key, grace, expires_in, output, admin } => {
+            let key = connect(&admin)?.rotate_key(&access_key, grace, expires_in).await;
+            print_key(&key.map_err(failed)?, output.json);
+        }
+        KeyCommand::DeleteKey { access_key, admin } => {
+            let catalog = S3Catalog::from(admin.connect()?);
+            if !delete_access_key(&catalog, &access_key).await.map_err(failed)? {
+                return Err(Exit::Failed(format!(
+                    "access key {access_key} not found: see `dulse s3 keys`"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn describe_rights(rights: &[(String, Permission)]) -> String {
+    let rights: Vec<String> =
+        rights.iter().map(|(bucket, right)| format!("{bucket}:{right}").to_lowercase()).collect();
+    if rights.is_empty() { "its own buckets".to_owned() } else { rights.join(" ") }
+}
+
+fn print_key(key: &KeyInfo, is_json: bool) {
+    let KeyInfo { access_key, secret_key, user, rights, is_active, .. } = key;
+    let expires = key.expires_ms.and_then(|ms| {
+        OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed()).ok()?.format(&Rfc3339).ok()
+    });
+    if is_json {
+        let rights = rights.as_deref().unwrap_or_default();
+        let key = json!({
+            "access_key": access_key, "secret_key": secret_key, "rights": rights,
+            "user": user, "expires": expires, "is_active": is_active,
+        });
+        return say(&key.to_string());
+    }
+    let mut columns = vec![access_key.clone(), secret_key.clone()];
+    columns.extend(rights.as_deref().map(describe_rights));
+    columns.extend(user.as_ref().map(|user| format!("user {user}")));
+    columns.extend(expires.map(|time| format!("expires {time}")));
+    columns.extend((!is_active).then(|| "(not active)".to_owned()));
+    say(&columns.join("  "));
+}
