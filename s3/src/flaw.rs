@@ -12,6 +12,8 @@ pub(crate) enum Flaw {
     EmptyTagMatchesAbsentTag,
     /// A commit does not depend on its needles' batch.
     NoBatchFence,
+    /// The correction of a usage counter does not depend on the bucket's row.
+    UnfencedRecount,
 }
 
 thread_local! {

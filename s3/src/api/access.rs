@@ -122,7 +122,12 @@ async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
                 return without_acl(cx);
             }
         }
-        // A repeated completion still succeeds.
+        // A repeated completion still succeeds, and changes nothing. The headers that a condition could
+        // have needed are gone, so whoever may read the object may learn its result.
+        Err(Error::NoSuchUpload) if cx.operation.name == "CompleteMultipartUpload" => {
+            let may_read = || require(cx, Action::GetObject, cx.resource());
+            return require(cx, action, cx.resource()).or_else(|denied| may_read().or(Err(denied)));
+        }
         Err(Error::NoSuchUpload) => {}
         Err(error) => return Err(error.into()),
     }

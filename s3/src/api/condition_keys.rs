@@ -5,8 +5,7 @@
 
 use std::{borrow::Cow, cell::Cell, collections::BTreeMap};
 
-use percent_encoding::percent_decode_str;
-use s3s::dto::{Timestamp, TimestampFormat};
+use s3s::dto::{CopySource, Timestamp, TimestampFormat};
 
 use super::{
     context::Context,
@@ -90,10 +89,14 @@ impl<'a> RequestKeys<'a> {
             Key::Parameter(name) => {
                 head.query.get(name).filter(|_| operation.takes_parameter(name)).map(Cow::from)
             }
-            // In one spelling, as it is resolved.
+            // As it is resolved, and without a version id, so that it has one spelling.
             Key::Header(name @ "x-amz-copy-source") => {
-                let source = percent_decode_str(self.header(name)?).decode_utf8_lossy();
-                Some(source.trim_start_matches('/').to_owned().into())
+                match CopySource::parse(self.header(name)?).ok()? {
+                    CopySource::Bucket { bucket, key, .. } => {
+                        Some(format!("{bucket}/{key}").into())
+                    }
+                    _ => None,
+                }
             }
             Key::Header(name) => self.header(name).map(Cow::from),
             Key::CreatesObject => {

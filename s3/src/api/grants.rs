@@ -52,12 +52,22 @@ pub(super) async fn in_headers(cx: &Context, owner: &str, bucket: &Bucket) -> S3
         None => {}
     }
     for (name, permission) in GRANT_HEADERS {
-        for entry in cx.member(name).into_iter().flat_map(|list| list.split(',')) {
+        for entry in cx.member(name).into_iter().flat_map(split_list) {
             let (kind, value) = entry.trim().split_once('=').unwrap_or(("", entry));
             grants.push((grantee(kind, value.trim().trim_matches('"'))?, permission));
         }
     }
     Box::pin(validate(cx, grants, owner, bucket)).await
+}
+
+/// A user's name may contain commas, so those in quotes do not separate.
+fn split_list(list: &str) -> impl Iterator<Item = &str> {
+    let mut is_quoted = false;
+    let entries = list.split_inclusive(move |char| {
+        is_quoted ^= char == '"';
+        char == ',' && !is_quoted
+    });
+    entries.map(|entry| entry.strip_suffix(',').unwrap_or(entry))
 }
 
 fn canned(name: &str, owner: &str, bucket_owner: &str) -> S3Result<Grants> {

@@ -3,6 +3,8 @@
 //! Only this module uses `s3s`.
 
 mod access;
+#[cfg(test)]
+mod access_tests;
 mod accounts;
 mod acl;
 mod attributes;

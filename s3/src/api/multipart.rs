@@ -207,11 +207,13 @@ pub(super) async fn parts_page(
     Ok(PartsPage { parts, is_truncated: walk.peek().await?.is_some() })
 }
 
-pub(super) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result<ListPartsOutput> {
+pub(super) async fn list_parts(cx: &Context, input: ListPartsInput) -> S3Result<ListPartsOutput> {
+    let store = cx.store();
     let upload = uploads::find(store, path_of!(input), &input.upload_id).await?.value;
     let (after, max) = (input.part_number_marker.unwrap_or(0), limit(input.max_parts)?);
     let PartsPage { parts, is_truncated } = parts_page(store, &input.upload_id, after, max).await?;
     Ok(ListPartsOutput {
+        owner: Some(owner(cx.grounds.rules.bucket.owner_of_upload(&upload))),
         bucket: Some(input.bucket),
         key: Some(input.key),
         upload_id: Some(input.upload_id),
@@ -225,7 +227,6 @@ pub(super) async fn list_parts(store: &Store, input: ListPartsInput) -> S3Result
             .as_ref()
             .map(|(_, is_composite)| checksum_type(*is_composite)),
         checksum_algorithm: upload.checksum.map(|(algorithm, _)| algorithm.into()),
-        owner: Some(owner(&upload.initiator)),
         initiator: Some(initiator(&upload.initiator)),
         storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
         ..ListPartsOutput::default()

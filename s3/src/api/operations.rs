@@ -77,7 +77,7 @@ operations! { cx, input:
         listing::list_versions(cx, input).await?
     }
     list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput {
-        listing::list_uploads(cx.store(), input).await?
+        listing::list_uploads(cx, input).await?
     }
 
     put_object(PutObjectInput) -> PutObjectOutput {
@@ -113,7 +113,7 @@ operations! { cx, input:
         AbortMultipartUploadOutput::default()
     }
     list_parts(ListPartsInput) -> ListPartsOutput {
-        multipart::list_parts(cx.store(), input).await?
+        multipart::list_parts(cx, input).await?
     }
 
     get_object_tagging(GetObjectTaggingInput) -> GetObjectTaggingOutput {

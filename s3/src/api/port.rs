@@ -111,7 +111,11 @@ impl Answer for S3Port {
         let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
         let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
         let expects_continue = parts.headers.contains_key(header::EXPECT);
-        let head = Head::parse(parts, &self.domains);
+        // So that a page sees the error about an invalid name, instead of a failed preflight request.
+        let mut fallback = Head::without_target(&parts);
+        let head = Head::parse(parts, &self.domains).or_else(|error| {
+            fallback.take_if(|head| head.method == Method::OPTIONS).map(|head| *head).ok_or(error)
+        });
         // Rare branches are boxed here and below: a future is as large as its largest, and is copied whole.
         if let Ok(head) = &head
             && probes::may_respond(head)
@@ -123,6 +127,7 @@ impl Answer for S3Port {
         let origin = head
             .as_ref()
             .ok()
+            .or(fallback.as_deref())
             .filter(|head| head.method != Method::OPTIONS)
             .and_then(CorsRequest::of);
         let mut observation = Observation::begin(self.observer.clone(), &connection, body.clone());

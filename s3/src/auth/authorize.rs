@@ -197,6 +197,3 @@ impl Context for Facts<'_> {
         self.request.request_tag_keys()
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -227,6 +227,11 @@ impl Bucket {
         object.owner.as_ref().filter(|_| self.lets_writers_own()).unwrap_or(&self.owner)
     }
 
+    /// Without ownership controls, that is shown as its initiator.
+    pub(crate) fn owner_of_upload<'a>(&'a self, upload: &'a Upload) -> &'a str {
+        self.ownership.map_or(&upload.initiator, |_| self.owner_of(&upload.metadata))
+    }
+
     pub(crate) fn lets_writers_own(&self) -> bool {
         self.ownership.is_some() && self.has_acls()
     }

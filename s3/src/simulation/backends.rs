@@ -97,6 +97,10 @@ fn with_flaws(mut commit: Commit) -> Commit {
     if Flaw::NoBatchFence.is_active() && rows.iter().any(|(key, _)| Table::Objects.contains(key)) {
         expect.retain(|(key, _)| !Table::OpenBatches.contains(key));
     }
+    let writes = |table: Table| rows.iter().any(|(key, _)| table.contains(key));
+    if Flaw::UnfencedRecount.is_active() && writes(Table::Usage) && writes(Table::Buckets) {
+        expect.clear();
+    }
     if Flaw::IncompleteConditions.is_active() {
         expect.retain(|(key, _)| {
             !Table::Versions.contains(key) || rows.iter().any(|row| row.0 == *key)

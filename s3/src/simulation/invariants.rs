@@ -12,7 +12,8 @@ use crate::{
         codec::decode,
         garbage::{Garbage, QUEUES},
         keys::{self, ObjectPath, Table},
-        rows::{Object, Part, fids},
+        rows::{Bucket, Metering, Object, Part, fids},
+        usage::Usage,
     },
 };
 
@@ -81,6 +82,27 @@ fn version(object: &Object, body: Option<String>) -> Version {
         legal_hold: object.metadata.has_legal_hold,
     };
     Version { id: object.version(), created_ms: object.stored_ms(), body, attributes }
+}
+
+/// The counter equals a scan, unless the bucket says that it is being counted. Returns whether it is exact.
+pub(super) fn assert_usage(catalog: &MemoryCatalog, name: &str) -> bool {
+    let rows = catalog.snapshot();
+    let Some(bucket) = rows.get(&*keys::bucket(name)) else { return false };
+    if decode::<Bucket>("", &bucket.value).unwrap().metering != Metering::Exact {
+        return false;
+    }
+    let mut scanned = Usage::default();
+    for (key, row) in &rows {
+        if Table::Objects.contains(key) || Table::Versions.contains(key) {
+            let object: Object = decode(key, &row.value).unwrap();
+            scanned.objects += i64::from(Table::Objects.contains(key));
+            scanned.versions += i64::from(!object.is_marker);
+            scanned.bytes += object.data.iter().map(|piece| piece.size as i64).sum::<i64>();
+        }
+    }
+    let counted = Usage::of_counter(rows.get(&*Table::Usage.key(name)));
+    assert_eq!(counted, scanned, "violation: the usage counter differs from a scan");
+    true
 }
 
 /// At rest no work is pending, and every needle is live, in quarantine or `excused`.

@@ -39,7 +39,7 @@ fn no_seed_violates_an_invariant() {
     println!("seeds {seeds:?}: no violation; {total:?}");
     if seeds == DEFAULT_SEEDS {
         assert!(
-            total.len() == 9 && total.values().all(|count| *count >= 20),
+            total.len() == 11 && total.values().all(|count| *count >= 20),
             "too little is covered"
         );
     }
@@ -76,6 +76,11 @@ fn a_commit_that_does_not_depend_on_all_it_read_is_found() {
 #[test]
 fn expiring_objects_without_the_tag_is_found() {
     assert_found(Flaw::EmptyTagMatchesAbsentTag, "no rule turns");
+}
+
+#[test]
+fn a_usage_correction_that_is_applied_twice_is_found() {
+    assert_found(Flaw::UnfencedRecount, "the usage counter differs");
 }
 
 #[test]

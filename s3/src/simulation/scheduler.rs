@@ -24,7 +24,7 @@ use crate::{
         buckets,
         clock::DAY_MS,
         object_lock,
-        rows::{Bucket, Versioning},
+        rows::{Bucket, Metering, Versioning},
         store::Store,
     },
     workers::{
@@ -34,7 +34,7 @@ use crate::{
         lifecycle,
         quarantine::{self, InProgress},
         rebuild::{OnConflict, RebuildReport, RebuildRun},
-        sealing,
+        recount, sealing,
     },
 };
 
@@ -166,6 +166,14 @@ impl Simulation {
         network.0.lock().model.versioning = bucket.versioning.map(|_| true);
         gateways.iter().for_each(|gateway| finish(gateway.maintain()).unwrap());
         finish(buckets::create(&gateways[0].storage.store, BUCKET, &bucket)).unwrap();
+        if seed % 4 == 3 {
+            // As after an upgrade.
+            let unmetered = |bucket: &mut Bucket| {
+                bucket.metering = Metering::Off;
+                Ok(())
+            };
+            finish(buckets::edit(&gateways[0].storage.store, BUCKET, unmetered)).unwrap();
+        }
         let has_object_lock = object_lock::is_enabled(&bucket);
         Self { network, gateways, tasks: Vec::new(), step: 0, has_object_lock }
     }
@@ -237,7 +245,8 @@ impl Simulation {
             _ => {
                 let work = async move {
                     match choice {
-                        72..82 => process.maintain().await,
+                        72..78 => process.maintain().await,
+                        78..82 => recount::start_metering(&process.storage.store).await,
                         82..90 => process.collector.collect(&process.storage).await,
                         90..94 => process.seal().await,
                         94..98 => quarantine::purge(&process.storage).await.map(drop),
@@ -316,6 +325,9 @@ impl Simulation {
         self.settle(1, GRACE);
         self.check_lifecycle_finishes();
         self.settle(2, 3 * DAY);
+        self.world().actor = Actor::Housekeeping;
+        finish(recount::start_metering(&storage.store)).unwrap();
+        assert!(invariants::assert_usage(&self.world().catalog, BUCKET), "violation: not counted");
 
         let versions = self.world().model.contents.versions.clone();
         for (key, versions) in versions.into_iter().enumerate() {

@@ -12,6 +12,7 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use super::{
     invariants::{self, Needles},
     model::{Contents, Model, Operation, Request, Response},
+    requests::BUCKET,
 };
 use crate::{
     data::record::Record,
@@ -164,7 +165,15 @@ impl World {
             Table::Parts,
             Table::Garbage,
         ];
-        if visible.into_iter().any(writes) {
+        if visible.into_iter().any(writes) || writes(Table::Usage) {
+            let is_exact = invariants::assert_usage(&self.catalog, BUCKET);
+            if is_exact && writes(Table::Usage) {
+                self.count(if writes(Table::Buckets) {
+                    "corrected counters"
+                } else {
+                    "usage changes"
+                });
+            }
             let (actual, referenced) = invariants::contents(&self.catalog, &self.needles);
             self.referenced = referenced;
             if actual != self.model.contents || writes(Table::Buckets) || writes(Table::Versions) {

@@ -54,11 +54,9 @@ fn an_acl_that_was_read_can_be_written() {
     store.ok("PUT /bucket/public", &[("x-amz-acl", "public-read")], "");
     store.ok("PUT /bucket/a", &[], "text");
     let acl = store.text("/bucket/public?acl");
-    refused(
-        store.signed("PUT /bucket/a?acl", &[], &acl.replace("READ", "READ_ACP")),
-        501,
-        "NotImplemented",
-    );
+    store.ok("PUT /bucket/a?acl", &[], &acl.replace("READ", "READ_ACP"));
+    refused(store.unsigned("GET /bucket/a", &[], ""), 403, "AccessDenied");
+    assert!(store.unsigned("GET /bucket/a?acl", &[], "").text().contains("READ_ACP"));
     store.ok("PUT /bucket/a?acl", &[], &acl);
     assert_eq!(store.unsigned("GET /bucket/a", &[], "").text(), "text");
 }

@@ -8,7 +8,6 @@ fn an_upload_with_an_unimplemented_header_is_refused() {
     store.ok("PUT /bucket/a", &[], "kept");
     for header @ (name, _) in [
         ("x-amz-checksum-sha512", "AAAA"),
-        ("x-amz-grant-read", "id=other"),
         ("x-amz-meta-snowball-auto-extract", "true"),
         ("x-amz-server-side-encryption-aws-kms-key-id", "key"),
         ("x-amz-write-offset-bytes", "4"),

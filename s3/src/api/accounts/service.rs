@@ -84,10 +84,16 @@ pub(in crate::api) async fn serve(
     }
     let call = Call { gateway, head: &head, origin, principal, parameters };
     let (namespace, result) = match Action::named(&format!("iam:{operation}")) {
-        Some(action) => (iam::NAMESPACE, administer(&call, action).await?),
-        None if operation == "AssumeRole" => (STS_NAMESPACE, sts::assume_role(&call)?),
-        None => (STS_NAMESPACE, sts::caller_identity(&call)),
+        Some(action) => (iam::NAMESPACE, administer(&call, action).await),
+        None if operation == "AssumeRole" => (STS_NAMESPACE, sts::assume_role(&call)),
+        None => (STS_NAMESPACE, Ok(sts::caller_identity(&call))),
     };
+    let result = result.map_err(|error| match error.code() {
+        S3ErrorCode::MalformedPolicy => {
+            bad_request("MalformedPolicyDocument", error.message().unwrap_or_default().to_owned())
+        }
+        _ => error,
+    })?;
     Ok(respond(&format!(
         "<{operation}Response xmlns=\"{namespace}\"><{operation}Result>{result}</{operation}Result>\
          <ResponseMetadata>{}</ResponseMetadata></{operation}Response>",
@@ -119,12 +125,7 @@ async fn administer(call: &Call<'_>, action: Action) -> S3Result<String> {
     if is_change {
         call.gateway.identities.forget(call.gateway.store());
     }
-    result.map_err(|error| match error.code() {
-        S3ErrorCode::MalformedPolicy => {
-            bad_request("MalformedPolicyDocument", error.message().unwrap_or_default().to_owned())
-        }
-        _ => error,
-    })
+    result
 }
 
 /// Reads the body, and makes the signature cover it: these clients sign its hash without sending that.

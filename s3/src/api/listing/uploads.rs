@@ -8,24 +8,26 @@ use s3s::{
 
 use super::query::{ListQuery, query};
 use crate::{
-    api::fields::{initiator, limit, owner, time_of},
+    api::{
+        context::Context,
+        fields::{initiator, limit, owner, time_of},
+    },
     metadata::{
         codec,
         keys::{self, Table},
-        rows::Upload,
-        store::Store,
+        rows::{Bucket, Upload},
     },
 };
 
 pub(in crate::api) async fn list_uploads(
-    store: &Store,
+    cx: &Context,
     input: ListMultipartUploadsInput,
 ) -> S3Result<ListMultipartUploadsOutput> {
     let limit = limit(input.max_uploads)?;
     let after = input.key_marker.as_deref().unwrap_or_default();
     let query = query!(input, after, limit);
     let mut walk = query.walk(
-        store,
+        cx.store(),
         Table::Uploads,
         input.upload_id_marker.as_deref().filter(|id| !id.is_empty()),
     );
@@ -45,6 +47,7 @@ pub(in crate::api) async fn list_uploads(
                     &query.encode(query.name(&key)),
                     id,
                     &codec::decode(&key, &row.value)?,
+                    &cx.grounds.rules.bucket,
                 );
                 uploads.push(upload);
             }
@@ -72,13 +75,13 @@ pub(in crate::api) async fn list_uploads(
     })
 }
 
-fn upload_entry(key: &str, id: String, upload: &Upload) -> MultipartUpload {
+fn upload_entry(key: &str, id: String, upload: &Upload, bucket: &Bucket) -> MultipartUpload {
     MultipartUpload {
         key: Some(key.to_owned()),
         upload_id: Some(id),
         initiated: Some(time_of(upload.initiated_ms)),
         initiator: Some(initiator(&upload.initiator)),
-        owner: Some(owner(&upload.initiator)),
+        owner: Some(owner(bucket.owner_of_upload(upload))),
         storage_class: Some(dto::StorageClass::from_static("STANDARD")),
         ..MultipartUpload::default()
     }

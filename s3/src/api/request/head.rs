@@ -75,6 +75,21 @@ impl Head {
         Ok(Self { method, uri, bucket, key, is_virtual_hosted: hosted.is_some(), query, headers })
     }
 
+    /// What CORS needs of a page's presigned request, even if its target is invalid.
+    pub(crate) fn without_target(parts: &http::request::Parts) -> Option<Box<Self>> {
+        parts.headers.get(header::ORIGIN)?;
+        let head = Self {
+            query: Query::parse(parts.uri.query()?)?,
+            method: parts.method.clone(),
+            uri: parts.uri.clone(),
+            headers: parts.headers.clone(),
+            bucket: String::new(),
+            key: String::new(),
+            is_virtual_hosted: false,
+        };
+        head.is_presigned().then(|| Box::new(head))
+    }
+
     /// The first value of a header. An empty one counts as absent.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let value = self.headers.get(name).filter(|value| !value.is_empty())?;

@@ -12,7 +12,7 @@ type Names = &'static [&'static str];
 
 pub(crate) struct Operation {
     pub(crate) name: &'static str,
-    method: &'static str,
+    pub(crate) method: &'static str,
     /// The query parameter that selects it; empty for the plain verb.
     pub(crate) subresource: &'static str,
     pub(crate) access: Access,
@@ -102,14 +102,10 @@ const READ_PARAMETERS: Names = &[
 ];
 
 // In each table the first match wins.
-const ON_SERVICE: &[Operation] = &[operation("ListBuckets", "GET", "", Signed).parameters(&[
-    "bucket-region",
-    "continuation-token",
-    "max-buckets",
-    "prefix",
-])];
+pub(crate) const ON_SERVICE: &[Operation] = &[operation("ListBuckets", "GET", "", Signed)
+    .parameters(&["bucket-region", "continuation-token", "max-buckets", "prefix"])];
 
-const ON_BUCKET: &[Operation] = &[
+pub(crate) const ON_BUCKET: &[Operation] = &[
     operation("GetBucketAcl", "GET", "acl", Bucket(Action::GetBucketAcl)),
     operation("PutBucketAcl", "PUT", "acl", Bucket(Action::PutBucketAcl))
         .body(BodyKind::XmlTree)
@@ -255,7 +251,7 @@ const ON_BUCKET: &[Operation] = &[
     operation("DeleteBucket", "DELETE", "", Bucket(Action::DeleteBucket)),
 ];
 
-const ON_OBJECT: &[Operation] = &[
+pub(crate) const ON_OBJECT: &[Operation] = &[
     operation("GetObjectAcl", "GET", "acl", Version(Action::GetObjectAcl))
         .parameters(&["versionId"]),
     operation("PutObjectAcl", "PUT", "acl", Version(Action::PutObjectAcl))
