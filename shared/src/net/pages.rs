@@ -18,15 +18,42 @@ use crate::{
 
 const POLICY: HeaderValue = HeaderValue::from_static("default-src 'self'; frame-ancestors 'none'");
 
+const CSS: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+
 /// Path, type and contents.
-const ASSETS: [(&str, &str, &str); 7] = [
-    ("/ui/style.css", "text/css; charset=utf-8", include_str!("../../pages/style.css")),
-    ("/ui/page.js", "text/javascript; charset=utf-8", include_str!("../../pages/page.js")),
-    ("/ui/files.js", "text/javascript; charset=utf-8", include_str!("../../pages/files.js")),
-    ("/ui/units.js", "text/javascript; charset=utf-8", include_str!("../../pages/units.js")),
+const ASSETS: &[(&str, &str, &str)] = &[
+    ("/ui/style.css", CSS, include_str!("../../pages/style.css")),
+    ("/ui/page.js", SCRIPT, include_str!("../../pages/page.js")),
+    ("/ui/units.js", SCRIPT, include_str!("../../pages/units.js")),
     ("/ui/icon.svg", "image/svg+xml", include_str!("../../pages/icon.svg")),
-    ("/ui/uplot.js", "text/javascript; charset=utf-8", include_str!("../../pages/uplot.js")),
-    ("/ui/uplot.css", "text/css; charset=utf-8", include_str!("../../pages/uplot.css")),
+    ("/ui/uplot.js", SCRIPT, include_str!("../../pages/uplot.js")),
+    ("/ui/uplot.css", CSS, include_str!("../../pages/uplot.css")),
+    ("/ui/console.css", CSS, include_str!("../../pages/console/console.css")),
+    ("/ui/access.js", SCRIPT, include_str!("../../pages/console/access.js")),
+    ("/ui/buckets.js", SCRIPT, include_str!("../../pages/console/buckets.js")),
+    ("/ui/deletion.js", SCRIPT, include_str!("../../pages/console/deletion.js")),
+    ("/ui/dom.js", SCRIPT, include_str!("../../pages/console/dom.js")),
+    ("/ui/downloads.js", SCRIPT, include_str!("../../pages/console/downloads.js")),
+    ("/ui/files.js", SCRIPT, include_str!("../../pages/console/files.js")),
+    ("/ui/iam.js", SCRIPT, include_str!("../../pages/console/iam.js")),
+    ("/ui/lifecycle.js", SCRIPT, include_str!("../../pages/console/lifecycle.js")),
+    ("/ui/listing.js", SCRIPT, include_str!("../../pages/console/listing.js")),
+    ("/ui/objects.js", SCRIPT, include_str!("../../pages/console/objects.js")),
+    ("/ui/policies.js", SCRIPT, include_str!("../../pages/console/policies.js")),
+    ("/ui/restore.js", SCRIPT, include_str!("../../pages/console/restore.js")),
+    ("/ui/routes.js", SCRIPT, include_str!("../../pages/console/routes.js")),
+    ("/ui/s3.js", SCRIPT, include_str!("../../pages/console/s3.js")),
+    ("/ui/selection.js", SCRIPT, include_str!("../../pages/console/selection.js")),
+    ("/ui/settings.js", SCRIPT, include_str!("../../pages/console/settings.js")),
+    ("/ui/sha256.js", SCRIPT, include_str!("../../pages/console/sha256.js")),
+    ("/ui/signing.js", SCRIPT, include_str!("../../pages/console/signing.js")),
+    ("/ui/uploads.js", SCRIPT, include_str!("../../pages/console/uploads.js")),
+    ("/ui/usage.js", SCRIPT, include_str!("../../pages/console/usage.js")),
+    ("/ui/user.js", SCRIPT, include_str!("../../pages/console/user.js")),
+    ("/ui/users.js", SCRIPT, include_str!("../../pages/console/users.js")),
+    ("/ui/versions.js", SCRIPT, include_str!("../../pages/console/versions.js")),
+    ("/ui/xml.js", SCRIPT, include_str!("../../pages/console/xml.js")),
 ];
 
 /// What is the same around each page.

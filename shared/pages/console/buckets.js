@@ -1,0 +1,66 @@
+// The list of buckets, with the usage and quota of each.
+
+import { addRow, dateOf, deleteButton, element, faint, load, onSubmit, openView } from './dom.js';
+import { bucketHref, refresh } from './routes.js';
+import { MESSAGES, call, isDenied, unless } from './s3.js';
+import { quotaSummary, readUsage, usageSummary } from './usage.js';
+import { textOf } from './xml.js';
+
+/// Browsers open six connections to a host. This leaves some for the user's next click.
+const CONCURRENT_READS = 4;
+
+export function showBuckets() {
+  const view = openView('buckets-view');
+  const create = view.querySelector('#make');
+  onSubmit(create, async () => {
+    const name = create.elements.name.value.trim();
+    if (!name || name.includes('/')) throw new Error(MESSAGES.InvalidBucketName);
+    await call('PUT', name);
+    refresh(view);
+  });
+  const open = view.querySelector('#open');
+  onSubmit(open, () => {
+    const [bucket, ...prefix] = open.elements.path.value.replace(/^\s*(s3:)?\/*/, '').split('/');
+    location.hash = bucketHref(bucket.trim(), prefix.join('/'));
+  });
+  load(view.querySelector('.listing'), () => listBuckets(view));
+}
+
+async function listBuckets(view) {
+  const xml = await unless('AccessDenied', call('GET', ''));
+  if (!xml) {
+    view.querySelector('.scroll').hidden = true;
+    return 'This key may not list buckets. Open a bucket or prefix by its name.';
+  }
+  const queue = [...xml.querySelectorAll('Bucket')].map(entry => addBucket(view, entry));
+  if (!queue.length) return 'No buckets yet.';
+  const work = async () => {
+    while (queue.length && view.isConnected) await fillUsage(queue.shift());
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_READS }, work));
+}
+
+function addBucket(view, entry) {
+  const bucket = textOf(entry, 'Name');
+  const name = element('a', { href: bucketHref(bucket) }, bucket);
+  const settings = element('a', { className: 'button', href: bucketHref(bucket, '', 'settings') }, 'Settings');
+  const remove = deleteButton(`Delete the bucket ${bucket}? It must be empty.`, async () => {
+    await call('DELETE', bucket);
+    row.remove();
+  });
+  const created = dateOf(textOf(entry, 'CreationDate'));
+  const row = addRow(view.querySelector('tbody'), [name, '…', '', created], [settings, remove]);
+  return { bucket, sizeCell: row.cells[1], quotaCell: row.cells[2] };
+}
+
+async function fillUsage({ bucket, sizeCell, quotaCell }) {
+  try {
+    const usage = await readUsage(bucket);
+    const quota = quotaSummary(usage);
+    sizeCell.replaceChildren(usageSummary(usage));
+    quotaCell.replaceChildren(quota.children.length ? quota : faint('None'));
+  } catch (error) {
+    sizeCell.replaceChildren(faint(isDenied(error) ? 'Access denied' : 'Unavailable'));
+    sizeCell.title = error.message;
+  }
+}

@@ -1,0 +1,152 @@
+// The elements that all views are built from. Names and messages enter the page only as text nodes.
+
+/// A longer list of errors would not be read.
+const MAX_ERRORS_SHOWN = 100;
+
+export const $ = id => document.getElementById(id);
+
+export function element(name, properties, ...children) {
+  const created = Object.assign(document.createElement(name), properties);
+  created.append(...children);
+  return created;
+}
+
+export const faint = text => element('span', { className: 'faint' }, text);
+export const badge = (text, tone = '') => element('span', { className: `badge ${tone}` }, text);
+export const dateOf = text => text ? new Date(text).toLocaleString() : '';
+export const count = (number, noun) => `${number.toLocaleString('en')} ${noun}${number === 1 ? '' : 's'}`;
+
+/// Shows a fresh copy of a template. A late response for an earlier view thus changes only detached elements.
+export function openView(template) {
+  const view = element('div', {}, $(template).content.cloneNode(true));
+  $('view').replaceChildren(view);
+  return view;
+}
+
+export function say(status, text, tone = 'faint') {
+  status.textContent = text;
+  status.dataset.tone = tone;
+}
+
+/// The outcome of an action, which stays until the next action or navigation. Errors are [name, message].
+export function report(summary = '', errors = []) {
+  const items = errors.slice(0, MAX_ERRORS_SHOWN).map(([name, message]) =>
+    element('li', {}, element('b', {}, name), ': ', message));
+  if (errors.length > items.length) items.push(element('li', {}, `and ${errors.length - items.length} more`));
+  $('report').replaceChildren(element('p', {}, summary), element('ul', { hidden: !errors.length }, ...items));
+  $('report').className = `verdict ${errors.length ? 'unavailable' : 'healthy'}`;
+  $('report').hidden = !summary;
+  if (summary) $('report').scrollIntoView({ block: 'nearest' });
+}
+
+let pendingTasks = 0;
+let pendingChanges = 0;
+addEventListener('beforeunload', event => pendingChanges && event.preventDefault());
+
+/// Shows a progress cursor while the task runs.
+export async function whileBusy(task) {
+  document.body.classList.toggle('busy', ++pendingTasks > 0);
+  try {
+    return await task();
+  } finally {
+    document.body.classList.toggle('busy', --pendingTasks > 0);
+  }
+}
+
+/// Also makes the browser ask before the page is closed.
+export async function whileChanging(task) {
+  pendingChanges++;
+  try {
+    return await whileBusy(task);
+  } finally {
+    pendingChanges--;
+  }
+}
+
+/// Runs a read. `status` shows the text that it returns, or its error.
+export async function load(status, read) {
+  say(status, 'Loading…');
+  try {
+    say(status, await whileBusy(read) ?? '');
+  } catch (error) {
+    say(status, error.message, 'bad');
+  }
+}
+
+/// Runs an action. The nearest status element shows the text that it returns, or its error.
+async function act(control, action) {
+  const status = control.closest(':has(> .status)').querySelector(':scope > .status');
+  const label = control.textContent;
+  control.disabled = true;
+  say(status, '');
+  report();
+  try {
+    const progress = text => { control.textContent = text; };
+    say(status, await whileChanging(() => action(progress)) ?? '', 'good');
+  } catch (error) {
+    if (status.isConnected) say(status, error.message, 'bad');
+    else report('An action failed.', [[label, error.message]]);
+  }
+  control.textContent = label;
+  control.disabled = false;
+}
+
+/// The action gets a function that shows its progress on the button.
+export function onClick(control, action) {
+  control.addEventListener('click', () => act(control, action));
+  return control;
+}
+
+export function onSubmit(form, action) {
+  form.addEventListener('submit', event => {
+    event.preventDefault();
+    act(form.querySelector('button:not([type=button])'), action);
+  });
+}
+
+export const button = (text, action) => onClick(element('button', { type: 'button' }, text), action);
+
+export function deleteButton(question, action) {
+  const created = button('Delete', progress => confirm(question) ? action(progress) : undefined);
+  created.className = 'danger';
+  return created;
+}
+
+/// Appends a row. Cells take their class and label from the table's head; the last column has the buttons.
+export function addRow(body, contents, buttons = []) {
+  const status = element('div', { className: 'status', role: 'status' });
+  const actions = element('div', {}, element('div', { className: 'buttons' }, ...buttons), status);
+  const headings = body.closest('table').tHead.rows[0].cells;
+  const cells = [...contents, actions].map((content, index) => {
+    const cell = element('td', { className: headings[index].className }, content);
+    cell.dataset.is = headings[index].textContent;
+    return cell;
+  });
+  return body.appendChild(element('tr', {}, ...cells));
+}
+
+/// Loads a listing page by page. `addPage` gets the parameters of a page and returns those of the next, or null.
+export function loadPages(view, addPage) {
+  const more = view.querySelector('.more');
+  let next = {};
+  const loadPage = () => load(view.querySelector('.listing'), async () => {
+    more.disabled = true;
+    try {
+      next = await addPage(next);
+    } finally {
+      more.disabled = false;
+    }
+    more.hidden = !next;
+    return view.querySelector('tbody tr') ? '' : 'Nothing here yet.';
+  });
+  more.addEventListener('click', loadPage);
+  return loadPage();
+}
+
+/// Fills a card, whose controls stay hidden until `fill` succeeds: a setting that was not read is not overwritten.
+export function loadCard(card, fill) {
+  return load(card.querySelector(':scope > .status'), async () => {
+    await fill();
+    card.querySelector('.content').hidden = false;
+  });
+}

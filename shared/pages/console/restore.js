@@ -1,0 +1,95 @@
+// Makes an earlier version the current one, with its metadata, tags and encryption. No version is deleted.
+
+import { deleteOne } from './deletion.js';
+import { LONG_TIMEOUT_MS, call, listVersions, send } from './s3.js';
+import { encodePath, uriEncode } from './signing.js';
+import { node, serialize, textOf } from './xml.js';
+
+/// The limits of CopyObject and of a multipart upload.
+const MAX_COPY_BYTES = 5 * 2 ** 30;
+const MAX_PARTS = 10_000;
+const PART_BYTES = 512 * 2 ** 20;
+/// Ends the removal of delete markers if another client keeps adding them.
+const MAX_MARKERS = 1000;
+
+/// A copy does not inherit these from its source.
+const UNCOPIED_HEADERS = [
+  'x-amz-server-side-encryption',
+  'x-amz-server-side-encryption-aws-kms-key-id',
+  'x-amz-website-redirect-location',
+];
+const CONTENT_HEADERS = [
+  'cache-control', 'content-disposition', 'content-encoding', 'content-language', 'content-type', 'expires',
+];
+
+const pathOf = ({ bucket, key }) => `${bucket}/${key}`;
+const sourceOf = version => `${encodePath(pathOf(version))}?versionId=${uriEncode(version.versionId)}`;
+const pick = (headers, isWanted) => Object.fromEntries([...headers].filter(([name]) => isWanted(name)));
+
+async function headersOf(version) {
+  try {
+    return (await send('HEAD', pathOf(version), { versionId: version.versionId })).headers;
+  } catch (error) {
+    if (error.status !== 400) throw error;
+    throw new Error('Cannot read this version. If it is encrypted with a customer-provided key, use an S3 client.');
+  }
+}
+
+export async function restoreVersion(version, progress) {
+  if (version.size > MAX_COPY_BYTES) {
+    await copyInParts(version, Math.max(PART_BYTES, Math.ceil(version.size / MAX_PARTS)), progress);
+    return;
+  }
+  const uncopied = pick(await headersOf(version), name => UNCOPIED_HEADERS.includes(name));
+  await call('PUT', pathOf(version), { ...uncopied, 'x-amz-copy-source': sourceOf(version) }, { timeoutMs: LONG_TIMEOUT_MS });
+}
+
+async function taggingOf(version) {
+  const xml = await call('GET', pathOf(version), { tagging: '', versionId: version.versionId });
+  const pairs = [...xml.querySelectorAll('Tag')].map(tag => [textOf(tag, 'Key'), textOf(tag, 'Value')]);
+  return pairs.map(pair => pair.map(uriEncode).join('=')).join('&');
+}
+
+/// A multipart upload inherits nothing from the source of its parts.
+async function createUpload(version) {
+  const source = await headersOf(version);
+  const query = {
+    uploads: '',
+    ...pick(source, name => UNCOPIED_HEADERS.includes(name) || name.startsWith('x-amz-meta-')),
+    'x-amz-tagging': source.has('x-amz-tagging-count') ? await taggingOf(version) : null,
+  };
+  const headers = pick(source, name => CONTENT_HEADERS.includes(name));
+  return textOf(await call('POST', pathOf(version), query, { headers }), 'UploadId');
+}
+
+export async function copyInParts(version, partBytes, progress) {
+  const path = pathOf(version);
+  const uploadId = await createUpload(version);
+  try {
+    const parts = node('CompleteMultipartUpload');
+    for (let start = 0, partNumber = 1; start < version.size; start += partBytes, partNumber++) {
+      progress(`${Math.floor(100 * start / version.size)} %`);
+      const range = `bytes=${start}-${Math.min(start + partBytes, version.size) - 1}`;
+      const query = { uploadId, partNumber, 'x-amz-copy-source': sourceOf(version), 'x-amz-copy-source-range': range };
+      const result = await call('PUT', path, query, { timeoutMs: LONG_TIMEOUT_MS });
+      parts.append(node('Part', node('PartNumber', partNumber), node('ETag', textOf(result, 'ETag'))));
+    }
+    await call('POST', path, { uploadId }, { body: serialize(parts), timeoutMs: LONG_TIMEOUT_MS });
+  } catch (error) {
+    await call('DELETE', path, { uploadId }).catch(() => {
+      error.message += ' An incomplete multipart upload remains. A lifecycle rule can remove it.';
+    });
+    throw error;
+  }
+}
+
+/// Removes the delete markers above an object's newest version. Returns whether it has a version.
+export async function removeDeleteMarkers({ bucket, key }) {
+  for (let removed = 0; removed < MAX_MARKERS; removed++) {
+    const [latest] = (await listVersions(bucket, { prefix: key, 'max-keys': 1 })).versions;
+    if (latest?.key !== key) return false;
+    if (!latest.isMarker) return true;
+    await deleteOne(latest);
+  }
+  throw new Error(`Removed ${MAX_MARKERS} delete markers, and more remain. Restore a version instead.`);
+}

@@ -1,0 +1,130 @@
+// Requests to the S3 endpoint. Each is a presigned URL, so the server alone decides what the key may do.
+
+import { endpoint, link } from './signing.js';
+import { parseXml, textOf } from './xml.js';
+
+const TIMEOUT_MS = 20_000;
+/// For copies and batch deletions, whose duration depends on their size.
+export const LONG_TIMEOUT_MS = 3_600_000;
+
+export const MESSAGES = {
+  InvalidAccessKeyId: 'The access key does not exist, is inactive or has expired.',
+  SignatureDoesNotMatch: 'The secret key is incorrect.',
+  ExpiredToken: 'The session token has expired. Sign in again.',
+  BucketNotEmpty: 'The bucket is not empty. Delete its objects and all their versions first.',
+  RequestTimeTooSkewed: 'The clocks of this computer and the server differ too much. Synchronize them.',
+  InvalidBucketName: 'A bucket name must be 3 to 63 lowercase letters, digits, dots or hyphens.',
+};
+
+const sentence = text => text.charAt(0).toUpperCase() + text.slice(1) + (text.endsWith('.') ? '' : '.');
+
+export class S3Error extends Error {
+  /// `xml` contains Code and Message. The response to a HEAD request has only a status.
+  constructor(xml, status) {
+    const code = textOf(xml, 'Code') || (status === 403 ? 'AccessDenied' : '');
+    const detail = textOf(xml, 'Message');
+    if (code === 'AccessDenied') {
+      const cause = detail.replace(/^access denied[:.]?\s*/i, '');
+      super(sentence(`access denied: ${cause || 'this key does not have the permission'}`));
+    } else {
+      super(MESSAGES[code] ?? sentence(detail || code || `the request failed with HTTP status ${status}`));
+    }
+    this.code = code;
+    this.status = status;
+  }
+}
+
+export const isDenied = error => error.code === 'AccessDenied';
+
+export function checkPath(path) {
+  if (/(^|\/)\.\.?(\/|$)/.test(path)) {
+    throw new Error(`Cannot access ${path}: browsers remove . and .. from paths. Use an S3 client.`);
+  }
+}
+
+/// The headers and the body, as a Blob, of a successful response.
+export async function send(method, path, query, { body, headers, timeoutMs = TIMEOUT_MS } = {}) {
+  checkPath(path);
+  const url = link(method, path, query);
+  let response, blob;
+  try {
+    response = await fetch(url, { method, body, headers, cache: 'no-store', signal: AbortSignal.timeout(timeoutMs) });
+    blob = await response.blob();
+  } catch {
+    throw new Error(`Cannot reach the S3 endpoint ${endpoint().host}.`);
+  }
+  if (!response.ok) throw new S3Error(parseXml(await blob.text()), response.status);
+  return { headers: response.headers, blob };
+}
+
+/// The root element of a response from `send`, or null if it has no body.
+export async function xmlOf({ blob }) {
+  if (!blob.size) return null;
+  const xml = parseXml(await blob.text());
+  if (!xml) throw new Error(`${endpoint().host} did not return an S3 response. Check the endpoint.`);
+  // A copy can fail after its status was sent.
+  if (xml.localName === 'Error') throw new S3Error(xml, 200);
+  return xml;
+}
+
+export const call = async (...request) => xmlOf(await send(...request));
+
+/// The result of a request, or null if it fails with the error code that means "not configured".
+export async function unless(code, request) {
+  try {
+    return await request;
+  } catch (error) {
+    if (error.code === code) return null;
+    throw error;
+  }
+}
+
+// Listings are URL-encoded, because a key may contain characters that XML cannot.
+const nameOf = (entry, selector) => decodeURIComponent(textOf(entry, selector));
+const foldersOf = xml => [...xml.querySelectorAll('CommonPrefixes')].map(entry => nameOf(entry, 'Prefix'));
+
+function objectOf(bucket, entry) {
+  return { bucket, key: nameOf(entry, 'Key'), size: +textOf(entry, 'Size'), modified: textOf(entry, 'LastModified') };
+}
+
+/// One page. `next` has the parameters to add for the following page, or is null.
+export async function listObjects(bucket, query) {
+  const xml = await call('GET', bucket, { 'list-type': 2, 'encoding-type': 'url', ...query });
+  const token = textOf(xml, 'NextContinuationToken');
+  return {
+    folders: foldersOf(xml),
+    objects: [...xml.querySelectorAll('Contents')].map(entry => objectOf(bucket, entry)),
+    next: token ? { 'continuation-token': token } : null,
+  };
+}
+
+const compare = (a, b) => (a > b) - (a < b);
+
+/// A response lists versions and delete markers separately. Within one second, version IDs give the order.
+function byKeyThenNewest(a, b) {
+  return compare(a.key, b.key) || b.isLatest - a.isLatest || compare(b.modified, a.modified)
+    || compare(a.versionId, b.versionId);
+}
+
+/// One page, like `listObjects`.
+export async function listVersions(bucket, query) {
+  const xml = await call('GET', bucket, { versions: '', 'encoding-type': 'url', ...query });
+  const versions = [...xml.querySelectorAll('Version, DeleteMarker')].map(entry => ({
+    ...objectOf(bucket, entry),
+    versionId: textOf(entry, 'VersionId'),
+    isLatest: textOf(entry, 'IsLatest') === 'true',
+    isMarker: entry.localName === 'DeleteMarker',
+  }));
+  const next = {
+    'key-marker': nameOf(xml, 'NextKeyMarker'),
+    'version-id-marker': textOf(xml, 'NextVersionIdMarker') || null,
+  };
+  return {
+    folders: foldersOf(xml),
+    versions: versions.sort(byKeyThenNewest),
+    next: textOf(xml, 'IsTruncated') === 'true' ? next : null,
+  };
+}
+
+/// Enabled, Suspended, or empty for a bucket that was never versioned.
+export const versioningOf = async bucket => textOf(await call('GET', bucket, { versioning: '' }), 'Status');
