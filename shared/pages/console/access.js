@@ -1,33 +1,25 @@
-// Who may access a bucket: its policy, its ACL, Block Public Access and object ownership.
+// Who may access a bucket: its policy, Block Public Access and object ownership.
 
+import { removePublicGrants, showAcl } from './acl.js';
 import { addRow, badge, button, count, element, loadCard, onClick, onSubmit } from './dom.js';
-import { formatPolicy, parsePolicy, publicPrefixOf, statementsOf, withPublicPrefix, withoutPublicPrefix } from './policies.js';
+import {
+  formatPolicy, parsePolicy, publicPrefixOf, statementsOf, withPublicPrefix, withoutPublicPrefix,
+} from './policies.js';
 import { call, send, unless } from './s3.js';
 import { node, serialize, textOf } from './xml.js';
 
 export function showAccess(view, bucket) {
   const access = new AccessCard(view.querySelector('#access'), bucket);
-  const acl = view.querySelector('#acl');
-  const fillAcl = async () => { acl.querySelector('select').value = await readAcl(bucket); };
   // The cards are separate permissions, so a change in one must not fail because another cannot be read.
   const reloadAccess = () => loadCard(access.card, () => access.fill());
-  onClick(access.card.querySelector('[name=private]'), async () => {
-    if (!confirm(`Stop public downloads from ${bucket} and make its ACL private?`)) return '';
-    const outcome = await access.makePrivate();
-    await loadCard(acl, fillAcl);
-    return outcome;
-  });
-  onSubmit(acl.querySelector('form'), async () => {
-    const name = acl.querySelector('select').value;
-    if (name !== 'private' && !confirm(`Give ${bucket} the ACL ${name}?`)) return '';
-    await writeAcl(bucket, name);
-    await reloadAccess();
-    return 'ACL saved.';
+  const reloadAcl = showAcl(view.querySelector('#acl'), bucket, reloadAccess);
+  onClick(access.card.querySelector('[name=private]'), () => {
+    const question = `Remove the public prefixes of ${bucket} and the public grants of its ACL?`;
+    return confirm(question) ? access.makePrivate().finally(reloadAcl) : '';
   });
   reloadAccess();
-  loadCard(acl, fillAcl);
   showPublicAccessBlock(view.querySelector('#block'), bucket, reloadAccess);
-  showOwnership(view.querySelector('#ownership'), bucket);
+  showOwnership(view.querySelector('#ownership'), bucket, reloadAcl);
 }
 
 async function readPolicy(bucket) {
@@ -45,18 +37,6 @@ async function isPublic(bucket) {
   const xml = await unless('AccessDenied', unless('NoSuchBucketPolicy', call('GET', bucket, { policyStatus: '' })));
   return xml && textOf(xml, 'IsPublic').toLowerCase() === 'true';
 }
-
-/// The canned ACL that has the bucket's grants. The server stores no others.
-async function readAcl(bucket) {
-  const grants = [...(await call('GET', bucket, { acl: '' })).querySelectorAll('Grant')];
-  const has = (group, permission) =>
-    grants.some(grant => textOf(grant, 'URI').endsWith(group) && textOf(grant, 'Permission') === permission);
-  if (has('/AllUsers', 'WRITE')) return 'public-read-write';
-  if (has('/AllUsers', 'READ')) return 'public-read';
-  return has('/AuthenticatedUsers', 'READ') ? 'authenticated-read' : 'private';
-}
-
-const writeAcl = (bucket, name) => call('PUT', bucket, { acl: '', 'x-amz-acl': name });
 
 /// The presets and the editor of the bucket policy.
 class AccessCard {
@@ -90,10 +70,10 @@ class AccessCard {
 
   async makePrivate() {
     await this.#change(policy => withoutPublicPrefix(policy, this.bucket));
-    if (await readAcl(this.bucket) !== 'private') await writeAcl(this.bucket, 'private');
+    await removePublicGrants(this.bucket);
     await this.fill();
     if (await isPublic(this.bucket)) {
-      throw new Error('A custom statement still makes the bucket public. Edit the bucket policy, or block public access.');
+      throw new Error('A custom statement still makes the bucket public. Edit the policy, or block public access.');
     }
     return 'The bucket is private. An object with a public ACL stays public unless you block public access.';
   }
@@ -114,8 +94,8 @@ class AccessCard {
 
   async #allowDownload(form) {
     const prefix = form.elements.prefix.value;
-    const objects = prefix ? `the objects in ${this.bucket} that begin with ${prefix}` : `all objects in ${this.bucket}`;
-    if (!confirm(`Let anyone download ${objects}, without a key?`)) return '';
+    const objects = prefix ? `the objects that begin with ${prefix}` : 'all objects';
+    if (!confirm(`Let anyone download ${objects} from ${this.bucket}, without a key?`)) return '';
     await this.#change(policy => withPublicPrefix(policy, this.bucket, prefix));
     form.reset();
     await this.fill();
@@ -138,27 +118,32 @@ function showPublicAccessBlock(card, bucket, onSaved) {
   const boxes = [...card.querySelectorAll('input')];
   const query = { publicAccessBlock: '' };
   onSubmit(card.querySelector('form'), async () => {
+    const isRelaxed = boxes.some(box => box.defaultChecked && !box.checked);
+    if (isRelaxed && !confirm(`Block less public access to ${bucket}?`)) return '';
     const configuration = node('PublicAccessBlockConfiguration', ...boxes.map(box => node(box.name, box.checked)));
     await call('PUT', bucket, query, { body: serialize(configuration) });
+    for (const box of boxes) box.defaultChecked = box.checked;
     await onSaved();
     return 'Block Public Access saved.';
   });
   loadCard(card, async () => {
     const xml = await unless('NoSuchPublicAccessBlockConfiguration', call('GET', bucket, query));
-    for (const box of boxes) box.checked = textOf(xml, box.name).toLowerCase() === 'true';
+    for (const box of boxes) box.defaultChecked = textOf(xml, box.name).toLowerCase() === 'true';
   });
 }
 
-function showOwnership(card, bucket) {
+function showOwnership(card, bucket, onSaved) {
   const select = card.querySelector('select');
   const query = { ownershipControls: '' };
   onSubmit(select.form, async () => {
     const controls = node('OwnershipControls', node('Rule', node('ObjectOwnership', select.value)));
-    await call('PUT', bucket, query, { body: serialize(controls) });
+    if (select.value) await call('PUT', bucket, query, { body: serialize(controls) });
+    else await call('DELETE', bucket, query);
+    await onSaved();
     return 'Object ownership saved.';
   });
   loadCard(card, async () => {
     const xml = await unless('OwnershipControlsNotFoundError', call('GET', bucket, query));
-    select.value = textOf(xml, 'ObjectOwnership') || 'ObjectWriter';
+    select.value = textOf(xml, 'ObjectOwnership');
   });
 }

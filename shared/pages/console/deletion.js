@@ -84,10 +84,14 @@ async function deleteItems(bucket, items, progress, list, noun) {
 }
 
 /// Items are objects, or folders with `isFolder`. In a versioned bucket this adds delete markers.
-export const deleteObjects = (bucket, items, progress) => deleteItems(bucket, items, progress, listObjects, 'object');
+export function deleteObjects(bucket, items, progress) {
+  return deleteItems(bucket, items, progress, listObjects, 'object');
+}
 
 /// Items are versions, or folders with `isFolder`. This is permanent.
-export const deleteVersions = (bucket, items, progress) => deleteItems(bucket, items, progress, listVersions, 'version');
+export function deleteVersions(bucket, items, progress) {
+  return deleteItems(bucket, items, progress, listVersions, 'version');
+}
 
 /// The items in words, for a question.
 export function describeItems(items, noun) {

@@ -19,7 +19,10 @@ const NEW_TAB = { target: '_blank', rel: 'noopener noreferrer' };
 
 const pathOf = ({ bucket, key }) => `${bucket}/${key}`;
 const fileNameOf = ({ key }) => key.slice(key.lastIndexOf('/') + 1);
-const urlOf = (object, query, seconds) => link('GET', pathOf(object), { versionId: object.versionId, ...query }, seconds);
+
+function urlOf(object, query, seconds) {
+  return link('GET', pathOf(object), { versionId: object.versionId, ...query }, seconds);
+}
 
 /// A link that shows a picture in a dialog, and anything else in a new tab.
 export function objectLink(object, name) {

@@ -38,9 +38,14 @@ export const listUsers = async () => (await listAll('ListUsers', {}, 'Users')).m
 
 export const readUser = async UserName => userOf(await iam('GetUser', { UserName }));
 
-export const listKeys = async UserName => (await listAll('ListAccessKeys', { UserName }, 'AccessKeyMetadata')).map(keyOf);
+export async function listKeys(UserName) {
+  const members = await listAll('ListAccessKeys', { UserName }, 'AccessKeyMetadata');
+  return members.map(keyOf);
+}
 
-export const createKey = async (UserName, DurationSeconds) => keyOf(await iam('CreateAccessKey', { UserName, DurationSeconds }));
+export async function createKey(UserName, DurationSeconds) {
+  return keyOf(await iam('CreateAccessKey', { UserName, DurationSeconds }));
+}
 
 export async function listPolicies(UserName) {
   const members = await listAll('ListUserPolicies', { UserName }, 'PolicyNames');

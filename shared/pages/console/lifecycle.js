@@ -1,6 +1,6 @@
 // Lifecycle rules. An edit changes only the edited fields of the stored XML, so all other content is kept.
 
-import { addRow, badge, button, count, deleteButton, element, loadCard, onSubmit } from './dom.js';
+import { addRow, badge, button, count, deleteButton, element, loadCard, onClick, onSubmit } from './dom.js';
 import { call, send, unless, xmlOf } from './s3.js';
 import { childOf, node, serialize, setText, textOf } from './xml.js';
 
@@ -25,7 +25,8 @@ const valueOf = field => field.type === 'checkbox' && !field.checked ? '' : fiel
 async function readConfiguration(bucket) {
   const response = await unless('NoSuchLifecycleConfiguration', send('GET', bucket, { lifecycle: '' }));
   if (!response) return { rules: [], minimumSize: null };
-  return { rules: [...(await xmlOf(response)).querySelectorAll('Rule')], minimumSize: response.headers.get(MINIMUM_SIZE) };
+  const xml = await xmlOf(response);
+  return { rules: [...xml.querySelectorAll('Rule')], minimumSize: response.headers.get(MINIMUM_SIZE) };
 }
 
 /// Edits the stored rules, which may be newer than those that are shown.
@@ -102,7 +103,7 @@ class LifecycleCard {
     this.card = card;
     this.bucket = bucket;
     this.form = card.querySelector('form');
-    card.querySelector('[name=add]').addEventListener('click', () => this.#edit(null));
+    onClick(card.querySelector('[name=add]'), () => this.#edit(null));
     card.querySelector('[name=cancel]').addEventListener('click', () => { this.form.hidden = true; });
     onSubmit(this.form, () => this.#save());
   }

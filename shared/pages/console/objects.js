@@ -28,7 +28,8 @@ export function showObjects(route) {
     const page = await readPage(route, next);
     for (const key of page.folders) {
       const question = `Delete the folder ${key} and all its contents?`;
-      addFolder(body, selection, route, key, [deleteButton(question, progress => remove([{ key, isFolder: true }], progress))]);
+      const removeFolder = deleteButton(question, progress => remove([{ key, isFolder: true }], progress));
+      addFolder(body, selection, route, key, [removeFolder]);
     }
     for (const object of page.objects) addObject(body, selection, route.folder, object);
     return page.next;
@@ -51,7 +52,8 @@ async function findObject({ bucket, prefix, folder }) {
   if (prefix === folder) return null;
   const response = await send('HEAD', `${bucket}/${prefix}`).catch(() => null);
   if (!response) return null;
-  return { bucket, key: prefix, size: +response.headers.get('content-length'), modified: response.headers.get('last-modified') };
+  const { headers } = response;
+  return { bucket, key: prefix, size: +headers.get('content-length'), modified: headers.get('last-modified') };
 }
 
 function addObject(body, selection, folder, object) {

@@ -34,6 +34,8 @@ export function userPolicy(preset, bucket, prefix) {
   if (preset === 'administrator') return { Version: VERSION, Statement: [allow('*', '*')] };
   const canWrite = preset === 'read-write';
   const bucketActions = ['s3:GetBucketLocation', 's3:GetBucketVersioning'];
+  // These two reveal what is outside a prefix.
+  if (!prefix) bucketActions.push('s3:GetBucketUsage');
   if (canWrite && !prefix) bucketActions.push('s3:ListBucketMultipartUploads');
   const withinPrefix = prefix ? { StringLike: { 's3:prefix': patternOf(prefix) } } : undefined;
   const Statement = [
@@ -66,7 +68,8 @@ export function withPublicPrefix(policy, bucket, prefix) {
   if (policy && policy.Version !== VERSION && /[*?$]/.test(prefix)) {
     throw new Error(`A prefix with *, ? or $ requires a bucket policy of Version ${VERSION}.`);
   }
-  const added = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource: `${ARN}${bucket}/${patternOf(prefix)}` };
+  const Resource = `${ARN}${bucket}/${patternOf(prefix)}`;
+  const added = { Effect: 'Allow', Principal: '*', Action: 's3:GetObject', Resource };
   return { ...policy ?? { Version: VERSION }, Statement: [...statements, added] };
 }
 

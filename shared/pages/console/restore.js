@@ -41,7 +41,8 @@ export async function restoreVersion(version, progress) {
     return;
   }
   const uncopied = pick(await headersOf(version), name => UNCOPIED_HEADERS.includes(name));
-  await call('PUT', pathOf(version), { ...uncopied, 'x-amz-copy-source': sourceOf(version) }, { timeoutMs: LONG_TIMEOUT_MS });
+  const query = { ...uncopied, 'x-amz-copy-source': sourceOf(version) };
+  await call('PUT', pathOf(version), query, { timeoutMs: LONG_TIMEOUT_MS });
 }
 
 async function taggingOf(version) {

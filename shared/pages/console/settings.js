@@ -27,20 +27,22 @@ function showVersioning(card, bucket) {
     suspend.hidden = status !== 'Enabled';
   };
   const save = async status => {
-    await call('PUT', bucket, { versioning: '' }, { body: serialize(node('VersioningConfiguration', node('Status', status))) });
+    const body = serialize(node('VersioningConfiguration', node('Status', status)));
+    await call('PUT', bucket, { versioning: '' }, { body });
     await fill();
     return `Versioning is ${status.toLowerCase()}.`;
   };
   onSubmit(enable, () => save('Enabled'));
   onSubmit(suspend, () => {
-    const question = `Suspend versioning of ${bucket}? Existing versions stay, but new objects can be overwritten for good.`;
+    const question = `Suspend versioning of ${bucket}? Existing versions stay, but new ones are not kept.`;
     return confirm(question) ? save('Suspended') : '';
   });
   loadCard(card, fill);
 }
 
 async function readEncryption(bucket) {
-  const stored = await unless('ServerSideEncryptionConfigurationNotFoundError', call('GET', bucket, { encryption: '' }));
+  const request = call('GET', bucket, { encryption: '' });
+  const stored = await unless('ServerSideEncryptionConfigurationNotFoundError', request);
   return stored ?? node('ServerSideEncryptionConfiguration');
 }
 

@@ -41,7 +41,7 @@ export function sha256(data) {
 
 export const utf8 = text => new TextEncoder().encode(text);
 export const hex = bytes => Array.from(bytes, byte => byte.toString(16).padStart(2, '0')).join('');
-const join = (a, b) => { const both = new Uint8Array(a.length + b.length); both.set(a); both.set(b, a.length); return both; };
+const join = (a, b) => Uint8Array.of(...a, ...b);
 
 export function hmac(key, text) {
   const block = new Uint8Array(64);

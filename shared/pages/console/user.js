@@ -1,6 +1,8 @@
 // One user's access keys and policies. A secret key is in the page only while its dialog is open.
 
-import { $, addRow, badge, button, dateOf, deleteButton, element, load, loadCard, onSubmit, openView } from './dom.js';
+import {
+  $, addRow, badge, button, dateOf, deleteButton, element, load, loadCard, onClick, onSubmit, openView,
+} from './dom.js';
 import { createKey, iam, listKeys, listPolicies, readPolicy, readUser, writePolicy } from './iam.js';
 import { formatPolicy, parsePolicy, userPolicy } from './policies.js';
 import { unless } from './s3.js';
@@ -71,7 +73,7 @@ class PoliciesCard {
     this.user = user;
     this.form = card.querySelector('form');
     this.fields = this.form.elements;
-    card.querySelector('[name=add]').addEventListener('click', () => this.#open(null));
+    onClick(card.querySelector('[name=add]'), () => this.#open(null));
     this.fields.cancel.addEventListener('click', () => { this.form.hidden = true; });
     this.fields.preset.addEventListener('change', () => this.#applyPreset());
     this.fields.bucket.addEventListener('input', () => this.#applyPreset());
@@ -91,7 +93,9 @@ class PoliciesCard {
   }
 
   #addPolicy(name) {
-    const edit = button('Edit', async () => this.#open({ name, text: formatPolicy(await readPolicy(this.user, name)) }));
+    const edit = button('Edit', async () => {
+      this.#open({ name, text: formatPolicy(await readPolicy(this.user, name)) });
+    });
     const remove = deleteButton(`Delete the policy ${name} of ${this.user}?`, async () => {
       await iam('DeleteUserPolicy', { UserName: this.user, PolicyName: name });
       await this.fill();
@@ -122,7 +126,8 @@ class PoliciesCard {
       field.disabled = !hasBucket;
       field.closest('label').hidden = !hasBucket;
     }
-    if (preset.value !== 'custom') json.value = formatPolicy(userPolicy(preset.value, bucket.value.trim(), prefix.value));
+    if (preset.value === 'custom') return;
+    json.value = formatPolicy(userPolicy(preset.value, bucket.value.trim(), prefix.value));
   }
 
   async #save() {

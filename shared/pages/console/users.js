@@ -25,6 +25,7 @@ function addUser(body, { name, permissions, created }) {
     await deleteUser(name);
     row.remove();
   });
-  const cells = [element('a', { href: userHref(name) }, name), permissions && element('code', {}, permissions), dateOf(created)];
+  const anchor = element('a', { href: userHref(name) }, name);
+  const cells = [anchor, permissions && element('code', {}, permissions), dateOf(created)];
   const row = addRow(body, cells, [remove]);
 }

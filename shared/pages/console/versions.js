@@ -50,7 +50,8 @@ function addVersion(view, selection, folder, version) {
   }
   if (!isMarker) buttons.push(button('Download', () => download(version)));
   const kind = isMarker ? 'delete marker' : 'version';
-  buttons.push(deleteButton(`Permanently delete the ${kind} ${versionId} of ${key}? This cannot be undone.`, async () => {
+  const question = `Permanently delete the ${kind} ${versionId} of ${key}? This cannot be undone.`;
+  buttons.push(deleteButton(question, async () => {
     await deleteOne(version);
     refresh(view);
   }));
@@ -72,7 +73,7 @@ async function restore(version, progress) {
   const effect = await statusOf(version.bucket) === 'Enabled'
     ? 'The other versions are kept.'
     : 'Unless versioning is enabled, this permanently replaces the version with the ID null.';
-  if (!confirm(`Make the version of ${dateOf(version.modified)} the current version of ${version.key}? ${effect}`)) return '';
+  if (!confirm(`Restore the version of ${version.key} from ${dateOf(version.modified)}? ${effect}`)) return '';
   await restoreVersion(version, progress);
   return `Restored ${version.key}.`;
 }

@@ -1,5 +1,7 @@
 // S3's XML documents: reading them, editing them in place and writing them back without loss.
 
+const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
+
 /// The root element, or null if the text is not XML.
 export function parseXml(text) {
   // A parser turns a literal carriage return into a line feed, which would change a prefix.
@@ -12,7 +14,7 @@ export const textOf = (parent, selector) => parent?.querySelector(selector)?.tex
 
 /// Children are elements or text.
 export function node(name, ...children) {
-  const created = document.createElementNS(null, name);
+  const created = document.createElementNS(NAMESPACE, name);
   created.append(...children);
   return created;
 }
@@ -27,7 +29,7 @@ export function setText(parent, [name, ...rest], text) {
   if (!child.hasChildNodes()) child.remove();
 }
 
-/// S3's configurations have neither attributes nor mixed content.
+/// For documents without attributes. Unlike XMLSerializer, it keeps a carriage return.
 export function serialize(element) {
   const content = element.children.length
     ? [...element.children].map(serialize).join('')

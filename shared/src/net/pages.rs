@@ -31,6 +31,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/uplot.css", CSS, include_str!("../../pages/uplot.css")),
     ("/ui/console.css", CSS, include_str!("../../pages/console/console.css")),
     ("/ui/access.js", SCRIPT, include_str!("../../pages/console/access.js")),
+    ("/ui/acl.js", SCRIPT, include_str!("../../pages/console/acl.js")),
     ("/ui/buckets.js", SCRIPT, include_str!("../../pages/console/buckets.js")),
     ("/ui/deletion.js", SCRIPT, include_str!("../../pages/console/deletion.js")),
     ("/ui/dom.js", SCRIPT, include_str!("../../pages/console/dom.js")),
