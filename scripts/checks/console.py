@@ -1,0 +1,100 @@
+"""Runs the console's flows in Chromium, in light and dark, with long names and names that contain HTML.
+
+    scripts/check console [--flow NAME]... [--scheme light|dark]... [--pictures DIR] [--large]
+
+Every effect is verified through S3, and every question is declined once, which must change nothing. After each step
+the page must fit a desktop and a phone, and have no script error, no unexpected error message and no element that came
+from a name. A read-only key tries every change. --large also restores a version of more than 5 GiB, and needs 11 GiB of
+disk. Exit 1 on a violation.
+
+Needs chromium and chromedriver.
+"""
+
+import argparse
+import contextlib
+import os
+import subprocess
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from console_flows import objects, permissions, settings, users, versions
+from console_flows.gateway import MASTER_KEY, Gateway
+from console_flows.page import Page
+
+from browser import Browser
+from process import ScriptError
+from s3_server import s3_server, start
+from servers import Server, say
+
+Flow = Callable[[Page, Gateway], None]
+FLOWS: dict[str, Flow] = {
+    "buckets": objects.buckets,
+    "objects": objects.objects,
+    "selection": objects.selection,
+    "paging": objects.paging,
+    "versions": versions.versions,
+    "restore-in-parts": versions.restore_in_parts,
+    "quota": settings.quota,
+    "access": settings.access,
+    "acl": settings.acl,
+    "lifecycle": settings.lifecycle,
+    "encryption": settings.encryption,
+    "restore-encrypted": versions.restore_encrypted,
+    "users": users.users,
+    "sign-in": permissions.sign_in,
+    "read-only": permissions.read_only,
+    "one-prefix": permissions.one_prefix,
+}
+
+
+def start_server(stack: contextlib.ExitStack, scratch: Path) -> tuple[Server, Gateway]:
+    key_file = scratch / "master-keys"
+    server, s3 = s3_server("dulse", str(scratch / "server"), [f"--s3-key-file={key_file}"])
+    stack.callback(server.kill9)
+    add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", MASTER_KEY]
+    subprocess.run(add_key, check=True, stdout=subprocess.DEVNULL)
+    start(server)
+    return server, Gateway(s3, server.master)
+
+
+def run_flow(name: str, flow: Flow, page: Page, gateway: Gateway) -> bool:
+    try:
+        page.sign_in(gateway.s3.access_key, gateway.s3.secret_key)
+        flow(page, gateway)
+    except ScriptError as error:
+        page.picture(f"failed-{name}")
+        # Also empties the browser's log for the next flow.
+        say(f"{page.scheme} {name}: FAILED: {error}\n  last logged: {page.browser.hear()[0][-1:]}")
+        return False
+    say(f"{page.scheme} {name}: ok")
+    return True
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--flow", action="append", choices=FLOWS)
+    parser.add_argument("--scheme", action="append", choices=["light", "dark"])
+    parser.add_argument("--pictures", type=Path)
+    parser.add_argument("--large", action="store_true")
+    options = parser.parse_args()
+    scratch = Path(os.environ["SCRATCH"])
+    results = []
+    with contextlib.ExitStack() as stack:
+        server, gateway = start_server(stack, scratch)
+        browser = Browser()
+        stack.callback(browser.close)
+        page = Page(browser, server.master, gateway.s3.address, scratch, options.pictures)
+        for page.scheme in options.scheme or ["light", "dark"]:
+            results += [run_flow(name, FLOWS[name], page, gateway) for name in options.flow or FLOWS]
+        if options.large:
+            results.append(run_flow("restore-large", versions.restore_large, page, gateway))
+    print(
+        f"{len(results)} flows, {page.steps} steps, {page.declined} questions declined, {page.refused} actions refused,"
+        f" {gateway.verified} facts verified, {results.count(False)} violations"
+    )
+    sys.exit(0 if all(results) else 1)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,121 @@
+"""Buckets, objects, and actions on several objects."""
+
+import json
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from s3_deployment import wait_until
+from servers import request
+
+from .gateway import Gateway, policy_of
+from .names import FOLDER, HTML, bucket_name, file_name
+from .page import Page
+
+# More than one page of a listing, and more than one DeleteObjects request.
+MANY_OBJECTS = 1_005
+SHIFT_CLICK = """
+const box = document.querySelectorAll('#rows input')[arguments[0]];
+box.dispatchEvent(new MouseEvent('click', { shiftKey: true }));
+"""
+
+
+def fetch_copied(page: Page) -> list[bytes]:
+    urls = page.browser.run("return observed.copied").splitlines()
+    return [request(page.endpoint, "GET", "/" + url.split("/", 3)[3])[2] for url in urls]
+
+
+def buckets(page: Page, gateway: Gateway) -> None:
+    bucket = bucket_name()
+    page.fill("#make", name=HTML)
+    page.press("#make", "Create bucket", error="A bucket name must be")
+    page.fill("#make", name=bucket)
+    page.press("#make", "Create bucket")
+    gateway.expect("the new bucket", gateway.status(bucket), 200)
+    gateway.put(f"{bucket}/object")
+    page.press("#view", "Delete", bucket, asks=True, error="not empty")
+    gateway.call("DELETE", f"{bucket}/object")
+    page.press("#view", "Delete", bucket, asks=True)
+    gateway.expect("the deleted bucket", gateway.status(bucket), 404)
+    page.fill("#open", path=f"s3://{bucket}/{FOLDER}")
+    page.press("#open", "Open", error="does not exist")
+
+
+def objects(page: Page, gateway: Gateway) -> None:
+    bucket, first, second = gateway.create_bucket(), file_name("a"), file_name("b")
+    # Neither a URL nor XML can name all of these.
+    awkward = [f"{FOLDER}sub/{name}" for name in ("control\x01", "return\r", " spaces ", "../dots", "")]
+    for key in awkward:
+        gateway.put(f"{bucket}/{key}")
+    page.go()
+    page.press("#view", bucket, bucket)
+    page.press("#view", FOLDER, FOLDER)
+    page.upload({first: b"first", second: b"second"})
+    gateway.expect("an upload", gateway.read(f"{bucket}/{FOLDER}{first}"), b"first")
+    page.reload()
+    gateway.expect("the names", page.texts("#rows a"), ["sub/", first, second])
+    page.picture("objects")
+    page.press("#view", "Copy link", second)
+    gateway.expect("a presigned URL", fetch_copied(page), [b"second"])
+    page.fill("#find", prefix=second[:20])
+    page.press("#find", "Find")
+    gateway.expect("the search", page.texts("#rows a"), [second])
+    page.press("#view", "Delete", second, asks=True)
+    gateway.expect("after a deletion", gateway.keys(bucket), sorted([*awkward, FOLDER + first]))
+    page.press("#path", FOLDER[:-1])
+    page.press("#view", "Delete", "sub/", asks=True)
+    gateway.expect("after deleting a folder", gateway.keys(bucket), [FOLDER + first])
+
+
+def selection(page: Page, gateway: Gateway) -> None:
+    bucket, files = gateway.create_bucket(), [file_name(label) for label in "abcd"]
+    for key in [*files, f"{FOLDER}inner", f"{FOLDER}protected{HTML}"]:
+        gateway.put(f"{bucket}/{key}", key.encode())
+    page.go(f"{bucket}/")
+    page.select(files[0])
+    page.browser.run(SHIFT_CLICK, 3)
+    page.require_text(".selection output", "3 selected")
+    page.select(files[1])
+    chosen = [files[0].encode(), files[2].encode()]
+    page.press(".selection", "Copy links")
+    gateway.expect("the presigned URLs", fetch_copied(page), chosen)
+    gateway.expect("the downloads", download_selected(page, len(chosen)), chosen)
+    page.picture("selection")
+    page.press(".selection", "Delete", asks=True)
+    gateway.expect("the unselected objects", [key for key in gateway.keys(bucket) if key in files], files[1::2])
+
+    protected = [f"arn:aws:s3:::{bucket}/{pattern}" for pattern in ("b*", "*/protected*")]
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:DeleteObject", "Resource": protected}
+    gateway.configure(bucket, "policy", json.dumps(policy_of(deny)))
+    page.press(".selection", "Select all")
+    page.press(".selection", "Delete", asks=True, error="Deleted 2 objects. 2 could not be deleted")
+    remaining = sorted([files[1], f"{FOLDER}protected{HTML}"])
+    gateway.expect("the reported keys", sorted(page.texts("#report li b")), remaining)
+    gateway.expect("the protected objects", gateway.keys(bucket), remaining)
+    page.picture("partial-deletion")
+
+
+def download_selected(page: Page, expected: int) -> list[bytes]:
+    directory = Path(tempfile.mkdtemp(dir=page.scratch))
+    page.allow_downloads(directory)
+    page.press(".selection", "Download")
+    wait_until("the downloads are saved", lambda: len(list(directory.glob("*.txt"))) == expected, 20)
+    return sorted(path.read_bytes() for path in directory.glob("*.txt"))
+
+
+def paging(page: Page, gateway: Gateway) -> None:
+    bucket = gateway.create_bucket(is_versioned=True)
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda number: gateway.put(f"{bucket}/many/{number:04}", b""), range(MANY_OBJECTS)))
+    for view in ("versions", ""):
+        page.go(f"{bucket}/many/", view)
+        page.press("#view", "Show more")
+        gateway.expect("both pages", page.texts("#rows a"), [f"{number:04}" for number in range(MANY_OBJECTS)])
+    page.press(".selection", "Select all")
+    page.press(".selection", "Delete", asks=True)
+    gateway.expect("the objects", gateway.keys(bucket), [])
+    page.go(f"{bucket}/", "versions")
+    page.select("many/")
+    page.press(".selection", "Delete permanently", asks=True)
+    page.require_text("#report", f"Deleted {2 * MANY_OBJECTS:,} versions")
+    gateway.expect("the versions", gateway.versions(bucket) + gateway.versions(bucket, "DeleteMarker"), [])

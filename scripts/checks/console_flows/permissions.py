@@ -1,0 +1,149 @@
+"""Sign-in, and the console with keys that may do little."""
+
+import json
+
+from .gateway import Gateway, allow, policy_of, texts
+from .names import FOLDER, bucket_name, file_name, iam_name
+from .objects import fetch_copied
+from .page import Page
+from .settings import FILTERED_RULES
+from .users import add_policy, create_key, create_user
+
+DENIED = "Access denied"
+SETTINGS = "versions usage versioning encryption policy acl publicAccessBlock ownershipControls lifecycle"
+
+
+def sign_in(page: Page, gateway: Gateway) -> None:
+    page.sign_in("unknown", "secret", error="The access key does not exist")
+    page.sign_in(gateway.s3.access_key, "wrong", error="The secret key is incorrect")
+    page.picture("sign-in")
+    bucket, name = gateway.create_bucket(), file_name("t")
+    _, client = gateway.create_user(allow("*", "*"))
+    role = {"RoleArn": "arn:aws:iam::000000000000:role/console", "RoleSessionName": "console"}
+    session = Gateway(client, gateway.master).iam("AssumeRole", **role)
+    access_key, secret_key, token = (texts(session, it)[0] for it in ("AccessKeyId", "SecretAccessKey", "SessionToken"))
+    page.sign_in(access_key, secret_key, token)
+    page.go(f"{bucket}/")
+    page.upload({name: b"temporary"})
+    gateway.expect("an upload with a session token", gateway.read(f"{bucket}/{name}"), b"temporary")
+    page.press(".account", "Sign out")
+    gateway.expect("the stored credentials", page.browser.run("return sessionStorage.length"), 0)
+
+
+def snapshot(gateway: Gateway, bucket: str, user: str) -> object:
+    """Everything that the console can change."""
+    responses = [gateway.s3.call("GET", bucket, query=setting) for setting in SETTINGS.split()]
+    return (
+        [body if status == 200 else status for status, _, body in responses],
+        texts(gateway.xml("", ""), "Name"),
+        texts(gateway.iam("ListUsers"), "UserName"),
+        texts(gateway.iam("ListAccessKeys", UserName=user), "member/*"),
+        texts(gateway.iam("ListUserPolicies", UserName=user), "member"),
+    )
+
+
+def read_only(page: Page, gateway: Gateway) -> None:
+    bucket, empty, name = gateway.create_bucket(is_versioned=True), gateway.create_bucket(), file_name("r")
+    old = gateway.put(f"{bucket}/{name}")
+    for key in (name, "deleted", f"{FOLDER}inner"):
+        gateway.put(f"{bucket}/{key}")
+    gateway.call("DELETE", f"{bucket}/deleted")
+    gateway.configure(bucket, "lifecycle", FILTERED_RULES)
+    public = allow("s3:GetObject", f"arn:aws:s3:::{bucket}/public/*", Principal="*")
+    gateway.configure(bucket, "policy", json.dumps(policy_of(public)))
+    # It can read everything, so that it sees every control.
+    user, reader = gateway.create_user(allow(["s3:Get*", "s3:List*", "iam:Get*", "iam:List*"], "*"))
+    built_in = gateway.create_read_only_key()
+    before = snapshot(gateway, bucket, user)
+    for client in (built_in, reader):
+        page.sign_in(client.access_key, client.secret_key)
+        page.fill("#make", name=bucket_name())
+        page.press("#make", "Create bucket", error=DENIED)
+        page.press("#view", "Delete", empty, error=DENIED)
+        try_objects(page, bucket, name, old)
+        page.go(f"{bucket}/", "settings", error=DENIED if client is built_in else "")
+        try_settings(page)
+        if client is built_in:
+            page.picture("denied")
+            page.go(view="users", error=DENIED)
+    page.press("#acl", "Anyone can list")
+    page.press("#acl", "Save", error=DENIED)
+    try_users(page, user)
+    gateway.expect("the state after a read-only key's attempts", snapshot(gateway, bucket, user), before)
+
+
+def try_objects(page: Page, bucket: str, name: str, old_version: str) -> None:
+    page.go(f"{bucket}/")
+    page.press("#view", "Delete", name, error=DENIED)
+    page.press("#view", "Delete", FOLDER, error=DENIED)
+    page.press(".selection", "Select all")
+    page.press(".selection", "Delete", error=DENIED)
+    page.upload({name: b"changed"}, error=DENIED)
+    page.press("#tabs", "Versions")
+    page.press("#view", "Restore", old_version, error=DENIED)
+    page.press("#view", "Restore", "Delete marker", error=DENIED)
+    page.press("#view", "Delete", old_version, error=DENIED)
+    page.press(".selection", "Select all")
+    page.press(".selection", "Delete permanently", error=DENIED)
+
+
+def try_settings(page: Page) -> None:
+    page.fill("#quota", size="1")
+    page.fill("#encryption", algorithm="AES256")
+    page.fill("#ownership", ownership="BucketOwnerPreferred")
+    for card in ("#quota", "#encryption", "#block", "#ownership"):
+        page.press(card, "Save", error=DENIED)
+    page.press("#versioning", "Suspend versioning", error=DENIED)
+    page.press("#access", "Bucket policy")
+    for label in ("Allow public download", "Make private", "Remove", "Save policy"):
+        page.press("#access", label, error=DENIED)
+    page.press("#lifecycle", "Delete", "legacy", error=DENIED)
+    page.press("#lifecycle", "Edit", "legacy")
+    page.fill("#lifecycle", days="1")
+    page.press("#lifecycle", "Save rule", error=DENIED)
+
+
+def try_users(page: Page, user: str) -> None:
+    page.go(view="users")
+    page.fill("#create-user", name=iam_name())
+    page.press("#create-user", "Create user", error=DENIED)
+    page.press("#view", "Delete", user, error=DENIED)
+    page.press("#view", user, user)
+    for label in ("Create access key", "Deactivate", "Delete"):
+        page.press("#keys", label, error=DENIED)
+    page.press("#policies", "Delete", error=DENIED)
+    page.press("#policies", "Add policy")
+    page.fill("#policies", policy="more", preset="administrator")
+    page.press("#policies", "Save policy", error=DENIED)
+
+
+def one_prefix(page: Page, gateway: Gateway) -> None:
+    """The read-write preset is enough to work in its prefix, and one readable object can be found by its name."""
+    bucket, name = gateway.create_bucket(is_versioned=True), file_name("p")
+    old = gateway.put(f"{bucket}/{FOLDER}{name}", b"old")
+    gateway.put(f"{bucket}/single", b"single")
+    create_user(page)
+    add_policy(page, json=json.dumps(policy_of(allow("s3:GetObject", f"arn:aws:s3:::{bucket}/single"))))
+    add_policy(page, preset="read-write", bucket=bucket, prefix=FOLDER)
+    client = create_key(page, gateway)
+    gateway.expect_status("the new key", client, "GET", f"{bucket}/{FOLDER}{name}", 200)
+
+    page.sign_in(client.access_key, client.secret_key)
+    page.picture("few-permissions")
+    page.fill("#open", path=bucket)
+    page.press("#open", "Open", error=DENIED)
+    page.fill("#find", prefix="single")
+    page.press("#find", "Find")
+    page.press("#view", "Copy link", "single")
+    gateway.expect("an object that cannot be listed", fetch_copied(page), [b"single"])
+    page.go()
+    page.fill("#open", path=f"{bucket}/{FOLDER}")
+    page.press("#open", "Open")
+    page.upload({name: b"new"})
+    gateway.expect("an upload", gateway.read(f"{bucket}/{FOLDER}{name}"), b"new")
+    page.press("#view", "Delete", name, asks=True)
+    gateway.expect("a deletion", gateway.keys(bucket), ["single"])
+    page.press("#tabs", "Versions")
+    page.press("#view", "Restore", old, asks=True)
+    gateway.expect("a restored version", gateway.read(f"{bucket}/{FOLDER}{name}"), b"old")
+    page.press("#tabs", "Settings", error=DENIED)
