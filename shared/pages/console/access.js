@@ -1,0 +1,149 @@
+// Who may access a bucket: its policy, Block Public Access and object ownership.
+
+import { removePublicGrants, showAcl } from './acl.js';
+import { addRow, badge, button, count, element, loadCard, onClick, onSubmit } from './dom.js';
+import {
+  formatPolicy, parsePolicy, publicPrefixOf, statementsOf, withPublicPrefix, withoutPublicPrefix,
+} from './policies.js';
+import { call, send, unless } from './s3.js';
+import { node, serialize, textOf } from './xml.js';
+
+export function showAccess(view, bucket) {
+  const access = new AccessCard(view.querySelector('#access'), bucket);
+  // The cards are separate permissions, so a change in one must not fail because another cannot be read.
+  const reloadAccess = () => loadCard(access.card, () => access.fill());
+  const reloadAcl = showAcl(view.querySelector('#acl'), bucket, reloadAccess);
+  onClick(access.card.querySelector('[name=private]'), () => {
+    const question = `Remove the public prefixes of ${bucket} and the public grants of its ACL?`;
+    return confirm(question) ? access.makePrivate().finally(reloadAcl) : '';
+  });
+  reloadAccess();
+  showPublicAccessBlock(view.querySelector('#block'), bucket, reloadAccess);
+  showOwnership(view.querySelector('#ownership'), bucket, reloadAcl);
+}
+
+async function readPolicy(bucket) {
+  const response = await unless('NoSuchBucketPolicy', send('GET', bucket, { policy: '' }));
+  return response && parsePolicy(await response.blob.text());
+}
+
+async function writePolicy(bucket, policy) {
+  if (policy) await send('PUT', bucket, { policy: '' }, { body: JSON.stringify(policy) });
+  else await send('DELETE', bucket, { policy: '' });
+}
+
+/// Null if the key may not ask.
+async function isPublic(bucket) {
+  const xml = await unless('AccessDenied', unless('NoSuchBucketPolicy', call('GET', bucket, { policyStatus: '' })));
+  return xml && textOf(xml, 'IsPublic').toLowerCase() === 'true';
+}
+
+/// The presets and the editor of the bucket policy.
+class AccessCard {
+  /// The stored policy that the editor's text is based on.
+  #edited = '';
+
+  constructor(card, bucket) {
+    this.card = card;
+    this.bucket = bucket;
+    this.editor = card.querySelector('textarea');
+    const share = card.querySelector('#share');
+    onSubmit(share, () => this.#allowDownload(share));
+    onSubmit(this.editor.form, () => this.#saveEditor());
+  }
+
+  async fill() {
+    const [policy, isOpen] = await Promise.all([readPolicy(this.bucket), isPublic(this.bucket)]);
+    const prefixes = statementsOf(policy).map(statement => publicPrefixOf(statement, this.bucket));
+    const others = prefixes.filter(prefix => prefix === null).length;
+    const state = isOpen ? badge('Public', 'warn') : badge('Not public', 'good');
+    this.card.querySelector('.state').replaceChildren(isOpen === null ? '' : state);
+    this.card.querySelector('summary small').textContent = others ? count(others, 'custom statement') : '';
+    this.card.querySelector('tbody').replaceChildren();
+    prefixes.filter(prefix => prefix !== null).forEach(prefix => this.#addPrefix(prefix));
+    this.card.querySelector('.scroll').hidden = prefixes.length === others;
+    // Unsaved edits stay, unless the stored policy has changed.
+    const stored = policy ? formatPolicy(policy) : '';
+    if (stored !== this.#edited) this.editor.value = stored;
+    this.#edited = stored;
+  }
+
+  async makePrivate() {
+    await this.#change(policy => withoutPublicPrefix(policy, this.bucket));
+    await removePublicGrants(this.bucket);
+    await this.fill();
+    if (await isPublic(this.bucket)) {
+      throw new Error('A custom statement still makes the bucket public. Edit the policy, or block public access.');
+    }
+    return 'The bucket is private. An object with a public ACL stays public unless you block public access.';
+  }
+
+  #addPrefix(prefix) {
+    const remove = button('Remove', async () => {
+      if (!confirm(`Stop public downloads of ${this.bucket}/${prefix}*?`)) return;
+      await this.#change(policy => withoutPublicPrefix(policy, this.bucket, prefix));
+      await this.fill();
+    });
+    addRow(this.card.querySelector('tbody'), [prefix ? element('code', {}, prefix) : 'All objects'], [remove]);
+  }
+
+  /// Edits the stored policy, which may be newer than the one that is shown.
+  async #change(edit) {
+    await writePolicy(this.bucket, edit(await readPolicy(this.bucket)));
+  }
+
+  async #allowDownload(form) {
+    const prefix = form.elements.prefix.value;
+    const objects = prefix ? `the objects that begin with ${prefix}` : 'all objects';
+    if (!confirm(`Let anyone download ${objects} from ${this.bucket}, without a key?`)) return '';
+    await this.#change(policy => withPublicPrefix(policy, this.bucket, prefix));
+    form.reset();
+    await this.fill();
+    return 'Public download allowed.';
+  }
+
+  async #saveEditor() {
+    const edited = this.editor.value.trim() ? parsePolicy(this.editor.value) : null;
+    if (!edited && !confirm(`Delete the bucket policy of ${this.bucket}?`)) return '';
+    await this.#change(stored => {
+      if ((stored ? formatPolicy(stored) : '') === this.#edited) return edited;
+      throw new Error('The bucket policy has changed since it was loaded. Copy your edits and reload the page.');
+    });
+    await this.fill();
+    return edited ? 'Bucket policy saved.' : 'Bucket policy deleted.';
+  }
+}
+
+function showPublicAccessBlock(card, bucket, onSaved) {
+  const boxes = [...card.querySelectorAll('input')];
+  const query = { publicAccessBlock: '' };
+  onSubmit(card.querySelector('form'), async () => {
+    const isRelaxed = boxes.some(box => box.defaultChecked && !box.checked);
+    if (isRelaxed && !confirm(`Block less public access to ${bucket}?`)) return '';
+    const configuration = node('PublicAccessBlockConfiguration', ...boxes.map(box => node(box.name, box.checked)));
+    await call('PUT', bucket, query, { body: serialize(configuration) });
+    for (const box of boxes) box.defaultChecked = box.checked;
+    await onSaved();
+    return 'Block Public Access saved.';
+  });
+  loadCard(card, async () => {
+    const xml = await unless('NoSuchPublicAccessBlockConfiguration', call('GET', bucket, query));
+    for (const box of boxes) box.defaultChecked = textOf(xml, box.name).toLowerCase() === 'true';
+  });
+}
+
+function showOwnership(card, bucket, onSaved) {
+  const select = card.querySelector('select');
+  const query = { ownershipControls: '' };
+  onSubmit(select.form, async () => {
+    const controls = node('OwnershipControls', node('Rule', node('ObjectOwnership', select.value)));
+    if (select.value) await call('PUT', bucket, query, { body: serialize(controls) });
+    else await call('DELETE', bucket, query);
+    await onSaved();
+    return 'Object ownership saved.';
+  });
+  loadCard(card, async () => {
+    const xml = await unless('OwnershipControlsNotFoundError', call('GET', bucket, query));
+    select.value = textOf(xml, 'ObjectOwnership');
+  });
+}
