@@ -1,0 +1,61 @@
+"""boto3 clients that use only the given endpoint and credentials. aws_clients.txt pins the packages."""
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import boto3
+from botocore.config import Config
+
+ACCOUNT_ID = "000000000000"
+# Neither dulse nor MinIO has roles: a session has the permissions of the user who created it.
+ROLE_ARN = f"arn:aws:iam::{ACCOUNT_ID}:role/any"
+
+Statement = Mapping[str, Any]
+
+
+class Credentials(NamedTuple):
+    access_key: str
+    secret_key: str
+    session_token: str | None = None
+
+
+def client(service: str, address: str, credentials: Credentials) -> Any:
+    """Does not retry, and leaves the validation of parameters to the server."""
+    config = Config(
+        parameter_validation=False,
+        retries={"total_max_attempts": 1},
+        proxies={},
+        signature_version="s3v4" if service == "s3" else "v4",
+    )
+    return boto3.client(
+        service,
+        endpoint_url=f"http://{address}",
+        region_name="us-east-1",
+        aws_access_key_id=credentials.access_key,
+        aws_secret_access_key=credentials.secret_key,
+        aws_session_token=credentials.session_token,
+        config=config,
+    )
+
+
+def policy_document(statements: Sequence[Statement]) -> str:
+    return json.dumps({"Version": "2012-10-17", "Statement": statements}, separators=(",", ":"))
+
+
+def user_arn(name: str) -> str:
+    return f"arn:aws:iam::{ACCOUNT_ID}:user/{name}"
+
+
+def create_user(iam: Any, name: str) -> Credentials:
+    """Creates a user without permissions, and an access key for it."""
+    iam.create_user(UserName=name)
+    key = iam.create_access_key(UserName=name)["AccessKey"]
+    return Credentials(key["AccessKeyId"], key["SecretAccessKey"])
+
+
+def assume_role(sts: Any, seconds: int, policy: Sequence[Statement] = ()) -> Credentials:
+    narrowing = {"Policy": policy_document(policy)} if policy else {}
+    response = sts.assume_role(RoleArn=ROLE_ARN, RoleSessionName="check", DurationSeconds=seconds, **narrowing)
+    issued = response["Credentials"]
+    return Credentials(issued["AccessKeyId"], issued["SecretAccessKey"], issued["SessionToken"])

@@ -1,0 +1,49 @@
+"""MinIO's `mc`, with a configuration directory that has only the given aliases."""
+
+import json
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from process import ScriptError
+
+COMMAND_LIMIT_S = 60
+
+
+class Alias(NamedTuple):
+    """Without keys, requests are anonymous."""
+
+    address: str
+    access_key: str = ""
+    secret_key: str = ""
+
+
+class Mc:
+    def __init__(self, program: str, directory: Path, aliases: Mapping[str, Alias]) -> None:
+        self.program, self.directory = program, directory
+        directory.mkdir()
+        entries = {
+            name: {
+                "url": f"http://{alias.address}",
+                "accessKey": alias.access_key,
+                "secretKey": alias.secret_key,
+                "api": "S3v4",
+                "path": "auto",
+            }
+            for name, alias in aliases.items()
+        }
+        # Without this file, mc creates one with aliases for public servers.
+        (directory / "config.json").write_text(json.dumps({"version": "10", "aliases": entries}))
+
+    def run(self, *arguments: str) -> str:
+        """Returns the output. Raises if the command fails."""
+        command = [self.program, f"--config-dir={self.directory}", "--no-color", *arguments]
+        env = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "MC_UPDATE": "off", "MINIO_UPDATE": "off"}
+        done = subprocess.run(
+            command, cwd=self.directory, env=env, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False
+        )
+        if done.returncode:
+            raise ScriptError(f"mc {' '.join(arguments)}: {(done.stderr or done.stdout).strip()}")
+        return done.stdout
