@@ -1,0 +1,95 @@
+"""Compares the decisions of dulse and MinIO under random user, bucket and session policies.
+
+    scripts/check s3-policies [--seed N] [--scenarios N] [--only N]
+
+    --seed N       seed of the policies and requests (default 1)
+    --scenarios N  how many to run (default 300); each has new policies and 29 requests
+    --only N       run only the scenario with this number
+
+Both servers get the same requests. A reference evaluator decides each one twice: as AWS's documentation says, and with
+the known differences of MinIO, which differences.py lists with their sources. The check fails unless dulse matches
+the first decision and MinIO the second, or if allowed or denied requests are rare.
+
+Bucket policies are tested with anonymous requests, because MinIO ignores them for its users. Only user policies have
+NotAction, which MinIO fails to store in the others. MinIO refuses the IfExists operators, so it gets equivalent
+statements with Null.
+
+Needs iproute2, and root or user namespaces: everything runs in a network namespace that has only loopback. MINIO and
+MC name MinIO's server and client; missing ones are installed with micromamba.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+from pathlib import Path
+from random import Random
+
+from botocore.exceptions import ClientError
+from generator import random_scenario
+from scenario import Caller, Scenario
+from subjects import DulseSubject, MinioSubject, Subject
+from tally import Tally
+
+import s3_endpoints
+from aws_clients import policy_document
+from isolation import isolate
+from process import ScriptError
+from programs import find_program, read_version
+
+MAX_PRINTED_VIOLATIONS = 20
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/check s3-policies")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--scenarios", type=int, default=300)
+    parser.add_argument("--only", type=int)
+    options = parser.parse_args()
+    if options.scenarios < 1:
+        parser.error("--scenarios must be positive")
+    return options
+
+
+def describe(number: int, scenario: Scenario) -> str:
+    return "\n  ".join((f"scenario {number}, {scenario.caller}:", *map(policy_document, scenario.policies)))
+
+
+def compare(dulse: Subject, minio: Subject, options: argparse.Namespace) -> Tally:
+    tally, callers = Tally(), list(Caller)
+    for number in range(options.scenarios) if options.only is None else [options.only]:
+        scenario = random_scenario(Random(f"{options.seed}/{number}"), callers[number % len(callers)])
+        try:
+            outcomes = list(zip(scenario.requests, dulse.run(scenario), minio.run(scenario), strict=True))
+        except (ClientError, ScriptError) as error:
+            raise ScriptError(f"cannot run {describe(number, scenario)}\n{error}") from error
+        may_print = tally.violations < MAX_PRINTED_VIOLATIONS
+        violations = [violation for outcome in outcomes if (violation := tally.add(scenario, *outcome))]
+        if violations and may_print:
+            print(f"FAILED {describe(number, scenario)}", *violations, sep="\n  ", flush=True)
+    return tally
+
+
+def main() -> None:
+    options, scratch = parse_options(), Path(os.environ["SCRATCH"])
+    minio_program, mc_program = find_program("minio"), find_program("mc")
+    isolate(scratch)
+    print(f"seed {options.seed}, MinIO {read_version('minio', minio_program)}")
+    with (
+        s3_endpoints.dulse(scratch / "dulse") as dulse_port,
+        s3_endpoints.minio(scratch / "minio", minio_program) as minio_port,
+    ):
+        dulse = DulseSubject(f"127.0.0.1:{dulse_port}")
+        minio = MinioSubject(f"127.0.0.1:{minio_port}", mc_program, scratch / "mc")
+        tally = compare(dulse, minio, options)
+    tally.print()
+    if rare := tally.rare_outcomes():
+        raise ScriptError("; ".join(rare))
+    sys.exit(1 if tally.violations else 0)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (ScriptError, ClientError, OSError, subprocess.SubprocessError) as error:
+        sys.exit(f"error: {error}")
