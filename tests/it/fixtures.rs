@@ -14,7 +14,7 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     http::{get, get_by_way_of},
     masters::submit,
-    s3_client::{Caller, hex, s3},
+    s3_client::{Caller, element, elements, hex, s3},
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -68,6 +68,19 @@ fn every_stored_data_directory_opens_whole_and_takes_writes() {
     }
 }
 
+/// Buckets from before there were counters get theirs in the background.
+fn assert_usage_is_counted(caller: &Caller) {
+    for bucket in elements(&caller.get("/").text(), "Name") {
+        let usage = eventually("the bucket is counted", LIMIT, || {
+            Some(caller.get(&format!("/{bucket}?usage")).text()).filter(|it| it.contains("<Bytes>"))
+        });
+        let sizes = elements(&caller.get(&format!("/{bucket}?versions")).text(), "Size");
+        let bytes: usize = sizes.iter().map(|size| size.parse::<usize>().unwrap()).sum();
+        let counted = ["Versions", "Bytes"].map(|name| element(&usage, name));
+        assert_eq!(counted, [sizes.len(), bytes].map(|it| it.to_string()), "{bucket}");
+    }
+}
+
 fn open(archive: &Path) {
     let scratch = tempfile::tempdir().unwrap();
     let unpacked = run(Command::new("tar").arg("-xzf").arg(archive).current_dir(&scratch));
@@ -106,6 +119,7 @@ fn open(archive: &Path) {
         stored.verify_changes(&caller);
     }
     assert_eq!(caller.get("/new-bucket/object").text(), "new object");
+    assert_usage_is_counted(&caller);
     let (is_clean, report) = s3(&server, &["check"]);
     assert!(is_clean, "{report}");
 }

@@ -52,6 +52,7 @@ mod recovery;
 mod released;
 mod repairs;
 mod s3;
+mod s3_access;
 mod s3_client;
 mod s3_garbage;
 mod s3_lifecycle;

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, fs, path::Path, time::Duration};
 use crate::{
     harness::{Role, Server, eventually},
     http::get,
+    s3_client::{Caller, s3},
 };
 
 /// A master judges the cluster twice a second; the rest is for a busy machine.
@@ -69,9 +70,16 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
     let of_volume_server = exposed(&volume_server.volume_url());
     assert_documented(&of_volume_server, "Volume servers");
 
-    let server = Server::builder().start();
+    let server = Server::builder().flag("--s3-gc-grace=2s").start();
     let others = &of_master | &of_volume_server;
-    assert_documented(&(&exposed(&server.master_url()) - &others), "S3");
+    // A bucket's series exist only while it does.
+    Caller::of(&server).put("/bucket", Vec::new());
+    assert!(s3(&server, &["set-quota", "bucket", "--size=1", "--versions=1"]).0);
+    let quota = ("dulse_s3_bucket_quota_versions".to_owned(), "gauge".to_owned());
+    let of_server = eventually("the bucket's metrics", LIMIT, || {
+        Some(exposed(&server.master_url())).filter(|metrics| metrics.contains(&quota))
+    });
+    assert_documented(&(&of_server - &others), "S3");
 }
 
 #[test]

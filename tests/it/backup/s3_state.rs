@@ -24,6 +24,11 @@ const RETENTION: &str = "<Retention><Mode>COMPLIANCE</Mode>\
     <RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>";
 const LEGAL_HOLD: &str = "<LegalHold><Status>ON</Status></LegalHold>";
 
+const USER_POLICY: &str =
+    r#"{"Statement":{"Effect":"Allow","Action":"s3:GetObject","Resource":"*"}}"#;
+const BUCKET_POLICY: &str = r#"{"Statement":{"Effect":"Deny","Principal":{"AWS":"app"},
+    "Action":"s3:*","Resource":"arn:aws:s3:::plain/private"}}"#;
+
 /// Responses by request.
 pub type S3State = BTreeMap<String, String>;
 
@@ -39,6 +44,13 @@ pub fn populate(server: &Server) -> Caller {
     administer(server, "s3 add-key --bucket plain --right read");
     put("/plain", "");
     put("/plain?tagging", TAGS);
+    administer(server, "s3 add-user app --bucket versions --right read");
+    administer(server, "s3 add-key --user app --expires-in 30d");
+    administer(server, "s3 set-quota plain --versions 1000");
+    let policy =
+        format!("Action=PutUserPolicy&UserName=app&PolicyName=p&PolicyDocument={USER_POLICY}");
+    send(Method::POST, "/", &[], &policy);
+    put("/plain?policy", BUCKET_POLICY);
     put("/plain?cors", CORS);
     put("/plain?lifecycle", LIFECYCLE);
     send(Method::PUT, "/empty", &[("x-amz-acl", "public-read")], "");
@@ -86,7 +98,8 @@ fn describe(response: &Answer) -> String {
 /// Everything but the contents of the bucket `busy`.
 pub fn observe(server: &Server, root: &Caller) -> S3State {
     let root = at(server, root);
-    let mut state = S3State::from([("keys".to_owned(), administer(server, "s3 keys --json"))]);
+    let listed = |name: &str| (name.to_owned(), administer(server, &format!("s3 {name} --json")));
+    let mut state = S3State::from(["keys", "users"].map(listed));
     let mut read = |target: String| {
         let (signed, anonymous) = (root.get(&target), get(&format!("{}{target}", server.s3_url())));
         state.insert(format!("anonymous {target}"), anonymous.status.to_string());
@@ -94,9 +107,17 @@ pub fn observe(server: &Server, root: &Caller) -> S3State {
         signed.text()
     };
     for bucket in elements(&read("/".to_owned()), "Name").iter().filter(|name| *name != "busy") {
-        for setting in
-            ["acl", "cors", "lifecycle", "list-type=2", "object-lock", "tagging", "versioning"]
-        {
+        for setting in [
+            "acl",
+            "cors",
+            "lifecycle",
+            "list-type=2",
+            "object-lock",
+            "policy",
+            "tagging",
+            "usage",
+            "versioning",
+        ] {
             read(format!("/{bucket}?{setting}"));
         }
         let versions = read(format!("/{bucket}?versions"));
@@ -124,6 +145,10 @@ pub fn assert_restored(server: &Server, root: &Caller, expected: &S3State) {
     }
     assert_eq!(found["anonymous /plain/private"], "403");
     assert_eq!(found["anonymous /plain/public"], "200");
+    let mut keys =
+        found["keys"].lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+    let app = Caller::new(server, &keys.find(|key| key["user"] == "app").unwrap());
+    assert_eq!(["/plain/zero", "/plain/private"].map(|target| app.get(target).status), [200, 403]);
     for locked in ["/locked/retained", "/locked/held"] {
         let version = root.get(locked).header("x-amz-version-id").unwrap();
         let target = format!("{locked}?versionId={version}");
