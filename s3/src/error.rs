@@ -55,6 +55,12 @@ pub(crate) enum Error {
     MalformedPolicy(String),
     #[error("{1}")]
     Account(AccountFault, String),
+    #[error(
+        "master key {0} does not exist: add it with `dulse s3 add-master-key`, and start the gateways with --s3-key-file"
+    )]
+    NoSuchMasterKey(String),
+    #[error("{0}")]
+    MasterKeyUnavailable(String),
     #[error("too many concurrent changes to the same resource: try again")]
     Contention,
     #[error("another request is completing this multipart upload")]

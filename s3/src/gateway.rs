@@ -9,6 +9,7 @@ use dulse_shared::{
     wire::Problem,
 };
 use rand::{SeedableRng, rngs::StdRng};
+use tokio::{sync::watch, time::timeout};
 
 use crate::{
     auth::{bucket_rules::PolicyCache, identities::Identities},
@@ -17,11 +18,16 @@ use crate::{
         storage::{Sizes, Storage},
     },
     error::Error,
-    metadata::{access_keys::Keys, buckets, lifecycle::RuleCache, rows::Bucket, store::Store},
+    metadata::{
+        access_keys::Keys, buckets, encryption::key_file::KeyFile, lifecycle::RuleCache,
+        rows::Bucket, store::Store,
+    },
     workers::{bucket_metrics::BucketMetrics, scheduler},
 };
 
 const DEFAULT_GC_GRACE: Duration = Duration::from_secs(15 * 60);
+/// Without a catalog, a gateway opens its port after this time and refuses what it cannot do.
+const START_LIMIT: Duration = Duration::from_secs(3);
 /// The same for all processes that share a kernel, and so a clock, containers included.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -43,6 +49,8 @@ pub struct GatewayConfig {
     pub has_unique_name: bool,
     /// A key with every permission, in addition to those in the catalog.
     pub keys: Option<Keys>,
+    /// The master keys of server-side encryption. The workers follow changes of the file.
+    pub key_file: Option<KeyFile>,
     /// Sign requests to volume servers.
     pub tokens: TokenKeys,
     /// The source of wall and monotonic time.
@@ -68,6 +76,7 @@ impl GatewayConfig {
             name: String::new(),
             has_unique_name: false,
             keys: None,
+            key_file: None,
             tokens: TokenKeys::default(),
             clock: Clock::default(),
             gc_grace: DEFAULT_GC_GRACE,
@@ -85,6 +94,7 @@ pub struct Gateway {
     pub(crate) policies: Arc<PolicyCache>,
     has_unique_name: bool,
     has_bucket_metrics: bool,
+    has_started: watch::Sender<bool>,
 }
 
 impl Gateway {
@@ -100,6 +110,7 @@ impl Gateway {
             config.gc_grace,
             StdRng::from_seed(rand::random()),
         );
+        store.keyring.set_file(config.key_file);
         let local = config.local_volumes;
         let needles = Arc::new(HttpNeedles { master, volumes, local, tokens, clock });
         Self {
@@ -109,13 +120,30 @@ impl Gateway {
             policies: Arc::default(),
             has_unique_name: config.has_unique_name,
             has_bucket_metrics: config.has_bucket_metrics,
+            has_started: watch::Sender::new(false),
         }
     }
 
     /// Runs garbage collection, lifecycle rules and the other background work until `tasks` stop.
     pub fn spawn_workers(&self, metrics: &Metrics, tasks: &Tasks) {
         let buckets = self.has_bucket_metrics.then(|| BucketMetrics::register(metrics));
-        scheduler::spawn(self.storage.clone(), self.has_unique_name, buckets, metrics, tasks);
+        let has_started = self.has_started.clone();
+        scheduler::spawn(
+            self.storage.clone(),
+            self.has_unique_name,
+            buckets,
+            has_started,
+            metrics,
+            tasks,
+        );
+    }
+
+    /// Waits a few seconds at most until the workers have registered this gateway's master keys.
+    pub async fn started(&self) {
+        let mut has_started = self.has_started.subscribe();
+        if timeout(START_LIMIT, has_started.wait_for(|it| *it)).await.is_err() {
+            tracing::info!("S3: the catalog is not available yet");
+        }
     }
 
     /// Creates a private bucket unless one with this name exists. The name must pass [`crate::check_bucket_name`].

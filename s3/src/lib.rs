@@ -9,6 +9,8 @@ mod api;
 mod auth;
 mod compat;
 mod data;
+#[cfg(test)]
+mod encryption_tests;
 mod error;
 #[cfg(test)]
 mod flaw;
@@ -30,6 +32,10 @@ pub use gateway::{Gateway, GatewayConfig};
 pub use metadata::access_keys::{
     Identity, Keys, Permission, Permission as Right, delete_access_key, list_access_keys,
     put_access_key,
+};
+pub use metadata::encryption::{
+    activation::{KeyState, KeyStatus, forget_master_key, list_master_keys},
+    key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
 };
 pub use metadata::rows::Quota;
 pub use workers::{

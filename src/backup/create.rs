@@ -68,8 +68,14 @@ impl BackupArgs {
         }
         let export =
             CatalogEntry { references: report.references, missing: report.missing, ..export };
+        for version in &report.master_keys {
+            writer.require_master_key(&version.name, &version.fingerprint);
+        }
         let manifest = writer.publish(Some(export)).map_err(failed)?;
         let outcome = report_backup(&self.dir, &manifest, summary).map_err(failed)?;
+        for version in &report.master_keys {
+            eprintln!("the backup needs {version}, which it does not contain");
+        }
         if is_outdated {
             eprintln!("the S3 catalog is older than the volumes: run `dulse s3 rebuild`");
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt, io, path::Path};
 
 use dulse_client::backup::{CatalogRows, ReferenceSpool, VolumeEntry};
-use dulse_s3::backup::References;
+use dulse_s3::{KeyVersion, backup::References};
 use dulse_shared::id::{Fid, VolumeId};
 
 use super::needles::{IndexedNeedles, ScannedNeedles};
@@ -21,6 +21,7 @@ pub(super) struct ReferenceCheck {
 pub(super) struct ReferenceReport {
     pub(super) references: u64,
     pub(super) missing: u64,
+    pub(super) master_keys: Vec<KeyVersion>,
     examples: Vec<String>,
 }
 
@@ -34,8 +35,10 @@ impl ReferenceCheck {
                 |problem| io::Error::other(format!("cannot read catalog row {key:?}: {problem}"));
             spool.add(references.add(&key, &value).map_err(invalid)?)?;
         }
+        let report =
+            ReferenceReport { master_keys: references.master_keys(), ..ReferenceReport::default() };
         spool.add(references.finish())?;
-        Ok(Self { unchecked: spool.volumes().collect(), spool, report: ReferenceReport::default() })
+        Ok(Self { unchecked: spool.volumes().collect(), spool, report })
     }
 
     /// Checks a volume by its index, if it verified when it was copied and the index has all that is needed.

@@ -60,7 +60,7 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
             cluster_port: cluster_port(args.master_cluster_port, args.master_port, "master")?,
         },
         volume_cluster_port: cluster_port(args.volume_cluster_port, args.volume_port, "volume")?,
-        s3: args.s3.read()?,
+        s3: args.s3.read(&dirs)?,
         args,
     };
     lifetime::run(plan.listening.tls.clone(), async |tasks| start(plan, tasks).await)

@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use super::{
     keys::{self, KeyCommand},
     maintenance::{DataArgs, failed, say},
+    master_keys::{AddMasterKeyArgs, KeyFileArgs, MasterKeysArgs},
     usage::{self, UsageCommand},
     users::{self, UserCommand},
 };
@@ -43,6 +44,8 @@ pub(crate) enum S3Command {
     Users(UserCommand),
     #[command(flatten)]
     Usage(UsageCommand),
+    AddMasterKey(AddMasterKeyArgs),
+    MasterKeys(MasterKeysArgs),
     /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
     /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
@@ -66,6 +69,8 @@ pub(crate) enum S3Command {
         /// Let this bucket receive the objects of another bucket that had its name. Its owner can then read them.
         #[arg(long, value_name = "BUCKET")]
         into_bucket: Vec<String>,
+        #[command(flatten)]
+        key_file: KeyFileArgs,
         #[command(flatten)]
         data: DataArgs,
     },
@@ -96,6 +101,8 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
         S3Command::Keys(command) => keys::run(command).await?,
         S3Command::Users(command) => users::run(command).await?,
         S3Command::Usage(command) => usage::run(command).await?,
+        S3Command::AddMasterKey(args) => args.run()?,
+        S3Command::MasterKeys(args) => args.run().await?,
         S3Command::Check { quarantine, data } => {
             let maintenance = data.connect().await?;
             if quarantine {
@@ -103,9 +110,9 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
             }
             maintenance.check().await?;
         }
-        S3Command::Rebuild { replace, into_bucket, data } => {
+        S3Command::Rebuild { replace, into_bucket, key_file, data } => {
             let on_conflict = if replace { OnConflict::Replace } else { OnConflict::Keep };
-            data.connect().await?.rebuild(on_conflict, into_bucket).await?;
+            data.connect_with(key_file.read()?).await?.rebuild(on_conflict, into_bucket).await?;
         }
         S3Command::Purge { yes: true, data } => data.connect().await?.purge().await?,
         S3Command::Purge { yes: false, data } => data.connect().await?.preview_purge().await?,

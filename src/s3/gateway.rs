@@ -11,7 +11,9 @@ use std::{
 use clap::Args;
 use dulse_client::Client;
 use dulse_master::Master;
-use dulse_s3::{AccessLog, Gateway, GatewayConfig, Keys, PortConfig, S3Port, check_bucket_name};
+use dulse_s3::{
+    AccessLog, Gateway, GatewayConfig, KeyFile, Keys, PortConfig, S3Port, check_bucket_name,
+};
 use dulse_shared::{
     clock::Clock,
     net::{
@@ -25,7 +27,7 @@ use dulse_shared::{
 };
 use dulse_volume::server::VolumeServer;
 
-use super::{command::S3Command, remote, root_key::RootKeyArgs};
+use super::{command::S3Command, master_keys::KeyFileArgs, remote, root_key::RootKeyArgs};
 use crate::{
     cli::ListenArgs,
     cli_values::parse_interval,
@@ -44,6 +46,8 @@ pub(crate) struct S3Args {
     s3_port: u16,
     #[command(flatten)]
     root_key: RootKeyArgs,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
     /// Comma-separated buckets to create at start, unless they exist.
     #[arg(long, value_name = "BUCKET", env = "DULSE_S3_BUCKETS", value_delimiter = ',')]
     s3_buckets: Vec<String>,
@@ -71,6 +75,7 @@ pub(crate) struct S3Args {
 pub(crate) struct S3Settings {
     port: u16,
     keys: Option<Keys>,
+    key_file: Option<KeyFile>,
     buckets: Vec<String>,
     config: PortConfig,
     gc_grace: Duration,
@@ -78,8 +83,10 @@ pub(crate) struct S3Settings {
 }
 
 impl S3Args {
-    pub(crate) fn read(&self) -> Result<S3Settings, Exit> {
+    pub(crate) fn read(&self, data_dirs: &[PathBuf]) -> Result<S3Settings, Exit> {
         let keys = self.root_key.read()?;
+        self.key_file.refuse_inside(data_dirs)?;
+        let key_file = self.key_file.read()?;
         let buckets = read_list("--s3-buckets", &self.s3_buckets, |name| {
             check_bucket_name(name).map(|()| name.to_owned())
         })?;
@@ -94,6 +101,7 @@ impl S3Args {
         Ok(S3Settings {
             port: self.s3_port,
             keys,
+            key_file,
             buckets,
             config,
             gc_grace: self.s3_gc_grace,
@@ -198,7 +206,7 @@ pub(crate) async fn start_s3_on(
 
 /// Runs a gateway by itself until it is told to stop.
 pub(crate) fn run_gateway(args: S3GatewayArgs) -> Result<(), Exit> {
-    let (at, settings) = (from_args(&args.listen)?, args.s3.read()?);
+    let (at, settings) = (from_args(&args.listen)?, args.s3.read(&[])?);
     run(at.tls.clone(), async |tasks| {
         let authorities = at.tls.as_ref().map(|tls| &tls.authorities);
         let client = Client::with_trust(&args.master, at.identity.as_ref(), authorities);
@@ -226,13 +234,15 @@ async fn serve(
     // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.
     config.has_unique_name = is_server;
     config.keys = settings.keys;
+    config.key_file = settings.key_file;
     config.tokens = at.tokens.clone();
     config.gc_grace = settings.gc_grace;
     // A standalone gateway serves its metrics to every S3 client.
     config.has_bucket_metrics = settings.has_bucket_metrics.unwrap_or(is_server);
     let gateway = Gateway::open(config);
     gateway.spawn_workers(metrics, tasks);
-    // Before the port answers, so that a passing health check implies the buckets.
+    // Before the port answers, so that a passing health check implies the master keys and the buckets.
+    gateway.started().await;
     for name in &settings.buckets {
         create_bucket(&gateway, name).await?;
     }

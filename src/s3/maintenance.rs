@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io::Write};
 
 use clap::Args;
 use dulse_client::{Client, ClientError, S3Catalog, backup::inventory};
-use dulse_s3::{Admin, COLLECTION, Gateway, OnConflict, RebuildReport, check_rows};
+use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, OnConflict, RebuildReport, check_rows};
 use dulse_shared::{
     id::{Fid, VolumeId},
     size::ByteSize,
@@ -29,7 +29,14 @@ pub(crate) struct DataArgs {
 
 impl DataArgs {
     pub(super) async fn connect(&self) -> Result<Maintenance, Exit> {
-        Maintenance::connect(&self.tokens, &self.admin).await
+        self.connect_with(None).await
+    }
+
+    pub(super) async fn connect_with(
+        &self,
+        key_file: Option<KeyFile>,
+    ) -> Result<Maintenance, Exit> {
+        Maintenance::connect(&self.tokens, &self.admin, key_file).await
     }
 }
 
@@ -43,15 +50,20 @@ pub(super) struct Maintenance {
 
 /// Quarantines every needle that the catalog does not know, and returns their number.
 pub(crate) async fn quarantine_orphans(tokens: &TokenArgs, admin: &AdminArgs) -> Result<u64, Exit> {
-    Maintenance::connect(tokens, admin).await?.quarantine().await
+    Maintenance::connect(tokens, admin, None).await?.quarantine().await
 }
 
 impl Maintenance {
-    async fn connect(tokens: &TokenArgs, admin: &AdminArgs) -> Result<Self, Exit> {
+    async fn connect(
+        tokens: &TokenArgs,
+        admin: &AdminArgs,
+        key_file: Option<KeyFile>,
+    ) -> Result<Self, Exit> {
         let client = admin.connect()?;
         let mut config =
             remote::cluster(client.clone(), admin.http()?, admin.masters(), None).await?;
         config.tokens = tokens.keys("127.0.0.1")?;
+        config.key_file = key_file;
         let gateway = Gateway::open(config);
         Ok(Self {
             catalog: client.clone().into(),

@@ -4,6 +4,7 @@ mod command;
 mod gateway;
 mod keys;
 mod maintenance;
+mod master_keys;
 mod remote;
 mod root_key;
 mod usage;

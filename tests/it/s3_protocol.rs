@@ -14,6 +14,6 @@ mod minio;
 mod post_uploads;
 mod presigned;
 mod ranges;
-mod store;
+pub mod store;
 mod stored_headers;
 mod unimplemented;

@@ -14,7 +14,11 @@ use std::{
 
 use dulse_shared::disk;
 
-use super::{Manifest, catalog_file::CATALOG, manifest::at};
+use super::{
+    Manifest,
+    catalog_file::CATALOG,
+    manifest::{MasterKeyEntry, at},
+};
 
 pub(super) const MANIFEST: &str = "backup.json";
 pub(super) const STAGING: &str = "backup.next";
@@ -92,9 +96,13 @@ impl BackupDir {
     }
 
     /// Makes the staged files the backup. Nothing else may be staged.
-    pub(super) fn publish(&self, manifest: &Manifest) -> io::Result<()> {
+    pub(super) fn publish(
+        &self,
+        manifest: &Manifest,
+        master_keys: &[MasterKeyEntry],
+    ) -> io::Result<()> {
         disk::fsync_dir(&self.staging())?;
-        write_atomically(&self.staging().join(MANIFEST), manifest.encode()?.as_bytes())?;
+        write_atomically(&self.staging().join(MANIFEST), manifest.encode(master_keys)?.as_bytes())?;
         self.promote()
     }
 

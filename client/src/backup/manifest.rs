@@ -98,9 +98,25 @@ struct Envelope<'a> {
     backup: &'a RawValue,
 }
 
+/// A version of a master key that the backup's S3 data is encrypted with.
+#[derive(Debug, Serialize)]
+pub(super) struct MasterKeyEntry {
+    pub(super) name: String,
+    pub(super) fingerprint: String,
+}
+
+/// The master keys are listed for the operator: a restore does not need them.
+#[derive(Serialize)]
+struct Written<'a> {
+    #[serde(flatten)]
+    manifest: &'a Manifest,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    master_keys: &'a [MasterKeyEntry],
+}
+
 impl Manifest {
-    pub(super) fn encode(&self) -> io::Result<String> {
-        let backup = serde_json::to_string_pretty(self)?;
+    pub(super) fn encode(&self, master_keys: &[MasterKeyEntry]) -> io::Result<String> {
+        let backup = serde_json::to_string_pretty(&Written { manifest: self, master_keys })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
         Ok(format!("{{\"format\": {FORMAT}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
     }

@@ -18,6 +18,7 @@ use super::{
     cluster_calls::{inventory, volumes_of_servers},
     directory::{STAGING, VERSION_GUARD, remove, write_atomically},
     download::SnapshotDownload,
+    manifest::MasterKeyEntry,
 };
 use crate::{client::Client, cluster_health::ClusterHealth, error::ClientError};
 
@@ -38,6 +39,7 @@ pub struct BackupWriter {
     next: Manifest,
     /// Each with the directory that has its files.
     volumes: BTreeMap<VolumeId, (VolumeEntry, PathBuf)>,
+    master_keys: Vec<MasterKeyEntry>,
 }
 
 /// What became of the volumes in a run.
@@ -66,12 +68,25 @@ impl BackupWriter {
         let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
         let started_ms = Clock::System.wall_ns() / 1_000_000;
         let next = Manifest { cluster, started_ms, ..Manifest::default() };
-        Ok(Self { client: client.clone(), dir, previous, next, volumes: BTreeMap::new() })
+        Ok(Self {
+            client: client.clone(),
+            dir,
+            previous,
+            next,
+            volumes: BTreeMap::new(),
+            master_keys: Vec::new(),
+        })
     }
 
     /// The backup that this one replaces.
     pub fn previous(&self) -> Option<&Manifest> {
         self.previous.as_ref()
+    }
+
+    /// Lists a version of an S3 master key that the backup needs in its manifest.
+    pub fn require_master_key(&mut self, name: &str, fingerprint: &str) {
+        let (name, fingerprint) = (name.to_owned(), fingerprint.to_owned());
+        self.master_keys.push(MasterKeyEntry { name, fingerprint });
     }
 
     /// Sets the run's place in its series.
@@ -273,7 +288,8 @@ impl BackupWriter {
         }
         self.next.catalog = catalog;
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
-        let published = self.complete_staging().and_then(|()| self.dir.publish(&self.next));
+        let published =
+            self.complete_staging().and_then(|()| self.dir.publish(&self.next, &self.master_keys));
         published.map_err(sink(self.dir.path()))?;
         Ok(self.next)
     }

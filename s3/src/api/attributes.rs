@@ -14,10 +14,11 @@ use super::{
     checksums::{set_checksums, type_of},
     conditions::check_read,
     context::Context,
+    encryption,
     fields::{limit, time_of},
     multipart::{PartsPage, parts_page},
 };
-use crate::metadata::{rows::CompletedUpload, store::Store};
+use crate::metadata::{encryption::envelope::DataKey, rows::CompletedUpload, store::Store};
 
 const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 
@@ -25,7 +26,8 @@ pub(super) async fn attributes(
     cx: &Context,
     input: GetObjectAttributesInput,
 ) -> S3Result<GetObjectAttributesOutput> {
-    let object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
+    let mut object = find_readable(cx, cx.path(), cx.version_id()).await?.version.value;
+    let key = encryption::unlock(cx, &mut object)?;
     check_read(&cx.head, &object)?;
     let requested =
         input.object_attributes.iter().flat_map(|requested| requested.as_str().split(','));
@@ -49,7 +51,7 @@ pub(super) async fn attributes(
         });
     let object_parts = match &object.upload {
         Some(parts) if is_requested(ObjectAttributes::OBJECT_PARTS) => {
-            Some(object_parts(cx.store(), parts, &input).await?)
+            Some(object_parts(cx.store(), parts, key.as_ref(), &input).await?)
         }
         _ => None,
     };
@@ -70,10 +72,11 @@ pub(super) async fn attributes(
 async fn object_parts(
     store: &Store,
     upload: &CompletedUpload,
+    key: Option<&DataKey>,
     input: &GetObjectAttributesInput,
 ) -> S3Result<GetObjectAttributesParts> {
     let (after, max) = (input.part_number_marker.unwrap_or(0), limit(input.max_parts)?);
-    let PartsPage { parts, is_truncated } = parts_page(store, &upload.id, after, max).await?;
+    let PartsPage { parts, is_truncated } = parts_page(store, &upload.id, key, after, max).await?;
     let entries = parts.iter().map(|(number, part)| {
         let mut entry = ObjectPart {
             part_number: Some(*number),

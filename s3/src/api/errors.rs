@@ -102,6 +102,7 @@ pub(super) fn to_response(error: &S3Error, request: &Entry) -> Response {
 fn status_of(error: &Error) -> Option<StatusCode> {
     match error {
         Error::QuotaExceeded(_) => Some(StatusCode::FORBIDDEN),
+        Error::NoSuchMasterKey(_) => Some(StatusCode::BAD_REQUEST),
         Error::Account(AccountFault::NotFound, _) => Some(StatusCode::NOT_FOUND),
         Error::Account(AccountFault::InvalidInput, _) => Some(StatusCode::BAD_REQUEST),
         Error::Account(..) => Some(StatusCode::CONFLICT),
@@ -145,6 +146,8 @@ fn code_of(error: &Error) -> S3ErrorCode {
             }
             .into(),
         ),
+        Error::NoSuchMasterKey(_) => S3ErrorCode::Custom("KMS.NotFoundException".into()),
+        Error::MasterKeyUnavailable(_) => S3ErrorCode::ServiceUnavailable,
         Error::Contention => S3ErrorCode::SlowDown,
         Error::CompletionSuperseded => S3ErrorCode::OperationAborted,
         Error::BatchSealed | Error::OutcomeUnknown(_) => S3ErrorCode::ServiceUnavailable,

@@ -8,6 +8,7 @@ use super::{
     condition_keys::upload_headers,
     conditions::preconditions,
     context::Context,
+    encryption::{self, ResponseHeaders},
     fields::{MAX_PARTS, initiator, limit, owner, part_number, path_of, time_of},
     headers::metadata_of,
     lifecycle::add_expiration,
@@ -19,11 +20,15 @@ use super::{
 use crate::{
     data::{
         completion::{self, Completion, Expected, ListedPart},
+        encryption::{completion::unlock, read::read_plaintext},
         ingest::Payload,
-        read::read,
         write::put_part,
     },
     metadata::{
+        encryption::{
+            digests,
+            envelope::{DataKey, Sse},
+        },
         keys,
         objects::{Purpose, read_history},
         rows::{self, Upload},
@@ -39,18 +44,21 @@ pub(super) async fn create(
     let metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
     let initiator = cx.principal.user_name().unwrap_or_default().to_owned();
     let checksum = requested_checksum(cx)?;
+    let sse = encryption::requested(&cx.head)?;
     // MinIO's clients send their conditions here, for the moment at which the upload begins.
     if cx.member("if-match").or(cx.member("if-none-match")).is_some() {
         let history = read_history(&mut cx.store().begin(), cx.path(), Purpose::Put).await?;
-        preconditions(&cx.head).check(history.current.as_ref())?;
+        preconditions(&cx.head).check(history.current.as_ref(), &cx.store().keyring)?;
     }
     let checksum_type = checksum.as_ref().map(|(_, is_composite)| checksum_type(*is_composite));
     let mut upload = Upload { initiator, metadata, checksum, ..Upload::default() };
     if cx.store().has_level(FeatureLevel::ACCESS_CONTROL) {
         upload.condition_headers = upload_headers(cx);
     }
+    let (id, upload) = uploads::create(cx.store(), path_of!(input), upload, sse.as_ref()).await?;
+    ResponseHeaders::new(&cx.head).add(&cx.additions, upload.encryption.as_deref())?;
     Ok(CreateMultipartUploadOutput {
-        upload_id: Some(uploads::create(cx.store(), path_of!(input), upload).await?),
+        upload_id: Some(id),
         bucket: Some(input.bucket),
         key: Some(input.key),
         checksum_algorithm: input.checksum_algorithm,
@@ -85,7 +93,8 @@ pub(super) async fn upload_part(
     cx: &Context,
     input: UploadPartInput,
 ) -> S3Result<UploadPartOutput> {
-    let (storage, payload) = (&cx.gateway.storage, cx.take_payload()?);
+    let (storage, mut payload) = (&cx.gateway.storage, cx.take_payload()?);
+    payload.sse = encryption::continue_upload(cx, &input.upload_id).await?;
     quota::check_part(cx, payload.size).await?;
     let part = put_part(
         storage,
@@ -106,7 +115,7 @@ pub(super) async fn copy_part(
     input: UploadPartCopyInput,
 ) -> S3Result<UploadPartCopyOutput> {
     let storage = &cx.gateway.storage;
-    let (from, source) = copy_source(cx, &input.copy_source).await?;
+    let (from, source, key) = copy_source(cx, &input.copy_source).await?;
     let range = match input.copy_source_range.as_deref().map(Range::parse) {
         None => 0..source.size,
         Some(Ok(Range::Int { first, last: Some(last) })) if last < source.size => first..last + 1,
@@ -128,7 +137,9 @@ pub(super) async fn copy_part(
         return Err(s3_error!(InvalidRequest, "a multipart upload part must not exceed 5 GiB"));
     }
     quota::check_part(cx, size).await?;
-    let payload = Payload::new(read(storage, from, &source, range).await?, size);
+    let sse = encryption::continue_upload(cx, &input.upload_id).await?;
+    let body = read_plaintext(storage, from, &source, key.as_ref(), range).await?;
+    let payload = Payload { sse, ..Payload::new(body, size) };
     cx.additions.accept(None)?;
     let part = put_part(
         storage,
@@ -157,11 +168,13 @@ pub(super) async fn complete(
         etag: part.e_tag.as_ref().map(|etag| etag.value().to_owned()),
         checksums: checksums_of!(part),
     };
+    let sse = encryption::continue_upload(cx, &input.upload_id).await?;
     let completion = Completion {
         path: path_of!(input),
         upload_id: &input.upload_id,
         parts: parts.into_iter().flatten().map(listed).collect(),
         preconditions: preconditions(&cx.head),
+        customer_key: sse.as_ref().and_then(Sse::customer_key).cloned(),
         expected: Expected {
             checksums: checksums_of!(input),
             is_composite: input.checksum_type.map(|kind| kind.as_str() == ChecksumType::COMPOSITE),
@@ -174,6 +187,7 @@ pub(super) async fn complete(
     let bucket = &cx.grounds.rules.bucket;
     let object = completion::complete(&cx.gateway.storage, &completion).await?;
     add_expiration(&cx.additions, &cx.gateway.lifecycle_rules, bucket, &input.key, &object)?;
+    ResponseHeaders::new(&cx.head).add(&cx.additions, object.encryption.as_deref())?;
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
@@ -196,22 +210,30 @@ pub(super) struct PartsPage {
 pub(super) async fn parts_page(
     store: &Store,
     upload_id: &str,
+    key: Option<&DataKey>,
     after: i32,
     max: i32,
 ) -> S3Result<PartsPage> {
     let first = keys::part(upload_id, after.clamp(0, MAX_PARTS).unsigned_abs() + 1);
     let mut walk = store.walk(keys::parts(upload_id)).starting_at(first);
-    let rows = walk.take(max.unsigned_abs() as usize).await?;
+    let mut rows = walk.take(max.unsigned_abs() as usize).await?;
+    rows.iter_mut().try_for_each(|row| digests::reveal_part(&mut row.value, key))?;
     let parts =
         rows.into_iter().map(|row| (keys::part_of(&row.key).1.cast_signed(), row.value)).collect();
     Ok(PartsPage { parts, is_truncated: walk.peek().await?.is_some() })
 }
 
 pub(super) async fn list_parts(cx: &Context, input: ListPartsInput) -> S3Result<ListPartsOutput> {
-    let store = cx.store();
+    let (store, customer_key) = (cx.store(), encryption::key_for_read(&cx.head)?);
     let upload = uploads::find(store, path_of!(input), &input.upload_id).await?.value;
+    let key = match unlock(store, cx.path(), upload.encryption.as_deref(), customer_key.as_ref()) {
+        // Like every listing, it works without the master key.
+        Err(crate::error::Error::MasterKeyUnavailable(_)) => None,
+        key => key?,
+    };
     let (after, max) = (input.part_number_marker.unwrap_or(0), limit(input.max_parts)?);
-    let PartsPage { parts, is_truncated } = parts_page(store, &input.upload_id, after, max).await?;
+    let PartsPage { parts, is_truncated } =
+        parts_page(store, &input.upload_id, key.as_ref(), after, max).await?;
     Ok(ListPartsOutput {
         owner: Some(owner(cx.grounds.rules.bucket.owner_of_upload(&upload))),
         bucket: Some(input.bucket),

@@ -6,9 +6,9 @@ use async_trait::async_trait;
 use s3s::{S3, S3Request, S3Response, S3Result, dto::*, s3_error};
 
 use super::{
-    acl, attributes, bucket_access, buckets, conditions::preconditions, context::Context, cors,
-    delete, fields::path_of, lifecycle, listing, multipart, object_lock, put, settings, tagging,
-    xml_body::document,
+    acl, attributes, bucket_access, bucket_encryption, buckets, conditions::preconditions,
+    context::Context, cors, delete, fields::path_of, lifecycle, listing, multipart, object_lock,
+    put, settings, tagging, xml_body::document,
 };
 use crate::metadata;
 
@@ -153,6 +153,19 @@ operations! { cx, input:
     delete_bucket_cors(DeleteBucketCorsInput) -> DeleteBucketCorsOutput {
         settings::delete::<CORSConfiguration>(cx.store(), &input.bucket).await?;
         DeleteBucketCorsOutput::default()
+    }
+
+    put_bucket_encryption(PutBucketEncryptionInput) -> PutBucketEncryptionOutput {
+        bucket_encryption::put(cx, input).await?;
+        PutBucketEncryptionOutput::default()
+    }
+    get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput {
+        let configuration = settings::get(cx.store(), &input.bucket).await?;
+        GetBucketEncryptionOutput { server_side_encryption_configuration: Some(configuration) }
+    }
+    delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput {
+        settings::delete::<ServerSideEncryptionConfiguration>(cx.store(), &input.bucket).await?;
+        DeleteBucketEncryptionOutput::default()
     }
 
     put_bucket_lifecycle_configuration(PutBucketLifecycleConfigurationInput)

@@ -7,14 +7,16 @@ use super::{
     checksums::{parse_algorithm, set_checksums, type_of},
     conditions::{check_source, preconditions},
     context::Context,
+    encryption::{self, ResponseHeaders},
     fields::time_of,
     headers::{REDIRECT, metadata_of},
     lifecycle::add_expiration,
     request::payload::MAX_BODY_BYTES,
 };
 use crate::{
-    data::{ingest::Payload, read::read, write},
+    data::{encryption::read::read_plaintext, ingest::Payload, write},
     metadata::{
+        encryption::envelope::DataKey,
         keys::ObjectPath,
         rows::{Object, ObjectMetadata},
     },
@@ -37,20 +39,22 @@ pub(super) async fn copy_object(
     input: CopyObjectInput,
 ) -> S3Result<CopyObjectOutput> {
     let mut metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
-    let (from, source) = copy_source(cx, &input.copy_source).await?;
+    let (from, source, key) = copy_source(cx, &input.copy_source).await?;
     let replaces_metadata = cx.member("x-amz-metadata-directive") == Some("REPLACE");
     let replaces_tags = cx.replaces_tags();
     let has_effect = from != cx.path()
         || matches!(input.copy_source, CopySource::Bucket { version_id: Some(_), .. })
         || replaces_metadata
         || replaces_tags
+        || encryption::has_headers(&cx.head)
+        || key.as_ref().is_some_and(|key| key.is_customers)
         || [REDIRECT, "x-amz-checksum-algorithm", "x-amz-storage-class"]
             .iter()
             .any(|name| cx.head.header(name).is_some());
     if !has_effect {
         return Err(s3_error!(
             InvalidRequest,
-            "a copy of an object onto itself must replace its metadata or tags"
+            "a copy of an object onto itself must replace its metadata, tags or encryption"
         ));
     }
     if source.size > MAX_BODY_BYTES {
@@ -71,8 +75,9 @@ pub(super) async fn copy_object(
         );
         metadata.user_defined.clone_from(&source.metadata.user_defined);
     }
-    let mut payload =
-        Payload::new(read(&cx.gateway.storage, from, &source, 0..source.size).await?, source.size);
+    let body =
+        read_plaintext(&cx.gateway.storage, from, &source, key.as_ref(), 0..source.size).await?;
+    let mut payload = Payload::new(body, source.size);
     payload.algorithms = match cx.member("x-amz-checksum-algorithm") {
         Some(algorithm) => vec![parse_algorithm(algorithm)?],
         None => source.checksums.keys().cloned().collect(),
@@ -88,13 +93,16 @@ pub(super) async fn copy_object(
     Ok(CopyObjectOutput { copy_object_result: Some(result), ..CopyObjectOutput::default() })
 }
 
-/// Also sets the response's version id and expiration.
+/// Also sets the response's version id, expiration and encryption.
 async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
     let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
     let rules = cx.gateway.lifecycle_rules.clone();
     payload.authorized_rows = cx.grounds.rows.lock().take();
+    payload.sse = encryption::requested(&cx.head)?;
+    let sse_headers = ResponseHeaders::new(&cx.head);
     payload.on_version = Some(Box::new(move |bucket, version| {
         add_expiration(&additions, &rules, bucket, &key, version)?;
+        sse_headers.add(&additions, version.encryption.as_deref())?;
         additions.accept(version.version_id().as_deref())
     }));
     Ok(write::put_object(
@@ -107,17 +115,18 @@ async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) ->
     .await?)
 }
 
-/// The source of a copy, if the caller may read it and its conditions hold.
+/// The source of a copy and its data key, if the caller may read it and its conditions hold.
 pub(super) async fn copy_source<'a>(
     cx: &Context,
     source: &'a CopySource,
-) -> S3Result<(ObjectPath<'a>, Object)> {
+) -> S3Result<(ObjectPath<'a>, Object, Option<DataKey>)> {
     let CopySource::Bucket { bucket, key, version_id } = source else {
         return Err(s3_error!(NotImplemented, "the copy source must be BUCKET/KEY"));
     };
     let path = ObjectPath { bucket, key };
-    let object = access::find_readable(cx, path, version_id.as_deref()).await?.version.value;
+    let mut object = access::find_readable(cx, path, version_id.as_deref()).await?.version.value;
+    let data_key = encryption::unlock_source(cx, path, &mut object)?;
     check_source(&cx.head, &object)?;
     cx.additions.set_header("x-amz-copy-source-version-id", object.version_id().as_deref())?;
-    Ok((path, object))
+    Ok((path, object, data_key))
 }

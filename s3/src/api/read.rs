@@ -7,12 +7,13 @@ use std::ops::Range;
 use axum::{body::Body, response::Response};
 use dulse_shared::net::range::{self, content_range};
 use http::{HeaderMap, Method, StatusCode, header};
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     access::find_readable,
     conditions,
     context::Context,
+    encryption::{self, ResponseHeaders},
     errors::with_headers,
     fields::part_number,
     lifecycle::expiration,
@@ -20,8 +21,9 @@ use super::{
     response::object_headers::{self, insert},
 };
 use crate::{
-    data::read::{locate_part, read},
+    data::{encryption::read::read_plaintext, read::locate_part},
     metadata::{
+        encryption::envelope::DataKey,
         objects::Found,
         rows::{Checksums, Object},
     },
@@ -41,9 +43,18 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
             .map_err(|_| s3_error!(InvalidArgument, "partNumber must be between 1 and 10000"))
     });
     let part = part.transpose()?;
-    let Found { bucket, version } = find_readable(cx, cx.path(), cx.version_id()).await?;
-    let object = &version.value;
+    let Found { bucket, mut version } = find_readable(cx, cx.path(), cx.version_id()).await?;
+    let key = match encryption::unlock(cx, &mut version.value) {
+        Ok(key) => key,
+        Err(error) => return Err(Box::pin(locked(cx, &version.value, part, error)).await),
+    };
+    let (object, key) = (&version.value, key.as_ref());
     let mut headers = object_headers::describe(object)?;
+    if let Some(envelope) = &object.encryption {
+        for (name, value) in ResponseHeaders::new(&cx.head).of(envelope) {
+            insert(&mut headers, name, value)?;
+        }
+    }
     override_headers(cx, &mut headers)?;
     conditions::check_read(&cx.head, object)?;
     if cx.version_id().is_none()
@@ -51,7 +62,7 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
     {
         insert(&mut headers, "x-amz-expiration", text)?;
     }
-    let Selection { range, has_content_range, checksums } = select(cx, object, part).await?;
+    let Selection { range, has_content_range, checksums } = select(cx, object, key, part).await?;
     headers.insert(header::CONTENT_LENGTH, (range.end - range.start).into());
     if has_content_range {
         insert(&mut headers, header::CONTENT_RANGE, content_range(&range, object.size))?;
@@ -62,13 +73,21 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
     }
     let mut response = Response::new(match cx.head.method {
         Method::HEAD => Body::empty(),
-        _ => read(&cx.gateway.storage, cx.path(), object, range).await?,
+        _ => read_plaintext(&cx.gateway.storage, cx.path(), object, key, range).await?,
     });
     *response.headers_mut() = headers;
     if has_content_range {
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
     }
     Ok(response)
+}
+
+/// The error for a missing or wrong key. That for a part that does not exist comes first.
+async fn locked(cx: &Context, object: &Object, part: Option<i32>, error: S3Error) -> S3Error {
+    match part {
+        Some(_) => select(cx, object, None, part).await.err().unwrap_or(error),
+        None => error,
+    }
 }
 
 /// The `response-*` parameters are opaque text, like the stored headers that they override.
@@ -89,14 +108,19 @@ fn override_headers(cx: &Context, headers: &mut HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
-async fn select(cx: &Context, object: &Object, part: Option<i32>) -> S3Result<Selection> {
+async fn select(
+    cx: &Context,
+    object: &Object,
+    key: Option<&DataKey>,
+    part: Option<i32>,
+) -> S3Result<Selection> {
     let header = cx.head.header("range");
     if let Some(number) = part {
         if header.is_some() {
             return Err(s3_error!(InvalidRequest, "Range and partNumber cannot be combined"));
         }
         let (range, checksums) =
-            Box::pin(locate_part(&cx.gateway.storage, object, part_number(number)?)).await?;
+            Box::pin(locate_part(&cx.gateway.storage, object, key, part_number(number)?)).await?;
         let checksums = Some(checksums);
         return Ok(Selection { has_content_range: !range.is_empty(), range, checksums });
     }

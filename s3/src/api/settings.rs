@@ -2,14 +2,17 @@
 
 use s3s::{
     S3Error, S3ErrorCode, S3Result,
-    dto::{BucketLifecycleConfiguration, CORSConfiguration, ObjectLockConfiguration, Tagging},
+    dto::{
+        BucketLifecycleConfiguration, CORSConfiguration, ObjectLockConfiguration,
+        ServerSideEncryptionConfiguration, Tagging,
+    },
     xml::{DeserializeContent, SerializeContent},
 };
 
 use super::xml_body::{from_xml, to_xml};
 use crate::{
     error::Error,
-    metadata::{buckets, lifecycle, object_lock, store::Store},
+    metadata::{buckets, encryption::bucket_default, lifecycle, object_lock, store::Store},
 };
 
 pub(super) trait Setting: SerializeContent + for<'xml> DeserializeContent<'xml> {
@@ -32,6 +35,11 @@ impl Setting for BucketLifecycleConfiguration {
 impl Setting for ObjectLockConfiguration {
     const NAME: &'static str = object_lock::SETTING;
     const ABSENT: S3ErrorCode = S3ErrorCode::ObjectLockConfigurationNotFoundError;
+}
+
+impl Setting for ServerSideEncryptionConfiguration {
+    const NAME: &'static str = bucket_default::SETTING;
+    const ABSENT: S3ErrorCode = S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError;
 }
 
 impl Setting for Tagging {

@@ -19,6 +19,7 @@ const MAX_XML_BYTES: u64 = 8 << 20;
 /// Elements of S3 and MinIO that `s3s` does not know, and would call malformed.
 const UNIMPLEMENTED: &[&str] = &[
     "AllVersionsExpiration",
+    "BlockedEncryptionTypes",
     "ChecksumMD5",
     "ChecksumSHA512",
     "ChecksumXXHASH128",

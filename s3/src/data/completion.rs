@@ -7,9 +7,11 @@ use std::collections::BTreeMap;
 
 use dulse_shared::wire::{Chunk, ChunkList};
 use md5::{Digest, Md5};
+use serde::Serialize;
 
 use super::{
     checksums,
+    encryption::{completion as encrypted, part_table::PartTable},
     fids::NewNeedle,
     ingest::store_bytes,
     record::Record,
@@ -21,6 +23,7 @@ use crate::{
     metadata::{
         clock::Time,
         codec::Stored,
+        encryption::{digests, secret::Secret},
         garbage::Garbage,
         history::Preconditions,
         keys::{self, ObjectPath},
@@ -41,6 +44,7 @@ pub(crate) struct Completion<'a> {
     pub(crate) parts: Vec<ListedPart>,
     pub(crate) preconditions: Preconditions,
     pub(crate) expected: Expected,
+    pub(crate) customer_key: Option<Secret>,
 }
 
 /// What the client says about the whole object.
@@ -82,6 +86,16 @@ pub(crate) struct ListedPart {
     pub(crate) checksums: Checksums,
 }
 
+/// The needles of an object's parts, as volume servers read them.
+#[derive(Serialize)]
+struct Manifest {
+    #[serde(flatten)]
+    list: ChunkList,
+    #[serde(flatten)]
+    part_table: Option<PartTable>,
+}
+
+/// Returns the new version, with the digests that clients see.
 pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Result<Object> {
     let store = &storage.store;
     let closed = match uploads::close(store, request.path, request.upload_id).await {
@@ -104,7 +118,15 @@ pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Res
 async fn completed_before(store: &Store, request: &Completion<'_>) -> Result<Object> {
     let current = read_history(&mut store.begin(), request.path, Purpose::Put).await?.current;
     let is_meant = |object: &Object| object.is_from_upload(request.upload_id);
-    current.map(|current| current.value).filter(is_meant).ok_or(Error::NoSuchUpload)
+    let mut object = current.map(|it| it.value).filter(is_meant).ok_or(Error::NoSuchUpload)?;
+    let key = encrypted::unlock(
+        store,
+        request.path,
+        object.encryption.as_deref(),
+        request.customer_key.as_ref(),
+    )?;
+    digests::reveal_object(&mut object, key.as_ref())?;
+    Ok(object)
 }
 
 async fn assemble(
@@ -116,11 +138,14 @@ async fn assemble(
     let mut txn = store.begin();
     let mut history = read_history(&mut txn, *path, Purpose::Put).await?;
     let now = store.now().await?;
-    let metadata = admit(&history, &closed.value.metadata, preconditions, now)?;
-    let uploaded = uploads::parts(store, upload_id).await?;
+    let metadata = admit(store, &history, &closed.value.metadata, preconditions, now)?;
+    let envelope = closed.value.encryption.as_deref();
+    let key = encrypted::unlock(store, *path, envelope, request.customer_key.as_ref())?;
+    let mut uploaded = uploads::parts(store, upload_id).await?;
+    encrypted::reveal_parts(&mut uploaded, key.as_ref())?;
     let (parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
     let is_versioned = history.is_versioning_enabled();
-    let object = Object {
+    let mut object = Object {
         stamp: now.stamp(),
         is_versioned,
         metadata,
@@ -128,20 +153,22 @@ async fn assemble(
     };
     request.expected.verify(&object)?;
     check_quota(&mut store.begin(), &history, &object).await?;
+    let part_table = encrypted::conceal(&mut object, &closed.value, &parts, key.as_ref())?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
-    let (data, mut needles) = store_manifests(storage, record, &parts).await?;
+    let (data, mut needles) = store_manifests(storage, record, &parts, part_table).await?;
     let mut object = Object { id: store.object_id(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
     let mut turn = None;
     loop {
         let now = store.now().await?;
-        object.metadata = admit(&history, &closed.value.metadata, preconditions, now)?;
-        let version = history.put(&mut txn.writes, object.clone(), now)?;
+        object.metadata = admit(store, &history, &closed.value.metadata, preconditions, now)?;
+        let mut version = history.put(&mut txn.writes, object.clone(), now)?;
         check_quota(&mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(closed);
         if storage.fids.commit(store, &mut txn, &mut needles).await? {
+            digests::reveal_object(&mut version, key.as_ref())?;
             return Ok(version);
         }
         store.turns.wait(contended(&history), &mut turn).await;
@@ -200,16 +227,21 @@ async fn store_manifests(
     storage: &Storage,
     mut record: Record,
     parts: &Parts,
+    mut part_table: Option<PartTable>,
 ) -> Result<(Vec<Piece>, Vec<NewNeedle>)> {
     let pieces: Vec<Piece> = parts.values().flat_map(|part| &part.data).copied().collect();
     let (mut data, mut needles) = (Vec::new(), Vec::new());
-    for pieces in pieces.chunks(storage.sizes.manifest_needles) {
+    // The table of 10,000 parts takes more than half of a manifest.
+    let per_manifest =
+        storage.sizes.manifest_needles.div_ceil(if part_table.is_some() { 2 } else { 1 });
+    for pieces in pieces.chunks(per_manifest) {
         let (mut chunks, mut size) = (Vec::new(), 0);
         for piece in pieces {
             chunks.push(Chunk { fid: piece.fid, offset: size, size: piece.size });
             size += piece.size;
         }
-        let manifest = ChunkList { name: None, mime: None, size, chunks: Some(chunks) };
+        let list = ChunkList { name: None, mime: None, size, chunks: Some(chunks) };
+        let manifest = Manifest { list, part_table: part_table.take() };
         let manifest = serde_json::to_vec(&manifest).map_err(Error::internal)?;
         let needle = store_bytes(storage, &record, manifest.into()).await?;
         data.push(Piece { fid: needle.fid, size });

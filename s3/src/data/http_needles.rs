@@ -16,7 +16,7 @@ use dulse_shared::{
         server::Answer,
         token::{Claim, TokenKeys},
     },
-    wire::{AssignResponse, ChunkList, Code, Problem, ProblemBody},
+    wire::{AssignResponse, Code, Problem, ProblemBody},
 };
 use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header, request::Builder};
@@ -133,8 +133,9 @@ impl NeedleStore for HttpNeedles {
         Some((Record::from_pairs(str::from_utf8(&needle.pairs).ok()?)?, needle.data))
     }
 
-    async fn manifest(&self, fid: Fid) -> Result<ChunkList> {
-        json(send(&*self.volumes, self.request(Method::GET, fid, RAW, true)).await?).await
+    async fn manifest_json(&self, fid: Fid) -> Result<Bytes> {
+        let response = send(&*self.volumes, self.request(Method::GET, fid, RAW, true)).await?;
+        to_bytes(response.into_body(), MAX_JSON_BYTES).await.map_err(Error::internal)
     }
 
     async fn delete(&self, fid: Fid) -> Result<()> {

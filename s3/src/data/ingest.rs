@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 
 use super::{
     checksums::{self, Hasher},
+    encryption::segments::{Encryptor, stored_size},
     fids::NewNeedle,
     needles::Placement,
     record::Record,
@@ -29,6 +30,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
+        encryption::envelope::Sse,
         objects::CurrentRows,
         rows::{Bucket, Checksums, Object, Piece},
     },
@@ -56,6 +58,7 @@ pub(crate) struct Payload {
     pub(crate) on_version: Option<VersionHook>,
     /// The rows that the upload was authorized with. Reading them again would cost a round trip.
     pub(crate) authorized_rows: Option<Box<CurrentRows>>,
+    pub(crate) sse: Option<Sse>,
 }
 
 /// An error cancels the upload.
@@ -73,6 +76,7 @@ impl Payload {
             trailer: None,
             on_version: None,
             authorized_rows: None,
+            sse: None,
         }
     }
 }
@@ -87,12 +91,19 @@ pub(crate) struct Ingested {
 
 /// The body, which the pieces read in turn.
 struct Source {
+    plaintext: Plaintext,
+    encryptor: Option<Box<Encryptor>>,
+    /// How many bytes the pieces have taken.
+    position: u64,
+}
+
+/// The body as the client sent it, and its digests so far.
+struct Plaintext {
     body: BoxStream<'static, io::Result<Bytes>>,
-    /// Received, but not yet taken by a piece.
+    /// Received, but not yet taken.
     pending: Bytes,
     md5: Md5,
     hasher: Hasher,
-    position: u64,
 }
 
 /// The next bytes of the source, as the body of one needle.
@@ -135,6 +146,22 @@ impl Source {
         at_most: u64,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Option<Bytes>>> {
+        let mut plaintext = |at_most| self.plaintext.poll_bytes(at_most, context);
+        let bytes = ready!(match &mut self.encryptor {
+            Some(encryptor) => encryptor.poll_bytes(at_most, plaintext),
+            None => plaintext(at_most),
+        })?;
+        self.position += bytes.as_ref().map_or(0, Bytes::len) as u64;
+        Poll::Ready(Ok(bytes))
+    }
+}
+
+impl Plaintext {
+    fn poll_bytes(
+        &mut self,
+        at_most: u64,
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<Option<Bytes>>> {
         while self.pending.is_empty() {
             match ready!(self.body.poll_next_unpin(context)) {
                 Some(bytes) => self.pending = bytes?,
@@ -145,7 +172,6 @@ impl Source {
         let bytes = self.pending.split_to(len);
         self.md5.update(&bytes);
         self.hasher.update(&bytes);
-        self.position += len as u64;
         Poll::Ready(Ok(Some(bytes)))
     }
 }
@@ -157,6 +183,7 @@ fn invalid_body(cause: impl ToString) -> Error {
 pub(crate) async fn ingest(
     storage: &Storage,
     payload: Payload,
+    encryptor: Option<Box<Encryptor>>,
     record: &Record,
 ) -> Result<Ingested> {
     let Payload { body, size, md5: expected_md5, checksums: expected, algorithms, trailer, .. } =
@@ -164,17 +191,22 @@ pub(crate) async fn ingest(
     let hasher = Hasher::new(|name| {
         expected.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)
     });
-    let source = Source { body, pending: Bytes::new(), md5: Md5::new(), hasher, position: 0 };
-    let source = Arc::new(Mutex::new(source));
-    let (data, needles) = store_pieces(storage, &source, size, record).await?.into_iter().unzip();
+    let plaintext = Plaintext { body, pending: Bytes::new(), md5: Md5::new(), hasher };
+    // The tags come on top, so that encryption does not add a needle.
+    let sizes = [size, storage.sizes.piece_bytes];
+    let [size, piece_bytes] = if encryptor.is_some() { sizes.map(stored_size) } else { sizes };
+    let source = Arc::new(Mutex::new(Source { plaintext, encryptor, position: 0 }));
+    let pieces = store_pieces(storage, &source, size, piece_bytes, record).await?;
+    let (data, needles) = pieces.into_iter().unzip();
 
-    let excess = std::future::poll_fn(|context| source.lock().poll_bytes(1, context)).await;
+    let excess =
+        std::future::poll_fn(|context| source.lock().plaintext.poll_bytes(1, context)).await;
     if excess.map_err(invalid_body)?.is_some() {
         return Err(invalid_body("the upload is longer than its declared length"));
     }
-    let mut source = source.lock();
-    let md5 = std::mem::replace(&mut source.md5, Md5::new()).finalize();
-    let computed = std::mem::replace(&mut source.hasher, Hasher::new(|_| false)).finish();
+    let Plaintext { md5, hasher, .. } = &mut source.lock().plaintext;
+    let md5 = std::mem::replace(md5, Md5::new()).finalize();
+    let computed = std::mem::replace(hasher, Hasher::new(|_| false)).finish();
     if let Some(trailer) = trailer {
         checksums::verify(&trailer()?, &computed)?;
     }
@@ -190,12 +222,12 @@ async fn store_pieces(
     storage: &Storage,
     source: &Arc<Mutex<Source>>,
     size: u64,
+    piece_bytes: u64,
     record: &Record,
 ) -> Result<Vec<(Piece, NewNeedle)>> {
     let (mut stored, mut in_flight, mut offset) = (Vec::new(), FuturesOrdered::new(), 0);
     loop {
-        let (remaining, consumed) =
-            (storage.sizes.piece_bytes.min(size - offset), Arc::new(Notify::new()));
+        let (remaining, consumed) = (piece_bytes.min(size - offset), Arc::new(Notify::new()));
         let body = PieceBody { source: source.clone(), remaining, consumed: consumed.clone() };
         in_flight.push_back(store_piece(storage, body, Record { offset, ..record.clone() }));
         offset += remaining;

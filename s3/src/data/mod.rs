@@ -3,6 +3,7 @@
 pub(crate) mod checksums;
 pub(crate) mod completion;
 pub(crate) mod downloads;
+pub(crate) mod encryption;
 pub(crate) mod fids;
 pub(crate) mod http_needles;
 pub(crate) mod ingest;

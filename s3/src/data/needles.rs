@@ -9,7 +9,7 @@ use dulse_shared::{id::Fid, wire::ChunkList};
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// A stored needle, without its bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -48,7 +48,12 @@ pub(crate) trait NeedleStore: Send + Sync {
         None
     }
 
-    async fn manifest(&self, fid: Fid) -> Result<ChunkList>;
+    /// A manifest as it was stored.
+    async fn manifest_json(&self, fid: Fid) -> Result<Bytes>;
+
+    async fn manifest(&self, fid: Fid) -> Result<ChunkList> {
+        serde_json::from_slice(&self.manifest_json(fid).await?).map_err(Error::internal)
+    }
 
     /// Deletes a needle if it exists, but not those that it lists.
     async fn delete(&self, fid: Fid) -> Result<()>;

@@ -11,6 +11,7 @@ use super::{needles::NeedleStore, record::Record, storage::Storage};
 use crate::{
     error::{Error, Result},
     metadata::{
+        encryption::{digests, envelope::DataKey},
         keys::ObjectPath,
         rows::{Checksums, Object, Piece},
         uploads,
@@ -28,7 +29,7 @@ struct Slice {
     range: Range<u64>,
 }
 
-/// The first needle is opened at once, so that its failure can still be the response.
+/// A range of an object that is not encrypted.
 pub(crate) async fn read(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -38,6 +39,17 @@ pub(crate) async fn read(
     if object.data.iter().map(|piece| piece.size).sum::<u64>() != object.size {
         return Err(mismatch(path));
     }
+    read_stored(storage, path, object, range).await
+}
+
+/// A range of the needles' bytes. The first needle is opened at once, so that its failure can still be the
+/// response.
+pub(super) async fn read_stored(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    range: Range<u64>,
+) -> Result<Body> {
     if let Some(data) = read_small(&*storage.needles, path, object, &range).await {
         return Ok(data.into());
     }
@@ -125,6 +137,7 @@ fn mismatch(path: ObjectPath<'_>) -> Error {
 pub(crate) async fn locate_part(
     storage: &Storage,
     object: &Object,
+    key: Option<&DataKey>,
     number: u32,
 ) -> Result<(Range<u64>, Checksums)> {
     let missing = Error::InvalidPart { number, cause: "the object has no such part" };
@@ -138,6 +151,7 @@ pub(crate) async fn locate_part(
         ));
     }
     let start = parts.range(..number).map(|(_, part)| part.size).sum();
-    let part = parts.remove(&number).ok_or(missing)?;
+    let mut part = parts.remove(&number).ok_or(missing)?;
+    digests::reveal_part(&mut part, key)?;
     Ok((start..start + part.size, part.checksums))
 }

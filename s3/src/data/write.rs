@@ -1,6 +1,7 @@
 //! Storing an object or a part: first its needles, then one fenced commit that makes it exist.
 
 use super::{
+    encryption::segments::{BodyId, Encryptor},
     ingest::{Ingested, Payload, ingest},
     record::Record,
     storage::Storage,
@@ -9,18 +10,24 @@ use crate::{
     error::{Error, Result},
     metadata::{
         clock::Time,
+        encryption::{
+            bucket_default, digests,
+            envelope::{self, Sse},
+            secret::random_bytes,
+        },
         garbage::Garbage,
         history::{History, Preconditions},
         keys::{self, ObjectPath},
         object_lock,
         objects::{Purpose, history_from, read_history},
-        rows::{Bucket, Object, ObjectMetadata, Part, Upload, fids},
+        rows::{Object, ObjectMetadata, Part, Upload, fids},
+        store::Store,
         transaction::Transaction,
         usage,
     },
 };
 
-/// Returns the new version.
+/// Returns the new version, with the digests that clients see.
 pub(crate) async fn put_object(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -36,11 +43,15 @@ pub(crate) async fn put_object(
     };
     let now = store.now().await?;
     object_lock::require_future(requested.retention, now)?;
+    let (encryption, key) =
+        bucket_default::new_envelope(store, path, &history.bucket, payload.sse.as_ref())?;
+    let follows_default = payload.sse.is_none();
     let object = Object {
         stamp: now.stamp(),
         is_versioned: history.is_versioning_enabled(),
         size: payload.size,
-        metadata: admit(&history, requested, preconditions, now)?,
+        metadata: admit(store, &history, requested, preconditions, now)?,
+        encryption,
         ..Object::default()
     };
     check_quota(&mut store.begin(), &history, &object).await?;
@@ -48,26 +59,37 @@ pub(crate) async fn put_object(
     on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object).in_bucket(&history.bucket);
     let stored = async {
+        let body = BodyId::single_part(payload.size);
+        let encryptor = key.as_ref().map(|key| Encryptor::new(key, body)).transpose()?;
         let Ingested { data, mut needles, etag, checksums } =
-            ingest(storage, payload, &record).await?;
+            ingest(storage, payload, encryptor, &record).await?;
         let id = store.object_id(record.object.stamp);
         let mut object = Object { id, data, etag, checksums, ..record.object };
+        if let Some(key) = &key {
+            digests::conceal_object(&mut object, key)?;
+        }
         let mut turn = None;
         loop {
             let now = store.now().await?;
-            object.metadata = admit(&history, requested, preconditions, now)?;
-            let version = history.put(&mut txn.writes, object.clone(), now)?;
+            object.metadata = admit(store, &history, requested, preconditions, now)?;
+            let mut version = history.put(&mut txn.writes, object.clone(), now)?;
             check_quota(&mut txn, &history, &version).await?;
             on_version(&history.bucket, &version)?;
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
+                digests::reveal_object(&mut version, key.as_ref())?;
                 return Ok(version);
             }
             store.turns.wait(contended(&history), &mut turn).await;
-            let Bucket { created_ms, owner, .. } = history.bucket;
+            let earlier = history.bucket;
             history = read_history(&mut txn, path, Purpose::Put).await?;
             // The request was not authorized for a later bucket of the same name.
-            if history.bucket.created_ms != created_ms || history.bucket.owner != owner {
+            if history.bucket.created_ms != earlier.created_ms
+                || history.bucket.owner != earlier.owner
+            {
                 return Err(Error::NoSuchBucket);
+            }
+            if follows_default {
+                bucket_default::require_unchanged(&earlier, &history.bucket)?;
             }
         }
     };
@@ -77,12 +99,13 @@ pub(crate) async fn put_object(
 /// Checks that a new version may follow `history`, and returns its metadata. It runs before the body is
 /// read, and again for the state that the commit depends on.
 pub(super) fn admit(
+    store: &Store,
     history: &History<'_>,
     requested: &ObjectMetadata,
     preconditions: &Preconditions,
     now: Time,
 ) -> Result<ObjectMetadata> {
-    preconditions.check(history.current.as_ref())?;
+    preconditions.check(history.current.as_ref(), &store.keyring)?;
     object_lock::apply_default(&history.bucket, requested, now)
 }
 
@@ -101,6 +124,7 @@ pub(super) fn contended<'a>(history: &History<'a>) -> ObjectPath<'a> {
     ObjectPath { key, ..history.path }
 }
 
+/// Returns the new part, with the digests that clients see.
 pub(crate) async fn put_part(
     storage: &Storage,
     path: ObjectPath<'_>,
@@ -111,14 +135,22 @@ pub(crate) async fn put_part(
     let store = &storage.store;
     let mut txn = store.begin();
     let (upload, mut previous) = read_part(&mut txn, path, upload_id, number).await?;
+    let customer_key = payload.sse.as_ref().and_then(Sse::customer_key);
+    let key = envelope::unlock(&store.keyring, path, upload.encryption.as_deref(), customer_key)?;
     payload.algorithms.extend(upload.checksum.map(|(algorithm, _)| algorithm));
     let part = Some((upload_id.to_owned(), number));
     let (record, size) = (Record { part, ..Record::new(path, Object::default()) }, payload.size);
     let stored = async {
+        let body = BodyId { part_number: number, size, salt: random_bytes()? };
+        let encryptor = key.as_ref().map(|key| Encryptor::new(key, body)).transpose()?;
         let Ingested { data, mut needles, etag, checksums } =
-            ingest(storage, payload, &record).await?;
+            ingest(storage, payload, encryptor, &record).await?;
         let now = store.now().await?;
-        let part = Part { stored_ms: now.latest_ms(), data, size, etag, checksums };
+        let mut part =
+            Part { stored_ms: now.latest_ms(), data, size, etag, checksums, encryption: None };
+        if let Some(key) = &key {
+            digests::conceal_part(&mut part, key, &body.salt)?;
+        }
         loop {
             txn.writes.put(keys::part(upload_id, number), &part)?;
             if let Some(previous) = &previous {
@@ -126,6 +158,7 @@ pub(crate) async fn put_part(
                     .enqueue(&mut txn.writes, now.trusted_ms)?;
             }
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
+                digests::reveal_part(&mut part, key.as_ref())?;
                 return Ok(part);
             }
             (_, previous) = read_part(&mut txn, path, upload_id, number).await?;

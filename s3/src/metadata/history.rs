@@ -6,6 +6,7 @@
 use super::{
     clock::Time,
     codec::Stored,
+    encryption::{digests, keyring::Keyring},
     garbage::Garbage,
     keys::{self, ObjectPath},
     object_lock::{self, Governance},
@@ -43,24 +44,25 @@ pub(crate) struct Preconditions {
 }
 
 impl EtagPattern {
-    pub(crate) fn matches(&self, object: &Object) -> bool {
-        match self {
-            Self::Any => true,
-            Self::OneOf(etags) => etags.contains(&object.etag),
-        }
+    /// An encrypted object also matches the opaque ETag that listings show without its master key.
+    fn matches(&self, version: &StoredVersion, keyring: &Keyring) -> Result<bool> {
+        let Self::OneOf(etags) = self else { return Ok(true) };
+        let (path, object) = (ObjectPath::of_row(&version.key), &version.value);
+        Ok(etags.contains(&object.etag)
+            || etags.contains(&digests::visible_etag(keyring, path, object)?))
     }
 }
 
 impl Preconditions {
-    pub(crate) fn check(&self, version: Option<&StoredVersion>) -> Result<()> {
-        let object = version.map(|version| &version.value);
+    pub(crate) fn check(&self, version: Option<&StoredVersion>, keyring: &Keyring) -> Result<()> {
         if let Some(pattern) = &self.if_match
-            && !pattern.matches(object.ok_or(Error::NoSuchKey { delete_marker: None })?)
+            && !pattern
+                .matches(version.ok_or(Error::NoSuchKey { delete_marker: None })?, keyring)?
         {
             return Err(Error::PreconditionFailed("If-Match"));
         }
-        match self.if_none_match.as_ref().zip(object) {
-            Some((pattern, object)) if pattern.matches(object) => {
+        match self.if_none_match.as_ref().zip(version) {
+            Some((pattern, version)) if pattern.matches(version, keyring)? => {
                 Err(Error::PreconditionFailed("If-None-Match"))
             }
             _ => Ok(()),

@@ -229,7 +229,7 @@ pub(crate) async fn delete(
     let (mut txn, mut turn) = (store.begin(), None);
     loop {
         let history = read_history(&mut txn, path, Purpose::Put).await?;
-        preconditions.check(history.current.as_ref())?;
+        preconditions.check(history.current.as_ref(), &store.keyring)?;
         let marker = history.delete(&mut txn.writes, store.now().await?)?;
         if txn.writes.is_empty() || txn.commit().await? {
             return Ok(marker);
@@ -249,7 +249,7 @@ pub(crate) async fn delete_version(
     let (mut txn, mut turn) = (store.begin(), None);
     loop {
         let Some(version) = find_version(store, path, id).await? else { return Ok(None) };
-        preconditions.check(Some(&version))?;
+        preconditions.check(Some(&version), &store.keyring)?;
         stage_removal(&mut txn, &version, governance, store.now().await?).await?;
         if txn.commit().await? {
             return Ok(Some(version.value));

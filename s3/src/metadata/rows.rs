@@ -8,12 +8,18 @@ use serde::{Deserialize, Serialize};
 use super::{
     acl::{Acl, Ownership, PublicAccessBlock},
     codec::RowValue,
+    encryption::{
+        envelope::{Envelope, PartEnvelope},
+        secret::Blob,
+    },
     keys,
 };
 use crate::error::{Error, Result};
 
 /// The id of a version that was stored while versioning was not enabled.
 pub(crate) const NULL_VERSION: &str = "null";
+/// Ends the head of an object whose ETag is in its sealed digests.
+const SEALED: &str = " sealed";
 
 /// Base64 checksums by algorithm. A composite checksum ends with `-` and the number of parts.
 pub(crate) type Checksums = BTreeMap<String, String>;
@@ -100,6 +106,9 @@ pub(crate) struct Object {
     pub(crate) metadata: ObjectMetadata,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) upload: Option<CompletedUpload>,
+    /// Format 2. `size` is then that of the plaintext, and `data` holds the ciphertext.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encryption: Option<Box<Envelope>>,
 }
 
 /// What listings show of an object: the head of its row.
@@ -107,6 +116,8 @@ pub(crate) struct ObjectSummary<'a> {
     pub(crate) stamp: u64,
     pub(crate) size: u64,
     pub(crate) etag: &'a str,
+    /// Whether clients see another ETag, which only the whole row has.
+    pub(crate) has_sealed_etag: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -174,6 +185,12 @@ pub(crate) struct Upload {
     /// The headers of its first request that policies can test. They apply to its other requests too. Format 2.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) condition_headers: BTreeMap<String, String>,
+    /// Format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encryption: Option<Box<Envelope>>,
+    /// Lets an SSE-C upload be completed without the customer's key. Format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) part_table_key: Option<Blob>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -185,6 +202,9 @@ pub(crate) struct Part {
     pub(crate) etag: String,
     #[serde(rename = "sums", default, skip_serializing_if = "is_default")]
     pub(crate) checksums: Checksums,
+    /// Format 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) encryption: Option<PartEnvelope>,
 }
 
 impl RowValue for Bucket {
@@ -203,21 +223,30 @@ impl RowValue for Upload {
     const NEWEST_FORMAT: u32 = 2;
 
     fn format(&self) -> u32 {
-        if self.condition_headers.is_empty() { self.metadata.format() } else { 2 }
+        let is_plain = self.condition_headers.is_empty() && self.encryption.is_none();
+        if is_plain { self.metadata.format() } else { 2 }
     }
 }
 
-impl RowValue for Part {}
+impl RowValue for Part {
+    const NEWEST_FORMAT: u32 = 2;
+
+    fn format(&self) -> u32 {
+        if self.encryption.is_some() { 2 } else { 1 }
+    }
+}
 
 impl RowValue for Object {
     const NEWEST_FORMAT: u32 = 2;
 
     fn format(&self) -> u32 {
-        if self.id.is_some() { 2 } else { self.metadata.format() }
+        if self.id.is_some() || self.encryption.is_some() { 2 } else { self.metadata.format() }
     }
 
     fn head(&self) -> Option<String> {
-        Some(format!("{} {} {}", self.stamp, self.size, self.etag))
+        let is_sealed = self.encryption.as_ref().is_some_and(|it| it.master_key().is_some());
+        let sealed = if is_sealed { SEALED } else { "" };
+        Some(format!("{} {} {}{sealed}", self.stamp, self.size, self.etag))
     }
 }
 
@@ -253,11 +282,15 @@ impl ObjectMetadata {
 
 impl<'a> ObjectSummary<'a> {
     pub(crate) fn parse(head: &'a str) -> Result<Self> {
-        let mut words = head.splitn(3, ' ');
+        let (fields, has_sealed_etag) =
+            head.strip_suffix(SEALED).map_or((head, false), |fields| (fields, true));
+        let mut words = fields.splitn(3, ' ');
         let mut number = || words.next()?.parse().ok();
         let (stamp, size) = (number(), number());
         match (stamp, size, words.next()) {
-            (Some(stamp), Some(size), Some(etag)) => Ok(Self { stamp, size, etag }),
+            (Some(stamp), Some(size), Some(etag)) => {
+                Ok(Self { stamp, size, etag, has_sealed_etag })
+            }
             _ => Err(Error::Corrupt(format!("a catalog row has the invalid head {head:?}"))),
         }
     }

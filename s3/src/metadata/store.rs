@@ -15,6 +15,7 @@ use rand::{RngExt, rngs::StdRng};
 
 use super::{
     clock::{ClockRow, Time, TrustedClock},
+    encryption::keyring::Keyring,
     keys::Table,
     transaction::Transaction,
     turns::Turns,
@@ -33,6 +34,7 @@ pub(crate) struct Store {
     feature_level: AtomicU32,
     random: Mutex<StdRng>,
     pub(crate) turns: Turns,
+    pub(crate) keyring: Keyring,
 }
 
 impl Store {
@@ -53,6 +55,7 @@ impl Store {
             feature_level: AtomicU32::new(FeatureLevel::INITIAL.0),
             random: Mutex::new(random),
             turns: Turns::default(),
+            keyring: Keyring::default(),
         }
     }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::{
     clock::Time,
     codec::{self, Stored},
+    encryption::{bucket_default, envelope::Sse},
     garbage::Garbage,
     keys::{self, ObjectPath},
     object_lock,
@@ -23,11 +24,16 @@ pub(crate) const CLOSED_BY_REBUILD: Option<u64> = Some(0);
 /// Parts by number.
 pub(crate) type Parts = BTreeMap<u32, Part>;
 
-/// Starts an upload now, and returns its id.
-pub(crate) async fn create(store: &Store, path: ObjectPath<'_>, upload: Upload) -> Result<String> {
+/// Starts an upload now, and returns its id and its row.
+pub(crate) async fn create(
+    store: &Store,
+    path: ObjectPath<'_>,
+    upload: Upload,
+    sse: Option<&Sse>,
+) -> Result<(String, Upload)> {
     path.validate()?;
     let now = store.now().await?;
-    let upload = Upload { initiated_ms: now.latest_ms(), ..upload };
+    let mut upload = Upload { initiated_ms: now.latest_ms(), ..upload };
     // S3 lists the uploads of one key in the order in which they began.
     let id = format!("{:016x}{:016x}", now.stamp(), store.random());
     let mut txn = store.begin();
@@ -36,9 +42,13 @@ pub(crate) async fn create(store: &Store, path: ObjectPath<'_>, upload: Upload) 
             txn.get::<Bucket>(keys::bucket(path.bucket)).await?.ok_or(Error::NoSuchBucket)?;
         object_lock::apply_default(&bucket.value, &upload.metadata, now)?;
         object_lock::require_future(upload.metadata.retention, now)?;
+        let key;
+        (upload.encryption, key) = bucket_default::new_envelope(store, path, &bucket.value, sse)?;
+        upload.part_table_key =
+            key.filter(|key| key.is_customers).map(|key| key.part_table_key()).transpose()?;
         txn.writes.put(keys::upload(path, &id), &upload)?;
         if txn.commit().await? {
-            return Ok(id);
+            return Ok((id, upload));
         }
     }
 }

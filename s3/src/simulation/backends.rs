@@ -7,13 +7,11 @@ use std::{collections::HashSet, ops::Range, sync::Arc, task::Poll};
 
 use async_trait::async_trait;
 use axum::body::{Body, to_bytes};
+use bytes::Bytes;
 use dulse_catalog::{
     Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan,
 };
-use dulse_shared::{
-    id::Fid,
-    wire::{ChunkList, Code},
-};
+use dulse_shared::{id::Fid, wire::Code};
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -202,9 +200,9 @@ impl NeedleStore for Network {
         Ok(self.call(read).await?)
     }
 
-    async fn manifest(&self, fid: Fid) -> Result<ChunkList> {
+    async fn manifest_json(&self, fid: Fid) -> Result<Bytes> {
         let read = |world: &mut World| world.needles.get(&fid).cloned().ok_or_else(unreachable);
-        Ok(serde_json::from_str(&self.call(read).await?.1).unwrap())
+        Ok(self.call(read).await?.1.into())
     }
 
     async fn delete(&self, fid: Fid) -> Result<()> {

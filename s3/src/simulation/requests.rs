@@ -164,13 +164,22 @@ pub(super) async fn change(
             buckets::configure(store, BUCKET, lifecycle::SETTING, rule.map(rule_xml).as_deref())
                 .await
         }
-        Operation::CreateUpload => uploads::create(store, path, Upload::default()).await.map(drop),
+        Operation::CreateUpload => {
+            uploads::create(store, path, Upload::default(), None).await.map(drop)
+        }
         Operation::PutPart { upload, number, body } => {
             write::put_part(storage, path, &upload, number, payload(body)).await.map(drop)
         }
         Operation::Complete { upload, parts } => {
             let (parts, expected) = (parts.into_iter().map(listed).collect(), Default::default());
-            let request = Completion { path, upload_id: &upload, parts, preconditions, expected };
+            let request = Completion {
+                path,
+                upload_id: &upload,
+                parts,
+                preconditions,
+                expected,
+                customer_key: None,
+            };
             completion::complete(storage, &request).await.map(drop)
         }
         Operation::Abort(upload) => uploads::abort(store, path, &upload).await,

@@ -65,8 +65,9 @@ impl Simulation {
 
     /// Uploads parts, and returns the request that completes them.
     fn upload_parts(&self, path: ObjectPath<'_>, bodies: &[&str]) -> Operation {
-        let upload =
-            finish(uploads::create(&self.storage().store, path, Upload::default())).unwrap();
+        let upload = finish(uploads::create(&self.storage().store, path, Upload::default(), None))
+            .unwrap()
+            .0;
         let parts: BTreeMap<u32, String> =
             (1..).zip(bodies.iter().map(ToString::to_string)).collect();
         for (number, body) in parts.clone() {

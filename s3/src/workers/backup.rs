@@ -1,7 +1,11 @@
 //! What backup and restore need to know about the catalog: a hold on garbage collection, the needles that
 //! an export references, and the rows to restore.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use dulse_catalog::Catalog;
 use dulse_shared::{
@@ -16,11 +20,12 @@ use crate::{
     metadata::{
         clock::ClockRow,
         codec::{self, RowValue},
+        encryption::{envelope::Envelope, key_file::KeyVersion},
         garbage::{Garbage, QUEUES},
         holds::Hold,
         keys::{self, Table},
         outdated,
-        rows::{Object, Part, fids},
+        rows::{Object, Part, Upload, fids},
         transaction::Transaction,
         walk::Walk,
     },
@@ -149,15 +154,20 @@ pub async fn is_catalog_outdated(catalog: &dyn Catalog) -> Result<bool, Problem>
 pub struct References {
     /// The parts' needles by upload, until the garbage rows have shown which uploads are dead.
     parts: BTreeMap<String, Vec<Fid>>,
+    master_keys: BTreeSet<KeyVersion>,
 }
 
 impl References {
     /// Takes the next row in key order, and returns needles that are now known to be needed.
     pub fn add(&mut self, key: &str, value: &str) -> Result<Vec<Fid>, Problem> {
         if Table::Objects.contains(key) || Table::Versions.contains(key) {
-            return Ok(fids(&codec::decode::<Object>(key, value)?.data));
+            let object = codec::decode::<Object>(key, value)?;
+            self.add_master_key(object.encryption.as_deref());
+            return Ok(fids(&object.data));
         }
-        if Table::Parts.contains(key) {
+        if Table::Uploads.contains(key) {
+            self.add_master_key(codec::decode::<Upload>(key, value)?.encryption.as_deref());
+        } else if Table::Parts.contains(key) {
             let needles = fids(&codec::decode::<Part>(key, value)?.data);
             self.parts.entry(keys::part_of(key).0.to_owned()).or_default().extend(needles);
         } else if QUEUES.iter().any(|queue| queue.contains(key))
@@ -166,6 +176,15 @@ impl References {
             self.parts.remove(&upload_id);
         }
         Ok(Vec::new())
+    }
+
+    fn add_master_key(&mut self, envelope: Option<&Envelope>) {
+        self.master_keys.extend(envelope.and_then(Envelope::master_key).cloned());
+    }
+
+    /// The versions of master keys that the rows so far are encrypted with.
+    pub fn master_keys(&self) -> Vec<KeyVersion> {
+        self.master_keys.iter().cloned().collect()
     }
 
     /// The remaining needles, after the last row.
@@ -185,8 +204,10 @@ pub enum RestorePhase {
 
 /// None for a row that describes the running cluster rather than its data.
 pub fn restore_phase(key: &str) -> Option<RestorePhase> {
-    use Table::{BackupSeries, Buckets, Holds, Lease, OpenBatches, SealedBatches, Status};
-    let is_transient = [BackupSeries, Holds, Lease, OpenBatches, SealedBatches, Status]
+    use Table::{
+        BackupSeries, Buckets, Gateways, Holds, Lease, OpenBatches, SealedBatches, Status,
+    };
+    let is_transient = [BackupSeries, Gateways, Holds, Lease, OpenBatches, SealedBatches, Status]
         .iter()
         .any(|table| table.contains(key));
     if is_transient || key.starts_with(RESTORE_KEY) {

@@ -5,6 +5,7 @@ pub(crate) mod bucket_metrics;
 pub(crate) mod check;
 pub(crate) mod collector;
 pub(crate) mod lifecycle;
+pub(crate) mod master_keys;
 pub(crate) mod metrics;
 pub(crate) mod quarantine;
 pub(crate) mod rebuild;

@@ -31,6 +31,12 @@ pub(crate) const PAGE_NEEDLES: usize = 1_000;
 pub(crate) type Quarantined = Stored<Needle>;
 
 impl RowValue for Needle {
+    const NEWEST_FORMAT: u32 = 2;
+
+    fn format(&self) -> u32 {
+        if self.record.object.encryption.is_some() { 2 } else { 1 }
+    }
+
     fn head(&self) -> Option<String> {
         Some(self.size.to_string())
     }

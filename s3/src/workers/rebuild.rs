@@ -17,11 +17,20 @@ use super::{
     references::filter_map,
 };
 use crate::{
-    data::{checksums, read, record::Record, storage::Storage},
+    data::{
+        checksums,
+        encryption::{read::read_plaintext, segments},
+        record::Record,
+        storage::Storage,
+    },
     error::{Error, Result},
     metadata::{
         acl::Acl,
         codec::{self, Stored},
+        encryption::{
+            digests,
+            envelope::{self, DataKey},
+        },
         history::History,
         keys::{self, ObjectPath, Table},
         object_lock::{self, Governance},
@@ -254,7 +263,8 @@ async fn adopt(
     };
     let Candidate { path, mut object, needles } = candidate;
     if let Some(upload) = &object.upload {
-        match MultipartPlan::new(storage, path, &upload.id, &chunks, siblings).await? {
+        let envelope = object.encryption.clone();
+        match MultipartPlan::new(storage, path, &upload.id, envelope, &chunks, siblings).await? {
             None => return Ok(Outcome::Skipped),
             Some(plan) if plan.is_still_open() && run.on_conflict == OnConflict::Keep => {
                 return Ok(Outcome::Conflict);
@@ -262,7 +272,7 @@ async fn adopt(
             Some(plan) => txn.claim(&plan.restore_parts(store).await?),
         }
     } else {
-        object.etag = compute_etag(storage, path, &object).await?;
+        restore_etag(storage, path, &mut object).await?;
     }
     let now = store.now().await?;
     object.id = store.object_id(record_stamp);
@@ -302,7 +312,16 @@ impl<'a> Candidate<'a> {
             self.object.data.push(Piece { fid, size });
             end += size;
         }
-        Ok((end == self.object.size).then_some(chunks))
+        let is_complete = match (&self.object.encryption, &self.object.upload) {
+            (None, _) => end == self.object.size,
+            (Some(_), None) => end == segments::stored_size(self.object.size),
+            // Each needle holds whole segments.
+            (Some(_), Some(_)) => {
+                chunks.iter().map(|chunk| segments::plaintext_size(chunk.size)).sum::<u64>()
+                    == self.object.size
+            }
+        };
+        Ok(is_complete.then_some(chunks))
     }
 
     /// The history to insert the candidate into, or why it stays out.
@@ -348,8 +367,34 @@ async fn lacks_data(storage: &Storage, object: &Object) -> Result<bool> {
     Ok(found.len() < object.data.len())
 }
 
-async fn compute_etag(storage: &Storage, path: ObjectPath<'_>, object: &Object) -> Result<String> {
-    let mut body = read::read(storage, path, object, 0..object.size).await?.into_data_stream();
+/// An encrypted object is adopted even without its key, and then keeps its opaque ETag.
+async fn restore_etag(storage: &Storage, path: ObjectPath<'_>, object: &mut Object) -> Result<()> {
+    let Some(envelope) = object.encryption.as_deref() else {
+        object.etag = compute_etag(storage, path, object, None).await?;
+        return Ok(());
+    };
+    let with_master_key = Some(envelope).filter(|envelope| envelope.master_key().is_some());
+    match envelope::unlock(&storage.store.keyring, path, with_master_key, None) {
+        Ok(Some(key)) => {
+            object.etag = compute_etag(storage, path, object, Some(&key)).await?;
+            digests::conceal_object(object, &key)?;
+        }
+        Ok(None) | Err(Error::MasterKeyUnavailable(_)) => {
+            object.etag = digests::opaque_object_etag(envelope, None);
+        }
+        Err(error) => return Err(error),
+    }
+    Ok(())
+}
+
+async fn compute_etag(
+    storage: &Storage,
+    path: ObjectPath<'_>,
+    object: &Object,
+    key: Option<&DataKey>,
+) -> Result<String> {
+    let mut body =
+        read_plaintext(storage, path, object, key, 0..object.size).await?.into_data_stream();
     let mut md5 = Md5::new();
     while let Some(bytes) = body.try_next().await.map_err(Error::internal)? {
         md5.update(&bytes);

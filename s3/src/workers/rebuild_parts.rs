@@ -9,10 +9,11 @@ use dulse_shared::id::Fid;
 
 use super::quarantine::Quarantined;
 use crate::{
-    data::storage::Storage,
+    data::{encryption::segments, storage::Storage},
     error::{Error, Result},
     metadata::{
         codec::{self, Stored},
+        encryption::envelope::Envelope,
         garbage,
         keys::{self, ObjectPath},
         objects,
@@ -26,6 +27,7 @@ use crate::{
 pub(super) struct MultipartPlan<'a> {
     path: ObjectPath<'a>,
     upload_id: &'a str,
+    encryption: Option<Box<Envelope>>,
     upload: Option<Stored<Upload>>,
     existing: Parts,
     /// Depends on the key's history, so that no upload claims the parts of an object adopted meanwhile.
@@ -40,6 +42,7 @@ impl<'a> MultipartPlan<'a> {
         storage: &'a Storage,
         path: ObjectPath<'a>,
         upload_id: &'a str,
+        encryption: Option<Box<Envelope>>,
         chunks: &[Piece],
         quarantined: &'a [Quarantined],
     ) -> Result<Option<Self>> {
@@ -70,11 +73,15 @@ impl<'a> MultipartPlan<'a> {
         for chunk in chunks {
             let Some((number, row)) = sources.get(&chunk.fid) else { return Ok(None) };
             let (part, rows) = wanted.entry(*number).or_default();
-            part.size += chunk.size;
+            part.size += if encryption.is_some() {
+                segments::plaintext_size(chunk.size)
+            } else {
+                chunk.size
+            };
             part.data.push(*chunk);
             rows.extend(row);
         }
-        Ok(Some(Self { path, upload_id, upload, existing, closing, wanted }))
+        Ok(Some(Self { path, upload_id, encryption, upload, existing, closing, wanted }))
     }
 
     /// Whether the catalog has the upload as a client's, which may still be using it.
@@ -115,7 +122,9 @@ impl<'a> MultipartPlan<'a> {
             }
             None => {
                 txn.require_absent(key.clone());
-                Upload { initiated_ms: store.now().await?.latest_ms(), ..Upload::default() }
+                let (initiated_ms, encryption) =
+                    (store.now().await?.latest_ms(), self.encryption.clone());
+                Upload { initiated_ms, encryption, ..Upload::default() }
             }
         };
         txn.writes.put(key, &Upload { closed_by: CLOSED_BY_REBUILD, ..upload })?;

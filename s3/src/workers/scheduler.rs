@@ -4,9 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
 use parking_lot::Mutex;
+use tokio::{sync::watch, time::timeout};
 
 use super::{
-    bucket_metrics::BucketMetrics, collector::Collector, lifecycle, metrics::WorkerMetrics,
+    bucket_metrics::BucketMetrics,
+    collector::Collector,
+    lifecycle,
+    master_keys::{self, KeyWatcher},
+    metrics::WorkerMetrics,
     recount, sealing, status,
 };
 use crate::{
@@ -21,6 +26,10 @@ const MAX_TICK: Duration = Duration::from_secs(5);
 const START_PAUSE: Duration = Duration::from_millis(200);
 /// After an outage or a leap of trusted time, gateways get this many ticks to renew their holds.
 const SETTLING_TICKS: u32 = 3;
+/// The name of the worker that follows the key file.
+const MASTER_KEYS: &str = "master_keys";
+/// A gateway that cannot deregister within this time stops all the same.
+const DEREGISTER_LIMIT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Worker {
@@ -64,11 +73,12 @@ struct State {
     steady_ticks: u32,
 }
 
-/// Starts all workers. They end when `tasks` stop.
+/// Starts all workers. They end when `tasks` stop. `has_started` is set once requests find the keys in place.
 pub(crate) fn spawn(
     storage: Arc<Storage>,
     has_unique_name: bool,
     bucket_metrics: Option<BucketMetrics>,
+    has_started: watch::Sender<bool>,
     metrics: &Metrics,
     tasks: &Tasks,
 ) {
@@ -84,10 +94,13 @@ pub(crate) fn spawn(
     });
     let inner = tasks.clone();
     spawn_until_stopped(tasks, async move {
-        while let Err(error) = scheduler.start(has_unique_name).await {
+        let mut keys = KeyWatcher::new(scheduler.storage.clone(), has_unique_name);
+        while let Err(error) = scheduler.start(has_unique_name, &mut keys).await {
             tracing::debug!("S3: waiting for the catalog: {error}");
             tokio::time::sleep(START_PAUSE).await;
         }
+        has_started.send_replace(true);
+        inner.spawn("s3 worker", scheduler.clone().watch_keys(keys, inner.clone()));
         for (worker, name, ticks) in WORKERS {
             spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
         }
@@ -106,8 +119,9 @@ fn spawn_until_stopped(tasks: &Tasks, work: impl Future<Output = ()> + Send + 's
 }
 
 impl Scheduler {
-    async fn start(&self, has_unique_name: bool) -> Result<()> {
+    async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
         self.renew_lease().await?;
+        keys.synchronize().await?;
         access_keys::ensure_first(self.storage.store.catalog()).await?;
         if has_unique_name {
             sealing::seal_earlier_runs(&self.storage).await?;
@@ -132,6 +146,26 @@ impl Scheduler {
             }
             last_error = error;
             tokio::time::sleep((tick * ticks).min(grace * 4)).await;
+        }
+    }
+
+    async fn watch_keys(self: Arc<Self>, mut keys: KeyWatcher, tasks: Tasks) {
+        let (errors, mut last_error) = (self.metrics.errors_of(MASTER_KEYS), None);
+        while tasks.pause(master_keys::POLL_INTERVAL).await {
+            let error = tokio::select! {
+                () = tasks.stopped() => break,
+                result = keys.poll() => result.err(),
+            };
+            if let Some(error) = &error {
+                errors.inc();
+                if last_error.as_ref() != Some(error) {
+                    tracing::warn!("S3: the {MASTER_KEYS} worker failed and will retry: {error}");
+                }
+            }
+            last_error = error;
+        }
+        if timeout(DEREGISTER_LIMIT, keys.deregister()).await != Ok(Ok(())) {
+            tracing::info!("S3: cannot deregister this gateway, so its registration will expire");
         }
     }
 

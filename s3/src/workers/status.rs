@@ -2,6 +2,7 @@
 
 use dulse_shared::wire::S3Status;
 
+use super::master_keys;
 use crate::{
     error::Result,
     metadata::{
@@ -102,5 +103,6 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
         );
         findings.push(("S3_CLOCK_UNCONFIRMED".to_owned(), message));
     }
+    findings.extend(master_keys::findings(store).await?);
     Ok(findings)
 }

@@ -85,7 +85,7 @@ pub(crate) fn run_on_disks(args: ServerArgs, dirs: &[PathBuf]) -> Result<(), Exi
     let absolute = |dir| std::path::absolute(dir).map(|dir| dir.components().collect());
     let dirs: Result<Vec<PathBuf>, _> = dirs.iter().map(absolute).collect();
     let dirs = dirs.map_err(|error| Exit::Usage(format!("invalid --dir: {error}")))?;
-    let s3 = args.s3.read()?;
+    let s3 = args.s3.read(&dirs)?;
     let plan = Plan::new(args, dirs.len())?;
     lifetime::run(plan.listening.tls.clone(), async |tasks| start(plan, dirs, s3, tasks).await)
 }

@@ -24,7 +24,8 @@ use crate::{
     },
     metadata::{
         codec,
-        keys::Table,
+        encryption::digests,
+        keys::{ObjectPath, Table},
         rows::{Object, ObjectSummary},
     },
 };
@@ -106,7 +107,8 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
     let mut walk = query.walk(cx.store(), Table::Objects, None);
     let mut metadata = ListedMetadata::if_requested(cx);
     let is_detailed = metadata.is_some() || (has_owner && bucket.lets_writers_own());
-    if !is_detailed {
+    let mut has_whole_rows = is_detailed;
+    if !has_whole_rows {
         walk = walk.heads_only();
     }
     let mut left = query.limit;
@@ -114,25 +116,37 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
     while left > 0
         && let Some(item) = walk.next_item().await?
     {
-        left -= 1;
         last = Some(match item {
             Item::Prefix(key) => {
                 listed.prefixes.push(query.common(&key));
                 key.into()
             }
             Item::Row(key, row) => {
+                let head = ObjectSummary::parse(row.value.lines().next().unwrap_or_default())?;
+                if head.has_sealed_etag && !has_whole_rows {
+                    walk =
+                        query.walk(cx.store(), Table::Objects, None).starting_at(key.to_string());
+                    has_whole_rows = true;
+                    continue;
+                }
                 let object = is_detailed.then(|| codec::decode::<Object>(&key, &row.value));
                 let details = object.transpose()?.unwrap_or_default().metadata;
                 if let Some(metadata) = &mut metadata {
                     metadata.push(cx, query.name(&key), None, &details);
                 }
                 let owner = has_owner.then(|| owner(bucket.owner_of(&details)));
-                let head = row.value.lines().next().unwrap_or_default();
-                let entry = entry(query.encode(query.name(&key)), &ObjectSummary::parse(head)?);
+                let mut entry = entry(query.encode(query.name(&key)), &head);
+                if head.has_sealed_etag {
+                    let (path, object) =
+                        (ObjectPath::of_row(&key), codec::decode(&key, &row.value)?);
+                    let etag = digests::listed_etag(&cx.store().keyring, path, &object);
+                    entry.e_tag = Some(ETag::Strong(etag));
+                }
                 listed.objects.push(dto::Object { owner, ..entry });
                 key
             }
         });
+        left -= 1;
     }
     if query.limit > 0 && walk.peek().await?.is_some() {
         listed.last = last.map(|key| query.name(&key).to_owned());

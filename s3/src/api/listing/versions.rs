@@ -25,6 +25,7 @@ use crate::{
     },
     metadata::{
         codec,
+        encryption::digests,
         keys::{self, ObjectPath, Table},
         objects::{self, Purpose},
         rows::{Bucket, NULL_VERSION, Object},
@@ -125,7 +126,10 @@ async fn read_entries(
             let (name, object) = match &item {
                 Item::Prefix(key) => (query.name(key), None),
                 Item::Row(key, row) => {
-                    (query.name(key), Some(codec::decode::<Object>(key, &row.value)?))
+                    let mut object = codec::decode::<Object>(key, &row.value)?;
+                    object.etag =
+                        digests::listed_etag(&store.keyring, ObjectPath::of_row(key), &object);
+                    (query.name(key), Some(object))
                 }
             };
             let position = object.as_ref().map(|it| keys::version_id(it.stamp)).unwrap_or_default();

@@ -63,7 +63,6 @@ const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
     "annotation",
     "append",
     "default-storage-class",
-    "encryption",
     "events",
     "intelligent-tiering",
     "inventory",
@@ -159,9 +158,8 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         METADATA_PREFIX => {
             return Err(s3_error!(InvalidArgument, "a metadata name must not be empty"));
         }
-        "x-amz-meta-snowball-auto-extract" | "x-amz-server-side-encryption-bucket-key-enabled" => {
-            is_off
-        }
+        "x-amz-meta-snowball-auto-extract" => is_off,
+        "x-amz-server-side-encryption-bucket-key-enabled" => is_off || operation.takes_header(name),
         // On a delete it could be meant as the parameter versionId.
         "x-amz-version-id" => operation.takes_header(METADATA_PREFIX),
         "x-amz-bucket-namespace" => value == "global",
@@ -183,7 +181,6 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
 fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
     let advice = match name {
         "x-amz-meta-snowball-auto-extract" => "upload the archive's files one by one",
-        _ if name.contains("server-side-encryption") => "server-side encryption is not available",
         _ if name.starts_with("x-amz-checksum-") => "use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256",
         _ => "omit it",
     };

@@ -119,6 +119,7 @@ impl Content {
             trailer: Some(Box::new(move || Ok(trailing.lock().clone()))),
             on_version: None,
             authorized_rows: None,
+            sse: None,
         })
     }
 

@@ -80,7 +80,18 @@ const COPY_SOURCE: Names = &[
     "x-amz-copy-source-if-modified-since",
     "x-amz-copy-source-if-none-match",
     "x-amz-copy-source-if-unmodified-since",
+    "x-amz-copy-source-server-side-encryption-customer-algorithm",
+    "x-amz-copy-source-server-side-encryption-customer-key",
+    "x-amz-copy-source-server-side-encryption-customer-key-md5",
     "x-amz-source-expected-bucket-owner",
+];
+const SSE: Names = &[
+    "x-amz-server-side-encryption",
+    "x-amz-server-side-encryption-aws-kms-key-id",
+    "x-amz-server-side-encryption-bucket-key-enabled",
+    "x-amz-server-side-encryption-customer-algorithm",
+    "x-amz-server-side-encryption-customer-key",
+    "x-amz-server-side-encryption-customer-key-md5",
 ];
 const NEW_OBJECT: Names = &[
     METADATA_PREFIX,
@@ -113,6 +124,25 @@ pub(crate) const ON_BUCKET: &[Operation] = &[
     operation("GetBucketCors", "GET", "cors", Bucket(Action::GetBucketCORS)),
     operation("PutBucketCors", "PUT", "cors", Bucket(Action::PutBucketCORS)).body(BodyKind::Xml),
     operation("DeleteBucketCors", "DELETE", "cors", Bucket(Action::PutBucketCORS)),
+    operation(
+        "GetBucketEncryption",
+        "GET",
+        "encryption",
+        Bucket(Action::GetEncryptionConfiguration),
+    ),
+    operation(
+        "PutBucketEncryption",
+        "PUT",
+        "encryption",
+        Bucket(Action::PutEncryptionConfiguration),
+    )
+    .body(BodyKind::Xml),
+    operation(
+        "DeleteBucketEncryption",
+        "DELETE",
+        "encryption",
+        Bucket(Action::PutEncryptionConfiguration),
+    ),
     operation("GetBucketTagging", "GET", "tagging", Bucket(Action::GetBucketTagging)),
     operation("PutBucketTagging", "PUT", "tagging", Bucket(Action::PutBucketTagging))
         .body(BodyKind::Xml),
@@ -258,9 +288,9 @@ pub(crate) const ON_OBJECT: &[Operation] = &[
         .body(BodyKind::XmlTree)
         .parameters(&["versionId"])
         .headers(&[ACL]),
-    operation("GetObjectAttributes", "GET", "attributes", Read)
-        .parameters(&["versionId"])
-        .headers(&[&["x-amz-max-parts", "x-amz-object-attributes", "x-amz-part-number-marker"]]),
+    operation("GetObjectAttributes", "GET", "attributes", Read).parameters(&["versionId"]).headers(
+        &[SSE, &["x-amz-max-parts", "x-amz-object-attributes", "x-amz-part-number-marker"]],
+    ),
     operation("GetObjectLegalHold", "GET", "legal-hold", Version(Action::GetObjectLegalHold))
         .parameters(&["versionId"]),
     operation("PutObjectLegalHold", "PUT", "legal-hold", Version(Action::PutObjectLegalHold))
@@ -282,38 +312,42 @@ pub(crate) const ON_OBJECT: &[Operation] = &[
     operation("CreateMultipartUpload", "POST", "uploads", NewObject).headers(&[
         NEW_OBJECT,
         ACL,
+        SSE,
         CONDITIONS,
         &["x-amz-checksum-algorithm", "x-amz-checksum-type"],
     ]),
     operation("UploadPartCopy", "PUT", "uploadId", Upload(Action::PutObject))
         .body(BodyKind::Copied)
         .parameters(&["partNumber"])
-        .headers(&[COPY_SOURCE, &["x-amz-copy-source-range"]]),
+        .headers(&[COPY_SOURCE, SSE, &["x-amz-copy-source-range"]]),
     operation("UploadPart", "PUT", "uploadId", Upload(Action::PutObject))
         .body(BodyKind::Data)
-        .parameters(&["partNumber"]),
+        .parameters(&["partNumber"])
+        .headers(&[SSE]),
     operation("CompleteMultipartUpload", "POST", "uploadId", Upload(Action::PutObject))
         .body(BodyKind::Xml)
-        .headers(&[CONDITIONS, CHECKSUMS, &["x-amz-mp-object-size"]]),
+        .headers(&[CONDITIONS, CHECKSUMS, SSE, &["x-amz-mp-object-size"]]),
     operation("AbortMultipartUpload", "DELETE", "uploadId", Upload(Action::AbortMultipartUpload)),
     operation("ListParts", "GET", "uploadId", Upload(Action::ListMultipartUploadParts))
-        .parameters(&["max-parts", "part-number-marker"]),
+        .parameters(&["max-parts", "part-number-marker"])
+        .headers(&[SSE]),
     operation("GetObject", "GET", "", Read)
         .parameters(READ_PARAMETERS)
-        .headers(&[&["x-amz-checksum-mode"]]),
+        .headers(&[SSE, &["x-amz-checksum-mode"]]),
     operation("HeadObject", "HEAD", "", Read)
         .parameters(READ_PARAMETERS)
-        .headers(&[&["x-amz-checksum-mode"]]),
+        .headers(&[SSE, &["x-amz-checksum-mode"]]),
     operation("CopyObject", "PUT", "", NewObject).body(BodyKind::Copied).headers(&[
         NEW_OBJECT,
         ACL,
+        SSE,
         CONDITIONS,
         COPY_SOURCE,
         &["x-amz-checksum-algorithm", "x-amz-metadata-directive", "x-amz-tagging-directive"],
     ]),
     operation("PutObject", "PUT", "", NewObject)
         .body(BodyKind::Data)
-        .headers(&[NEW_OBJECT, ACL, CONDITIONS]),
+        .headers(&[NEW_OBJECT, ACL, SSE, CONDITIONS]),
     operation("DeleteObject", "DELETE", "", Delete)
         .parameters(&["versionId"])
         .headers(&[CONDITIONS, BYPASS]),

@@ -194,7 +194,7 @@ fn a_purge_keeps_the_needles_and_parts_of_locked_uploads() {
     cluster.put_retained(A);
     let metadata = ObjectMetadata { has_legal_hold: true, ..ObjectMetadata::default() };
     let held = Upload { metadata, ..Upload::default() };
-    let upload = finish(uploads::create(&cluster.storage().store, B, held)).unwrap();
+    let upload = finish(uploads::create(&cluster.storage().store, B, held, None)).unwrap().0;
     let body = "held".to_owned();
     let parts = [(1, body.clone())].into();
     cluster.change(B, Operation::PutPart { upload: upload.clone(), number: 1, body }).unwrap();

@@ -1,0 +1,7 @@
+//! Server-side encryption across `metadata`, `data` and `workers`, on a catalog and needles in memory.
+
+mod cluster;
+mod fixture;
+mod keys;
+mod objects;
+mod tampering;

@@ -1,0 +1,59 @@
+//! The master keys that a gateway has, and the versions that its cluster uses for new writes.
+
+use parking_lot::RwLock;
+
+use super::{
+    key_file::{KeyFile, KeyVersion},
+    secret::Secret,
+};
+use crate::error::{Error, Result};
+
+#[derive(Default)]
+pub(crate) struct Keyring {
+    file: RwLock<Option<KeyFile>>,
+    /// At most one for each name.
+    active: RwLock<Vec<KeyVersion>>,
+}
+
+impl Keyring {
+    pub(crate) fn file(&self) -> Option<KeyFile> {
+        self.file.read().clone()
+    }
+
+    pub(crate) fn set_file(&self, file: Option<KeyFile>) {
+        *self.file.write() = file;
+    }
+
+    pub(crate) fn set_active(&self, active: Vec<KeyVersion>) {
+        *self.active.write() = active;
+    }
+
+    /// By fingerprint alone, so that data outlives the renaming of its key.
+    pub(crate) fn secret(&self, version: &KeyVersion) -> Result<Secret> {
+        let file = self.file.read();
+        let mut keys = file.iter().flat_map(|file| &file.keys);
+        let found = keys.find(|(known, _)| known.fingerprint == version.fingerprint);
+        found.map(|(_, secret)| secret.clone()).ok_or_else(|| {
+            Error::MasterKeyUnavailable(match *file {
+                Some(_) => format!("the key file lacks {version}: add its line to the file"),
+                None => format!("{version} is needed, but no key file is set: use --s3-key-file"),
+            })
+        })
+    }
+
+    /// The version of a master key that new writes use.
+    pub(crate) fn active(&self, name: &str) -> Result<(KeyVersion, Secret)> {
+        let active = self.active.read().iter().find(|version| version.name == name).cloned();
+        if let Some(version) = active {
+            return self.secret(&version).map(|secret| (version, secret));
+        }
+        let file = self.file.read();
+        match file.iter().flat_map(|file| &file.keys).any(|(version, _)| version.name == name) {
+            true => Err(Error::MasterKeyUnavailable(format!(
+                "master key {name} is not active until every gateway has it: see `dulse s3 \
+                 master-keys`"
+            ))),
+            false => Err(Error::NoSuchMasterKey(name.to_owned())),
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The key file of server-side encryption: its flag, and the commands that add and list master keys.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use dulse_client::S3Catalog;
+use dulse_s3::{
+    DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
+};
+use serde_json::json;
+
+use super::maintenance::{failed, say};
+use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
+
+#[derive(Debug, Args)]
+pub(crate) struct KeyFileArgs {
+    /// File with the master keys of server-side encryption; see `dulse s3 add-master-key`.
+    #[arg(long, value_name = "PATH", env = "DULSE_S3_KEY_FILE", value_parser = parse_path)]
+    s3_key_file: Option<PathBuf>,
+}
+
+/// Compose passes an undefined `${NAME}` as an empty value, which clap's own parser refuses.
+fn parse_path(text: &str) -> Result<PathBuf, String> {
+    Ok(text.into())
+}
+
+impl KeyFileArgs {
+    fn path(&self) -> Option<&Path> {
+        self.s3_key_file.as_deref().filter(|path| !path.as_os_str().is_empty())
+    }
+
+    pub(crate) fn read(&self) -> Result<Option<KeyFile>, Exit> {
+        let Some(path) = self.path() else { return Ok(None) };
+        let unusable =
+            |error| Exit::Usage(format!("cannot read the key file {}: {error}", path.display()));
+        KeyFile::read(path).map(Some).map_err(unusable)
+    }
+
+    /// Whoever had a data directory or its copy would have the keys too.
+    pub(super) fn refuse_inside(&self, data_dirs: &[PathBuf]) -> Result<(), Exit> {
+        let Some(file) = self.path().and_then(|path| path.canonicalize().ok()) else {
+            return Ok(());
+        };
+        let mut dirs = data_dirs.iter().filter_map(|dir| dir.canonicalize().ok());
+        dirs.find(|dir| file.starts_with(dir)).map_or(Ok(()), |dir| {
+            Err(Exit::Usage(format!(
+                "the key file {} is inside the data directory {}: keep it on another disk than the \
+                 data that it protects",
+                file.display(),
+                dir.display()
+            )))
+        })
+    }
+}
+
+/// Add a master key for server-side encryption to a key file, or a new version of one.
+///
+/// It needs no server. New writes use the version once every gateway has it.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 add-master-key --key-file /etc/dulse/keys\n  \
+    dulse s3 add-master-key --key-file /etc/dulse/keys payroll")]
+pub(crate) struct AddMasterKeyArgs {
+    /// The key file; it is created if needed.
+    #[arg(long, alias = "s3-key-file", value_name = "PATH", env = "DULSE_S3_KEY_FILE")]
+    key_file: PathBuf,
+    /// The key id for SSE-KMS. SSE-S3 and stored secret keys use `default`.
+    #[arg(value_name = "NAME", default_value = DEFAULT_MASTER_KEY)]
+    name: String,
+}
+
+impl AddMasterKeyArgs {
+    pub(super) fn run(&self) -> Result<(), Exit> {
+        let path = self.key_file.display();
+        let version = KeyFile::add_version(&self.key_file, &self.name)
+            .map_err(|error| Exit::Failed(format!("cannot add a key to {path}: {error}")))?;
+        say(&format!("added {version} to {path}"));
+        eprintln!("back the file up, then copy it to every gateway: data is lost with its key");
+        Ok(())
+    }
+}
+
+/// List the versions of the master keys, and the gateways that lack one.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse s3 master-keys")]
+pub(crate) struct MasterKeysArgs {
+    /// Stop reporting a retired version that is lost. Objects that need it stay unreadable.
+    #[arg(long, value_name = "FINGERPRINT")]
+    forget: Option<String>,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+impl MasterKeysArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let catalog = S3Catalog::from(self.admin.connect()?);
+        if let Some(fingerprint) = &self.forget {
+            forget_master_key(&catalog, fingerprint).await.map_err(failed)?;
+        }
+        let keys = list_master_keys(&catalog).await.map_err(failed)?;
+        if keys.is_empty() {
+            eprintln!(
+                "no gateway has registered a master key: that needs --s3-key-file and feature level 2"
+            );
+        }
+        for key in keys {
+            say(&if self.output.json { json!(key).to_string() } else { describe(&key) });
+        }
+        Ok(())
+    }
+}
+
+fn describe(KeyStatus { version, state, missing_on, .. }: &KeyStatus) -> String {
+    let state = match state {
+        KeyState::Active => "active",
+        KeyState::Retired => "retired",
+        _ => "inactive",
+    };
+    let line = format!("{}  {}  {state}", version.name, version.fingerprint);
+    if missing_on.is_empty() {
+        line
+    } else {
+        format!("{line}  missing on {}", missing_on.join(", "))
+    }
+}

@@ -1,0 +1,72 @@
+//! The key file, and the rotation of master keys across gateways.
+
+use std::fs;
+
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::{KeyFile, LIMIT, ROOT_KEY, SSE_S3, start_with};
+use crate::{
+    harness::{Process, Server, eventually, free_port},
+    s3_client::{Caller, s3},
+    s3_protocol::store::{Store, refused},
+};
+
+fn await_status(store: &Store, fingerprint: &str, state: &str, missing_on: &[&str]) {
+    eventually(&format!("{fingerprint} is {state}, and missing on {missing_on:?}"), LIMIT, || {
+        let listed = s3(&store.server, &["master-keys", "--json"]).1;
+        let key: Value = listed.lines().find(|line| line.contains(fingerprint))?.parse().ok()?;
+        (key["state"] == state && key["missing_on"] == json!(missing_on)).then_some(())
+    });
+}
+
+fn start_gateway(store: &Store, keys: &KeyFile) -> (Process, Caller) {
+    let (master, port) = (format!("--master={}", store.server.master_address()), free_port());
+    let args = vec!["s3".to_owned(), master, format!("--s3-port={port}"), keys.flag()];
+    let envs = ROOT_KEY.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let mut gateway = Process::new(tempfile::tempdir().unwrap(), args).envs(envs.into());
+    gateway.spawn();
+    gateway.await_ready();
+    (gateway, Caller { host: format!("127.0.0.1:{port}"), ..store.caller.clone() })
+}
+
+#[test]
+fn a_new_version_is_used_once_every_gateway_has_it_and_no_data_is_rewritten() {
+    let ((keys, [first]), (copy, [])) = (KeyFile::with(["default"]), KeyFile::with([]));
+    fs::copy(keys.path(), copy.path()).unwrap();
+    let store = start_with(&keys);
+    let (mut gateway, other) = start_gateway(&store, &copy);
+
+    let second = keys.add("default");
+    await_status(&store, &second, "inactive", &[&other.host]);
+    store.ok("PUT /bucket/old", SSE_S3, "old");
+    assert_eq!(other.get("/bucket/old").text(), "old");
+
+    fs::copy(keys.path(), copy.path()).unwrap();
+    await_status(&store, &second, "active", &[]);
+    assert_eq!(other.send(Method::PUT, "/bucket/new", SSE_S3, "new".into()).status, 200);
+    assert_eq!([store.text("/bucket/old"), store.text("/bucket/new")], ["old", "new"]);
+
+    let complete = fs::read_to_string(keys.path()).unwrap();
+    let without_first: Vec<_> = complete.lines().filter(|line| !line.contains(&first)).collect();
+    fs::write(copy.path(), without_first.join("\r\n")).unwrap();
+    await_status(&store, &first, "retired", &[&other.host]);
+    assert!(refused(other.get("/bucket/old"), 503, "ServiceUnavailable").contains(&first));
+    assert_eq!(other.get("/bucket/new").text(), "new");
+
+    assert!(gateway.terminate().success());
+    await_status(&store, &first, "retired", &[]);
+}
+
+#[test]
+fn a_server_does_not_start_with_an_unusable_key_file() {
+    let ((keys, _), (absent, [])) = (KeyFile::with(["default"]), KeyFile::with([]));
+    for (builder, expected) in [
+        (Server::builder().dir(keys.0.path()).flag(keys.flag()), "inside the data directory"),
+        (Server::builder().flag(absent.flag()), "cannot read the key file"),
+    ] {
+        let output = builder.run_to_exit();
+        let message = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && message.contains(expected), "{message}");
+    }
+}
