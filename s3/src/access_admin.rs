@@ -19,6 +19,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         access_keys::{self, AccessKey, Permission},
+        encryption::key_file::KeyFile,
         keys::{self, ObjectPath, Table},
         level::require_access_control,
         objects,
@@ -51,8 +52,8 @@ pub struct UserInfo {
 pub struct KeyInfo {
     /// Identifies it.
     pub access_key: String,
-    /// Signs its requests.
-    pub secret_key: String,
+    /// Signs its requests. None if it is stored encrypted, and cannot be decrypted with the key file.
+    pub secret_key: Option<String>,
     /// None if the key is its own user.
     pub user: Option<String>,
     /// The built-in permissions of its user, as in [`UserInfo::rights`].
@@ -97,6 +98,12 @@ impl AccessAdmin {
     pub fn new(catalog: Arc<dyn Catalog>) -> Self {
         let random = StdRng::from_seed(rand::random());
         Self(Store::new(catalog, Clock::default(), String::new(), Duration::ZERO, random))
+    }
+
+    /// Once a master key is active, secrets can be shown and created only with the key file.
+    pub fn with_key_file(self, key_file: Option<KeyFile>) -> Self {
+        self.0.keyring.set_file(key_file);
+        self
     }
 
     /// All users, in order.
@@ -182,11 +189,11 @@ impl AccessAdmin {
 
     async fn describe(&self, (access_key, row): (String, AccessKey)) -> Result<KeyInfo> {
         Ok(KeyInfo {
+            secret_key: row.secret(&self.0.keyring, &access_key).ok(),
             access_key,
             rights: row.effective_rights(self.0.catalog()).await?,
             is_active: self.is_active(&row),
             expires_ms: row.expires_ms,
-            secret_key: row.secret_key,
             user: row.user,
         })
     }

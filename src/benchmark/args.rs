@@ -20,6 +20,7 @@ use crate::{
     cli::{OutputArgs, parse_duration},
     cli_values::{parse_bytes, parse_replication},
     exit::Exit,
+    s3::KeyFileArgs,
 };
 
 const DEFAULT_COUNT: u32 = 10_000;
@@ -75,6 +76,8 @@ pub(crate) struct BenchmarkArgs {
     /// File containing the S3 secret key; overrides AWS_SECRET_ACCESS_KEY.
     #[arg(long, value_name = "FILE", requires = "access_key", conflicts_with_all = ["collection", "replication"])]
     secret_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) key_file: KeyFileArgs,
     #[command(flatten)]
     pub(super) output: OutputArgs,
     #[command(flatten)]

@@ -70,7 +70,7 @@ async fn s3_target(args: &BenchmarkArgs, bucket: String) -> Result<S3Target, Exi
     }
     let keys = match keys {
         Some(keys) => keys,
-        None => find_full_access_key(&catalog).await?,
+        None => find_full_access_key(&catalog, &args.key_file).await?,
     };
     let endpoint = match args.endpoint.clone() {
         Some(endpoint) => endpoint,

@@ -36,6 +36,8 @@ pub(crate) enum S3Command {
         #[arg(long, value_name = "URL", value_parser = parse_endpoint)]
         endpoint: Option<String>,
         #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
         admin: AdminArgs,
     },
     #[command(flatten)]
@@ -97,7 +99,9 @@ pub(crate) enum S3Command {
 /// Does what is asked.
 pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
     match command {
-        S3Command::Env { endpoint, admin } => print_env(endpoint, &admin).await?,
+        S3Command::Env { endpoint, key_file, admin } => {
+            print_env(endpoint, &key_file, &admin).await?
+        }
         S3Command::Keys(command) => keys::run(command).await?,
         S3Command::Users(command) => users::run(command).await?,
         S3Command::Usage(command) => usage::run(command).await?,
@@ -121,14 +125,18 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
     Ok(())
 }
 
-async fn print_env(endpoint: Option<String>, admin: &AdminArgs) -> Result<(), Exit> {
+async fn print_env(
+    endpoint: Option<String>,
+    key_file: &KeyFileArgs,
+    admin: &AdminArgs,
+) -> Result<(), Exit> {
     let catalog = S3Catalog::from(admin.connect()?);
     await_first_start(&catalog, endpoint.is_none()).await;
     let endpoint = match endpoint {
         Some(endpoint) => endpoint,
         None => find_endpoint(&catalog, admin).await?,
     };
-    let Keys { access_key, secret_key } = find_full_access_key(&catalog).await?;
+    let Keys { access_key, secret_key } = find_full_access_key(&catalog, key_file).await?;
     say(&format!(
         "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
          AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1"
@@ -158,15 +166,27 @@ pub(crate) async fn find_endpoint(catalog: &S3Catalog, admin: &AdminArgs) -> Res
 }
 
 /// The stored access key with every permission on every bucket that lasts longest.
-pub(crate) async fn find_full_access_key(catalog: &S3Catalog) -> Result<Keys, Exit> {
-    let mut keys = AccessAdmin::new(Arc::new(catalog.clone())).keys().await.map_err(failed)?;
+pub(crate) async fn find_full_access_key(
+    catalog: &S3Catalog,
+    key_file: &KeyFileArgs,
+) -> Result<Keys, Exit> {
+    let admin = AccessAdmin::new(Arc::new(catalog.clone())).with_key_file(key_file.read()?);
+    let mut keys = admin.keys().await.map_err(failed)?;
     let everything = ("*".to_owned(), Permission::All);
     keys.retain(|key| key.is_active && key.rights.iter().flatten().any(|it| *it == everything));
-    keys.sort_by_key(|key| std::cmp::Reverse(key.expires_ms.unwrap_or(u64::MAX)));
+    keys.sort_by_key(|key| {
+        std::cmp::Reverse((key.secret_key.is_some(), key.expires_ms.unwrap_or(u64::MAX)))
+    });
     let Some(KeyInfo { access_key, secret_key, .. }) = keys.into_iter().next() else {
         let text = "no access key has full permissions: create one with `dulse s3 add-key --bucket '*' \
          --right all`";
         return Err(Exit::Failed(text.to_owned()));
+    };
+    let Some(secret_key) = secret_key else {
+        return Err(Exit::Failed(format!(
+            "the secret of access key {access_key} is encrypted: pass the complete key file with \
+             --s3-key-file"
+        )));
     };
     Ok(Keys { access_key, secret_key })
 }

@@ -8,7 +8,10 @@ use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::maintenance::{failed, say};
+use super::{
+    maintenance::{failed, say},
+    master_keys::KeyFileArgs,
+};
 use crate::{
     administration::AdminArgs,
     cli::{OutputArgs, parse_duration},
@@ -20,6 +23,8 @@ use crate::{
 pub(crate) enum KeyCommand {
     /// List the access keys and their permissions.
     Keys {
+        #[command(flatten)]
+        key_file: KeyFileArgs,
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
@@ -41,6 +46,8 @@ pub(crate) enum KeyCommand {
         #[arg(long, value_name = "TIME", value_parser = parse_interval)]
         expires_in: Option<Duration>,
         #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
         admin: AdminArgs,
@@ -56,6 +63,8 @@ pub(crate) enum KeyCommand {
         /// How long the new key works [default: until it is deleted].
         #[arg(long, value_name = "TIME", value_parser = parse_interval)]
         expires_in: Option<Duration>,
+        #[command(flatten)]
+        key_file: KeyFileArgs,
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
@@ -108,21 +117,33 @@ pub(super) fn connect(admin: &AdminArgs) -> Result<AccessAdmin, Exit> {
     Ok(AccessAdmin::new(Arc::new(S3Catalog::from(admin.connect()?))))
 }
 
+fn connect_with(admin: &AdminArgs, key_file: &KeyFileArgs) -> Result<AccessAdmin, Exit> {
+    Ok(connect(admin)?.with_key_file(key_file.read()?))
+}
+
 pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
     match command {
-        KeyCommand::Keys { output, admin } => {
-            let keys = connect(&admin)?.keys().await.map_err(failed)?;
+        KeyCommand::Keys { key_file, output, admin } => {
+            let keys = connect_with(&admin, &key_file)?.keys().await.map_err(failed)?;
             keys.iter().for_each(|key| print_key(key, output.json));
+            if keys.iter().any(|key| key.secret_key.is_none()) {
+                eprintln!("secrets are encrypted: pass the complete key file with --s3-key-file");
+            }
         }
-        KeyCommand::AddKey { rights, user, expires_in, output, admin } => {
+        KeyCommand::AddKey { rights, user, expires_in, key_file, output, admin } => {
             let key = match user {
-                Some(user) => connect(&admin)?.create_user_key(&user, expires_in).await,
-                None => connect(&admin)?.create_own_key(rights.read(), expires_in).await,
+                Some(user) => {
+                    connect_with(&admin, &key_file)?.create_user_key(&user, expires_in).await
+                }
+                None => {
+                    connect_with(&admin, &key_file)?.create_own_key(rights.read(), expires_in).await
+                }
             };
             print_key(&key.map_err(failed)?, output.json);
         }
-        KeyCommand::RotateKey { access_key, grace, expires_in, output, admin } => {
-            let key = connect(&admin)?.rotate_key(&access_key, grace, expires_in).await;
+        KeyCommand::RotateKey { access_key, grace, expires_in, key_file, output, admin } => {
+            let key =
+                connect_with(&admin, &key_file)?.rotate_key(&access_key, grace, expires_in).await;
             print_key(&key.map_err(failed)?, output.json);
         }
         KeyCommand::DeleteKey { access_key, admin } => {
@@ -156,7 +177,8 @@ fn print_key(key: &KeyInfo, is_json: bool) {
         });
         return say(&key.to_string());
     }
-    let mut columns = vec![access_key.clone(), secret_key.clone()];
+    let secret_key = secret_key.as_deref().unwrap_or("(encrypted)");
+    let mut columns = vec![access_key.clone(), secret_key.to_owned()];
     columns.extend(rights.as_deref().map(describe_rights));
     columns.extend(user.as_ref().map(|user| format!("user {user}")));
     columns.extend(expires.map(|time| format!("expires {time}")));

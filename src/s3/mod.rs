@@ -14,5 +14,6 @@ pub(crate) use self::{
     command::{administer, await_first_start, find_endpoint, find_full_access_key},
     gateway::{S3Args, S3GatewayArgs, S3Settings, run_gateway, start_s3, start_s3_on},
     maintenance::quarantine_orphans,
+    master_keys::KeyFileArgs,
     remote::remote_masters,
 };

@@ -3,6 +3,7 @@
 mod at_rest;
 mod master_keys;
 mod requests;
+mod secret_keys;
 
 use std::{path::PathBuf, time::Duration};
 

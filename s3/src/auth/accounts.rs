@@ -199,7 +199,7 @@ pub(crate) enum Holder<'a> {
     SuccessorOf(&'a str, Duration),
 }
 
-/// Returns the new access key and its row.
+/// Returns the new access key and its row, with the secret in plaintext.
 pub(crate) async fn create_key(
     store: &Store,
     holder: Holder<'_>,
@@ -222,7 +222,7 @@ pub(crate) async fn create_key(
             }
         }
         txn.require_absent(Table::AccessKeys.key(&access_key));
-        txn.writes.put(Table::AccessKeys.key(&access_key), &key)?;
+        access_keys::stage_with_secret(&mut txn, &store.keyring, &access_key, key.clone()).await?;
         if txn.commit().await? {
             return Ok((access_key, key));
         }

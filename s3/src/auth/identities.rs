@@ -54,7 +54,7 @@ impl Identities {
         if let Some(root) = &self.configured {
             return Ok(root.access_key.clone());
         }
-        access_keys::ensure_first(store.catalog()).await?;
+        access_keys::ensure_first(store.catalog(), &store.keyring).await?;
         for (access_key, row) in access_keys::all(store.catalog()).await? {
             if let Some(user) = user_of(store, &access_key, &row).await?
                 && user.is_administrator()
@@ -112,7 +112,7 @@ impl Identities {
         }
         let credential = Credential {
             access_key: access_key.to_owned(),
-            secret_key: row.secret_key,
+            secret_key: row.secret(&store.keyring, access_key)?,
             expires_ms: row.expires_ms,
             user: Arc::new(user),
             session: None,

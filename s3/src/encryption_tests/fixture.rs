@@ -10,6 +10,8 @@ use super::cluster::{Cluster, SEGMENT, modes, payload, plaintext};
 use crate::{
     data::record::Record,
     metadata::{
+        access_keys::AccessKey,
+        codec,
         encryption::{envelope::Sse, secret::Blob},
         keys::Table,
     },
@@ -54,6 +56,17 @@ async fn the_stored_fixture_is_read_and_rebuilt() {
             assert_eq!(object.etag, fixture.etags[&key], "{key}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_stored_secret_key_is_read() {
+    let text = concat!(
+        r#"2{"secret_key":"","rights":[],"sealed_secret":{"master_key":{"name":"default","#,
+        r#""fingerprint":"4a97ad5d4e93a531"},"secret_key":"#,
+        r#""AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh/nhJ2P6p+PgSCUn4IVBDfiQjfFLGSa"}}"#,
+    );
+    let row: AccessKey = codec::decode("aACCESS", text).unwrap();
+    assert_eq!(row.secret(&Cluster::new().await.store().keyring, "ACCESS").unwrap(), "secret");
 }
 
 #[tokio::test]

@@ -4,4 +4,5 @@ mod cluster;
 mod fixture;
 mod keys;
 mod objects;
+mod secret_keys;
 mod tampering;

@@ -2,19 +2,23 @@
 //!
 //! A key belongs to a user. One that names none is its own user, and has the permissions in its own row.
 
-use std::fmt;
+use std::{fmt, mem};
 
 use dulse_catalog::{Catalog, Problem};
 use serde::{Deserialize, Serialize};
 
 use super::{
     codec::{self, RowValue},
+    encryption::{
+        keyring::Keyring,
+        secret_keys::{self, SealedSecret},
+    },
     keys::{self, Table},
     transaction::Transaction,
     users,
     walk::Walk,
 };
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// The bucket name that stands for all buckets.
 pub(crate) const ALL_BUCKETS: &str = "*";
@@ -68,6 +72,7 @@ pub(crate) type Rights = Vec<(String, Permission)>;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AccessKey {
+    /// Empty if it is sealed.
     pub(crate) secret_key: String,
     /// Unused if it has a user.
     #[serde(default)]
@@ -81,6 +86,8 @@ pub(crate) struct AccessKey {
     pub(crate) expires_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_inactive: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) sealed_secret: Option<SealedSecret>,
 }
 
 impl RowValue for AccessKey {
@@ -88,7 +95,11 @@ impl RowValue for AccessKey {
 
     fn format(&self) -> u32 {
         let has_time = self.created_ms.is_some() || self.expires_ms.is_some();
-        if self.user.is_some() || has_time || self.is_inactive { 2 } else { 1 }
+        if self.user.is_some() || has_time || self.is_inactive || self.sealed_secret.is_some() {
+            2
+        } else {
+            1
+        }
     }
 }
 
@@ -99,6 +110,13 @@ impl From<Identity> for AccessKey {
 }
 
 impl AccessKey {
+    pub(crate) fn secret(&self, keyring: &Keyring, access_key: &str) -> Result<String> {
+        match &self.sealed_secret {
+            Some(sealed) => sealed.open(keyring, access_key),
+            None => Ok(self.secret_key.clone()),
+        }
+    }
+
     pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
         self.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
     }
@@ -132,13 +150,32 @@ pub(crate) async fn find(catalog: &dyn Catalog, access_key: &str) -> Result<Opti
     Ok(codec::get(catalog, Table::AccessKeys.key(access_key)).await?.map(|row| row.value))
 }
 
+/// Adds a row whose `secret_key` is plaintext to a commit, and seals that if a master key is active.
+pub(crate) async fn stage_with_secret(
+    txn: &mut Transaction<'_>,
+    keyring: &Keyring,
+    access_key: &str,
+    mut row: AccessKey,
+) -> Result<()> {
+    row.sealed_secret = None;
+    if let Some(version) = secret_keys::sealing_version(txn).await? {
+        let secret_key = mem::take(&mut row.secret_key);
+        row.sealed_secret = Some(SealedSecret::new(keyring, version, access_key, &secret_key)?);
+    }
+    txn.writes.put(Table::AccessKeys.key(access_key), &row)
+}
+
 /// Creates a key with every permission if the catalog has no key at all.
-pub(crate) async fn ensure_first(catalog: &dyn Catalog) -> Result<()> {
+pub(crate) async fn ensure_first(catalog: &dyn Catalog, keyring: &Keyring) -> Result<()> {
     let mut txn = Transaction::new(catalog);
     while txn.first::<AccessKey>(Table::AccessKeys.prefix(), 1).await?.is_empty() {
         let Keys { access_key, secret_key } = Keys::random();
-        txn.writes
-            .put(Table::AccessKeys.key(access_key), &AccessKey::from(Identity::all(secret_key)))?;
+        let row = Identity::all(secret_key).into();
+        match stage_with_secret(&mut txn, keyring, &access_key, row).await {
+            // That is left to a gateway with the master key.
+            Err(Error::MasterKeyUnavailable(_)) => break,
+            staged => staged?,
+        }
         txn.commit().await?;
     }
     Ok(())
@@ -151,6 +188,8 @@ pub(crate) async fn all(catalog: &dyn Catalog) -> Result<Vec<(String, AccessKey)
 }
 
 /// All access keys, in order, with the built-in permissions of their users. Policies are not shown.
+///
+/// A secret that is stored encrypted is empty here. [`crate::AccessAdmin`] can decrypt it.
 pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Identity)>, Problem> {
     let mut listed = Vec::new();
     for (access_key, row) in all(catalog).await? {
@@ -161,6 +200,8 @@ pub async fn list_access_keys(catalog: &dyn Catalog) -> Result<Vec<(String, Iden
 }
 
 /// Creates or replaces an access key that is its own user.
+///
+/// It fails once secrets are stored encrypted: use [`crate::AccessAdmin`] with the key file then.
 pub async fn put_access_key(
     catalog: &dyn Catalog,
     access_key: &str,
@@ -169,7 +210,8 @@ pub async fn put_access_key(
     let mut txn = Transaction::new(catalog);
     loop {
         txn.get::<AccessKey>(Table::AccessKeys.key(access_key)).await?;
-        txn.writes.put(Table::AccessKeys.key(access_key), &AccessKey::from(identity.clone()))?;
+        stage_with_secret(&mut txn, &Keyring::default(), access_key, identity.clone().into())
+            .await?;
         if txn.commit().await? {
             return Ok(());
         }

@@ -18,6 +18,7 @@ pub use crate::metadata::restore::RESTORE_KEY;
 use crate::{
     error::Result,
     metadata::{
+        access_keys::AccessKey,
         clock::ClockRow,
         codec::{self, RowValue},
         encryption::{envelope::Envelope, key_file::KeyVersion},
@@ -165,7 +166,10 @@ impl References {
             self.add_master_key(object.encryption.as_deref());
             return Ok(fids(&object.data));
         }
-        if Table::Uploads.contains(key) {
+        if Table::AccessKeys.contains(key) {
+            let sealed = codec::decode::<AccessKey>(key, value)?.sealed_secret;
+            self.master_keys.extend(sealed.map(|sealed| sealed.master_key));
+        } else if Table::Uploads.contains(key) {
             self.add_master_key(codec::decode::<Upload>(key, value)?.encryption.as_deref());
         } else if Table::Parts.contains(key) {
             let needles = fids(&codec::decode::<Part>(key, value)?.data);

@@ -16,4 +16,5 @@ pub(crate) mod recount;
 pub(crate) mod references;
 pub(crate) mod scheduler;
 pub(crate) mod sealing;
+pub(crate) mod secret_keys;
 pub(crate) mod status;

@@ -12,7 +12,7 @@ use super::{
     lifecycle,
     master_keys::{self, KeyWatcher},
     metrics::WorkerMetrics,
-    recount, sealing, status,
+    recount, sealing, secret_keys, status,
 };
 use crate::{
     data::storage::Storage,
@@ -41,11 +41,12 @@ enum Worker {
     Status,
     Lifecycle,
     Recount,
+    SecretKeys,
     BucketMetrics,
 }
 
 /// Each worker, its name, and the ticks between two of its passes.
-const WORKERS: [(Worker, &str, u32); 9] = [
+const WORKERS: [(Worker, &str, u32); 10] = [
     (Worker::Lease, "lease", 1),
     (Worker::Downloads, "downloads", 1),
     (Worker::Batches, "batches", 1),
@@ -54,6 +55,7 @@ const WORKERS: [(Worker, &str, u32); 9] = [
     (Worker::Status, "status", 3),
     (Worker::Lifecycle, "lifecycle", 720),
     (Worker::Recount, "recount", 12),
+    (Worker::SecretKeys, "secret_keys", 6),
     (Worker::BucketMetrics, "bucket_metrics", 2),
 ];
 
@@ -122,7 +124,8 @@ impl Scheduler {
     async fn start(&self, has_unique_name: bool, keys: &mut KeyWatcher) -> Result<()> {
         self.renew_lease().await?;
         keys.synchronize().await?;
-        access_keys::ensure_first(self.storage.store.catalog()).await?;
+        access_keys::ensure_first(self.storage.store.catalog(), &self.storage.store.keyring)
+            .await?;
         if has_unique_name {
             sealing::seal_earlier_runs(&self.storage).await?;
         }
@@ -175,7 +178,7 @@ impl Scheduler {
             Worker::Lease | Worker::Downloads | Worker::Batches | Worker::Status => true,
             Worker::BucketMetrics => true,
             _ if !state.has_lease || state.is_restoring => false,
-            Worker::Sealing | Worker::Recount => true,
+            Worker::Sealing | Worker::Recount | Worker::SecretKeys => true,
             Worker::Collector | Worker::Lifecycle => {
                 let is_current = outdated::is_current(self.storage.store.catalog()).await;
                 // Expected after an election. The lease worker reports a catalog that is unavailable.
@@ -209,6 +212,7 @@ impl Scheduler {
                 self.metrics.show(&status::read(store).await?);
                 Ok(())
             }
+            Worker::SecretKeys => secret_keys::seal_all(store).await,
             Worker::Lifecycle => lifecycle::expire(store).await,
             Worker::Recount => recount::start_metering(store).await,
             Worker::BucketMetrics => match &self.bucket_metrics {

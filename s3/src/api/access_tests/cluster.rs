@@ -198,7 +198,7 @@ impl Cluster {
     pub(super) async fn own_key(&self, rights: &[(&str, Permission)]) -> Caller {
         let rights = rights.iter().map(|(bucket, right)| (bucket.to_string(), *right)).collect();
         let key = self.admin.create_own_key(rights, None).await.unwrap();
-        caller(&key.access_key, &key.secret_key, None)
+        caller(&key.access_key, key.secret_key.as_ref().unwrap(), None)
     }
 
     /// A new user with one key, and with a policy if there are statements.

@@ -15,7 +15,7 @@ async fn a_rotated_key_hands_its_buckets_to_its_successor_and_expires() {
     cluster.plain(&old, "PUT /mine").await.ok();
     let (id, grace) = (old.as_ref().unwrap().access_key_id(), Duration::from_secs(600));
     let key = cluster.admin.rotate_key(id, grace, None).await.unwrap();
-    let new = caller(&key.access_key, &key.secret_key, None);
+    let new = caller(&key.access_key, key.secret_key.as_ref().unwrap(), None);
     cluster.clock.advance(Duration::from_secs(10));
     for key in [&old, &new] {
         cluster.plain(key, "PUT /mine/a").await.ok();

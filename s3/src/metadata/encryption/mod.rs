@@ -7,3 +7,4 @@ pub(crate) mod envelope;
 pub(crate) mod key_file;
 pub(crate) mod keyring;
 pub(crate) mod secret;
+pub(crate) mod secret_keys;

@@ -30,6 +30,7 @@ pub(crate) enum Purpose {
     Digests,
     Fingerprint,
     PartTable,
+    SecretKey,
     Segments,
 }
 
@@ -40,6 +41,7 @@ impl Purpose {
             Self::Digests => b"dulse digests\0",
             Self::Fingerprint => b"dulse fingerprint\0",
             Self::PartTable => b"dulse part table\0",
+            Self::SecretKey => b"dulse secret key\0",
             Self::Segments => b"dulse segments\0",
         }
     }

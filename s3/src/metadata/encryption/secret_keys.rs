@@ -1,0 +1,58 @@
+//! The stored secrets of access keys, which the master key `default` seals once it is active.
+//!
+//! A commit that stores a secret depends on the active version, so none stores plaintext after that.
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    activation::Activations,
+    key_file::{DEFAULT_MASTER_KEY, KeyVersion},
+    keyring::Keyring,
+    secret::{Blob, Purpose},
+};
+use crate::{
+    error::{Error, Result},
+    metadata::{keys::Table, transaction::Transaction},
+};
+
+/// The serialized names are a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SealedSecret {
+    pub(crate) master_key: KeyVersion,
+    secret_key: Blob,
+}
+
+impl SealedSecret {
+    pub(crate) fn new(
+        keyring: &Keyring,
+        master_key: KeyVersion,
+        access_key: &str,
+        secret_key: &str,
+    ) -> Result<Self> {
+        let master = keyring.secret(&master_key).map_err(explain)?;
+        let sealed =
+            master.seal(Purpose::SecretKey, access_key.as_bytes(), secret_key.as_bytes())?;
+        Ok(Self { master_key, secret_key: sealed })
+    }
+
+    pub(crate) fn open(&self, keyring: &Keyring, access_key: &str) -> Result<String> {
+        let master = keyring.secret(&self.master_key).map_err(explain)?;
+        let opened = master.open(Purpose::SecretKey, access_key.as_bytes(), &self.secret_key);
+        opened.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| {
+            Error::Corrupt(format!(
+                "the stored secret of access key {access_key} fails authentication: replace the key"
+            ))
+        })
+    }
+}
+
+/// The version that seals secrets, if there is one yet.
+pub(crate) async fn sealing_version(txn: &mut Transaction<'_>) -> Result<Option<KeyVersion>> {
+    let row = txn.get::<Activations>(Table::MasterKeys.prefix()).await?;
+    Ok(row.and_then(|row| row.value.active_version(DEFAULT_MASTER_KEY).cloned()))
+}
+
+fn explain(error: Error) -> Error {
+    Error::MasterKeyUnavailable(format!("secret keys are stored encrypted, and {error}"))
+}
