@@ -149,7 +149,7 @@ pub(crate) async fn put_part(
         let mut part =
             Part { stored_ms: now.latest_ms(), data, size, etag, checksums, encryption: None };
         if let Some(key) = &key {
-            digests::conceal_part(&mut part, key, &body.salt)?;
+            digests::conceal_part(&mut part, key, number, &body.salt)?;
         }
         loop {
             txn.writes.put(keys::part(upload_id, number), &part)?;

@@ -102,14 +102,18 @@ async fn no_row_or_needle_has_the_plaintext_or_one_of_its_digests() {
 }
 
 #[tokio::test]
-async fn two_attempts_at_a_part_share_no_ciphertext() {
-    let cluster = Cluster::new().await;
-    let (id, mut attempts) = (cluster.begin("a", Some(&Sse::S3)).await, Vec::new());
-    for _ in 0..2 {
-        let part = cluster.put_part("a", &id, 1, payload(&[0; 32], None)).await;
-        attempts.push(cluster.needles.stored.lock()[&part.data[0].fid].1[..32].to_vec());
-    }
-    assert_ne!(attempts[0], attempts[1]);
+async fn equal_attempts_at_a_part_share_their_etag_but_no_ciphertext() {
+    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let id = cluster.begin("a", Some(&sse)).await;
+    let put = async |number, body: [u8; 32]| {
+        let part = cluster.put_part("a", &id, number, payload(&body, Some(&sse))).await;
+        (part.etag, cluster.needles.stored.lock()[&part.data[0].fid].1[..32].to_vec())
+    };
+    let (first, again) = (put(1, [0; 32]).await, put(1, [0; 32]).await);
+    assert_eq!(first.0, again.0);
+    assert_ne!(first.1, again.1);
+    assert_ne!(first.0, put(1, [1; 32]).await.0);
+    assert_ne!(first.0, put(2, [0; 32]).await.0);
 }
 
 #[tokio::test]

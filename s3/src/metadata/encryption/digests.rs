@@ -44,8 +44,12 @@ pub(crate) fn conceal_object(object: &mut Object, key: &DataKey) -> Result<()> {
 }
 
 /// Replaces the digests of a new part by their sealed form.
-pub(crate) fn conceal_part(part: &mut Part, key: &DataKey, salt: &Salt) -> Result<()> {
-    let etag = mem::replace(&mut part.etag, opaque_etag(salt));
+///
+/// Equal attempts get the same opaque ETag: one that timed out may still replace the client's retry.
+pub(crate) fn conceal_part(part: &mut Part, key: &DataKey, number: u32, salt: &Salt) -> Result<()> {
+    let keyed =
+        key.secret.derive(Purpose::PartEtag, &number.to_be_bytes(), part.etag.as_bytes())?;
+    let etag = mem::replace(&mut part.etag, opaque_etag(&keyed.0));
     let digests = seal(key, salt, etag, mem::take(&mut part.checksums))?;
     part.encryption = Some(PartEnvelope { salt: Blob(salt.to_vec()), digests });
     Ok(())
