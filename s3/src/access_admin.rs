@@ -272,7 +272,9 @@ impl AccessAdmin {
             find_user(&self.0, name).await?,
             access_keys::find(self.0.catalog(), name).await?,
         ) {
-            (_, Some(key)) if !self.is_active(&key) => return Ok(None),
+            (_, Some(key)) if key.user.as_ref() != Some(name) && !self.is_active(&key) => {
+                return Ok(None);
+            }
             (None, Some(key)) => user_of(&self.0, name, &key).await?,
             (user, _) => user,
         };

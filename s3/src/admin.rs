@@ -105,8 +105,10 @@ impl Admin {
 
     /// Turns quarantined needles back into objects, and resumes the workers of an outdated catalog.
     pub async fn finish_rebuild(&self, run: &RebuildRun) -> Result<RebuildReport, Problem> {
-        let report = run.finish(&self.0.storage).await?;
-        recount::finish(self.0.store()).await?;
+        let mut report = run.finish(&self.0.storage).await?;
+        if let Err(error) = recount::finish(self.0.store()).await {
+            report.failures.push(format!("the usage of buckets: {error}"));
+        }
         Ok(report)
     }
 

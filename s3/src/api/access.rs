@@ -16,7 +16,7 @@ use crate::{
         decision::{Decision, Source},
         policy::{
             action::{AclNeed, Action},
-            statement::ACCOUNT,
+            arn::ACCOUNT,
         },
         principals::Principal,
     },
@@ -125,8 +125,8 @@ async fn check_upload(cx: &mut Context, action: Action) -> S3Result<()> {
         // A repeated completion still succeeds, and changes nothing. The headers that a condition could
         // have needed are gone, so whoever may read the object may learn its result.
         Err(Error::NoSuchUpload) if cx.operation.name == "CompleteMultipartUpload" => {
-            let may_read = || require(cx, Action::GetObject, cx.resource());
-            return require(cx, action, cx.resource()).or_else(|denied| may_read().or(Err(denied)));
+            let Err(denied) = require(cx, action, cx.resource()) else { return Ok(()) };
+            return find_readable(cx, cx.path(), None).await.map(drop).or(Err(denied));
         }
         Err(Error::NoSuchUpload) => {}
         Err(error) => return Err(error.into()),
@@ -209,13 +209,13 @@ pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &st
     }
 }
 
-/// A version that the caller may read. Only those who may list it learn that it does not exist.
+/// A version that the caller may read, without the tags and locks that a GET may not show it. Only those who may list it learn that it does not exist.
 pub(super) async fn find_readable(
     cx: &Context,
     path: ObjectPath<'_>,
     version_id: Option<&str>,
 ) -> S3Result<Found> {
-    let Found { bucket, version } =
+    let Found { bucket, mut version } =
         match objects::find_with_bucket(cx.store(), path, version_id).await {
             Ok(found) => found,
             // The object may be public, so an outage must not become a 403.
@@ -232,8 +232,25 @@ pub(super) async fn find_readable(
     if operation == "GetObjectAttributes" {
         require_with(cx, Action::GetObjectAttributes.on_version(version_id), resource, &keys)?;
     }
-    if operation == "CopyObject" && !cx.replaces_tags() && !version.value.metadata.tags.is_empty() {
+    let metadata = &version.value.metadata;
+    if operation == "CopyObject" && !cx.replaces_tags() && !metadata.tags.is_empty() {
         require_with(cx, Action::GetObjectTagging.on_version(version_id), resource, &keys)?;
+        let mut keys = RequestKeys::of(cx);
+        keys.copied_tags = Some(&metadata.tags);
+        require_with(cx, Action::PutObject, cx.resource(), &keys)?;
+        require_with(cx, Action::PutObjectTagging, cx.resource(), &keys)?;
+    }
+    if cx.operation.access == Access::Read {
+        let is_hidden = |is_present: bool, action: Action| {
+            is_present && !decide(cx, action.on_version(version_id), resource).is_allowed()
+        };
+        let hides_tags = is_hidden(!metadata.tags.is_empty(), Action::GetObjectTagging);
+        let hides_retention = is_hidden(metadata.retention.is_some(), Action::GetObjectRetention);
+        let hides_hold = is_hidden(metadata.has_legal_hold, Action::GetObjectLegalHold);
+        let metadata = &mut version.value.metadata;
+        metadata.tags.retain(|_, _| !hides_tags);
+        metadata.retention.take_if(|_| hides_retention);
+        metadata.has_legal_hold &= !hides_hold;
     }
     let header = match cx.operation.access {
         Access::Read => "x-amz-expected-bucket-owner",

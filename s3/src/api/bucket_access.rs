@@ -21,6 +21,12 @@ pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response
     let text = text.map_err(Error::MalformedPolicy)?;
     let policy = Policy::for_bucket(&text, &cx.head.bucket).map_err(Error::MalformedPolicy)?;
     require_access_control(cx.store().catalog()).await?;
+    // A misspelled name would deny nobody.
+    for name in policy.denied_users() {
+        if !cx.gateway.identities.user_exists(cx.store(), name).await? {
+            return Err(Error::MalformedPolicy(format!("the user {name:?} does not exist")).into());
+        }
+    }
     let check = |bucket: &rows::Bucket| {
         cx.check_same_bucket(bucket)?;
         match policy.is_public() && bucket.blocks().block_public_policy {

@@ -9,9 +9,17 @@ use s3s::dto::{CopySource, Timestamp, TimestampFormat};
 
 use super::{
     context::Context,
-    request::{origin::format_time, query::Query, routes::Access},
+    request::{
+        origin::{PRESIGNED, format_time},
+        query::Query,
+        routes::Access,
+    },
+    signing::sigv4::{CONTENT_SHA256, UNSIGNED_PAYLOAD},
 };
-use crate::auth::policy::key::{self, Key};
+use crate::{
+    auth::policy::key::{self, Key},
+    metadata::rows::Tags,
+};
 
 /// Bounds the time that matching wildcards can take.
 pub(super) const MAX_VALUE_BYTES: usize = 4 << 10;
@@ -29,19 +37,32 @@ pub(super) struct RequestKeys<'a> {
     pub(super) version_id: Option<&'a str>,
     /// Replaces the request's own `prefix`.
     pub(super) prefix: Option<&'a str>,
+    /// The tags that a copy takes from its source.
+    pub(super) copied_tags: Option<&'a Tags>,
     /// Whether a policy has tested a value that is too long.
     pub(super) is_oversized: Cell<bool>,
 }
 
 impl<'a> RequestKeys<'a> {
     pub(super) fn of(cx: &'a Context) -> Self {
-        Self { cx, version_id: cx.version_id(), prefix: None, is_oversized: Cell::new(false) }
+        Self {
+            cx,
+            version_id: cx.version_id(),
+            prefix: None,
+            copied_tags: None,
+            is_oversized: Cell::new(false),
+        }
     }
 
     fn header(&self, name: &str) -> Option<&'a str> {
         let cx = self.cx;
         match name {
-            "x-amz-content-sha256" => cx.head.header(name),
+            CONTENT_SHA256 => cx.head.header(name).or_else(|| {
+                let is_presigned = cx.origin.signing?.place == PRESIGNED;
+                is_presigned.then_some(UNSIGNED_PAYLOAD)
+            }),
+            // An ETag there would let a write-once rule pass an overwrite.
+            "if-none-match" => cx.member(name).filter(|value| *value == "*"),
             _ if matches!(cx.operation.access, Access::Upload(_))
                 && !PER_REQUEST.contains(&name) =>
             {
@@ -72,13 +93,14 @@ impl<'a> RequestKeys<'a> {
 
     /// Invalid tags are refused later.
     fn tags(&self) -> Vec<(String, String)> {
-        match self.cx.document.as_ref().and_then(|document| document.child("TagSet")) {
-            Some(set) if self.cx.operation.name == "PutObjectTagging" => {
-                let tags = set.tags().unwrap_or_default().into_iter();
-                tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
-            }
-            _ => self.header(TAGGING).and_then(Query::parse).unwrap_or_default().0,
+        if let Some(tags) = self.copied_tags {
+            return tags.clone().into_iter().collect();
         }
+        if self.cx.operation.name == "PutObjectTagging" {
+            let tags = self.cx.tags_in_body().unwrap_or_default().into_iter();
+            return tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        }
+        self.header(TAGGING).and_then(Query::parse).unwrap_or_default().0
     }
 
     fn unchecked_value(&self, key: &Key) -> Option<Cow<'a, str>> {

@@ -5,6 +5,7 @@ use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
     access::require_delete,
+    condition_keys::MAX_VALUE_BYTES,
     context::Context,
     fields::{governance, path_of},
     request::head::check_key,
@@ -112,6 +113,13 @@ async fn delete_listed(
             InvalidArgument,
             "an object key in a DeleteObjects request must not be empty"
         ));
+    }
+    if cx.has_policies() {
+        // Matching takes time in proportion to the key, and other requests must get their turn.
+        if input.key.len() > MAX_VALUE_BYTES {
+            check_key(&input.key)?;
+        }
+        tokio::task::yield_now().await;
     }
     require_delete(cx, &input.key, input.version_id.as_deref())?;
     // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.

@@ -4,7 +4,6 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use super::{context::Context, xml_body::malformed};
 use crate::{
-    auth::identities::find_user,
     error::{Error, Result},
     metadata::{
         acl::{Acl, AclPermission, Grantee, Ownership},
@@ -164,8 +163,7 @@ async fn validate(cx: &Context, grants: Grants, owner: &str, bucket: &Bucket) ->
     for (grantee, _) in acl.stated() {
         if let Grantee::User(name) = grantee
             && ![owner, &bucket.owner].contains(&&**name)
-            && !cx.gateway.identities.is_configured(name)
-            && find_user(cx.store(), name).await?.is_none()
+            && !cx.gateway.identities.user_exists(cx.store(), name).await?
         {
             return Err(invalid_grantee(name));
         }
@@ -187,7 +185,7 @@ pub(super) fn check_permitted(acl: &Acl, bucket: &Bucket) -> Result<()> {
 }
 
 /// The ACL of an upload, and its owner unless that is the bucket's.
-pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<String>)> {
+pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<(String, u64)>)> {
     let bucket = &cx.grounds.rules.bucket;
     let canned = cx.member("x-amz-acl");
     let is_handed_over = canned == Some(OWNER_FULL_CONTROL);
@@ -196,10 +194,10 @@ pub(super) async fn for_new_object(cx: &Context) -> S3Result<(Acl, Option<String
         Some(Ownership::BucketOwnerPreferred) => !is_handed_over,
         Some(Ownership::BucketOwnerEnforced) | None => false,
     };
-    let owner = cx.principal.user_name().filter(|name| writer_owns && *name != bucket.owner);
-    let acl = in_headers(cx, owner.unwrap_or(&bucket.owner), bucket).await?;
+    let owner = cx.principal.user().filter(|user| writer_owns && user.name != bucket.owner);
+    let acl = in_headers(cx, owner.map_or(&bucket.owner, |user| &user.name), bucket).await?;
     if (canned.is_some() && !is_handed_over) || acl != Acl::Private {
         check_permitted(&acl, bucket)?;
     }
-    Ok((acl, owner.map(str::to_owned)))
+    Ok((acl, owner.map(|user| (user.name.clone(), user.id))))
 }

@@ -11,8 +11,9 @@ use super::{
 };
 use crate::{
     metadata::{
-        rows::Quota,
-        usage::{self, Usage},
+        objects::{Purpose, read_history},
+        rows::{Object, Quota},
+        usage,
     },
     workers::bucket_metrics::BucketUsage,
 };
@@ -54,6 +55,8 @@ pub(super) async fn set(cx: &Context, quota: Option<Quota>) -> S3Result<Response
 /// Parts count once their upload is completed. One that cannot fit is refused at once.
 pub(super) async fn check_part(cx: &Context, size: u64) -> S3Result<()> {
     let Some(quota) = cx.grounds.rules.bucket.quota else { return Ok(()) };
-    let growth = Usage { bytes: size.cast_signed(), ..Usage::default() };
-    Ok(usage::enforce_quota(&mut cx.store().begin(), &cx.head.bucket, quota, growth).await?)
+    let mut txn = cx.store().begin();
+    let history = read_history(&mut txn, cx.path(), Purpose::Put).await?;
+    let growth = history.growth(&history.next_version(Object { size, ..Object::default() }));
+    Ok(usage::enforce_quota(&mut txn, &cx.head.bucket, quota, growth).await?)
 }

@@ -2,7 +2,12 @@
 
 use s3s::{S3Result, dto::*, s3_error};
 
-use super::{access::edit_version, context::Context, request::query::Query, xml_body::document};
+use super::{
+    access::edit_version,
+    context::Context,
+    request::query::Query,
+    xml_body::{document, malformed},
+};
 use crate::metadata::rows::{ObjectMetadata, Tags};
 
 const MAX_OBJECT_TAGS: usize = 10;
@@ -21,7 +26,9 @@ pub(super) async fn put(
     cx: &Context,
     input: PutObjectTaggingInput,
 ) -> S3Result<PutObjectTaggingOutput> {
-    let tags = validate_set(&document(cx, Some(input.tagging))?, MAX_OBJECT_TAGS)?;
+    document(cx, Some(input.tagging))?;
+    // The tags that were authorized: `s3s` skips elements that it does not know.
+    let tags = validate(cx.tags_in_body().map_err(malformed)?.into_iter(), MAX_OBJECT_TAGS)?;
     Ok(PutObjectTaggingOutput { version_id: replace(cx, tags).await? })
 }
 
@@ -45,14 +52,10 @@ pub(super) fn parse_header(text: &str) -> S3Result<Tags> {
 }
 
 pub(super) fn check_bucket_tags(tagging: &Tagging) -> S3Result<()> {
-    validate_set(tagging, MAX_BUCKET_TAGS).map(drop)
-}
-
-fn validate_set(tagging: &Tagging, max_tags: usize) -> S3Result<Tags> {
     let pairs = tagging.tag_set.iter().map(|tag| {
         (tag.key.as_deref().unwrap_or_default(), tag.value.as_deref().unwrap_or_default())
     });
-    validate(pairs, max_tags)
+    validate(pairs, MAX_BUCKET_TAGS).map(drop)
 }
 
 fn validate<'a>(

@@ -70,7 +70,8 @@ pub(crate) async fn create_user(
 ) -> Result<UserRow> {
     check_name("user", name)?;
     require_access_control(store.catalog()).await?;
-    let mut user = UserRow { created_ms: now_ms(store), rights, ..UserRow::default() };
+    let id = store.random().max(1);
+    let mut user = UserRow { created_ms: now_ms(store), id, rights, ..UserRow::default() };
     policy.map_or(Ok(()), |(policy, text)| insert_policy(&mut user, policy, text))?;
     let mut txn = store.begin();
     loop {

@@ -7,9 +7,10 @@ use super::{
     decision::{Decision, Grant, Source},
     policy::{
         action::{AclNeed, Action},
+        arn::{S3_ARN, user_arn},
         document::Policy,
         key::{Context, Key},
-        statement::{Effect, Query, S3_ARN, Statement, user_arn},
+        statement::{Effect, Query, Statement},
     },
     principals::{Principal, User},
 };
@@ -82,7 +83,7 @@ pub(crate) fn authorize<'a>(
     }
     by_statement
         .or_else(|| built_in(principal.user()?, action, resource.bucket))
-        .or_else(|| by_ownership_or_acl(principal.user_name(), action, &rules?.bucket, resource))
+        .or_else(|| by_ownership_or_acl(principal.user(), action, &rules?.bucket, resource))
         .map_or(Decision::NotAllowed, Decision::Allowed)
 }
 
@@ -137,11 +138,12 @@ fn built_in<'a>(user: &'a User, action: Action, bucket: &str) -> Option<Grant<'a
 }
 
 fn by_ownership_or_acl(
-    user: Option<&str>,
+    caller: Option<&User>,
     action: Action,
     bucket: &Bucket,
     resource: Resource<'_>,
 ) -> Option<Grant<'static>> {
+    let user = caller.map(|user| &*user.name);
     if user == Some(&bucket.owner) {
         return Some(Grant::BucketOwner);
     }
@@ -155,11 +157,14 @@ fn by_ownership_or_acl(
         let suffices = |granted| granted == needed || granted == AclPermission::FullControl;
         acl.stated().iter().any(|(grantee, granted)| suffices(*granted) && includes(grantee))
     };
+    let is_caller = |(name, id): &(String, u64)| {
+        caller.is_some_and(|user| user.name == *name && user.id == *id)
+    };
     match resource.acl_need.unwrap_or(action.acl_need()) {
         _ if !bucket.has_acls() => None,
         AclNeed::Never => None,
         AclNeed::Bucket(needed) => grants(&bucket.acl, needed).then_some(Grant::BucketAcl),
-        AclNeed::Object(_) if user == Some(bucket.owner_of(resource.object?)) => {
+        AclNeed::Object(_) if bucket.writer_of(resource.object?).is_some_and(is_caller) => {
             Some(Grant::ObjectOwner)
         }
         AclNeed::Object(needed) => {

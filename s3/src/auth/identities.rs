@@ -13,6 +13,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         access_keys::{self, AccessKey, Identity, Keys},
+        session_salt,
         store::Store,
         users,
     },
@@ -47,6 +48,10 @@ impl Identities {
 
     pub(crate) fn is_configured(&self, name: &str) -> bool {
         self.configured.as_ref().is_some_and(|root| root.access_key == name)
+    }
+
+    pub(crate) async fn user_exists(&self, store: &Store, name: &str) -> Result<bool> {
+        Ok(self.is_configured(name) || find_user(store, name).await?.is_some())
     }
 
     /// The configured key, or else the first user with every permission.
@@ -133,7 +138,8 @@ impl Identities {
         let Some((read_at, parent)) = self.find_with_age(store, &claims.parent).await? else {
             return Ok(None);
         };
-        let credential = claims.into_credential(&parent, token).ok();
+        let Some(salt) = session_salt::find(store).await? else { return Ok(None) };
+        let credential = claims.into_credential(&parent, &salt, token).ok();
         Ok(credential.map(|credential| insert(&self.by_token, token, read_at, credential).1))
     }
 

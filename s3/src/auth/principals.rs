@@ -36,6 +36,8 @@ pub(crate) struct Session {
 #[derive(Debug)]
 pub(crate) struct User {
     pub(crate) name: String,
+    /// As in [`UserRow`].
+    pub(crate) id: u64,
     pub(crate) rights: Option<Rights>,
     /// By name.
     pub(crate) policies: Vec<(String, Policy)>,
@@ -83,7 +85,7 @@ impl fmt::Display for Principal {
 impl User {
     /// An access key that is its own user.
     pub(crate) fn of_key(access_key: &str, rights: Rights) -> Self {
-        Self { name: access_key.to_owned(), rights: Some(rights), policies: Vec::new() }
+        Self { name: access_key.to_owned(), id: 0, rights: Some(rights), policies: Vec::new() }
     }
 
     /// A policy that cannot be read is an error: it may deny requests.
@@ -95,7 +97,7 @@ impl User {
             }
         };
         let policies = row.policies.into_iter().map(parse).collect::<Result<_>>()?;
-        Ok(Self { name: name.to_owned(), rights: row.rights, policies })
+        Ok(Self { name: name.to_owned(), id: row.id, rights: row.rights, policies })
     }
 
     /// The built-in permission that includes `needed` on a bucket, with the bucket that it names.

@@ -1,7 +1,8 @@
-//! Temporary credentials. Nothing is stored for them. Pure.
+//! Temporary credentials. They have no rows. Pure.
 //!
-//! The token describes the session, and the session's secret is an HMAC of the token under the secret of the
-//! access key that asked for it. So an altered token verifies no signature, and a session ends with its key.
+//! The token describes the session, and the session's secret is an HMAC of the token under the cluster's salt
+//! and the secret of the access key that asked for it.
+//! So an altered token verifies no signature, and a session ends with its key.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
 use ring::hmac;
@@ -38,6 +39,7 @@ pub(crate) fn is_temporary(access_key: &str) -> bool {
 /// A new session and its token. It ends no later than its parent does.
 pub(crate) fn issue(
     parent: &Credential,
+    salt: &str,
     expires_ms: u64,
     policy: Option<&str>,
     random: u64,
@@ -53,7 +55,7 @@ pub(crate) fn issue(
         policy: policy.map(str::to_owned),
     };
     let token = BASE64.encode(serde_json::to_vec(&claims).map_err(Error::internal)?);
-    Ok((claims.into_credential(parent, &token)?, token))
+    Ok((claims.into_credential(parent, salt, &token)?, token))
 }
 
 impl Claims {
@@ -64,10 +66,14 @@ impl Claims {
         serde_json::from_slice(&json).ok()
     }
 
-    pub(crate) fn into_credential(self, parent: &Credential, token: &str) -> Result<Credential> {
+    pub(crate) fn into_credential(
+        self,
+        parent: &Credential,
+        salt: &str,
+        token: &str,
+    ) -> Result<Credential> {
         let policy = self.policy.as_deref().map(Policy::for_identity).transpose();
-        // The prefix separates this key from those that sign requests.
-        let key = format!("dulse session\0{}", parent.secret_key);
+        let key = format!("{salt}\0{}", parent.secret_key);
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes()), token.as_bytes());
         Ok(Credential {
             access_key: self.access_key,

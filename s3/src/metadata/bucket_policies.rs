@@ -10,6 +10,7 @@ use super::{
     keys::{self, Table},
     rows::Bucket,
     store::Store,
+    transaction::Transaction,
 };
 use crate::error::{Error, Result};
 
@@ -38,6 +39,12 @@ pub(crate) async fn find(store: &Store, name: &str) -> Result<(Bucket, Option<St
             "the policy of bucket {name} is lost: its owner must set it again, or delete it"
         ))),
     }
+}
+
+/// The digest of a policy whose row has outlived its bucket's.
+pub(crate) async fn surviving(txn: &mut Transaction<'_>, name: &str) -> Result<Option<String>> {
+    let row = txn.get::<PolicyRow>(Table::BucketPolicies.key(name)).await?;
+    Ok(row.map(|row| digest(&row.value.text)))
 }
 
 /// Replaces or deletes the policy, if `check` accepts the bucket.

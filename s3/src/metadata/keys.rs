@@ -32,6 +32,7 @@ pub(crate) enum Table {
     Versions = b'v',
     Garbage = b'x',
     GarbageRetries = b'y',
+    SessionSalt = b'z',
 }
 
 impl Table {

@@ -20,6 +20,7 @@ pub(crate) mod objects;
 pub(crate) mod outdated;
 pub(crate) mod restore;
 pub(crate) mod rows;
+pub(crate) mod session_salt;
 pub(crate) mod store;
 pub(crate) mod transaction;
 pub(crate) mod turns;

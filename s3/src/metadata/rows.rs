@@ -136,9 +136,9 @@ pub(crate) struct ObjectMetadata {
     pub(crate) acl: Acl,
     #[serde(rename = "is_held", default, skip_serializing_if = "is_default")]
     pub(crate) has_legal_hold: bool,
-    /// The uploader, if the bucket's ownership controls made it the owner. Format 2.
+    /// The uploader's name and id, if the bucket's ownership controls made it the owner. Format 2.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) owner: Option<String>,
+    pub(crate) owner: Option<(String, u64)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -253,7 +253,12 @@ impl RowValue for Object {
 impl Bucket {
     /// The owner of one of its objects.
     pub(crate) fn owner_of<'a>(&'a self, object: &'a ObjectMetadata) -> &'a str {
-        object.owner.as_ref().filter(|_| self.lets_writers_own()).unwrap_or(&self.owner)
+        self.writer_of(object).map_or(&self.owner, |(name, _)| name)
+    }
+
+    /// The uploader of one of its objects, if that is its owner.
+    pub(crate) fn writer_of<'a>(&self, object: &'a ObjectMetadata) -> Option<&'a (String, u64)> {
+        object.owner.as_ref().filter(|_| self.lets_writers_own())
     }
 
     /// Without ownership controls, that is shown as its initiator.

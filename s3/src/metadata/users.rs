@@ -16,6 +16,8 @@ use crate::error::Result;
 #[serde(deny_unknown_fields)]
 pub(crate) struct UserRow {
     pub(crate) created_ms: u64,
+    /// Distinguishes users of the same name. 0 for one that began as an access key.
+    pub(crate) id: u64,
     /// Its built-in permissions, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rights: Option<Rights>,

@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use dulse_catalog::FeatureLevel;
+
 use crate::{
     error::Result,
     metadata::{
+        acl::PublicAccessBlock,
+        bucket_policies,
         keys::{self, ObjectPath, Table},
         object_lock,
         rows::{Bucket, Object, Versioning},
         store::Store,
+        transaction::Transaction,
     },
 };
 
@@ -39,7 +44,7 @@ pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bo
         let (mut bucket, needs) = match existing.clone() {
             Some(bucket) => (bucket, needs),
             None => (
-                Bucket { created_ms, ..Bucket::default() },
+                Bucket { created_ms, ..protections(store, &mut txn, name).await? },
                 needs.max(needs_of_rows(store, name).await?),
             ),
         };
@@ -54,6 +59,27 @@ pub(super) async fn ensure(store: &Store, name: &str, needs: Needs) -> Result<bo
             return Ok(existing.is_none());
         }
     }
+}
+
+/// A bucket that is no more open than the lost one, as far as its surviving rows tell. Their ACLs may have
+/// been overridden by settings that are gone.
+async fn protections(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<Bucket> {
+    let policy_digest = bucket_policies::surviving(txn, name).await?;
+    let mut has_survivors = policy_digest.is_some();
+    for table in [Table::Objects, Table::Versions] {
+        has_survivors |= store.walk(table.in_bucket(name)).page_size(1).peek().await?.is_some();
+    }
+    let block = PublicAccessBlock {
+        ignore_public_acls: true,
+        restrict_public_buckets: true,
+        ..PublicAccessBlock::default()
+    };
+    let is_blocked = has_survivors && store.has_level(FeatureLevel::ACCESS_CONTROL);
+    Ok(Bucket {
+        policy_digest,
+        public_access_block: is_blocked.then_some(block),
+        ..Bucket::default()
+    })
 }
 
 /// Of the rows that outlived their bucket's row.

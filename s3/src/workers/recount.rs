@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use dulse_catalog::FeatureLevel;
+use dulse_catalog::{FeatureLevel, Row};
 use futures_util::TryStreamExt;
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     metadata::{
         buckets,
         codec::{self, Stored},
-        keys::{self, ObjectPath, Table},
+        keys::{self, Table},
         rows::{Bucket, Metering, Object},
         store::Store,
         usage::Usage,
@@ -49,18 +49,26 @@ pub(crate) async fn mark(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result
 
 async fn names(store: &Store, is_meant: fn(&Bucket) -> bool) -> Result<Vec<String>> {
     let (mut walk, mut names) = (store.walk(Table::Buckets.prefix()), Vec::new());
-    while let Some(bucket) = walk.next::<Bucket>().await? {
-        names.extend(is_meant(&bucket.value).then(|| keys::name_of(&bucket.key).to_owned()));
+    while let Some((key, row)) = walk.next_row().await? {
+        // The lifecycle worker reports an invalid bucket.
+        let is_listed = codec::decode(&key, &row.value).is_ok_and(|bucket| is_meant(&bucket));
+        names.extend(is_listed.then(|| keys::name_of(&key).to_owned()));
     }
     Ok(names)
 }
 
-/// Corrects the counters of the marked buckets. One whose settings change meanwhile stays marked.
+/// Corrects the counters of the marked buckets. One whose settings change meanwhile stays marked, and so
+/// does one with an invalid row, which is reported after the others are done.
 pub(crate) async fn finish(store: &Store) -> Result<()> {
     if names(store, |bucket| bucket.metering == Metering::Counting).await?.is_empty() {
         return Ok(());
     }
-    for (name, (stored, missing)) in differences(store).await? {
+    let (mut count, mut result) = (Count::default(), Ok(()));
+    let mut export = store.catalog().export().await?;
+    while let Some((key, row)) = export.try_next().await? {
+        result = count.add(&key, &row).and(result);
+    }
+    for (name, (stored, missing)) in count.marked {
         let mut txn = store.begin();
         txn.require(&stored);
         let bucket = Bucket { metering: Metering::Exact, ..stored.value };
@@ -68,29 +76,41 @@ pub(crate) async fn finish(store: &Store) -> Result<()> {
         txn.writes.put(stored.key, &bucket)?;
         txn.commit().await?;
     }
-    Ok(())
+    result
 }
 
-/// Each marked bucket, and what its counter lacks. Counters sort first, then buckets, then their contents.
-async fn differences(store: &Store) -> Result<BTreeMap<String, (Stored<Bucket>, Usage)>> {
-    let (mut counters, mut marked) = (HashMap::new(), BTreeMap::new());
-    let mut export = store.catalog().export().await?;
-    while let Some((key, row)) = export.try_next().await? {
-        let is_current = Table::Objects.contains(&key);
-        if Table::Usage.contains(&key) {
-            counters.insert(keys::name_of(&key).to_owned(), Usage::of_counter(Some(&row)));
-        } else if Table::Buckets.contains(&key) {
-            let (name, bucket) = (keys::name_of(&key), Stored::<Bucket>::decode(&key, &row)?);
-            let missing = Usage::default().minus(counters.remove(name).unwrap_or_default());
+#[derive(Default)]
+struct Count {
+    counters: HashMap<String, Usage>,
+    /// Each marked bucket, and what its counter lacks.
+    marked: BTreeMap<String, (Stored<Bucket>, Usage)>,
+}
+
+impl Count {
+    /// Takes the next row of an export: counters sort first, then buckets, then their contents.
+    fn add(&mut self, key: &str, row: &Row) -> Result<()> {
+        let (name, is_current) = (keys::name_of(key), Table::Objects.contains(key));
+        if Table::Usage.contains(key) {
+            self.counters.insert(name.to_owned(), Usage::of_counter(Some(row)));
+        } else if Table::Buckets.contains(key) {
+            let bucket = Stored::<Bucket>::decode(key, row)?;
+            let missing = Usage::default().minus(self.counters.remove(name).unwrap_or_default());
             if bucket.value.metering == Metering::Counting {
-                marked.insert(name.to_owned(), (bucket, missing));
+                self.marked.insert(name.to_owned(), (bucket, missing));
             }
-        } else if (is_current || Table::Versions.contains(&key))
-            && let Some((_, missing)) = marked.get_mut(ObjectPath::of_row(&key).bucket)
+        } else if (is_current || Table::Versions.contains(key))
+            && let Some((_, missing)) = self.marked.get_mut(name)
         {
-            let version = Usage::of_version(&codec::decode::<Object>(&key, &row.value)?);
-            *missing = missing.plus(Usage { objects: is_current.into(), ..version });
+            let object = match codec::decode::<Object>(key, &row.value) {
+                Ok(object) => object,
+                Err(error) => {
+                    self.marked.remove(name);
+                    return Err(error);
+                }
+            };
+            *missing =
+                missing.plus(Usage { objects: is_current.into(), ..Usage::of_version(&object) });
         }
+        Ok(())
     }
-    Ok(marked)
 }

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use dulse_catalog::MemoryCatalog;
 use dulse_shared::{clock::Clock, net::server::Answer as _};
 use futures_util::future::BoxFuture;
-use http::{HeaderValue, Method, Request};
+use http::{HeaderMap, HeaderValue, Method, Request};
 use parking_lot::Mutex;
 
 use crate::{
@@ -71,6 +71,7 @@ pub(super) fn caller(access_key: &str, secret_key: &str, token: Option<String>) 
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: u16,
+    pub(super) headers: HeaderMap,
     pub(super) text: String,
 }
 
@@ -150,7 +151,7 @@ impl Cluster {
     pub(super) async fn deliver(&self, request: Request<Body>) -> Answer {
         let (head, body) = self.port.answer(request).await.into_parts();
         let text = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap();
-        Answer { status: head.status.as_u16(), text }
+        Answer { status: head.status.as_u16(), headers: head.headers, text }
     }
 
     /// As the SDKs do: only requests to S3 carry the hash of their body.

@@ -144,6 +144,7 @@ impl Scene {
         cluster.as_root("PUT /bucket/app/key", "text").await;
         cluster.as_root("PUT /bucket/app/key?retention", RETENTION).await;
         cluster.as_root("PUT /empty", "").await;
+        let barred = cluster.user("barred", &["Allow * *"]).await;
         for bucket in ["bucket", "empty"] {
             cluster.as_root(&format!("PUT /{bucket}?policy"), &bucket_policy(bucket)).await;
         }
@@ -151,11 +152,11 @@ impl Scene {
         cluster.as_root(&format!("PUT {upload}&partNumber=1"), "part").await;
         let target_key = cluster.user("target", &["Allow s3:GetObject other/*"]).await;
         cluster.call(&cluster.root, "CreateUser", &[("UserName", "bare")]).await.ok();
-        let caller = Self::caller(&cluster, who).await;
+        let caller = Self::caller(&cluster, who, barred).await;
         Self { cluster, caller, upload, target_key }
     }
 
-    async fn caller(cluster: &Cluster, who: Who) -> Caller {
+    async fn caller(cluster: &Cluster, who: Who, barred: Caller) -> Caller {
         let (everything, brief) = ("Allow * *", ("DurationSeconds", "60"));
         let caller = match who {
             Who::Administrator => cluster.user("admin", &[everything]).await,
@@ -172,7 +173,7 @@ impl Scene {
                 cluster.user("ap", &["Allow s3:* bucket/${aws:username}/*"]).await
             }
             Who::DeniedByItsPolicy => cluster.user("denied", &[everything, "Deny * *"]).await,
-            Who::DeniedByTheBucket => cluster.user("barred", &[everything]).await,
+            Who::DeniedByTheBucket => barred,
             Who::Narrowed => {
                 cluster
                     .session(&cluster.root, &[("Policy", &policy(&["Allow s3:* other/*"]))])

@@ -3,6 +3,7 @@
 mod acls;
 mod cluster;
 mod credentials;
+mod evasion;
 mod fixture;
 mod matrix;
 mod policies;

@@ -11,7 +11,7 @@ use crate::{
     },
     auth::{
         accounts::{self, Dependents, Holder, KeyChange, no_such_policy, no_such_user},
-        policy::{action::Action, statement::user_arn},
+        policy::{action::Action, arn::user_arn},
     },
     error::{AccountFault, Error, Result},
     metadata::{

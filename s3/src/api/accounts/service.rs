@@ -85,7 +85,7 @@ pub(in crate::api) async fn serve(
     let call = Call { gateway, head: &head, origin, principal, parameters };
     let (namespace, result) = match Action::named(&format!("iam:{operation}")) {
         Some(action) => (iam::NAMESPACE, administer(&call, action).await),
-        None if operation == "AssumeRole" => (STS_NAMESPACE, sts::assume_role(&call)),
+        None if operation == "AssumeRole" => (STS_NAMESPACE, sts::assume_role(&call).await),
         None => (STS_NAMESPACE, Ok(sts::caller_identity(&call))),
     };
     let result = result.map_err(|error| match error.code() {

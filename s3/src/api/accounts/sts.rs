@@ -13,10 +13,11 @@ use crate::{
         decision::Decision,
         policy::{
             action::Action,
-            statement::{ACCOUNT, user_arn},
+            arn::{ACCOUNT, user_arn},
         },
         sessions,
     },
+    metadata::session_salt,
 };
 
 const DEFAULT_DURATION: Duration = Duration::from_secs(3_600);
@@ -24,7 +25,7 @@ const DEFAULT_DURATION: Duration = Duration::from_secs(3_600);
 const MAX_DURATION_SECS: u64 = 7 * 86_400;
 
 /// A session gains nothing, so every key may ask for one unless a policy denies it.
-pub(super) fn assume_role(call: &Call<'_>) -> S3Result<String> {
+pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<String> {
     let Some(parent) = call.principal.credential().filter(|it| it.session.is_none()) else {
         return Err(s3_error!(
             AccessDenied,
@@ -38,8 +39,10 @@ pub(super) fn assume_role(call: &Call<'_>) -> S3Result<String> {
     }
     let duration = call.duration(MAX_DURATION_SECS)?.unwrap_or(DEFAULT_DURATION);
     let expires_ms = (call.origin.now_secs + duration.as_secs()) * 1_000;
+    let salt = session_salt::ensure(call.gateway.store()).await?;
     let (session, token) = sessions::issue(
         parent,
+        &salt,
         expires_ms,
         call.optional("Policy"),
         call.gateway.store().random(),

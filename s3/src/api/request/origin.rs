@@ -7,6 +7,8 @@ use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use super::head::Head;
 use crate::auth::policy::key::Key;
 
+pub(crate) const PRESIGNED: &str = "REST-QUERY-STRING";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
     /// The peer. Forwarding headers are not used: any client can send them.

@@ -12,7 +12,7 @@ use crate::{
     api::request::{
         form::Form,
         head::Head,
-        origin::{Signing, format_time},
+        origin::{PRESIGNED, Signing, format_time},
         routes::Operation,
     },
     auth::{
@@ -113,7 +113,7 @@ pub(crate) async fn authenticate(
     };
     let credential = credential_of(gateway, signature.access_key(), token).await?;
     let chunks = signature.verify(head, operation, &credential.secret_key)?;
-    let place = if head.is_presigned() { "REST-QUERY-STRING" } else { "REST-HEADER" };
+    let place = if head.is_presigned() { PRESIGNED } else { "REST-HEADER" };
     let signing = Some(Signing { place, is_v4: matches!(signature, Signature::V4(_)) });
     Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks })
 }

@@ -222,15 +222,18 @@ const _: () = assert!(Action::ALL.len() <= u128::BITS as usize);
 
 impl ActionSet {
     /// A name that matches no action is refused: in a Deny statement, a typo would go unnoticed.
-    pub(super) fn parse(names: &[String]) -> Result<Self, String> {
+    pub(super) fn parse(names: &[String], is_on_bucket: bool) -> Result<Self, String> {
         let mut set = Self::default();
         for name in names {
             let pattern = Pattern::wildcards(&name.to_ascii_lowercase());
             let is_meant = |known: &str| pattern.matches_plain(&known.to_ascii_lowercase());
             let meant = Action::ALL.iter().filter(|action| is_meant(action.name()));
+            let meant = meant.filter(|action| action.is_s3() || !is_on_bucket);
             let bits = meant.fold(0, |bits, action| bits | 1 << *action as u32);
             if bits == 0 && !WITHOUT_OPERATION.iter().any(|known| is_meant(known)) {
-                return Err(format!("the action {name:?} is unknown or not implemented"));
+                return Err(format!(
+                    "the action {name:?} is unknown, not implemented, or not for this kind of policy"
+                ));
             }
             set.0 |= bits;
         }

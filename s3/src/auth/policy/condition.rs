@@ -9,6 +9,7 @@ use time::{
 };
 
 use super::{
+    arn::in_own_account,
     key::{Context, Key},
     pattern::{Pattern, Wildcards},
 };
@@ -69,7 +70,12 @@ impl Condition {
             "" => if_exists || is_negated,
             _ => return Err(unknown()),
         };
-        let test = parse_test(name, operands)?.ok_or_else(unknown)?;
+        let own_account = |text: &String| match parsed_key {
+            Key::PrincipalArn => in_own_account(text).unwrap_or_else(|| text.clone()),
+            _ => text.clone(),
+        };
+        let operands: Vec<String> = operands.iter().map(own_account).collect();
+        let test = parse_test(name, &operands)?.ok_or_else(unknown)?;
         let needs_all = quantifier == "ForAllValues";
         Ok(Self { key: parsed_key, test, is_negated, if_absent, needs_all })
     }

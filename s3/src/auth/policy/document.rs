@@ -1,9 +1,12 @@
 //! A whole policy, and the rules that depend on what it is attached to.
 
+use std::collections::BTreeSet;
+
 use super::{
+    arn::S3_ARN,
     json::{Json, refuse_remaining},
     pattern::Pattern,
-    statement::{Effect, Query, S3_ARN, Statement},
+    statement::{Effect, Query, Statement},
 };
 
 /// As for a bucket policy on AWS.
@@ -76,6 +79,13 @@ impl Policy {
         query: Query<'q>,
     ) -> impl Iterator<Item = &'a Statement> + use<'a, 'q> {
         self.0.iter().filter(move |it| it.effect == effect && it.applies_to(query))
+    }
+
+    /// The users that its Deny statements name.
+    pub(crate) fn denied_users(&self) -> BTreeSet<&str> {
+        let denying = self.0.iter().filter(|statement| statement.effect == Effect::Deny);
+        let names = denying.flat_map(|statement| &statement.principals).flat_map(|it| &it.items);
+        names.map(String::as_str).filter(|name| *name != "*").collect()
     }
 
     pub(crate) fn is_public(&self) -> bool {

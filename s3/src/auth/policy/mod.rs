@@ -3,6 +3,7 @@
 //! A document is accepted only if every element of it is implemented.
 
 pub(crate) mod action;
+pub(crate) mod arn;
 mod condition;
 pub(crate) mod document;
 mod json;

@@ -4,6 +4,9 @@ use std::borrow::Cow;
 
 use super::key::{Context, Key};
 
+/// Matching tries each of them at every position of the text.
+const MAX_SPECIAL_TOKENS: usize = 16;
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pattern(Vec<Token>);
 
@@ -43,7 +46,13 @@ impl Pattern {
             text = after;
         }
         pattern.push_text(text, wildcards);
-        Ok(pattern)
+        let special = pattern.0.iter().filter(|token| !matches!(token, Token::Literal(_)));
+        match special.count() {
+            0..=MAX_SPECIAL_TOKENS => Ok(pattern),
+            _ => {
+                Err(format!("a string has more than {MAX_SPECIAL_TOKENS} wildcards and variables"))
+            }
+        }
     }
 
     fn push_text(&mut self, text: &str, wildcards: Wildcards) {

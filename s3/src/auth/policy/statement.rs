@@ -2,20 +2,12 @@
 
 use super::{
     action::{Action, ActionSet},
+    arn::{S3_ARN, in_own_account, split_iam, user_arn},
     condition::Condition,
     json::{Json, Members, refuse_remaining},
     key::Context,
     pattern::{Pattern, Wildcards},
 };
-
-/// A cluster is one account. The account in a policy's ARNs is not compared with it.
-pub(crate) const ACCOUNT: &str = "000000000000";
-pub(crate) const S3_ARN: &str = "arn:aws:s3:::";
-const IAM_ARN: &str = "arn:aws:iam::";
-
-pub(crate) fn user_arn(name: &str) -> String {
-    format!("{IAM_ARN}{ACCOUNT}:user/{name}")
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
@@ -92,7 +84,7 @@ impl Statement {
         let conditions = members.remove("Condition").map_or(Ok(Vec::new()), parse_conditions)?;
         refuse_remaining(&members)?;
         let actions = actions.ok_or("Action is required")?;
-        let named = ActionSet::parse(&actions.items)?;
+        let named = ActionSet::parse(&actions.items, principals.is_some())?;
         Ok(Self {
             label,
             effect,
@@ -137,7 +129,7 @@ fn parse_principals(json: Json) -> Result<Vec<String>, String> {
 }
 
 fn parse_principal(text: &str) -> Result<&str, String> {
-    let name = match text.strip_prefix(IAM_ARN).and_then(|rest| rest.split_once(':')) {
+    let name = match split_iam(text) {
         // As in Ceph, where an account is a user.
         Some((account, "root")) => Some(account),
         Some((_, resource)) => resource.strip_prefix("user/"),
@@ -155,10 +147,8 @@ fn parse_principal(text: &str) -> Result<&str, String> {
 
 fn parse_resources(json: Json) -> Result<Vec<Pattern>, String> {
     let parse = |text: String| {
-        let arn = match text.strip_prefix(IAM_ARN).and_then(|rest| rest.split_once(':')) {
-            Some((_, resource)) if resource == "*" || resource.starts_with("user/") => {
-                format!("{IAM_ARN}{ACCOUNT}:{resource}")
-            }
+        let arn = match in_own_account(&text) {
+            Some(arn) => arn,
             None if text == "*" || (text.starts_with(S3_ARN) && text != S3_ARN) => text,
             _ => {
                 return Err(format!(

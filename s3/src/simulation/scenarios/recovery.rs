@@ -4,7 +4,11 @@ use dulse_shared::wire::{FeatureLevel, OUTDATED_KEY};
 
 use super::*;
 use crate::{
-    metadata::{keys::Table, object_lock, rows::ObjectMetadata},
+    metadata::{
+        keys::Table,
+        object_lock,
+        rows::{Metering, ObjectMetadata},
+    },
     workers::{
         backup, check,
         rebuild::{RebuildReport, RebuildRun},
@@ -132,7 +136,7 @@ fn a_newer_bucket_gets_the_objects_of_its_namesake_only_on_request() {
 
     let report = cluster.rebuild(OnConflict::Replace);
     assert_eq!((report.adopted, report.bucket_conflicts), (0, [(BUCKET.to_owned(), 1)].into()));
-    assert_eq!(cluster.bucket(), newer);
+    assert_eq!(cluster.bucket(), Bucket { metering: Metering::Counting, ..newer });
     let mut run = finish(RebuildRun::begin(store, OnConflict::Keep)).unwrap();
     run.into_buckets.push(BUCKET.to_owned());
     finish(run.finish(cluster.storage())).unwrap();
