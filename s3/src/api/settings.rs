@@ -1,5 +1,6 @@
 //! Bucket configurations that are stored as S3's own XML, whose schema is stable.
 
+use http::StatusCode;
 use s3s::{
     S3Error, S3ErrorCode, S3Result,
     dto::{
@@ -50,7 +51,11 @@ impl Setting for Tagging {
 pub(super) async fn get<S: Setting>(store: &Store, bucket: &str) -> S3Result<S> {
     let xml = buckets::find(store, bucket).await?.settings.remove(S::NAME);
     let xml = xml.ok_or_else(|| {
-        S3Error::with_message(S::ABSENT, format!("bucket {bucket} has no {}", S::NAME))
+        let mut error =
+            S3Error::with_message(S::ABSENT, format!("bucket {bucket} has no {}", S::NAME));
+        // `s3s` has 400 for one of these codes.
+        error.set_status_code(StatusCode::NOT_FOUND);
+        error
     })?;
     let invalid =
         |cause| Error::Corrupt(format!("invalid {} of bucket {bucket}: {cause}", S::NAME));

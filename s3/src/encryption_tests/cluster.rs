@@ -35,7 +35,6 @@ use crate::{
         encryption::{
             digests,
             envelope::{self, Sse},
-            key_file::{KeyFile, version_of},
             secret::Secret,
         },
         history::Preconditions,
@@ -173,15 +172,8 @@ impl Cluster {
         &self.storage.store
     }
 
-    /// Each key repeats one byte. The first of each name is active.
     pub(super) fn use_keys(&self, keys: &[(&str, u8)]) {
-        let key = |&(name, byte): &(&str, u8)| {
-            let secret = Secret([byte; 32]);
-            (version_of(name, &secret).unwrap(), secret)
-        };
-        let file = KeyFile { path: "unused".into(), keys: keys.iter().map(key).collect() };
-        self.store().keyring.set_active(file.versions());
-        self.store().keyring.set_file(Some(file));
+        self.store().keyring.use_keys(keys);
     }
 
     pub(super) async fn put(&self, key: &str, payload: Payload) -> Result<Object> {

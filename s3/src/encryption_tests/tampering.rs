@@ -12,6 +12,8 @@ use crate::{
 
 const STORED: usize = STORED_SEGMENT_BYTES as usize;
 
+type Change = fn(&mut Vec<u8>);
+
 impl Cluster {
     fn alter(&self, fid: Fid, change: impl FnOnce(&mut Vec<u8>)) {
         change(&mut self.needles.stored.lock().get_mut(&fid).unwrap().1);
@@ -29,7 +31,7 @@ impl Cluster {
 
 #[tokio::test]
 async fn an_altered_reordered_or_truncated_segment_is_an_error() {
-    let changes: [(&str, fn(&mut Vec<u8>)); 7] = [
+    let changes: [(&str, Change); 7] = [
         ("first byte", |bytes| bytes[0] ^= 1),
         ("a tag", |bytes| bytes[STORED - 1] ^= 1),
         ("a later frame", |bytes| bytes[4 * STORED + 5] ^= 1),

@@ -144,7 +144,7 @@ fn a_bucket_default_covers_every_way_to_write() {
 
     store.ok("DELETE /bucket?encryption", &[], "");
     let absent = store.signed("GET /bucket?encryption", &[], "");
-    assert_eq!(element(&absent.text(), "Code"), "ServerSideEncryptionConfigurationNotFoundError");
+    refused(absent, 404, "ServerSideEncryptionConfigurationNotFoundError");
     store.ok("PUT /bucket/after", &[], "text");
     assert_eq!([key_of("before"), key_of("after")], [None, None]);
 }

@@ -120,6 +120,10 @@ const SETTINGS: &[(&str, &str)] = &[
         "publicAccessBlock",
         "<PublicAccessBlockConfiguration><BlockPublicAcls>true</BlockPublicAcls></PublicAccessBlockConfiguration>",
     ),
+    (
+        "encryption",
+        "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>",
+    ),
     ("quota", "<Quota><MaxBytes>1000000</MaxBytes></Quota>"),
 ];
 
@@ -137,6 +141,7 @@ struct Scene {
 impl Scene {
     async fn new(who: Who) -> Self {
         let cluster = Cluster::new().await;
+        cluster.gateway.store().keyring.use_keys(&[("default", 1)]);
         for (subresource, xml) in SETTINGS {
             cluster.as_root(&format!("PUT /bucket?{subresource}"), xml).await;
         }

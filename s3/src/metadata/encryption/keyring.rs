@@ -57,3 +57,17 @@ impl Keyring {
         }
     }
 }
+
+#[cfg(test)]
+impl Keyring {
+    /// Each key repeats one byte. The first of each name is active, whatever the catalog says.
+    pub(crate) fn use_keys(&self, keys: &[(&str, u8)]) {
+        let key = |&(name, byte): &(&str, u8)| {
+            let secret = Secret([byte; 32]);
+            (super::key_file::version_of(name, &secret).unwrap(), secret)
+        };
+        let file = KeyFile { path: "unused".into(), keys: keys.iter().map(key).collect() };
+        self.set_active(file.versions());
+        self.set_file(Some(file));
+    }
+}
