@@ -18,11 +18,12 @@ use crate::{
     },
     error::{Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Permission},
+        access_keys::{self, AccessKey},
         encryption::key_file::KeyFile,
         keys::{self, ObjectPath, Table},
         level::require_access_control,
         objects,
+        permissions::Permission,
         rows::Quota,
         store::Store,
         usage,

@@ -30,14 +30,16 @@ pub use compat::{
 pub use data::http_needles::{COLLECTION, HttpTransport, HttpTransport as Door};
 pub use gateway::{Gateway, GatewayConfig};
 pub use metadata::access_keys::{
-    Identity, Keys, Permission, Permission as Right, delete_access_key, list_access_keys,
-    put_access_key,
+    Identity, Keys, delete_access_key, list_access_keys, put_access_key,
 };
 pub use metadata::encryption::{
     activation::{KeyState, KeyStatus, forget_master_key, list_master_keys},
     key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
 };
-pub use metadata::rows::Quota;
+pub use metadata::{
+    permissions::{Permission, Permission as Right},
+    rows::Quota,
+};
 pub use workers::{
     backup,
     bucket_metrics::BucketUsage,

@@ -332,7 +332,7 @@ pub(super) fn enforce(
 ) -> S3Result<()> {
     let cause = match decision {
         Decision::Allowed(_) => return Ok(()),
-        Decision::Denied(Source::UserPolicy(_), _) => "a user policy denies it".to_owned(),
+        Decision::Denied(Source::User(_), _) => "a user policy denies it".to_owned(),
         Decision::Denied(source, _) => format!("{source} denies it"),
         Decision::OutsideSession => "the session policy does not allow it".to_owned(),
         Decision::NotAllowed => {

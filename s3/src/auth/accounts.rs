@@ -8,10 +8,11 @@ use super::{policy::document::Policy, sessions};
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
-        access_keys::{self, AccessKey, Keys, Rights},
+        access_keys::{self, AccessKey, Keys},
         codec::Stored,
         keys::{self, Table},
         level::require_access_control,
+        permissions::Rights,
         rows::Bucket,
         store::Store,
         transaction::Transaction,

@@ -15,8 +15,8 @@ use super::{
     principals::{Principal, User},
 };
 use crate::metadata::{
-    access_keys::ALL_BUCKETS,
     acl::{Acl, AclPermission, Grantee},
+    permissions::ALL_BUCKETS,
     rows::{Bucket, ObjectMetadata},
 };
 
@@ -105,10 +105,10 @@ fn by_policies<'a>(
 ) -> Decision<'a> {
     let of_user = principal.user().into_iter().flat_map(|user| &user.policies);
     let granting = of_user
-        .map(|(name, policy)| (Source::UserPolicy(name), policy))
-        .chain(bucket_policy.map(|policy| (Source::BucketPolicy, policy)));
+        .map(|(name, policy)| (Source::User(name), policy))
+        .chain(bucket_policy.map(|policy| (Source::Bucket, policy)));
     let session = principal.session_policy();
-    for (source, policy) in granting.clone().chain(session.map(|it| (Source::SessionPolicy, it))) {
+    for (source, policy) in granting.clone().chain(session.map(|it| (Source::Session, it))) {
         if let Some(statement) = policy.applying(Effect::Deny, query).next() {
             return Decision::Denied(source, statement);
         }

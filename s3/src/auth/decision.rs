@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::policy::statement::Statement;
-use crate::metadata::access_keys::Permission;
+use crate::metadata::permissions::Permission;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Decision<'a> {
@@ -26,11 +26,12 @@ pub(crate) enum Grant<'a> {
     ObjectAcl,
 }
 
+/// What a policy is attached to. A user's has a name.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source<'a> {
-    UserPolicy(&'a str),
-    SessionPolicy,
-    BucketPolicy,
+    User(&'a str),
+    Session,
+    Bucket,
 }
 
 impl Decision<'_> {
@@ -73,9 +74,9 @@ impl fmt::Display for Grant<'_> {
 impl fmt::Display for Source<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::UserPolicy(name) => write!(f, "the user policy {name}"),
-            Self::SessionPolicy => f.write_str("the session policy"),
-            Self::BucketPolicy => f.write_str("the bucket policy"),
+            Self::User(name) => write!(f, "the user policy {name}"),
+            Self::Session => f.write_str("the session policy"),
+            Self::Bucket => f.write_str("the bucket policy"),
         }
     }
 }

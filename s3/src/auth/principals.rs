@@ -6,7 +6,7 @@ use super::policy::document::Policy;
 use crate::{
     error::{Error, Result},
     metadata::{
-        access_keys::{ALL_BUCKETS, Permission, Rights},
+        permissions::{ALL_BUCKETS, Permission, Rights},
         users::UserRow,
     },
 };

@@ -2,7 +2,7 @@
 //!
 //! A key belongs to a user. One that names none is its own user, and has the permissions in its own row.
 
-use std::{fmt, mem};
+use std::mem;
 
 use dulse_catalog::{Catalog, Problem};
 use serde::{Deserialize, Serialize};
@@ -14,14 +14,12 @@ use super::{
         secret_keys::{self, SealedSecret},
     },
     keys::{self, Table},
+    permissions::{ALL_BUCKETS, Permission, Rights},
     transaction::Transaction,
     users,
     walk::Walk,
 };
 use crate::error::{Error, Result};
-
-/// The bucket name that stands for all buckets.
-pub(crate) const ALL_BUCKETS: &str = "*";
 
 /// A client's credentials.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,31 +40,6 @@ pub struct Identity {
     #[serde(default)]
     pub rights: Vec<(String, Permission)>,
 }
-
-/// What a key may do in a bucket. Each permission includes the preceding ones.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Permission {
-    /// Read and list objects.
-    Read,
-    /// Store and delete objects.
-    Write,
-    /// Change the bucket, ACLs and locks.
-    All,
-}
-
-impl fmt::Display for Permission {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::All => "all",
-        })
-    }
-}
-
-/// Built-in permissions by bucket, as in [`Identity::rights`].
-pub(crate) type Rights = Vec<(String, Permission)>;
 
 /// The row of an access key.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

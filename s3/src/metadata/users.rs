@@ -6,9 +6,9 @@ use dulse_catalog::Catalog;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    access_keys::Rights,
     codec::{self, RowValue},
     keys::Table,
+    permissions::Rights,
 };
 use crate::error::Result;
 

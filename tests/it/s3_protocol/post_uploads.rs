@@ -76,7 +76,7 @@ fn an_invalid_form_stores_nothing() {
         (("success_action_redirect", "no URL"), 400, "InvalidArgument"),
         (("x-ignore-a", &*"x".repeat(70_000)), 400, "MaxPostPreDataLengthExceededError"),
         (("x-amz-meta-uncovered", "1"), 403, "AccessDenied"),
-        (("x-amz-grant-read", "id=a"), 501, "NotImplemented"),
+        (("x-amz-grant-read", "id=a"), 400, "InvalidArgument"),
         (("x-amz-copy-source", "bucket/b"), 501, "NotImplemented"),
     ] {
         refused(post(&store, &[key, field], &[], &[]), status, code);

@@ -4,8 +4,8 @@ use std::fmt;
 
 use super::pattern::Pattern;
 use crate::metadata::{
-    access_keys::Permission::{self, All, Read, Write},
     acl::AclPermission::{self, ReadAcp, WriteAcp},
+    permissions::Permission::{self, All, Read, Write},
 };
 
 /// The ACL that can grant an action, and the permission that it must have.
