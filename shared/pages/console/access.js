@@ -70,8 +70,7 @@ class AccessCard {
 
   async makePrivate() {
     await this.#change(policy => withoutPublicPrefix(policy, this.bucket));
-    await removePublicGrants(this.bucket);
-    await this.fill();
+    await removePublicGrants(this.bucket).finally(() => this.fill());
     if (await isPublic(this.bucket)) {
       throw new Error('A custom statement still makes the bucket public. Edit the policy, or block public access.');
     }

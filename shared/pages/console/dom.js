@@ -79,7 +79,7 @@ async function act(control, action) {
   const label = control.textContent;
   control.disabled = true;
   say(status, '');
-  control.closest('.card')?.querySelector(':scope > .status').replaceChildren();
+  say(control.closest('.card')?.querySelector(':scope > .status') ?? status, '');
   report();
   try {
     const progress = text => { control.textContent = text; };

@@ -2,7 +2,7 @@
 
 import { $, element, whileChanging } from './dom.js';
 import { currentRoute, refresh } from './routes.js';
-import { S3Error } from './s3.js';
+import { S3Error, checkPath } from './s3.js';
 import { endpoint, link } from './signing.js';
 import { parseXml } from './xml.js';
 
@@ -39,26 +39,33 @@ async function* filesIn(entries, folder = '') {
   }
 }
 
+/// It stays until it is dismissed, because the user may be in another view by now.
+function showFailure(name, message) {
+  const dismiss = element('button', { type: 'button', onclick: () => line.remove() }, 'Dismiss');
+  const line = element('li', { className: 'bad', role: 'alert' }, element('b', {}, name), `: ${message} `, dismiss);
+  $('uploads').append(line);
+}
+
 async function uploadOne(path, name, file) {
   const status = element('b', { role: 'status' });
   const line = $('uploads').appendChild(element('li', {}, `${name}: `, status));
   try {
+    checkPath(path);
     await put(path, file, text => { status.textContent = text; });
     line.remove();
   } catch (error) {
-    status.textContent = `Upload failed. ${error.message}`;
-    line.className = 'bad';
+    line.remove();
+    showFailure(name, `Upload failed. ${error.message}`);
   }
 }
 
 async function uploadAll(files) {
   const { bucket, folder } = currentRoute();
   const startedAt = location.hash;
-  $('uploads').querySelectorAll('.bad').forEach(line => line.remove());
   try {
     for await (const [name, file] of files) await uploadOne(`${bucket}/${folder}${name}`, name, file);
   } catch (error) {
-    $('uploads').append(element('li', { className: 'bad', role: 'alert' }, `Cannot read a folder: ${error.message}`));
+    showFailure('Cannot read a folder', error.message);
   }
   if (location.hash === startedAt) refresh($('view'));
 }
