@@ -31,6 +31,7 @@ Flow = Callable[[Page, Gateway], None]
 FLOWS: dict[str, Flow] = {
     "buckets": objects.buckets,
     "objects": objects.objects,
+    "transfers": objects.transfers,
     "selection": objects.selection,
     "paging": objects.paging,
     "versions": versions.versions,

@@ -111,6 +111,11 @@ class Gateway:
     def iam(self, action: str, **parameters: str) -> Element:
         return parse(self.call("POST", "", urlencode({"Action": action, **parameters}, quote_via=quote))[1])
 
+    def command(self, *words: str) -> bytes:
+        """The output of `dulse s3 WORDS`."""
+        command = [os.environ["DULSE"], "s3", *words, f"--master={self.master}"]
+        return subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
+
     def client(self, access_key: str, secret_key: str) -> S3:
         return S3(self.s3.address, access_key, secret_key)
 
@@ -125,8 +130,7 @@ class Gateway:
 
     def create_read_only_key(self) -> S3:
         """A key with the built-in permission `*:read`."""
-        command = [os.environ["DULSE"], "s3", "add-key", "--bucket=*", "--json", f"--master={self.master}"]
-        key = json.loads(subprocess.run(command, check=True, capture_output=True).stdout)
+        key = json.loads(self.command("add-key", "--bucket=*", "--json"))
         return self._when_known(key["access_key"], key["secret_key"])
 
     def _when_known(self, access_key: str, secret_key: str) -> S3:

@@ -14,15 +14,19 @@ from .page import Page
 
 # More than one page of a listing, and more than one DeleteObjects request.
 MANY_OBJECTS = 1_005
+PICTURE = b'<svg xmlns="http://www.w3.org/2000/svg" width="2000" height="100"/>'
 SHIFT_CLICK = """
 const box = document.querySelectorAll('#rows input')[arguments[0]];
 box.dispatchEvent(new MouseEvent('click', { shiftKey: true }));
 """
 
 
+def fetch(page: Page, urls: str) -> list[bytes]:
+    return [request(page.endpoint, "GET", "/" + url.split("/", 3)[3])[2] for url in urls.splitlines()]
+
+
 def fetch_copied(page: Page) -> list[bytes]:
-    urls = page.browser.run("return observed.copied").splitlines()
-    return [request(page.endpoint, "GET", "/" + url.split("/", 3)[3])[2] for url in urls]
+    return fetch(page, page.browser.run("return observed.copied"))
 
 
 def buckets(page: Page, gateway: Gateway) -> None:
@@ -67,6 +71,27 @@ def objects(page: Page, gateway: Gateway) -> None:
     gateway.expect("after deleting a folder", gateway.keys(bucket), [FOLDER + first])
 
 
+def transfers(page: Page, gateway: Gateway) -> None:
+    bucket, name = gateway.create_bucket(), file_name("d")
+    dropped = Path(tempfile.mkdtemp(dir=page.scratch)) / HTML
+    (dropped / "sub").mkdir(parents=True)
+    (dropped / "sub" / name).write_bytes(b"dropped")
+    page.go(f"{bucket}/")
+    page.drop(dropped)
+    gateway.expect("a dropped folder", gateway.read(f"{bucket}/{HTML}/sub/{name}"), b"dropped")
+
+    gateway.put(f"{bucket}/{HTML}/sub/{HTML}.svg", PICTURE, {"content-type": "image/svg+xml"})
+    page.go(f"{bucket}/{HTML}/sub/")
+    page.press("#view", HTML, ".svg")
+    page.browser.wait("the picture is shown", "return document.querySelector('#picture[open] img').naturalWidth")
+    page.press("#picture", "Close")
+    gateway.expect("a download", download(page, 1, "#view", name), [b"dropped"])
+    # As on a page that is served over plain HTTP to another machine.
+    page.browser.run("Object.defineProperty(navigator, 'clipboard', { value: undefined })")
+    page.press("#view", "Copy link", name)
+    gateway.expect("a URL without a clipboard", fetch(page, page.value("#links textarea")), [b"dropped"])
+
+
 def selection(page: Page, gateway: Gateway) -> None:
     bucket, files = gateway.create_bucket(), [file_name(label) for label in "abcd"]
     for key in [*files, f"{FOLDER}inner", f"{FOLDER}protected{HTML}"]:
@@ -79,7 +104,7 @@ def selection(page: Page, gateway: Gateway) -> None:
     chosen = [files[0].encode(), files[2].encode()]
     page.press(".selection", "Copy links")
     gateway.expect("the presigned URLs", fetch_copied(page), chosen)
-    gateway.expect("the downloads", download_selected(page, len(chosen)), chosen)
+    gateway.expect("the downloads", download(page, len(chosen), ".selection"), chosen)
     page.picture("selection")
     page.press(".selection", "Delete", asks=True)
     gateway.expect("the unselected objects", [key for key in gateway.keys(bucket) if key in files], files[1::2])
@@ -95,10 +120,10 @@ def selection(page: Page, gateway: Gateway) -> None:
     page.picture("partial-deletion")
 
 
-def download_selected(page: Page, expected: int) -> list[bytes]:
+def download(page: Page, expected: int, scope: str, *row: str) -> list[bytes]:
     directory = Path(tempfile.mkdtemp(dir=page.scratch))
     page.allow_downloads(directory)
-    page.press(".selection", "Download")
+    page.press(scope, "Download", *row)
     wait_until("the downloads are saved", lambda: len(list(directory.glob("*.txt"))) == expected, 20)
     return sorted(path.read_bytes() for path in directory.glob("*.txt"))
 

@@ -120,6 +120,12 @@ class Page:
         self.browser.type("#chosen", "\n".join(str(self.scratch / name) for name in files))
         self._finish_step("upload", error)
 
+    def drop(self, path: Path) -> None:
+        data = {"items": [], "files": [str(path)], "dragOperationsMask": 1}
+        for kind in ("dragEnter", "dragOver", "drop"):
+            self.browser._command("Input.dispatchDragEvent", type=kind, x=DESKTOP_PX // 2, y=400, data=data)
+        self._finish_step("drop", "")
+
     def allow_downloads(self, directory: Path) -> None:
         self.browser._command("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(directory))
 

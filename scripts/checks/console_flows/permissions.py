@@ -79,6 +79,7 @@ def try_objects(page: Page, bucket: str, name: str, old_version: str) -> None:
     page.press(".selection", "Select all")
     page.press(".selection", "Delete", error=DENIED)
     page.upload({name: b"changed"}, error=DENIED)
+    page.press("#uploads", "Dismiss")
     page.press("#tabs", "Versions")
     page.press("#view", "Restore", old_version, error=DENIED)
     page.press("#view", "Restore", "Delete marker", error=DENIED)
@@ -123,12 +124,14 @@ def one_prefix(page: Page, gateway: Gateway) -> None:
     old = gateway.put(f"{bucket}/{FOLDER}{name}", b"old")
     gateway.put(f"{bucket}/single", b"single")
     create_user(page)
-    add_policy(page, json=json.dumps(policy_of(allow("s3:GetObject", f"arn:aws:s3:::{bucket}/single"))))
+    no_buckets = {"Effect": "Deny", "Action": "s3:ListAllMyBuckets", "Resource": "*"}
+    add_policy(page, json=json.dumps(policy_of(allow("s3:GetObject", f"arn:aws:s3:::{bucket}/single"), no_buckets)))
     add_policy(page, preset="read-write", bucket=bucket, prefix=FOLDER)
     client = create_key(page, gateway)
     gateway.expect_status("the new key", client, "GET", f"{bucket}/{FOLDER}{name}", 200)
 
     page.sign_in(client.access_key, client.secret_key)
+    page.require_text(".listing", "may not list buckets")
     page.picture("few-permissions")
     page.fill("#open", path=bucket)
     page.press("#open", "Open", error=DENIED)

@@ -16,6 +16,7 @@ FILTERED_RULES = f"""<LifecycleConfiguration>
   <Expiration><Days>400</Days></Expiration></Rule>
 <Rule><ID>legacy</ID><Status>Enabled</Status><Prefix>logs/</Prefix><Expiration><Days>30</Days></Expiration></Rule>
 </LifecycleConfiguration>"""
+XSI = "http://www.w3.org/2001/XMLSchema-instance"
 MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"
 
 
@@ -37,7 +38,8 @@ def quota(page: Page, gateway: Gateway) -> None:
     page.require_text("#rows", "3 KB in 2 objects (3 versions)", "66 % of 4.5 KB")
     page.picture("buckets")
     page.go(f"{bucket}/")
-    page.upload({file_name("q"): bytes(2048)}, error="quota")
+    # The server refuses the second before it has received it.
+    page.upload({file_name("q"): bytes(2048), "large": bytes(64 << 20)}, error="quota")
     gateway.expect("the objects", gateway.keys(bucket), ["a", "b"])
     page.press("#tabs", "Settings")
     page.fill("#quota", size="")
@@ -94,7 +96,9 @@ def policy_editor(page: Page, gateway: Gateway, bucket: str) -> None:
 def acl(page: Page, gateway: Gateway) -> None:
     bucket = gateway.create_bucket()
     user, _ = gateway.create_user(allow("s3:ListAllMyBuckets", "*"))
-    gateway.call("PUT", bucket, "acl", headers={"x-amz-grant-read": f'id="{user}"'})
+    grantee = f'<Grantee xmlns:xsi="{XSI}" xsi:type="CanonicalUser"><ID>{user}</ID></Grantee>'
+    grants = f"<AccessControlList><Grant>{grantee}<Permission>READ</Permission></Grant></AccessControlList>"
+    gateway.configure(bucket, "acl", f"<AccessControlPolicy>{grants}</AccessControlPolicy>")
     private = leaves(gateway.xml(bucket, "acl"))
     page.go(f"{bucket}/", "settings")
     page.press("#acl", "Anyone can list")

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 from s3_client import S3
 
 from .gateway import Gateway, allow, policy_of, texts
-from .names import FOLDER, HTML, iam_name
+from .names import FOLDER, HTML, bucket_name, iam_name
 from .page import Page
 
 EVERYTHING_IN_TAB = "return document.documentElement.outerHTML + JSON.stringify([sessionStorage, localStorage])"
@@ -40,7 +40,9 @@ def add_policy(page: Page, **fields: str) -> str:
 
 
 def users(page: Page, gateway: Gateway) -> None:
+    gateway.command("add-user", iam_name(), "--bucket=photos", f"--bucket={bucket_name()}")
     page.press("#tabs", "Users")
+    page.require_text("#rows", "photos:read")
     page.fill("#create-user", name=HTML)
     page.press("#create-user", "Create user", error="name")
     user = create_user(page)
