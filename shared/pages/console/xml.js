@@ -6,6 +6,7 @@ const NAMESPACE = 'http://s3.amazonaws.com/doc/2006-03-01/';
 export function parseXml(text) {
   // A parser turns a literal carriage return into a line feed, which would change a prefix.
   const exact = text.trim().replaceAll('\r', '&#13;');
+  if (!exact) return null;
   const parsed = new DOMParser().parseFromString(exact, 'text/xml');
   return parsed.querySelector('parsererror') ? null : parsed.documentElement;
 }
