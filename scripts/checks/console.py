@@ -53,8 +53,11 @@ def start_server(stack: contextlib.ExitStack, scratch: Path) -> tuple[Server, Ga
     key_file = scratch / "master-keys"
     server, s3 = s3_server("dulse", str(scratch / "server"), [f"--s3-key-file={key_file}"])
     stack.callback(server.kill9)
-    add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", MASTER_KEY]
-    subprocess.run(add_key, check=True, stdout=subprocess.DEVNULL)
+    # SSE-S3 uses the key named default.
+    for name in ("default", MASTER_KEY):
+        add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", name]
+        if (added := subprocess.run(add_key, capture_output=True, text=True, check=False)).returncode:
+            raise ScriptError(f"cannot add a master key: {added.stderr}")
     start(server)
     return server, Gateway(s3, server.master)
 

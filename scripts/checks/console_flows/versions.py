@@ -1,6 +1,8 @@
 """Versioning, and browsing, restoring and deleting versions."""
 
+import hashlib
 import os
+from base64 import b64encode
 from urllib.parse import quote
 
 from .gateway import MASTER_KEY, Gateway, leaves, parse, texts
@@ -98,6 +100,21 @@ def restore_encrypted(page: Page, gateway: Gateway) -> None:
         page.press("#view", "Restore", old, asks=True)
         expect_restored(gateway, path, old, b"secret")
     restore_in_parts(page, gateway, KMS)
+    old = gateway.put(path, b"secret", customer_key())
+    gateway.put(path, b"plain")
+    page.reload()
+    page.press("#view", "Restore", old, error="customer-provided key")
+    page.press("#view", "Delete", old, asks=True)
+    gateway.expect("a deleted SSE-C version", (KEY, old) in gateway.versions(bucket), False)
+
+
+def customer_key() -> dict[str, str]:
+    key, prefix = os.urandom(32), "x-amz-server-side-encryption-customer"
+    return {
+        f"{prefix}-algorithm": "AES256",
+        f"{prefix}-key": b64encode(key).decode(),
+        f"{prefix}-key-md5": b64encode(hashlib.md5(key).digest()).decode(),
+    }
 
 
 def restore_large(page: Page, gateway: Gateway) -> None:
