@@ -58,6 +58,8 @@ def start_server(stack: contextlib.ExitStack, scratch: Path) -> tuple[Server, Ga
         add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", name]
         if (added := subprocess.run(add_key, capture_output=True, text=True, check=False)).returncode:
             raise ScriptError(f"cannot add a master key: {added.stderr}")
+    # `dulse s3 add-key` encrypts the secret that it stores.
+    os.environ["DULSE_S3_KEY_FILE"] = str(key_file)
     start(server)
     return server, Gateway(s3, server.master)
 

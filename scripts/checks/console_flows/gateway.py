@@ -114,7 +114,10 @@ class Gateway:
     def command(self, *words: str) -> bytes:
         """The output of `dulse s3 WORDS`."""
         command = [os.environ["DULSE"], "s3", *words, f"--master={self.master}"]
-        return subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout
+        done = subprocess.run(command, capture_output=True, check=False)
+        if done.returncode:
+            raise ScriptError(f"dulse s3 {words[0]}: {done.stderr.decode()}")
+        return done.stdout
 
     def client(self, access_key: str, secret_key: str) -> S3:
         return S3(self.s3.address, access_key, secret_key)
