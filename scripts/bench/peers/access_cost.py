@@ -1,0 +1,102 @@
+"""Measures what policies and server-side encryption cost.
+
+    scripts/check s3-access-cost [OPTIONS]
+
+    --workloads LIST  of policies,encryption
+    --seconds N       length of a round (default 1.5)
+    --rounds N        rounds per figure (default 7)
+
+policies: server CPU per presigned GET of 1 KiB, for a key with the `read` permission and no policy, for a user who
+depends on a bucket policy, and for one who depends on a user policy. Each policy has 20 statements with wildcards and
+conditions, and only the last one allows the request.
+
+encryption: throughput of 16 MiB PUTs and GETs with SSE-S3, on one server of dulse and one of MinIO. Every object must
+be reported as encrypted, and the content of a sample object must not appear in the server's files.
+
+The variants take turns. A figure is the median of its rounds, with their minimum and maximum, and ratios are taken
+round by round. The check fails on a wrong response, but not if a target is missed.
+
+Needs wrk, iproute2, and root or user namespaces: all servers run in a network namespace that has only loopback. MINIO
+names MinIO's binary; by default it is installed with micromamba. The data goes to TMPDIR, and takes up to 16 GiB or
+half of the free space: a PUT round ends early once it has written its share.
+"""
+
+import argparse
+import contextlib
+import os
+import shutil
+import signal
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+from botocore.exceptions import ClientError
+from encryption_cost import EncryptingDulse, EncryptingMinio, compare
+from peers import describe_machine, list_of
+from policy_cost import PolicyCost
+from results import LABELS
+from store import Store
+from systems import Dulse
+
+from isolation import isolate
+from process import ScriptError
+from programs import find_program, read_version
+from servers import say
+
+WORKLOADS = ("policies", "encryption")
+
+
+def parse_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="scripts/check s3-access-cost", usage="%(prog)s [OPTIONS]; see --help")
+    parser.add_argument("--workloads", type=list_of({name: name for name in WORKLOADS}), default=WORKLOADS)
+    parser.add_argument("--seconds", type=float, default=1.5)
+    parser.add_argument("--rounds", type=int, default=7)
+    options = parser.parse_args()
+    if not options.seconds > 0 or options.rounds < 1:
+        parser.error("--seconds and --rounds must be positive")
+    return options
+
+
+@contextlib.contextmanager
+def running(store: Store) -> Iterator[Store]:
+    store.directory.mkdir()
+    try:
+        store.launch()
+        store.prepare()
+        yield store
+    except (ScriptError, OSError):
+        say(store.log_tails())
+        raise
+    finally:
+        store.stop()
+
+
+def main() -> None:
+    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    options, scratch = parse_options(), Path(os.environ["SCRATCH"])
+    if not shutil.which("wrk"):
+        raise ScriptError("wrk is not installed")
+    systems = ("dulse", "minio") if "encryption" in options.workloads else ("dulse",)
+    programs = {name: find_program(name) for name in systems}
+    isolate(scratch)
+    versions = "; ".join(f"{LABELS[name]} {read_version(name, program)}" for name, program in programs.items())
+    print(f"{describe_machine(scratch)}. {versions}. {options.rounds} rounds of {options.seconds} s.", flush=True)
+    if "policies" in options.workloads:
+        with running(Dulse("dulse", programs["dulse"], servers=1)) as dulse:
+            print("\n" + PolicyCost(dulse).run(options.rounds, options.seconds), flush=True)
+    if "encryption" in options.workloads:
+        with (
+            running(EncryptingDulse("dulse", programs["dulse"], servers=1)) as dulse,
+            running(EncryptingMinio("minio", programs["minio"], servers=1)) as minio,
+        ):
+            print("\n" + compare(dulse, minio, options.rounds, options.seconds))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (ScriptError, ClientError, OSError) as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit("interrupted")
