@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the S3 tests of Ceph's s3-tests against one `dulse server`. Exit 1 when one fails that is known to pass:
-# scripts/checks/s3_tests.txt has the names.
+# scripts/checks/s3_tests.txt has the names. Exit 1 also unless the tests that fail are exactly those in
+# scripts/checks/s3_tests_reasons.toml, which gives the reason for each.
 #
 #   git clone https://github.com/ceph/s3-tests ../s3-tests
 #   scripts/s3-tests.sh ../s3-tests [--weed] [--only PART] [--update]

@@ -11,6 +11,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from s3_server import s3_server, start  # noqa: E402
+from s3_tests_reasons import check_reasons  # noqa: E402
 from servers import ScriptError, say  # noqa: E402
 
 KNOWN = os.path.join(HERE, "s3_tests.txt")
@@ -24,6 +25,7 @@ SELECTED = " and ".join(
     )
 )
 USERS = ["s3 main", "s3 alt", "s3 tenant", "iam", "iam root", "iam alt root"]
+MASTER_KEYS = ["default", "testkey-1", "testkey-2"]
 
 
 def main():
@@ -39,20 +41,23 @@ def main():
         theirs, others = run("weed", options)
         say(f"SeaweedFS: {len(theirs)} of {len(theirs) + len(others)} pass")
         say("only SeaweedFS: " + " ".join(sorted(theirs - passed)))
+    mismatches = check_reasons(passed, failed, is_complete=not options.only)
     if options.update:
         with open(KNOWN, "w", encoding="utf-8") as known:
             known.writelines(f"{name}\n" for name in sorted(passed))
-        return
     with open(KNOWN, encoding="utf-8") as known:
         lost = {line.strip() for line in known} & failed
     if lost:
         sys.exit("these passed before: " + " ".join(sorted(lost)))
+    if mismatches:
+        sys.exit(1)
 
 
 def run(kind, options):
     """The names of the tests that pass, and of those that do not."""
     users = {user: (f"{user.replace(' ', '-')}-key", f"{user.replace(' ', '-')}-secret") for user in USERS}
-    server, first = s3_server(kind, os.path.join(os.environ["SCRATCH"], kind), others=users.values())
+    flags = [f"--s3-key-file={create_key_file()}"] if kind == "dulse" else []
+    server, first = s3_server(kind, os.path.join(os.environ["SCRATCH"], kind), flags, others=users.values())
     users["s3 main"] = first.access_key, first.secret_key
     start(server)
     try:
@@ -66,6 +71,14 @@ def run(kind, options):
         return run_tests(server, users, options)
     finally:
         server.stop()
+
+
+def create_key_file():
+    path = os.path.join(os.environ["SCRATCH"], "master-keys")
+    for name in MASTER_KEYS:
+        command = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={path}", name]
+        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    return path
 
 
 def run_tests(server, users, options):
