@@ -1,7 +1,6 @@
 """The ways in which MinIO departs from AWS. reference.py implements each as a switch.
 
-A source is a page of AWS's documentation: the IAM and S3 user guides as of June 2023, and the S3 API reference as
-botocore includes it.
+A source is a page of AWS's documentation, as the public copies of the user guides and botocore's API reference have it.
 """
 
 from enum import Enum
@@ -28,7 +27,7 @@ class Difference(Enum):
     VERSION_DELETE = (
         "deleting a version takes s3:DeleteObject, and for a signed request no Deny of s3:DeleteObjectVersion",
         "it takes s3:DeleteObjectVersion",
-        "S3 API Reference, DeleteObject, Permissions",
+        "S3 User Guide, Required permissions for S3 API operations (using-with-s3-policy-actions), DeleteObject",
     )
     VERSION_LISTING = (
         "s3:ListBucket also allows ListObjectVersions, even if s3:ListBucketVersions is denied",
