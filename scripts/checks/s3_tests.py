@@ -64,7 +64,7 @@ def run(kind, options):
         if kind == "dulse":
             for user in USERS[1:]:
                 key = json.loads(subprocess.run(
-                    [os.environ["DULSE"], "s3", "add-key", "--json", f"--master={server.master}"],
+                    [os.environ["DULSE"], "s3", "add-key", "--json", f"--master={server.master}", *flags],
                     check=True, stdout=subprocess.PIPE,
                 ).stdout)
                 users[user] = key["access_key"], key["secret_key"]
