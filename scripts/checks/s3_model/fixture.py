@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -23,13 +24,28 @@ PUBLIC_READ: Params = {
         ],
     }
 }
+PUBLIC_POLICY = json.dumps(
+    {
+        "Version": "2012-10-17",
+        "Statement": [
+            {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket-*/*"}
+        ],
+    }
+)
 # What a valid request needs beyond the members that the model requires.
 BASES: dict[str, Params] = {
     "DeleteObjects": {"Delete": {"Objects": [{"Key": KEY}]}},
     "PutBucketAcl": PUBLIC_READ,
     "PutBucketCors": {"CORSConfiguration": {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]}},
+    "PutBucketEncryption": {
+        "ServerSideEncryptionConfiguration": {
+            "Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}}]
+        }
+    },
     "PutBucketLifecycle": {"LifecycleConfiguration": {"Rules": [RULE | {"Prefix": "old/"}]}},
     "PutBucketLifecycleConfiguration": {"LifecycleConfiguration": {"Rules": [RULE | {"Filter": {}}]}},
+    "PutBucketOwnershipControls": {"OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}},
+    "PutBucketPolicy": {"Policy": PUBLIC_POLICY},
     "PutBucketTagging": {"Tagging": {"TagSet": TAGS}},
     "PutBucketVersioning": {"VersioningConfiguration": {"Status": "Enabled"}},
     "PutObject": {"Body": SENT},
@@ -42,19 +58,26 @@ BASES: dict[str, Params] = {
         }
     },
     "PutObjectRetention": {"Retention": {"Mode": "GOVERNANCE", "RetainUntilDate": FUTURE}},
+    "PutPublicAccessBlock": {"PublicAccessBlockConfiguration": {"BlockPublicAcls": True}},
     "UploadPart": {"Body": SENT},
 }
 # An operation that reads or deletes one of these needs it to be there.
 SETTERS = {
     "BucketCors": "PutBucketCors",
+    "BucketEncryption": "PutBucketEncryption",
     "BucketLifecycle": "PutBucketLifecycleConfiguration",
+    "BucketOwnershipControls": "PutBucketOwnershipControls",
+    "BucketPolicy": "PutBucketPolicy",
     "BucketTagging": "PutBucketTagging",
     "ObjectLegalHold": "PutObjectLegalHold",
     "ObjectRetention": "PutObjectRetention",
+    "PublicAccessBlock": "PutPublicAccessBlock",
 }
 # The members of a base request that must not be combined with another.
 EXCLUDES = {
     "ACL": "AccessControlPolicy",
+    "AccessControlPolicy.Grants.Grantee.EmailAddress": "AccessControlPolicy.Grants.Grantee.URI",
+    "AccessControlPolicy.Grants.Grantee.ID": "AccessControlPolicy.Grants.Grantee.URI",
     "Grant": "AccessControlPolicy",
     "LifecycleConfiguration.Rules.Expiration": "LifecycleConfiguration.Rules.Expiration.Days",
     "LifecycleConfiguration.Rules.Prefix": "LifecycleConfiguration.Rules.Filter",
@@ -74,6 +97,8 @@ class Fixture:
         self.shape = gateway.model.operation_model(operation).input_shape
         self.bucket = f"bucket-{next(_numbers):05}"
         self.upload_id = ""
+        # The SSE-C members for the parts and the completion of an upload.
+        self.upload_key: Params = {}
         # The responses that stored KEY, SOURCE_KEY and part 1.
         self.object: Params = {}
         self.source: Params = {}
@@ -120,11 +145,11 @@ class Fixture:
     def upload_part(self, number: int, body: bytes, algorithm: str | None = None) -> Params:
         """Returns the part as CompleteMultipartUpload lists it."""
         options = {"ChecksumAlgorithm": algorithm} if algorithm else {}
-        part = self.call("UploadPart", PartNumber=number, Body=body, **options)
+        part = self.call("UploadPart", PartNumber=number, Body=body, **options, **self.upload_key)
         return {"PartNumber": number} | {name: part[name] for name in ("ETag", f"Checksum{algorithm}") if name in part}
 
     def complete(self, *parts: Params) -> None:
-        self.call("CompleteMultipartUpload", MultipartUpload={"Parts": list(parts)})
+        self.call("CompleteMultipartUpload", MultipartUpload={"Parts": list(parts)}, **self.upload_key)
 
     def set(self, path: str, value: Any) -> None:
         self.base = with_member(self.shape, self.base, path, value)

@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import json
 import os
 from typing import Any
 from urllib.parse import quote
@@ -15,9 +16,15 @@ from botocore.exceptions import ClientError
 from process import ScriptError
 from s3_client import S3
 from s3_server import ACCESS_KEY, SECRET_KEY
+from servers import request
 from shapes import Params
 
-BUCKET_SUBRESOURCES = ("acl", "cors", "lifecycle", "object-lock", "tagging", "uploads", "versioning", "versions")
+BUCKET_SUBRESOURCES = (
+    *("acl", "cors", "encryption", "lifecycle", "object-lock", "ownershipControls", "policy", "publicAccessBlock"),
+    *("tagging", "uploads", "versioning", "versions"),
+)
+OTHER_USER = "other-user"
+CUSTOMER_KEY, OTHER_CUSTOMER_KEY = b"k" * 32, b"o" * 32
 VOLATILE_HEADERS = ("date", "x-amz-request-id", "x-amz-id-2", "x-request-id")
 
 
@@ -35,6 +42,12 @@ def checksum(algorithm: str, data: bytes) -> str:
     digest = hashlib.md5() if algorithm == "MD5" else httpchecksum._CHECKSUM_CLS[algorithm.lower()]()
     digest.update(data)
     return base64.b64encode(digest.digest()).decode()
+
+
+def customer_key(key: bytes, prefix: str = "") -> Params:
+    """The three members of SSE-C."""
+    values = {"Algorithm": "AES256", "Key": base64.b64encode(key).decode(), "KeyMD5": checksum("MD5", key)}
+    return {f"{prefix}SSECustomer{name}": value for name, value in values.items()}
 
 
 class Gateway:
@@ -58,6 +71,27 @@ class Gateway:
         self.model = self.client.meta.service_model
         self._digests: Params = {}
         self._corrupt = False
+        iam = session.create_client("iam", "us-east-1", endpoint_url=self.endpoint, config=config)
+        self.other_user = self._create_uploader(iam)
+
+    def _create_uploader(self, iam: Any) -> S3:
+        statement = {"Effect": "Allow", "Action": "s3:PutObject", "Resource": "*"}
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+        iam.create_user(UserName=OTHER_USER)
+        iam.put_user_policy(UserName=OTHER_USER, PolicyName="upload", PolicyDocument=policy)
+        key = iam.create_access_key(UserName=OTHER_USER)["AccessKey"]
+        return S3(self.raw.address, key["AccessKeyId"], key["SecretAccessKey"])
+
+    def allows(self, user: str | None, method: str, target: str, headers: dict[str, str] | None = None) -> bool:
+        """Sends a request without a body, as OTHER_USER or, for None, anonymously."""
+        path, _, query = target.partition("?")
+        if user:
+            status, _, body = self.other_user.call(method, path, headers=headers, query=query)
+        else:
+            status, _, body = request(self.raw.address, method, f"/{target}", headers=headers)
+        if status not in (200, 403):
+            raise Mismatch(f"{method} /{target} returned {status} {body!r}")
+        return bool(status == 200)
 
     def call(self, operation: str, params: Params, corrupt: bool = False) -> Params:
         """ContentMD5 and ChecksumAlgorithm get the digest of the serialized body, or with `corrupt` a wrong one."""
@@ -93,10 +127,14 @@ class Gateway:
     def dump(self, bucket: str) -> dict[str, Any]:
         """The bucket's configurations, its uploads' parts, and each version's data, headers, tags and ACL."""
         state: dict[str, Any] = {}
+        names = (f"x-amz-server-side-encryption-customer-{name}" for name in ("algorithm", "key", "key-md5"))
+        key_headers = dict(zip(names, customer_key(CUSTOMER_KEY).values(), strict=True))
 
         def read(path: str, query: str) -> bytes:
             status, headers, body = self.raw.call("GET", path, query=query)
-            if status not in (200, 404):
+            if status == 400 and "/" in path:
+                status, headers, body = self.raw.call("GET", path, query=query, headers=key_headers)
+            if status not in (200, 404) and b"NotFoundError</Code>" not in body:
                 raise Mismatch(f"state dump: GET /{path}?{query} returned {status} {body!r}")
             stable = sorted(header for header in headers.items() if header[0].lower() not in VOLATILE_HEADERS)
             state[f"{path}?{query}"] = (stable, body) if status == 200 else None

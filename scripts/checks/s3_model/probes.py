@@ -24,6 +24,7 @@ DIGEST = r"Checksum[A-Z0-9]+"
 PRECONDITION_FAILED, BAD_DIGEST = "412 PreconditionFailed", "400 BadDigest"
 OTHER_ETAG = f'"{"0" * 32}"'
 MIN_PART_BYTES = 5 << 20
+ACCESS_DENIED, INVALID_ARGUMENT = "403 AccessDenied", "400 InvalidArgument"
 
 
 def probe(pattern: str) -> Callable[[Probe], Probe]:
@@ -41,12 +42,23 @@ def find(name: str) -> Probe | None:
 # What a request addresses
 
 
+@probe(r"Get(Bucket(Encryption|OwnershipControls|Policy)|PublicAccessBlock)\.Bucket")
+def bucket_of_setting(f: Fixture, value: Any) -> None:
+    bucket(f, value)
+    f.call(f.operation.replace("Get", "Delete"))
+    absent = {
+        "GetBucketEncryption": "ServerSideEncryptionConfigurationNotFoundError",
+        "GetBucketOwnershipControls": "OwnershipControlsNotFoundError",
+        "GetBucketPolicy": "NoSuchBucketPolicy",
+        "GetPublicAccessBlock": "NoSuchPublicAccessBlockConfiguration",
+    }
+    f.fails(f.bucket, f"404 {absent[f.operation]}")
+
+
 @probe(r"\w+\.Bucket")
 def bucket(f: Fixture, _: Any) -> None:
     if f.operation != "CreateBucket":
-        # These look for the upload before the bucket.
-        upload_first = f.operation in ("ListParts", "UploadPart", "UploadPartCopy")
-        f.fails("no-such-bucket", "404 NoSuchUpload" if upload_first else "404 NoSuchBucket")
+        f.fails("no-such-bucket", "404 NoSuchBucket")
     if f.quick:
         f.send(f.bucket)
         return
@@ -58,7 +70,7 @@ def bucket(f: Fixture, _: Any) -> None:
 
 @probe(r"\w+\.Expected(Source)?BucketOwner")
 def expected_owner(f: Fixture, _: Any) -> None:
-    f.rejects("111122223333", "403 AccessDenied")
+    f.rejects("111122223333", ACCESS_DENIED)
     f.send(f.call("GetBucketAcl")["Owner"]["ID"])
 
 
@@ -219,7 +231,7 @@ def tags(f: Fixture, _: Any) -> None:
 
 @probe(r"CopyObject\.(Metadata|Tagging)Directive")
 def directive(f: Fixture, value: str) -> None:
-    f.rejects("OTHER", "400 InvalidArgument")
+    f.rejects("OTHER", INVALID_ARGUMENT)
     f.send(value)
     copied = {"Metadata": f.call("HeadObject")["Metadata"], "Tagging": f.call("GetObjectTagging")["TagSet"]}
     expect([f"{name}Directive" for name in copied if not copied[name]], [f.member] if value == "REPLACE" else [])
@@ -238,21 +250,9 @@ def canned_acl(f: Fixture, value: str) -> None:
     expect(groups, expected.get(value, set()))
 
 
-@probe(r"\w+\.AccessControlPolicy\..+")
-def acl_document(f: Fixture, _: Any) -> None:
-    """The base document equals `public-read`. One that equals no canned ACL is refused."""
-    if f.member == "ID":
-        policy = f.base["AccessControlPolicy"]
-        f.set("AccessControlPolicy", policy | {"Grants": policy["Grants"][::-1]})
-    f.rejects("READ_ACP" if f.member == "Permission" else "other", "501 NotImplemented")
-    f.send(lookup(f.base, f.path))
-    grants = f.call(f.operation.replace("Put", "Get"))["Grants"]
-    expect(sorted(grant["Permission"] for grant in grants), ["FULL_CONTROL", "READ"])
-
-
 @probe(r"UploadPart(Copy)?\.PartNumber")
 def written_part(f: Fixture, number: int) -> None:
-    f.rejects(10_001, "400 InvalidArgument")
+    f.rejects(10_001, INVALID_ARGUMENT)
     f.send(number)
     expect([part["PartNumber"] for part in f.call("ListParts")["Parts"]], [1, number])
 
@@ -267,7 +267,7 @@ def listed_part(f: Fixture, _: Any) -> None:
 def bypass(f: Fixture, _: Any) -> None:
     f.call("PutObjectRetention", Retention={"Mode": "GOVERNANCE", "RetainUntilDate": FUTURE + timedelta(days=1)})
     f.set("Delete.Objects.VersionId" if "Delete" in f.base else "VersionId", f.object["VersionId"])
-    f.rejects(False, "403 AccessDenied")
+    f.rejects(False, ACCESS_DENIED)
     f.send(True)
 
 
@@ -391,7 +391,7 @@ def tags_at_creation(f: Fixture, value: str) -> None:
     expect(f.call("GetBucketTagging")["TagSet"], [TAGS[0] | {f.member: value}])
 
 
-@probe(r"Put\w+\.(\w+\..+|TransitionDefaultMinimumObjectSize)")
+@probe(r"Put(?!\w*(Acl|Encryption|Ownership|AccessBlock))\w+\.(\w+\..+|TransitionDefaultMinimumObjectSize)")
 def configuration(f: Fixture, value: Any) -> None:
     parent = f.path.rpartition(".")[0]
     if f.member == "NewerNoncurrentVersions":

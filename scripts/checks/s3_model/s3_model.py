@@ -13,6 +13,7 @@ import argparse
 import contextlib
 import os
 import re
+import subprocess
 import sys
 import tomllib
 from collections import Counter
@@ -23,11 +24,12 @@ from typing import Any
 from botocore.exceptions import BotoCoreError
 
 import probes
-import s3_endpoints
+import security_probes  # noqa: F401
 from fixture import SENT, Fixture
 from gateway import Gateway, Mismatch, checksum
 from process import ScriptError
-from shapes import leaves
+from s3_server import s3_server, start
+from shapes import MASTER_KEY, leaves
 
 IMPLEMENTED, HARMLESS, UNCLASSIFIED = "implemented", "harmless", "unclassified"
 
@@ -127,7 +129,28 @@ def check_accepted(fixture: Fixture, value: Any, verdict: str) -> None:
     elif probe := probes.find(f"{fixture.operation}.{fixture.path}"):
         probe(fixture, value)
     else:
-        raise Mismatch("classified as implemented, but probes.py does not observe its effect")
+        raise Mismatch("classified as implemented, but no probe observes its effect")
+
+
+@contextlib.contextmanager
+def dulse_with_master_keys(scratch: Path) -> Iterator[int]:
+    key_file = scratch / "master-keys"
+    for name in ("default", MASTER_KEY):
+        add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", name]
+        subprocess.run(add_key, check=True, capture_output=True)
+    server, s3 = s3_server("dulse", str(scratch / "dulse"), [f"--s3-key-file={key_file}"])
+
+    def encrypts(name: str) -> bool:
+        headers = {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": name}
+        return bool(s3.call("PUT", "ready/key", headers=headers)[0] == 200)
+
+    try:
+        start(server)
+        server.wait_until("it creates a bucket", lambda: s3.call("PUT", "ready")[0] == 200)
+        server.wait_until("the master keys are active", lambda: encrypts("default") and encrypts(MASTER_KEY))
+        yield server.s3_port
+    finally:
+        server.kill9()
 
 
 def main() -> None:
@@ -136,7 +159,7 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true")
     options = parser.parse_args()
     selected = options.operations
-    with s3_endpoints.dulse(Path(os.environ["SCRATCH"], "dulse")) as port:
+    with dulse_with_master_keys(Path(os.environ["SCRATCH"])) as port:
         run = Run(Gateway(port), options.quick)
         known = run.gateway.model.operation_names
         if unknown := set(selected) - set(known):

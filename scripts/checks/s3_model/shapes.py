@@ -10,6 +10,7 @@ Params = dict[str, Any]
 
 PAST, FUTURE = datetime(2001, 1, 1, tzinfo=UTC), datetime(datetime.now(UTC).year + 2, 1, 1, tzinfo=UTC)
 ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
+MASTER_KEY = "named-key"
 BY_TYPE = {
     "blob": b"sample",
     "boolean": True,
@@ -23,11 +24,13 @@ BY_TYPE = {
 BY_NAME = {
     "AllowedMethods": "PUT",
     "ContentType": "text/x-sample",
+    "KMSMasterKeyID": MASTER_KEY,
     "MFA": "20899872 301749",
     "Range": "bytes=1-3",
     "SSECustomerAlgorithm": "AES256",
     "SSECustomerKey": "k" * 32,
     "SSECustomerKeyMD5": base64.b64encode(hashlib.md5(b"k" * 32).digest()).decode(),
+    "SSEKMSKeyId": MASTER_KEY,
     "Tagging": "color=blue",
     "URI": ALL_USERS,
     "WebsiteRedirectLocation": "/elsewhere",
