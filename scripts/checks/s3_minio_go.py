@@ -8,18 +8,20 @@ Needs Go, openssl, iproute2, and root or user namespaces: the suite runs without
 """
 
 import argparse
+import contextlib
 import json
 import os
 import subprocess
 import sys
 import tomllib
+from collections.abc import Iterator
 from pathlib import Path
 
 import s3_endpoints
 from isolation import isolate
 from process import ScriptError
 from s3_endpoints import Certificates
-from s3_server import ACCESS_KEY, SECRET_KEY
+from s3_server import ACCESS_KEY, SECRET_KEY, s3_server
 
 MODULE, VERSION = "github.com/minio/minio-go/v7", "v7.4.1"
 SUITE_LIMIT_S = 1800
@@ -36,7 +38,21 @@ def build(cache: Path) -> Path:
     return program
 
 
-def run_suite(program: Path, port: int, tls: Certificates | None, scratch: Path, log: Path) -> None:
+@contextlib.contextmanager
+def dulse_with_master_key(scratch: Path, tls: Certificates | None) -> Iterator[int]:
+    directory, key_file = scratch / "dulse", scratch / "master-keys"
+    add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}"]
+    subprocess.run(add_key, check=True, capture_output=True)
+    flags = [f"--s3-key-file={key_file}"]
+    if tls:
+        flags += [f"--tls-cert-file={tls.certificate}", f"--tls-key-file={tls.key}", f"--tls-ca-file={tls.ca}"]
+    server, _ = s3_server("dulse", str(directory), flags)
+    ready = s3_endpoints._Probe(server.s3_port, "/readyz", tls)
+    with s3_endpoints._running(server.command, server.env, directory, ready):
+        yield server.s3_port
+
+
+def run_suite(program: Path, port: int, tls: Certificates | None, kms: bool, scratch: Path, log: Path) -> None:
     env = {
         # Without SERVER_ENDPOINT the suite addresses MinIO's public server.
         "SERVER_ENDPOINT": f"127.0.0.1:{port}",
@@ -45,7 +61,7 @@ def run_suite(program: Path, port: int, tls: Certificates | None, scratch: Path,
         "AWS_EC2_METADATA_DISABLED": "true",
         "ENABLE_HTTPS": "1" if tls else "0",
         "SSL_CERT_FILE": str(tls.ca) if tls else "",
-        "ENABLE_KMS": "0",
+        "ENABLE_KMS": "1" if kms else "0",
         "MINT_MODE": "full",
         "RUN_ON_FAIL": "1",
         "TMPDIR": str(scratch),
@@ -100,9 +116,9 @@ def main() -> None:
     if options.minio:
         log, server = minio_log, s3_endpoints.minio(scratch / "minio", options.minio, tls)
     else:
-        log, server = cache / f"dulse-{suffix}", s3_endpoints.dulse(scratch / "dulse", tls)
+        log, server = cache / f"dulse-{suffix}", dulse_with_master_key(scratch, tls)
     with server as port:
-        run_suite(program, port, tls, scratch, log)
+        run_suite(program, port, tls, not options.minio, scratch, log)
     results = read_results(log)
     print(f"{sum(not failures for failures in results.values())} of {len(results)} tests pass; details are in {log}")
     if not options.minio and not matches_expectations(results, read_results(minio_log) if minio_log.exists() else {}):
