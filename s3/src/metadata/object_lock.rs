@@ -86,19 +86,19 @@ pub(crate) fn check_deletable(
     }
 }
 
-/// Replaces a version's retention, unless that would weaken one that binds the caller.
+/// Replaces a version's retention, unless one that binds the caller would be shortened or change its mode.
 pub(crate) fn set_retention(
     metadata: &mut ObjectMetadata,
     new: Option<Retention>,
     governance: Governance,
     now: Time,
 ) -> Result<()> {
-    let is_weakened = |old: Retention| {
-        new.is_none_or(|new| {
-            new.until_ms < old.until_ms || (old.is_compliance && !new.is_compliance)
+    let is_extended = |old: Retention| {
+        new.is_some_and(|new| {
+            new.until_ms >= old.until_ms && new.is_compliance == old.is_compliance
         })
     };
-    if binding_retention(metadata, governance, now).is_some_and(is_weakened) {
+    if !binding_retention(metadata, governance, now).is_none_or(is_extended) {
         return Err(Error::Locked);
     }
     metadata.retention = new;

@@ -162,7 +162,7 @@ impl Model {
             Operation::Retain { retention, bypass, .. } => {
                 let (old, new) =
                     (attributes.retention.unwrap_or_default(), retention.unwrap_or_default());
-                if attributes.is_retained(now_ms, bypass) && !(new.0 >= old.0 && new.1 >= old.1) {
+                if attributes.is_retained(now_ms, bypass) && !(new.0 >= old.0 && new.1 == old.1) {
                     return Response::Locked;
                 }
                 attributes.retention = retention;
