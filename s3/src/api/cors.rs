@@ -3,14 +3,14 @@
 //! A presigned URL works without a browser too, so any page may use one, as the masters' file browser does.
 
 use axum::response::{IntoResponse, Response};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use s3s::{
     S3Result,
     dto::{CORSConfiguration, CORSRule},
     s3_error,
 };
 
-use super::{request::head::Head, settings};
+use super::{errors::with_status, request::head::Head, settings};
 use crate::gateway::Gateway;
 
 const MAX_RULES: usize = 100;
@@ -105,9 +105,10 @@ pub(super) async fn preflight(gateway: &Gateway, head: &Head) -> S3Result<Respon
     let mut headers = HeaderMap::new();
     match allow(gateway, &asked, &mut headers).await {
         true => Ok(headers.into_response()),
-        false => Err(s3_error!(
-            AccessDenied,
-            "no CORS rule of the bucket allows this origin, method and headers"
+        false => Err(with_status(
+            StatusCode::FORBIDDEN,
+            "AccessForbidden",
+            "no CORS rule of the bucket allows this origin, method and headers".to_owned(),
         )),
     }
 }
