@@ -77,6 +77,8 @@ def access(page: Page, gateway: Gateway) -> None:
 def policy_editor(page: Page, gateway: Gateway, bucket: str) -> None:
     page.fill("#policy", json=HTML)
     page.press("#policy", "Save policy", error="not valid JSON")
+    page.fill("#policy", json='{"Statement": [{"Sid": "{\\":"}], "St\\u0061tement": []}')
+    page.press("#policy", "Save policy", error="twice in one object")
     edited = policy_of(allow(HTML, f"arn:aws:s3:::{bucket}/other", Principal="*"))
     page.fill("#policy", json=json.dumps(edited))
     page.press("#policy", "Save policy", error="class=injected")

@@ -12,11 +12,29 @@ const WRITE_ACTIONS = [
 export const formatPolicy = policy => JSON.stringify(policy, null, 2);
 
 export function parsePolicy(text) {
+  let policy;
   try {
-    return JSON.parse(text);
+    policy = JSON.parse(text);
   } catch (error) {
     throw new Error(`The policy is not valid JSON: ${error.message}`);
   }
+  const duplicate = duplicateMember(text);
+  if (duplicate) throw new Error(`The policy has ${duplicate} twice in one object. Combine the two.`);
+  return policy;
+}
+
+/// The first name that an object in valid JSON has twice. JSON.parse would drop the earlier member.
+function duplicateMember(text) {
+  const objects = [];
+  for (const [token, string, colon] of text.matchAll(/("(?:[^"\\]|\\.)*")\s*(:)?|[{}]/g)) {
+    if (token === '{') objects.push(new Set());
+    if (token === '}') objects.pop();
+    if (!colon) continue;
+    const name = JSON.parse(string);
+    if (objects.at(-1).has(name)) return string;
+    objects.at(-1).add(name);
+  }
+  return null;
 }
 
 /// A pattern for all keys with a prefix, in which wildcards and variables are literal.
