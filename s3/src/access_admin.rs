@@ -235,6 +235,10 @@ impl AccessAdmin {
         let target =
             question.target.trim_start_matches("s3://").trim_start_matches("arn:aws:s3:::");
         let (bucket, key) = target.split_once('/').unwrap_or((target, ""));
+        if bucket.is_empty() && !target.is_empty() {
+            let message = format!("invalid resource {target:?}: expected BUCKET or BUCKET/KEY");
+            return Err(Problem::new(Code::BadRequest, message));
+        }
         let (rules, mut object) = (self.rules(action, bucket).await?, None);
         if rules.is_some() && !key.is_empty() && action.has_existing_object() {
             object = match objects::find(&self.0, ObjectPath { bucket, key }, None).await {
@@ -296,7 +300,9 @@ fn parse(question: &Question, now_secs: u64) -> Result<(Action, Vec<(Key, String
     let name = &question.action;
     let action = Action::named(name).or_else(|| Action::named(&format!("s3:{name}")));
     let action = action.filter(|action| *action != Action::AssumeRole).ok_or_else(|| {
-        format!("unknown action {name:?}: use one such as s3:GetObject or s3:ListBucket")
+        format!(
+            "unknown or unsupported action {name:?}: use one such as s3:GetObject or s3:ListBucket"
+        )
     })?;
     let parse_pair = |(key, value): &(String, String)| match Key::parse(key)? {
         Key::UserName | Key::PrincipalArn | Key::PrincipalType => {

@@ -60,7 +60,7 @@ pub(crate) enum KeyCommand {
         /// How long the old key keeps working.
         #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
         grace: Duration,
-        /// How long the new key works [default: until it is deleted].
+        /// How long the new key works; required if the old one expires [default: until it is deleted].
         #[arg(long, value_name = "TIME", value_parser = parse_interval)]
         expires_in: Option<Duration>,
         #[command(flatten)]
@@ -84,7 +84,7 @@ pub(crate) enum KeyCommand {
 #[derive(Debug, Args)]
 pub(crate) struct RightsArgs {
     /// An existing or future bucket; * means all.
-    #[arg(long, value_name = "BUCKET", value_delimiter = ',')]
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
     bucket: Vec<String>,
     /// Permission on those buckets.
     #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
@@ -109,7 +109,15 @@ impl RightsArgs {
             RightArg::Write => Permission::Write,
             RightArg::All => Permission::All,
         };
-        self.bucket.into_iter().map(|bucket| (bucket.trim().to_owned(), right)).collect()
+        self.bucket.into_iter().map(|bucket| (bucket, right)).collect()
+    }
+}
+
+fn parse_bucket(text: &str) -> Result<String, &'static str> {
+    let name = text.trim();
+    match name != "*" && name.contains(['/', '*']) {
+        true => Err("expected a bucket name or *; a prefix or a pattern requires a policy"),
+        false => Ok(name.to_owned()),
     }
 }
 

@@ -68,7 +68,10 @@ pub(super) async fn run(command: UsageCommand) -> Result<(), Exit> {
         UsageCommand::SetQuota { bucket, size, versions, none, admin } => {
             let mut quota = Quota::default();
             (quota.max_bytes, quota.max_versions) = (size.map(|size| size.0), versions);
-            connect(&admin)?.set_quota(&bucket, (!none).then_some(quota)).await.map_err(failed)
+            let admin = connect(&admin)?;
+            admin.set_quota(&bucket, (!none).then_some(quota)).await.map_err(failed)?;
+            print_table(&admin.usage(Some(&bucket)).await.map_err(failed)?);
+            Ok(())
         }
     }
 }

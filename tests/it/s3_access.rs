@@ -48,6 +48,11 @@ fn the_command_line_confines_a_user_explains_decisions_and_rotates_keys() {
     let verdict = ok(&server, &[&question[..], &["--context", "aws:SourceIp=127.0.0.1"]].concat());
     assert!(verdict.contains("statement 1 (\"Home\") of the user policy default"), "{verdict}");
 
+    assert!(s3(&server, &["can-i", "s3:GetObject", "/photos/a"]).1.contains("invalid resource"));
+    for bucket in ["photos/app", "photos*"] {
+        assert!(s3(&server, &["add-key", "--bucket", bucket]).1.contains("requires a policy"));
+    }
+
     let new = new_key(&server, &["rotate-key", &old.access_key, "--grace", "0"]);
     assert_eq!(new.get("/photos/app/a").text(), "text");
     // The rotated root key must not be the one that `env` hands out.

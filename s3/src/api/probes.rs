@@ -40,7 +40,7 @@ pub(super) async fn respond(
     {
         return Some(not_implemented(
             "this server is dulse, which does not implement MinIO's admin API: use `dulse status`, \
-             `dulse s3 keys` or the master's /metrics",
+             `dulse s3 --help` for users, policies and quotas, or the master's /metrics",
         ));
     }
     if !is_unsigned_read(head) {

@@ -78,7 +78,10 @@ pub(crate) async fn create_user(
     loop {
         let taken = txn.lookup([Table::Users.key(name), Table::AccessKeys.key(name)]).await?;
         if taken.iter().any(|found| found.row.is_some()) || sessions::is_temporary(name) {
-            return fault(AccountFault::Exists, format!("a user or access key is named {name}"));
+            return fault(
+                AccountFault::Exists,
+                format!("a user or access key named {name} already exists"),
+            );
         }
         refuse_former_owner(store, name).await?;
         txn.writes.put(Table::Users.key(name), &user)?;
@@ -220,7 +223,8 @@ pub(crate) async fn create_key(
             Holder::Itself(rights) => key.rights.clone_from(rights),
             Holder::User(name) => key.user = Some(stage_member(store, &mut txn, name).await?),
             Holder::SuccessorOf(old, grace) => {
-                key.user = Some(stage_retirement(store, &mut txn, old, grace).await?);
+                let user = stage_retirement(store, &mut txn, old, grace, lifetime).await?;
+                key.user = Some(user);
             }
         }
         txn.require_absent(Table::AccessKeys.key(&access_key));
@@ -252,9 +256,17 @@ async fn stage_retirement(
     txn: &mut Transaction<'_>,
     access_key: &str,
     grace: Duration,
+    successor_lifetime: Option<Duration>,
 ) -> Result<String> {
     let old = txn.get::<AccessKey>(Table::AccessKeys.key(access_key)).await?;
     let Stored { key, value, .. } = old.ok_or_else(|| no_such_key(access_key))?;
+    if value.expires_ms.is_some() && successor_lifetime.is_none() {
+        let message = format!(
+            "access key {access_key} has an expiry date, so its successor needs one too: pass \
+             --expires-in, or create a permanent key with `dulse s3 add-key --user`"
+        );
+        return fault(AccountFault::InvalidInput, message);
+    }
     let user = stage_member(store, txn, value.user.as_deref().unwrap_or(access_key)).await?;
     let expires_ms = Some(end_ms(store, grace)?.min(value.expires_ms.unwrap_or(u64::MAX)));
     let retired =

@@ -28,6 +28,16 @@ async fn a_rotated_key_hands_its_buckets_to_its_successor_and_expires() {
 }
 
 #[tokio::test]
+async fn rotation_does_not_make_an_expiring_key_permanent() {
+    let cluster = Cluster::empty();
+    let hour = Duration::from_secs(3_600);
+    let old = cluster.admin.create_own_key(Vec::new(), Some(hour)).await.unwrap().access_key;
+    let refusal = cluster.admin.rotate_key(&old, hour, None).await.err().unwrap();
+    assert!(refusal.message.contains("--expires-in"), "{refusal:?}");
+    assert!(cluster.admin.rotate_key(&old, hour, Some(hour)).await.unwrap().expires_ms.is_some());
+}
+
+#[tokio::test]
 async fn a_session_has_only_what_both_its_user_and_its_policy_allow() {
     let cluster = Cluster::new().await;
     let reader = cluster.own_key(&[("bucket", Permission::Read)]).await;
