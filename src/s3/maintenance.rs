@@ -263,8 +263,8 @@ fn print_objects(report: &RebuildReport) {
 fn print_lost_settings(report: &RebuildReport) {
     for bucket in &report.created_buckets {
         say(&format!(
-            "bucket {bucket} was recreated without its owner, ACL, CORS and lifecycle rules, tags and \
-             default retention"
+            "bucket {bucket} was recreated without its owner, ACL, policy, quota, CORS and lifecycle \
+             rules, tags, default retention and default encryption"
         ));
     }
     for bucket in &report.disabled_lifecycles {

@@ -71,10 +71,15 @@ pub(crate) struct AddMasterKeyArgs {
 
 impl AddMasterKeyArgs {
     pub(super) fn run(&self) -> Result<(), Exit> {
-        let path = self.key_file.display();
+        let (path, is_new) = (self.key_file.display(), !self.key_file.exists());
         let version = KeyFile::add_version(&self.key_file, &self.name)
             .map_err(|error| Exit::Failed(format!("cannot add a key to {path}: {error}")))?;
         say(&format!("added {version} to {path}"));
+        if is_new {
+            eprintln!(
+                "this file is new: if the cluster has one already, do not replace that with it"
+            );
+        }
         eprintln!("back the file up, then copy it to every gateway: data is lost with its key");
         Ok(())
     }

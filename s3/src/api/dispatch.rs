@@ -60,7 +60,7 @@ async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
     })
 }
 
-/// Conditions are left to the handlers: `s3s` refuses valid spellings of them.
+/// Conditions are left to the handlers: `s3s` refuses valid spellings of them. It never sees a customer's key.
 fn rebuild(context: Context) -> http::Result<s3s::HttpRequest> {
     let Context { head, operation, document, .. } = &context;
     let query = canonical(head.query.pairs().filter(|(name, _)| operation.takes_parameter(name)));
@@ -74,7 +74,7 @@ fn rebuild(context: Context) -> http::Result<s3s::HttpRequest> {
     {
         request = match name.as_str() {
             text if text.starts_with(METADATA_PREFIX) => request.header(name, value),
-            text if text.contains("if-") => request,
+            text if text.contains("if-") || text.contains("server-side-encryption") => request,
             _ => request.header(name, percent_encode(value.as_bytes(), CONTROLS).to_string()),
         };
     }

@@ -3,6 +3,7 @@
 //! No message quotes a customer's key.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use http::HeaderValue;
 use md5::{Digest, Md5};
 use s3s::{S3Result, s3_error};
 
@@ -31,7 +32,7 @@ const CUSTOMER_KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 const SOURCE_PREFIX: &str = "x-amz-copy-source-server-side-encryption";
 
 /// Whether the request says anything about the encryption of its object.
-pub(super) fn has_headers(head: &Head) -> bool {
+fn has_headers(head: &Head) -> bool {
     head.headers.keys().any(|name| name.as_str().starts_with(ALGORITHM))
 }
 
@@ -39,6 +40,10 @@ pub(super) fn has_headers(head: &Head) -> bool {
 pub(super) fn requested(head: &Head) -> S3Result<Option<Sse>> {
     if !has_headers(head) {
         return Ok(None);
+    }
+    // Probably an unset variable in the client, which must not result in plaintext.
+    if head.headers.get(ALGORITHM).is_some_and(HeaderValue::is_empty) {
+        return Err(s3_error!(InvalidArgument, "{ALGORITHM} must not be empty"));
     }
     match (head.header(ALGORITHM), head.header(KMS_KEY_ID), customer_key(head, ALGORITHM)?) {
         (None, None, key) => Ok(key.map(Sse::Customer)),

@@ -16,6 +16,7 @@ use super::{
 use crate::{
     data::{encryption::read::read_plaintext, ingest::Payload, write},
     metadata::{
+        encryption::bucket_default,
         encryption::envelope::DataKey,
         keys::ObjectPath,
         rows::{Object, ObjectMetadata},
@@ -46,7 +47,7 @@ pub(super) async fn copy_object(
         || matches!(input.copy_source, CopySource::Bucket { version_id: Some(_), .. })
         || replaces_metadata
         || replaces_tags
-        || encryption::has_headers(&cx.head)
+        || encryption::requested(&cx.head)?.is_some()
         || key.as_ref().is_some_and(|key| key.is_customers)
         || [REDIRECT, "x-amz-checksum-algorithm", "x-amz-storage-class"]
             .iter()
@@ -78,6 +79,10 @@ pub(super) async fn copy_object(
     let body =
         read_plaintext(&cx.gateway.storage, from, &source, key.as_ref(), 0..source.size).await?;
     let mut payload = Payload::new(body, source.size);
+    // Changing an object's metadata must not decrypt it.
+    if from == cx.path() && bucket_default::of(&cx.grounds.rules.bucket)?.is_none() {
+        payload.sse = source.encryption.as_ref().and_then(|envelope| envelope.managed_mode());
+    }
     payload.algorithms = match cx.member("x-amz-checksum-algorithm") {
         Some(algorithm) => vec![parse_algorithm(algorithm)?],
         None => source.checksums.keys().cloned().collect(),
@@ -98,7 +103,7 @@ async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) ->
     let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
     let rules = cx.gateway.lifecycle_rules.clone();
     payload.authorized_rows = cx.grounds.rows.lock().take();
-    payload.sse = encryption::requested(&cx.head)?;
+    payload.sse = encryption::requested(&cx.head)?.or(payload.sse);
     let sse_headers = ResponseHeaders::new(&cx.head);
     payload.on_version = Some(Box::new(move |bucket, version| {
         add_expiration(&additions, &rules, bucket, &key, version)?;

@@ -231,10 +231,11 @@ async fn store_manifests(
 ) -> Result<(Vec<Piece>, Vec<NewNeedle>)> {
     let pieces: Vec<Piece> = parts.values().flat_map(|part| &part.data).copied().collect();
     let (mut data, mut needles) = (Vec::new(), Vec::new());
-    // The table of 10,000 parts takes more than half of a manifest.
-    let per_manifest =
-        storage.sizes.manifest_needles.div_ceil(if part_table.is_some() { 2 } else { 1 });
-    for pieces in pieces.chunks(per_manifest) {
+    // The table of 10,000 parts takes more than half of the first manifest.
+    let per_manifest = storage.sizes.manifest_needles;
+    let in_first = per_manifest.div_ceil(if part_table.is_some() { 2 } else { 1 });
+    let (first, rest) = pieces.split_at(in_first.min(pieces.len()));
+    for pieces in first.chunks(per_manifest).chain(rest.chunks(per_manifest)) {
         let (mut chunks, mut size) = (Vec::new(), 0);
         for piece in pieces {
             chunks.push(Chunk { fid: piece.fid, offset: size, size: piece.size });

@@ -96,3 +96,30 @@ async fn a_gateway_without_the_key_file_delays_a_key_until_its_registration_expi
     let codes: Vec<_> = findings(ours.store()).await.unwrap().into_iter().map(|it| it.0).collect();
     assert_eq!(codes, ["S3_MASTER_KEY_MISSING", "S3_KEY_FILE_INVALID"]);
 }
+
+#[tokio::test]
+async fn a_key_that_leaves_the_file_still_reads_until_a_restart_and_is_reported() {
+    let (cluster, dir) = (Cluster::new().await, tempfile::tempdir().unwrap());
+    let (file, mut watcher) =
+        (dir.path().join("keys"), KeyWatcher::new(cluster.storage.clone(), false));
+    KeyFile::add_version(&file, "default").unwrap();
+    cluster.store().keyring.set_file(Some(KeyFile::read(&file).unwrap()));
+    watcher.poll().await.unwrap();
+    cluster.put("old", payload(b"old", Some(&Sse::S3))).await.unwrap();
+    fs::remove_file(&file).unwrap();
+    let new = KeyFile::add_version(&file, "default").unwrap();
+    watcher.poll().await.unwrap();
+    assert_eq!(cluster.get("old", &Sse::S3).await.unwrap(), b"old");
+    assert_eq!(cluster.store().keyring.active("default").unwrap().0, new);
+    assert_eq!(findings(cluster.store()).await.unwrap()[0].0, "S3_MASTER_KEY_MISSING");
+}
+
+#[tokio::test]
+async fn a_rebuilt_catalog_knows_the_keys_that_its_objects_need() {
+    let cluster = Cluster::new().await;
+    cluster.put("a", payload(b"text", Some(&Sse::S3))).await.unwrap();
+    let rebuilt = cluster.without_catalog();
+    assert_eq!(rebuilt.rebuild().await.adopted, 1);
+    KeyWatcher::new(rebuilt.storage.clone(), false).poll().await.unwrap();
+    assert_eq!(findings(rebuilt.store()).await.unwrap()[0].0, "S3_MASTER_KEY_MISSING");
+}

@@ -56,7 +56,7 @@ async fn every_range_across_segments_needles_parts_and_manifests_is_exact() {
     let (first, second) = (SEGMENT + 7, 7 * SEGMENT + 7);
     let parts = [&body[..first], &body[first..second], &body[second..], &[]];
     cluster.put("single", payload(&body, Some(&Sse::S3))).await.unwrap();
-    assert_eq!(cluster.put_parts("multipart", &parts, &Sse::S3).await.data.len(), 3);
+    assert_eq!(cluster.put_parts("multipart", &parts, &Sse::S3).await.data.len(), 2);
     let edges = [1, SEGMENT, first, 5 * SEGMENT, second, body.len() - 1];
     let edges: Vec<usize> = edges.iter().flat_map(|edge| edge - 1..=edge + 1).collect();
     for key in ["single", "multipart"] {

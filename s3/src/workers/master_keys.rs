@@ -15,7 +15,7 @@ use crate::{
         codec::Stored,
         encryption::{
             activation::{self, Activations, KeyState, Registration},
-            key_file::KeyFile,
+            key_file::{KeyFile, KeyVersion},
         },
         keys::Table,
         store::Store,
@@ -42,6 +42,8 @@ pub(crate) struct KeyWatcher {
     registered: Option<(Registration, BootTime)>,
     /// Whether a version in the key file awaits its activation.
     is_waiting: bool,
+    /// The versions that data may need and the key file lacks, as last logged.
+    missing: Vec<KeyVersion>,
     /// The revision of each registration, and since when it has been seen.
     seen: HashMap<String, (u64, BootTime)>,
     last_at_old_level: Option<BootTime>,
@@ -55,6 +57,7 @@ impl KeyWatcher {
             file_error: None,
             registered: None,
             is_waiting: false,
+            missing: Vec::new(),
             seen: HashMap::new(),
             last_at_old_level: None,
         }
@@ -80,7 +83,7 @@ impl KeyWatcher {
         }
         self.file_error = error;
         if let Ok(file) = read {
-            keyring.set_file(Some(file));
+            keyring.replace_file(file);
         }
         Ok(())
     }
@@ -124,10 +127,23 @@ impl KeyWatcher {
         let activations = self.activate(store).await?;
         self.is_waiting = own.versions.iter().any(|version| {
             let newest = own.versions.iter().rfind(|other| other.name == version.name);
-            activations.active_version(&version.name) != newest
+            newest.is_some_and(|newest| activations.rank(newest).is_none())
         });
+        self.log_missing(&activations, &own);
         store.keyring.set_active(activations.active);
         Ok(())
+    }
+
+    fn log_missing(&mut self, activations: &Activations, own: &Registration) {
+        let needed = activations.retired.iter().chain(&activations.active);
+        let missing: Vec<_> = needed.filter(|it| !own.versions.contains(it)).cloned().collect();
+        for version in missing.iter().filter(|version| !self.missing.contains(version)) {
+            tracing::warn!(
+                "S3: this gateway lacks {version}, so objects and access keys that need it fail: \
+                 pass the cluster's complete key file with --s3-key-file"
+            );
+        }
+        self.missing = missing;
     }
 
     /// The commit depends on all registrations, so it conflicts with a gateway that has just joined.

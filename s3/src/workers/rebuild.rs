@@ -28,7 +28,7 @@ use crate::{
         acl::Acl,
         codec::{self, Stored},
         encryption::{
-            digests,
+            activation, digests,
             envelope::{self, DataKey},
         },
         history::History,
@@ -273,6 +273,9 @@ async fn adopt(
         }
     } else {
         restore_etag(storage, path, &mut object).await?;
+    }
+    if let Some(version) = object.encryption.as_ref().and_then(|envelope| envelope.master_key()) {
+        activation::note_needed(store.catalog(), version).await?;
     }
     let now = store.now().await?;
     object.id = store.object_id(record_stamp);

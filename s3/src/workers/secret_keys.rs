@@ -13,7 +13,7 @@ use crate::{
 /// A key that changes meanwhile is left to the next pass.
 pub(crate) async fn seal_all(store: &Store) -> Result<()> {
     let Some(active) = sealing_version(&mut store.begin()).await? else { return Ok(()) };
-    let mut walk = store.walk(Table::AccessKeys.prefix());
+    let (mut walk, mut result) = (store.walk(Table::AccessKeys.prefix()), Ok(()));
     while let Some(row) = walk.next::<AccessKey>().await? {
         if row.value.sealed_secret.as_ref().is_some_and(|sealed| sealed.master_key == active) {
             continue;
@@ -22,12 +22,16 @@ pub(crate) async fn seal_all(store: &Store) -> Result<()> {
         let secret_key = match row.value.secret(&store.keyring, access_key) {
             // A health finding reports that, and it must not keep the other secrets in plaintext.
             Err(Error::MasterKeyUnavailable(_)) => continue,
-            secret_key => secret_key?,
+            Err(error) => {
+                result = Err(error);
+                continue;
+            }
+            Ok(secret_key) => secret_key,
         };
         txn.require(&row);
         let opened = AccessKey { secret_key, ..row.value.clone() };
         access_keys::stage_with_secret(&mut txn, &store.keyring, access_key, opened).await?;
         txn.commit().await?;
     }
-    Ok(())
+    result
 }

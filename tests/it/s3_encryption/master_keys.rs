@@ -51,11 +51,14 @@ fn a_new_version_is_used_once_every_gateway_has_it_and_no_data_is_rewritten() {
     let without_first: Vec<_> = complete.lines().filter(|line| !line.contains(&first)).collect();
     fs::write(copy.path(), without_first.join("\r\n")).unwrap();
     await_status(&store, &first, "retired", &[&other.host]);
-    assert!(refused(other.get("/bucket/old"), 503, "ServiceUnavailable").contains(&first));
-    assert_eq!(other.get("/bucket/new").text(), "new");
-
+    assert_eq!(other.get("/bucket/old").text(), "old");
     assert!(gateway.terminate().success());
     await_status(&store, &first, "retired", &[]);
+
+    let (gateway, other) = start_gateway(&store, &copy);
+    assert!(refused(other.get("/bucket/old"), 503, "ServiceUnavailable").contains(&first));
+    assert_eq!(other.get("/bucket/new").text(), "new");
+    assert!(gateway.stderr().contains(&format!("this gateway lacks version {first}")));
 }
 
 #[test]

@@ -1,7 +1,10 @@
 //! The headers, ETags and errors of encrypted objects, and a bucket's default.
 
-use super::{ALGORITHM, KEY_ID, KeyFile, SSE_C, SSE_KMS, SSE_S3, for_read, put_parts, start_with};
+use super::{
+    ALGORITHM, KEY_ID, KeyFile, SSE_C, SSE_KMS, SSE_S3, for_read, put_parts, start, start_with,
+};
 use crate::{
+    harness::Server,
     s3_client::{PART_BYTES, element, elements},
     s3_protocol::store::{Pairs, refused},
 };
@@ -147,4 +150,17 @@ fn a_bucket_default_covers_every_way_to_write() {
     refused(absent, 404, "ServerSideEncryptionConfigurationNotFoundError");
     store.ok("PUT /bucket/after", &[], "text");
     assert_eq!([key_of("before"), key_of("after")], [None, None]);
+}
+
+#[test]
+fn nothing_is_decrypted_or_logged_by_accident() {
+    let (keys, _) = KeyFile::with(["default", "payroll"]);
+    let store = start(Server::builder().flag(keys.flag()).env("RUST_LOG", "info,s3s=trace"));
+    store.ok("PUT /bucket/a", SSE_KMS, "hello");
+    let replace = [("x-amz-copy-source", "bucket/a"), ("x-amz-metadata-directive", "REPLACE")];
+    store.ok("PUT /bucket/a", &replace, "");
+    assert_eq!(store.ok("HEAD /bucket/a", &[], "").header(KEY_ID).unwrap(), "payroll");
+    refused(store.signed("PUT /bucket/b", &[(ALGORITHM, "")], "hello"), 400, "InvalidArgument");
+    store.ok("PUT /bucket/c", SSE_C, "hello");
+    assert!(!store.server.stderr().contains(SSE_C[1].1));
 }

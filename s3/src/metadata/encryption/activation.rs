@@ -37,6 +37,9 @@ pub(crate) struct Activations {
     pub(crate) active: Vec<KeyVersion>,
     /// Those that were active before.
     pub(crate) retired: Vec<KeyVersion>,
+    /// In the order in which all gateways first had them, which a key file's order cannot undo.
+    #[serde(default)]
+    history: Vec<KeyVersion>,
 }
 
 impl RowValue for Registration {}
@@ -47,16 +50,30 @@ impl Activations {
         self.active.iter().find(|version| version.name == name)
     }
 
+    /// Its position in the history.
+    pub(crate) fn rank(&self, version: &KeyVersion) -> Option<usize> {
+        self.history.iter().position(|known| known == version)
+    }
+
     /// Activates the newest version of each key that all gateways have. Pure.
     ///
     /// A gateway with an outdated file does not bring a retired version back, unless no gateway has the
     /// active one any more.
     pub(crate) fn advance(&mut self, gateways: &[Registration]) {
         let Some(first) = gateways.first() else { return };
+        let is_common =
+            |version: &KeyVersion| gateways.iter().all(|it| it.versions.contains(version));
+        for version in first.versions.iter().filter(|version| is_common(version)) {
+            if self.rank(version).is_none() {
+                self.history.push(version.clone());
+            }
+        }
         let mut decided = Vec::new();
         for candidate in first.versions.iter().rev() {
-            let is_common = gateways.iter().all(|gateway| gateway.versions.contains(candidate));
-            if !is_common || decided.contains(&&candidate.name) {
+            let is_superseded = self.active_version(&candidate.name).is_some_and(|active| {
+                is_common(active) && self.rank(candidate) < self.rank(active)
+            });
+            if !is_common(candidate) || is_superseded || decided.contains(&&candidate.name) {
                 continue;
             }
             decided.push(&candidate.name);
@@ -119,6 +136,23 @@ pub(crate) async fn read(catalog: &dyn Catalog) -> Result<(Activations, Vec<Regi
     let gateways = Walk::new(catalog, Table::Gateways.prefix()).all().await?;
     let activations = activations.map(|row| row.value).unwrap_or_default();
     Ok((activations, gateways.into_iter().map(|row| row.value).collect()))
+}
+
+/// Records that stored data needs a version, so that a gateway without it is reported.
+pub(crate) async fn note_needed(catalog: &dyn Catalog, version: &KeyVersion) -> Result<()> {
+    let mut txn = Transaction::new(catalog);
+    loop {
+        let row = txn.get::<Activations>(Table::MasterKeys.prefix()).await?;
+        let mut activations = row.map(|row| row.value).unwrap_or_default();
+        if activations.active.contains(version) || activations.retired.contains(version) {
+            return Ok(());
+        }
+        activations.retired.push(version.clone());
+        txn.writes.put(Table::MasterKeys.prefix(), &activations)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
 }
 
 /// By name, then oldest first.
@@ -191,6 +225,15 @@ mod tests {
         assert_eq!(advance(activations, &["a1 b1 a2", "a1 b1"]), "a1 b1");
         assert_eq!(advance(activations, &["a1 b1 a2 a3", "a1 b1 a2"]), "a2 b1");
         assert_eq!(activations.retired[0].fingerprint, "a1");
+    }
+
+    #[test]
+    fn a_lost_version_that_is_found_and_appended_stays_retired() {
+        let activations = &mut Activations::default();
+        assert_eq!(advance(activations, &["a1"]), "a1");
+        assert_eq!(advance(activations, &["a2"]), "a2");
+        assert_eq!(advance(activations, &["a2 a1"]), "a2");
+        assert_eq!(advance(activations, &["a2 a3 a1"]), "a3");
     }
 
     #[test]

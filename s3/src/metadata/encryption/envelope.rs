@@ -113,6 +113,15 @@ impl Envelope {
         }
     }
 
+    /// The request that would encrypt another object in the same way. None for SSE-C.
+    pub(crate) fn managed_mode(&self) -> Option<Sse> {
+        match &self.wrapped_by {
+            Wrapping::S3(_) => Some(Sse::S3),
+            Wrapping::Kms(version) => Some(Sse::Kms(version.name.clone())),
+            Wrapping::Customer => None,
+        }
+    }
+
     fn open_with(&self, wrapping_key: &Secret, path: ObjectPath<'_>) -> Option<DataKey> {
         let bytes = wrapping_key.open(Purpose::DataKey, &context(path), &self.data_key)?;
         let is_customers = self.wrapped_by == Wrapping::Customer;

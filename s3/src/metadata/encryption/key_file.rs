@@ -5,7 +5,7 @@
 use std::{
     fmt,
     fs::{File, OpenOptions},
-    io::{self, Read, Write},
+    io::{self, ErrorKind, Read, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
@@ -23,6 +23,8 @@ pub const DEFAULT_MASTER_KEY: &str = "default";
 const MAX_VERSIONS: usize = 1_000;
 const MAX_NAME_BYTES: usize = 64;
 const FINGERPRINT_BYTES: usize = 8;
+const CANNOT_SYNC: [ErrorKind; 3] =
+    [ErrorKind::ReadOnlyFilesystem, ErrorKind::InvalidInput, ErrorKind::Unsupported];
 const HEADING: &str = "# dulse master keys: NAME KEY FINGERPRINT, oldest first.\n\
                        # Keep a copy, and never remove a line: data is unreadable without its key.\n";
 
@@ -48,15 +50,20 @@ pub struct KeyFile {
 impl KeyFile {
     /// Reads a file that has at least one key.
     pub fn read(path: &Path) -> io::Result<Self> {
+        if !path.metadata()?.is_file() {
+            return Err(io::Error::other(
+                "it must be a regular file, because it is read repeatedly",
+            ));
+        }
         let keys = parse(&text_file::read(path)?)?;
         if keys.is_empty() {
             return Err(io::Error::other("it has no key: add one with `dulse s3 add-master-key`"));
         }
         // A key that is not yet durable must encrypt nothing. Read-only file systems refuse this.
-        if let Err(error) = File::open(path).and_then(|file| file.sync_all()) {
-            tracing::debug!("cannot sync {}: {error}", path.display());
+        match File::open(path)?.sync_all() {
+            Err(error) if !CANNOT_SYNC.contains(&error.kind()) => Err(error),
+            _ => Ok(Self { path: path.to_owned(), keys }),
         }
-        Ok(Self { path: path.to_owned(), keys })
     }
 
     /// Durably appends a new random version of a master key, and creates the file if necessary.

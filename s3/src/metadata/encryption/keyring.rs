@@ -11,6 +11,8 @@ use crate::error::{Error, Result};
 #[derive(Default)]
 pub(crate) struct Keyring {
     file: RwLock<Option<KeyFile>>,
+    /// Keys that the file no longer has. This may be their last copy, so they still decrypt.
+    removed: RwLock<Vec<(KeyVersion, Secret)>>,
     /// At most one for each name.
     active: RwLock<Vec<KeyVersion>>,
 }
@@ -24,12 +26,29 @@ impl Keyring {
         *self.file.write() = file;
     }
 
+    /// Follows a change of the file.
+    pub(crate) fn replace_file(&self, file: KeyFile) {
+        let (mut current, mut removed) = (self.file.write(), self.removed.write());
+        removed.extend(current.take().into_iter().flat_map(|earlier| earlier.keys));
+        removed.retain(|key| !file.keys.contains(key));
+        *current = Some(file);
+    }
+
     pub(crate) fn set_active(&self, active: Vec<KeyVersion>) {
         *self.active.write() = active;
     }
 
     /// By fingerprint alone, so that data outlives the renaming of its key.
     pub(crate) fn secret(&self, version: &KeyVersion) -> Result<Secret> {
+        self.secret_in_file(version).or_else(|error| {
+            let removed = self.removed.read();
+            let found = removed.iter().find(|(known, _)| known.fingerprint == version.fingerprint);
+            found.map(|(_, secret)| secret.clone()).ok_or(error)
+        })
+    }
+
+    /// For encrypting: a key that would not survive a restart must protect nothing new.
+    pub(crate) fn secret_in_file(&self, version: &KeyVersion) -> Result<Secret> {
         let file = self.file.read();
         let mut keys = file.iter().flat_map(|file| &file.keys);
         let found = keys.find(|(known, _)| known.fingerprint == version.fingerprint);
@@ -45,7 +64,7 @@ impl Keyring {
     pub(crate) fn active(&self, name: &str) -> Result<(KeyVersion, Secret)> {
         let active = self.active.read().iter().find(|version| version.name == name).cloned();
         if let Some(version) = active {
-            return self.secret(&version).map(|secret| (version, secret));
+            return self.secret_in_file(&version).map(|secret| (version, secret));
         }
         let file = self.file.read();
         match file.iter().flat_map(|file| &file.keys).any(|(version, _)| version.name == name) {

@@ -30,7 +30,7 @@ impl SealedSecret {
         access_key: &str,
         secret_key: &str,
     ) -> Result<Self> {
-        let master = keyring.secret(&master_key).map_err(explain)?;
+        let master = keyring.secret_in_file(&master_key).map_err(explain)?;
         let sealed =
             master.seal(Purpose::SecretKey, access_key.as_bytes(), secret_key.as_bytes())?;
         Ok(Self { master_key, secret_key: sealed })
