@@ -1,6 +1,6 @@
 //! Laying the records of a batch behind each other in the volume file.
 //!
-//! Data in memory goes there with its neighbours in one call. Spooled data is read and written a
+//! Small data in memory goes there with its neighbours in one call. Spooled data is read and written a
 //! piece at a time, and summed on the way: what the file gets is what was received, whatever the
 //! page cache or the disk did to the spool meanwhile. The disk is told to begin with each stretch as
 //! soon as it is written, so that the sync at the end is short. Taking a failed write back is left
@@ -19,6 +19,8 @@ use crate::{
 const PIECE_BYTES: usize = 256 << 10;
 /// The disk is told of this many bytes at a time: some milliseconds of its work.
 const STRETCH_BYTES: u64 = 8 << 20;
+/// The same for data in memory, whose needles are smaller.
+const MEMORY_STRETCH_BYTES: usize = 2 << 20;
 
 /// What is to be written.
 #[derive(Debug)]
@@ -111,7 +113,7 @@ impl End<'_> {
         Ok(())
     }
 
-    /// Adds data to the slices; what is spooled is written at once.
+    /// Adds data to the slices; what is large or spooled is written at once.
     fn put<'a>(
         &mut self,
         data: &'a NeedleData,
@@ -119,6 +121,14 @@ impl End<'_> {
         slices: &mut Vec<IoSlice<'a>>,
     ) -> Result<(), LayError> {
         match data {
+            NeedleData::Memory(bytes) if bytes.len() >= MEMORY_STRETCH_BYTES => {
+                for stretch in bytes.chunks(MEMORY_STRETCH_BYTES) {
+                    let start = self.position;
+                    slices.push(IoSlice::new(stretch));
+                    self.write(slices)?;
+                    self.dat.begin_writeback(start..self.position);
+                }
+            }
             NeedleData::Memory(bytes) => slices.push(IoSlice::new(bytes)),
             NeedleData::Spooled(spool) => {
                 self.write(slices)?;
