@@ -257,11 +257,11 @@ async fn adopt(
     let Some(chunks) = candidate.assemble(storage).await? else { return Ok(Outcome::Skipped) };
     let record_stamp = candidate.object.stamp;
     let mut txn = store.begin();
-    let history = match candidate.position(storage, &mut txn, run).await? {
+    let mut history = match candidate.position(storage, &mut txn, run).await? {
         Ok(history) => history,
         Err(outcome) => return Ok(outcome),
     };
-    let Candidate { path, mut object, needles } = candidate;
+    let (path, object, mut upload_row) = (candidate.path, &mut candidate.object, None);
     if let Some(upload) = &object.upload {
         let envelope = object.encryption.clone();
         match MultipartPlan::new(storage, path, &upload.id, envelope, &chunks, siblings).await? {
@@ -269,10 +269,10 @@ async fn adopt(
             Some(plan) if plan.is_still_open() && run.on_conflict == OnConflict::Keep => {
                 return Ok(Outcome::Conflict);
             }
-            Some(plan) => txn.claim(&plan.restore_parts(store).await?),
+            Some(plan) => upload_row = Some(plan.restore_parts(store).await?),
         }
     } else {
-        restore_etag(storage, path, &mut object).await?;
+        restore_etag(storage, path, object).await?;
     }
     if let Some(version) = object.encryption.as_ref().and_then(|envelope| envelope.master_key()) {
         activation::note_needed(store.catalog(), version).await?;
@@ -281,18 +281,24 @@ async fn adopt(
     object.id = store.object_id(record_stamp);
     // The ACL may have been revoked after the upload.
     object.metadata.acl = Acl::Private;
-    let replaced = history.insert(&mut txn.writes, &object)?;
-    if let Some(replaced) = replaced {
-        object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
+    loop {
+        let replaced = history.insert(&mut txn.writes, &candidate.object)?;
+        if let Some(replaced) = replaced {
+            object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
+        }
+        upload_row.iter().for_each(|row| txn.claim(row));
+        candidate.needles.values().for_each(|row| txn.claim(row));
+        if txn.commit().await? {
+            if let Some(replaced) = replaced {
+                quarantine_replaced(storage, replaced).await?;
+            }
+            return Ok(Outcome::Adopted);
+        }
+        // Counting a recreated bucket's usage changes its row.
+        candidate.object.stamp = record_stamp;
+        history =
+            candidate.position(storage, &mut txn, run).await?.map_err(|_| Error::Contention)?;
     }
-    needles.values().for_each(|row| txn.claim(row));
-    if !txn.commit().await? {
-        return Err(Error::Contention);
-    }
-    if let Some(replaced) = replaced {
-        quarantine_replaced(storage, replaced).await?;
-    }
-    Ok(Outcome::Adopted)
 }
 
 impl<'a> Candidate<'a> {

@@ -12,6 +12,7 @@ use crate::{
     workers::{
         backup, check,
         rebuild::{RebuildReport, RebuildRun},
+        recount,
     },
 };
 
@@ -50,6 +51,26 @@ impl Simulation {
             assert!(upload.as_mut().now_or_never().is_none());
         }
         upload
+    }
+}
+
+#[test]
+fn a_recount_at_any_step_of_a_rebuild_does_not_fail_it() {
+    for steps in 0.. {
+        let mut cluster = Simulation::new(UNVERSIONED);
+        cluster.change(A, put("known")).unwrap();
+        let earlier = cluster.rows();
+        cluster.change(B, put("later")).unwrap();
+        cluster.roll_back(earlier);
+        cluster.mark_outdated();
+
+        let mut rebuild = Box::pin(cluster.gateways[0].rebuild(OnConflict::Keep));
+        if (0..steps).any(|_| rebuild.as_mut().now_or_never().is_some()) {
+            return assert!(steps > 5, "the rebuild must be interruptible");
+        }
+        finish(recount::mark(&cluster.storage().store, |_| true)).unwrap();
+        let report = finish(rebuild).unwrap();
+        assert_eq!((report.adopted, report.failures), (1, Vec::new()), "after {steps} steps");
     }
 }
 
