@@ -22,12 +22,10 @@ half of the free space: a PUT round ends early once it has written its share.
 """
 
 import argparse
-import contextlib
 import os
 import shutil
 import signal
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 from botocore.exceptions import ClientError
@@ -35,13 +33,12 @@ from encryption_cost import EncryptingDulse, EncryptingMinio, compare
 from peers import describe_machine, list_of
 from policy_cost import PolicyCost
 from results import LABELS
-from store import Store
+from store import running
 from systems import Dulse
 
 from isolation import isolate
 from process import ScriptError
 from programs import find_program, read_version
-from servers import say
 
 WORKLOADS = ("policies", "encryption")
 
@@ -55,20 +52,6 @@ def parse_options() -> argparse.Namespace:
     if not options.seconds > 0 or options.rounds < 1:
         parser.error("--seconds and --rounds must be positive")
     return options
-
-
-@contextlib.contextmanager
-def running(store: Store) -> Iterator[Store]:
-    store.directory.mkdir()
-    try:
-        store.launch()
-        store.prepare()
-        yield store
-    except (ScriptError, OSError):
-        say(store.log_tails())
-        raise
-    finally:
-        store.stop()
 
 
 def main() -> None:

@@ -2,6 +2,7 @@
 
 import statistics
 from collections.abc import Callable, Mapping, Sequence
+from typing import TypeVar
 
 from results import Round
 
@@ -10,14 +11,15 @@ from servers import say
 
 WARM_UP_S = 0.3
 
+R = TypeVar("R", bound=Round)
 # Runs one round of the given length.
-Variant = Callable[[float], Round]
+Variant = Callable[[float], R]
 
 
-def take_turns(variants: Mapping[str, Variant], rounds: int, seconds: float) -> dict[str, list[Round]]:
+def take_turns(variants: Mapping[str, Variant[R]], rounds: int, seconds: float) -> dict[str, list[R]]:
     """Raises at the first round with a wrong response."""
     order = list(variants)
-    results: dict[str, list[Round]] = {name: [] for name in order}
+    results: dict[str, list[R]] = {name: [] for name in order}
     for name in order:
         _checked(name, variants[name](WARM_UP_S))
     for _ in range(rounds):
@@ -29,7 +31,7 @@ def take_turns(variants: Mapping[str, Variant], rounds: int, seconds: float) -> 
     return results
 
 
-def _checked(name: str, result: Round) -> Round:
+def _checked(name: str, result: R) -> R:
     if result.errors:
         raise ScriptError(f"{name}: {'; '.join(result.errors)}")
     return result

@@ -1,7 +1,8 @@
--- One round on one wrk thread. After SECONDS, or when every path has been PUT, no new request is sent, and the round
+-- One round on one wrk thread. After SECONDS, or when every path has been used, no new request is sent, and the round
 -- ends with the last response. So the servers do no work for a request that is not counted.
 --
--- PATHS names a file of request targets. PUT uses each once, in order; GET picks them at random.
+-- PATHS names a file of request targets. With ONCE=1 each is used once, in order; otherwise they are picked at random.
+-- A GET response must contain MARKER or, if that is empty, have SIZE bytes.
 -- A PUT body is the first SIZE bytes of the file BODY, with NONCE and the request's number in every block.
 
 dofile(debug.getinfo(1, "S").source:match("^@(.*/)") .. "../report.lua")
@@ -22,6 +23,7 @@ local BLOCK_BYTES = 4096
 local method = os.getenv("METHOD")
 local size, seconds = tonumber(os.getenv("SIZE")), tonumber(os.getenv("SECONDS"))
 local connections, nonce = tonumber(os.getenv("CONNECTIONS")), tonumber(os.getenv("NONCE"))
+local once, marker = os.getenv("ONCE") == "1", os.getenv("MARKER")
 
 local clock = ffi.new("timespec")
 local function now()
@@ -50,7 +52,7 @@ end
 -- wrk calls this before each request of a connection.
 function delay()
   started = started or now()
-  if now() - started < seconds and (method == "GET" or admitted < #paths) then
+  if now() - started < seconds and (not once or admitted < #paths) then
     admitted = admitted + 1
     return 0
   end
@@ -79,11 +81,19 @@ end
 
 function request()
   -- wrk parses one request before it connects, and never sends that one.
-  if method == "GET" or not started then
+  if not once or not started then
     return "GET " .. paths[math.random(#paths)] .. (started and headers or " HTTP/1.1\r\n\r\n")
   end
   sent = sent + 1
-  return put_request("PUT " .. paths[math.min(sent, #paths)] .. headers)
+  local head = method .. " " .. paths[math.min(sent, #paths)] .. headers
+  return method == "PUT" and put_request(head) or head
+end
+
+local function is_expected(content)
+  if marker == "" then
+    return #content == size
+  end
+  return content:find(marker, 1, true) ~= nil
 end
 
 -- With this function defined, wrk copies every response body into Lua.
@@ -94,7 +104,7 @@ if os.getenv("INSPECT") == "1" then
       if not_2xx == 1 then
         first_failure = status .. " " .. content:sub(1, 200):gsub('[^ -~]', " "):gsub('["\\]', "'")
       end
-    elseif method == "GET" and #content ~= size then
+    elseif method == "GET" and not is_expected(content) then
       wrong_length = wrong_length + 1
     end
   end

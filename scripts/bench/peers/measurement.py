@@ -40,10 +40,14 @@ class Load:
     size_bytes: int
     connections: int
     seconds: float
+    # Whether GETs use each target once, as PUTs do. Otherwise they pick targets at random.
+    once: bool = False
+    # Text that every GET response must contain. It replaces the check of `size_bytes`.
+    marker: str = ""
 
 
 def measure(store: Store, load: Load) -> Round:
-    min_response_bytes = _spot_check(load) if load.method == "GET" else 0
+    min_response_bytes = _spot_check(load) if load.method == "GET" and not load.marker else 0
     leader = store.leader()
     store.reset_peak_memory()
     before = store.cpu_seconds()
@@ -59,6 +63,14 @@ def measure(store: Store, load: Load) -> Round:
     if load.method == "PUT":
         _flush(store.directory)
     return result
+
+
+def send(load: Load) -> int:
+    """Sends a load without measuring it. Returns the number of responses, and raises if one is wrong."""
+    report = _run_wrk(load)
+    if errors := list(_errors(report, 0)):
+        raise ScriptError("; ".join(errors))
+    return int(report["requests"])
 
 
 def wait_until_idle(store: Store) -> float:
@@ -101,6 +113,8 @@ def _run_wrk(load: Load) -> Any:
         "SECONDS": load.seconds,
         "CONNECTIONS": load.connections,
         "NONCE": next(_nonces),
+        "ONCE": int(load.method == "PUT" or load.once),
+        "MARKER": load.marker,
         "INSPECT": int(load.method == "PUT" or load.size_bytes <= MAX_INSPECTED_BYTES),
     }
     limit_s = math.ceil(load.seconds) + TIMEOUT_S
@@ -118,7 +132,7 @@ def _errors(report: Any, min_response_bytes: int) -> Iterator[str]:
         example = f" (first: {report['first_failure']})" if report["first_failure"] else ""
         yield f"{failed} of {report['requests']} responses were not 2xx{example}"
     elif report["wrong_length"]:
-        yield f"{report['wrong_length']} responses had the wrong length"
+        yield f"{report['wrong_length']} responses had the wrong length or content"
     elif report["bytes"] < report["requests"] * min_response_bytes:
         yield f"{report['requests']} responses had only {report['bytes']} bytes"
     if report["errors"]:

@@ -1,5 +1,6 @@
 """The processes of one system under test, and their CPU and memory as the kernel reports them."""
 
+import contextlib
 import os
 import re
 import secrets
@@ -7,14 +8,14 @@ import shutil
 import subprocess
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
 from process import ScriptError
 from s3_client import S3
 from s3_deployment import wait_until
-from servers import free_port
+from servers import free_port, say
 
 BUCKET = "bench"
 # In the only format that Garage imports.
@@ -127,3 +128,17 @@ class Store(ABC):
         """The sum of the servers' VmHWM."""
         statuses = "".join(Path(f"/proc/{process.pid}/status").read_text() for process in self.processes)
         return sum(int(kib) << 10 for kib in re.findall(r"VmHWM:\s*(\d+)", statuses))
+
+
+@contextlib.contextmanager
+def running(store: Store) -> Iterator[Store]:
+    store.directory.mkdir(exist_ok=True)
+    try:
+        store.launch()
+        store.prepare()
+        yield store
+    except (ScriptError, OSError):
+        say(store.log_tails())
+        raise
+    finally:
+        store.stop()
