@@ -1,0 +1,120 @@
+"""Stores whose metadata can be in PostgreSQL, and rounds that count the database's work as theirs."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from measurement import Load, measure
+from results import Round
+from store import BUCKET, Store
+from systems import LOOPBACK, Dulse, SeaweedFs
+
+from postgres import Postgres
+
+# Durability keeps its defaults. The cache and the WAL limit default to sizes that no production server has.
+POSTGRES_SETTINGS = {"shared_buffers": "1GB", "max_wal_size": "4GB", "max_connections": "200"}
+
+
+def describe_postgres(server: Postgres) -> str:
+    settings = ", ".join(f"{name}={value}" for name, value in POSTGRES_SETTINGS.items())
+    return f"PostgreSQL {server.sql('SHOW server_version').split()[0]} with {settings}"
+
+
+def memory_bytes(pid: int, field: str) -> int:
+    """A field of /proc/PID/status. Zero if the process has exited but was not yet reaped."""
+    found = re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(found[1]) << 10 if found else 0
+
+
+@dataclass(kw_only=True)
+class CatalogRound(Round):
+    """`cpu_seconds` includes `database_cpu_seconds`. Memory is that of the store alone."""
+
+    database_cpu_seconds: float
+    wal_bytes: int
+    # At the end of the round: the kernel keeps no peak of it.
+    anonymous_bytes: int
+
+    @property
+    def database_cpu_us(self) -> float:
+        return self.database_cpu_seconds / self.requests * 1e6
+
+    @property
+    def store_cpu_us(self) -> float:
+        return self.value("cpu_us") - self.database_cpu_us
+
+
+class CatalogStore(Store):
+    """With a `database`, the metadata is in that server's database `name`."""
+
+    database: Postgres | None = None
+
+    def cpu_seconds(self) -> float:
+        return super().cpu_seconds() + self._database_cpu_seconds()
+
+    def anonymous_bytes(self) -> int:
+        return sum(memory_bytes(process.pid, "RssAnon") for process in self.processes)
+
+    def sql(self, text: str) -> str:
+        assert self.database
+        return self.database.sql(text, self.name)
+
+    def measure(self, load: Load) -> CatalogRound:
+        wal_before = self._wal_position()
+        own_before, database_before = super().cpu_seconds(), self._database_cpu_seconds()
+        result = measure(self, load)
+        database = self._database_cpu_seconds() - database_before
+        result.cpu_seconds = super().cpu_seconds() - own_before + database
+        return CatalogRound(
+            **asdict(result),
+            database_cpu_seconds=database,
+            wal_bytes=self._wal_position() - wal_before,
+            anonymous_bytes=self.anonymous_bytes(),
+        )
+
+    def _database_cpu_seconds(self) -> float:
+        return self.database.cpu_seconds() if self.database else 0
+
+    def _wal_position(self) -> int:
+        return int(self.sql("SELECT pg_current_wal_insert_lsn() - '0/0'")) if self.database else 0
+
+
+class CatalogDulse(CatalogStore, Dulse):
+    TABLE = "dulse_rows"
+
+    def environment(self, extra: Mapping[str, str] | None = None) -> dict[str, str]:
+        url = {"DULSE_CATALOG_URL": self.database.url(self.name)} if self.database else {}
+        return super().environment(extra) | url
+
+
+class CatalogSeaweedFs(CatalogStore, SeaweedFs):
+    # The postgres2 store has a table for each bucket.
+    TABLE = BUCKET
+
+    def launch(self) -> None:
+        """Writes the settings of `weed scaffold -config=filer`, whose pool exceeds the load's connections."""
+        assert self.database
+        user, password = self.database.credentials.split(":")
+        settings = f"""
+            [postgres2]
+            enabled = true
+            createTable = '''CREATE TABLE IF NOT EXISTS "%s" (
+                dirhash BIGINT, name VARCHAR(65535), directory VARCHAR(65535), meta bytea, PRIMARY KEY (dirhash, name)
+            )'''
+            hostname = "{LOOPBACK}"
+            port = {self.database.port}
+            username = "{user}"
+            password = "{password}"
+            database = "{self.name}"
+            sslmode = "disable"
+            connection_max_idle = 50
+            connection_max_open = 50
+            connection_max_lifetime_seconds = 300
+            enableUpsert = true
+            upsertQuery = '''INSERT INTO "%[1]s" (dirhash, name, directory, meta) VALUES($1, $2, $3, $4)
+                ON CONFLICT (dirhash, name) DO UPDATE SET directory = EXCLUDED.directory, meta = EXCLUDED.meta'''
+        """
+        # The filer looks for it in its working directory.
+        (self.directory / "filer.toml").write_text(settings)
+        super().launch()
