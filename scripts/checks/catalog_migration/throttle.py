@@ -1,0 +1,31 @@
+"""A TCP proxy with a rate limit."""
+
+import functools
+import socket
+import threading
+import time
+from collections.abc import Callable
+
+from tcp_proxy import TcpProxy, chunks
+
+
+class Throttle(TcpProxy):
+    """The limit is shared by all connections and both directions."""
+
+    def __init__(self, upstream_port: int, bytes_per_s: float) -> None:
+        super().__init__(upstream_port)
+        self._bytes_per_s = bytes_per_s
+        self._busy_until = 0.0
+        self._lock = threading.Lock()
+
+    def relays(self, client: socket.socket, server: socket.socket) -> tuple[Callable[[], None], Callable[[], None]]:
+        return functools.partial(self._relay, client, server), functools.partial(self._relay, server, client)
+
+    def _relay(self, source: socket.socket, destination: socket.socket) -> None:
+        for chunk in chunks(source):
+            with self._lock:
+                now = time.monotonic()
+                self._busy_until = max(self._busy_until, now) + len(chunk) / self._bytes_per_s
+                delay_s = self._busy_until - now
+            time.sleep(delay_s)
+            destination.sendall(chunk)
