@@ -4,10 +4,10 @@
 # scripts/checks/s3_tests_reasons.toml, which gives the reason for each.
 #
 #   git clone https://github.com/ceph/s3-tests ../s3-tests
-#   scripts/s3-tests.sh ../s3-tests [--weed] [--only PART] [--update]
+#   scripts/s3-tests.sh ../s3-tests [--weed] [--postgres] [--only PART] [--update]
 #
 # --weed runs them against SeaweedFS too and counts both; --only those whose names have PART; --update writes
-# the list anew. DULSE and WEED name the programs.
+# the list anew. --postgres keeps dulse's catalog in a temporary PostgreSQL server. DULSE and WEED name the programs.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/lib/programs.sh

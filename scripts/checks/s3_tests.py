@@ -6,10 +6,12 @@ import os
 import re
 import subprocess
 import sys
+from pathlib import Path
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
+from postgres import Postgres  # noqa: E402
 from s3_server import s3_server, start  # noqa: E402
 from s3_tests_reasons import check_reasons  # noqa: E402
 from servers import ScriptError, say  # noqa: E402
@@ -32,10 +34,15 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("tests")
     parser.add_argument("--weed", action="store_true")
+    parser.add_argument("--postgres", action="store_true")
     parser.add_argument("--only", default="")
     parser.add_argument("--update", action="store_true")
     options = parser.parse_args()
-    passed, failed = run("dulse", options)
+    if options.postgres:
+        with Postgres(Path(os.environ["SCRATCH"], "postgres")) as postgres:
+            passed, failed = run("dulse", options, [f"--catalog-url={postgres.create_database('dulse')}"])
+    else:
+        passed, failed = run("dulse", options)
     say(f"dulse: {len(passed)} of {len(passed) + len(failed)} pass")
     if options.weed:
         theirs, others = run("weed", options)
@@ -53,10 +60,10 @@ def main():
         sys.exit(1)
 
 
-def run(kind, options):
+def run(kind, options, catalog_flags=()):
     """The names of the tests that pass, and of those that do not."""
     users = {user: (f"{user.replace(' ', '-')}-key", f"{user.replace(' ', '-')}-secret") for user in USERS}
-    flags = [f"--s3-key-file={create_key_file()}"] if kind == "dulse" else []
+    flags = [f"--s3-key-file={create_key_file()}", *catalog_flags] if kind == "dulse" else []
     server, first = s3_server(kind, os.path.join(os.environ["SCRATCH"], kind), flags, others=users.values())
     users["s3 main"] = first.access_key, first.secret_key
     start(server)
