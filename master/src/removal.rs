@@ -24,6 +24,9 @@ use crate::{
 
 /// Heartbeats tell of a file that was just stored by then: nobody is to read that there is none.
 const REPORTED_WITHIN: Duration = Duration::from_millis(600);
+/// The leader has noticed by then that a server's process has exited, even on a busy machine.
+const EXIT_NOTICED_WITHIN: Duration = Duration::from_secs(3);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Volumes may begin new epochs while they are deleted.
 const ATTEMPTS: usize = 5;
 /// A command of the masters holds no more.
@@ -159,12 +162,25 @@ fn find_gone(
     Ok((server.id, server.incarnation))
 }
 
+/// An operator who has just stopped a server may be faster than the news of it.
+async fn await_exit(cluster: &Cluster, address: &str) {
+    let began = cluster.clock.boot();
+    let is_running = || {
+        let found = cluster.look(|state, topology| find_gone(state, topology, address));
+        found.is_err_and(|problem| problem.code == Code::Conflict)
+    };
+    while is_running() && cluster.clock.since(began) < EXIT_NOTICED_WITHIN {
+        tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+    }
+}
+
 /// Gives up a server that is gone, and the volumes that nobody else has.
 pub(crate) async fn forget(
     cluster: &Cluster,
     address: &str,
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
+    await_exit(cluster, address).await;
     let (server, run, lost, has_shards) = cluster.look(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
         let is_gone = |holder: Member| {

@@ -99,7 +99,8 @@ fn add_a_server(day: &mut Day) {
     day.tell("a fourth volume server is started");
     sleep(SETTLED);
     let master = &day.masters[0];
-    let fids = (0..SAMPLE).map(|_| try_assign(master, "").unwrap());
+    // Unlike the library, a bare request fails during an election, which a busy machine can cause.
+    let fids = (0..SAMPLE).map(|_| eventually("a fid", LIMIT, || try_assign(master, "").ok()));
     let share = fids.filter(|assigned| assigned.url.contains(&new)).count() * 100 / SAMPLE;
     day.tell(&format!("after {} s it takes {share} % of the uploads", SETTLED.as_secs()));
     assert!(share >= 15, "{share} %");
@@ -125,7 +126,7 @@ fn lose_a_server(day: &mut Day) {
 
 fn delete_a_collection(day: &Day) {
     let master = &day.masters[0];
-    let assigned = try_assign(master, "collection=pictures").unwrap();
+    let assigned = eventually("a fid", LIMIT, || try_assign(master, "collection=pictures").ok());
     let put = send(Method::PUT, &assigned.url, &[], b"a picture".to_vec());
     assert_eq!(put.status, 201);
     assert_eq!(copies(master, &assigned.fid).len(), 2);

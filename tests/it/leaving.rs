@@ -54,6 +54,21 @@ fn a_server_is_drained_switched_off_and_forgotten() {
     assert!(last.contains("2 replicas need 2 volume servers"), "{last}");
 }
 
+#[test]
+fn a_server_whose_exit_the_leader_notices_late_is_forgotten() {
+    let (master, mut servers) = cluster(3);
+    let leaving = address(&servers[0]);
+    told(&master, &["cluster", "drain", &leaving], 0);
+    let master = master.master_address();
+    let forget = std::thread::spawn(move || {
+        run(dulse().args(["cluster", "forget", &leaving]).env("DULSE_MASTER", master))
+    });
+    std::thread::sleep(std::time::Duration::from_millis(300));
+    servers[0].kill9();
+    let output = forget.join().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
 /// Stores something on this server.
 fn put_on(master: &Server, server: &Server, needles: &mut Needles, body: &[u8]) -> String {
     let assigned = try_assign(master, &format!("dataNode={}", address(server))).unwrap();
