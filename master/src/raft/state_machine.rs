@@ -250,7 +250,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (meta, mut snapshot) = self.applied.snapshot();
         // The log that it was made from may go afterwards.
-        let Some(flushed) = flush(&self.catalog, &self.storage).await? else {
+        let flushed = flush(&self.catalog, &self.storage).await?;
+        // A transfer may have begun during the flush.
+        let Some(flushed) = flushed.filter(|_| !self.retention.is_held()) else {
             // An error would stop the node. A snapshot that is no newer is ignored, and purges nothing.
             self.retention.request_snapshot();
             let (meta, snapshot) = self.storage.snapshot().await?.unwrap_or_default();
@@ -278,6 +280,23 @@ mod tests {
 
     use super::*;
     use crate::raft::database::Database;
+
+    #[tokio::test]
+    async fn a_transfer_that_begins_while_a_snapshot_is_built_keeps_the_log() {
+        let dir = tempfile::tempdir().unwrap();
+        let storage = Storage::spawn(Database::open(dir.path()).unwrap()).unwrap();
+        let (catalog, retention) =
+            (Catalog::open(dir.path(), 0..=0).unwrap(), Retention::default());
+        let mut machine =
+            StateMachine::new(Applied::new(None), catalog, storage, retention.clone());
+        let (mut meta, snapshot) = machine.applied.snapshot();
+        meta.last_log_id = Some(LogId::new_term_index(1, 9));
+        machine.applied.change(|inner| *inner = Inner::of(&meta, snapshot));
+        let mut builder = machine.try_create_snapshot_builder(false).await.unwrap();
+        retention.hold();
+        assert_eq!(builder.build_snapshot().await.unwrap().meta.last_log_id, None);
+        assert!(retention.is_snapshot_due());
+    }
 
     #[tokio::test]
     async fn rows_that_an_installed_snapshot_covers_survive_a_restart() {

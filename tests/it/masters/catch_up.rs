@@ -26,6 +26,10 @@ fn a_slow_transfer_under_load_is_needed_only_once() {
     quorum.elect(0);
     quorum.links.iter().for_each(|link| link.lock().bytes_per_second = Some(200_000));
     quorum.wipe(2);
+    // A snapshot that is completed just as the transfer begins makes a second one necessary.
+    eventually("the transfer", LIMIT, || {
+        quorum.masters[2].stderr().contains("receiving the catalog").then_some(())
+    });
     eventually("the join", LIMIT, || {
         (0..5).for_each(|n| quorum.store("load", &n.to_string()));
         quorum
