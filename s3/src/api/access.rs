@@ -209,7 +209,8 @@ pub(super) fn check_owner(cx: &Context, name: &str, bucket: &Bucket, header: &st
     }
 }
 
-/// A version that the caller may read, without the tags and locks that a GET may not show it. Only those who may list it learn that it does not exist.
+/// A version that the caller may read, without the tags and locks that a GET may not show it. Only those who
+/// may list it learn that it does not exist.
 pub(super) async fn find_readable(
     cx: &Context,
     path: ObjectPath<'_>,

@@ -3,7 +3,11 @@
 //! An input counts only where it has an effect, or a caller could meet a condition with a header that is
 //! then ignored.
 
-use std::{borrow::Cow, cell::Cell, collections::BTreeMap};
+use std::{
+    borrow::Cow,
+    cell::{Cell, OnceCell},
+    collections::BTreeMap,
+};
 
 use s3s::dto::{CopySource, Timestamp, TimestampFormat};
 
@@ -41,6 +45,8 @@ pub(super) struct RequestKeys<'a> {
     pub(super) copied_tags: Option<&'a Tags>,
     /// Whether a policy has tested a value that is too long.
     pub(super) is_oversized: Cell<bool>,
+    /// Many statements test it, so it is formatted once.
+    source_ip: OnceCell<Option<Cow<'a, str>>>,
 }
 
 impl<'a> RequestKeys<'a> {
@@ -51,6 +57,7 @@ impl<'a> RequestKeys<'a> {
             prefix: None,
             copied_tags: None,
             is_oversized: Cell::new(false),
+            source_ip: OnceCell::new(),
         }
     }
 
@@ -144,6 +151,13 @@ impl<'a> RequestKeys<'a> {
 
 impl key::Context for RequestKeys<'_> {
     fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
+        if *key == Key::SourceIp {
+            return self
+                .source_ip
+                .get_or_init(|| self.unchecked_value(key))
+                .as_deref()
+                .map(Cow::from);
+        }
         let value = self.unchecked_value(key)?;
         self.is_oversized.set(self.is_oversized.get() || value.len() > MAX_VALUE_BYTES);
         Some(value).filter(|value| value.len() <= MAX_VALUE_BYTES)

@@ -99,18 +99,23 @@ impl Pattern {
                 [] if rest.is_empty() => return true,
                 [] => None,
                 [Token::AnyText] => return true,
+                [Token::AnyText, Token::Literal(end)] => return rest.ends_with(&**end),
                 [Token::AnyText, after @ ..] => {
-                    retry = Some((after, rest));
-                    retry
+                    let Some(rest) = skip_to_candidate(rest, after) else { return false };
+                    retry = Some((tokens, rest));
+                    Some((after, rest))
                 }
                 [Token::AnyChar, after @ ..] => skip_char(rest).map(|rest| (after, rest)),
+                [Token::Literal(literal), after @ ..] => {
+                    rest.strip_prefix(&**literal).map(|rest| (after, rest))
+                }
                 [token, after @ ..] => {
                     let Some(literal) = token.text(context) else { return false };
                     rest.strip_prefix(&*literal).map(|rest| (after, rest))
                 }
             };
             if step.is_none() {
-                retry = retry.and_then(|(after, rest)| Some((after, skip_char(rest)?)));
+                retry = retry.and_then(|(tokens, rest)| Some((tokens, skip_char(rest)?)));
             }
             let Some(next) = step.or(retry) else { return false };
             (tokens, rest) = next;
@@ -127,6 +132,14 @@ impl Token {
             }
             Self::AnyText | Self::AnyChar => None,
         }
+    }
+}
+
+/// The first position from which `tokens` may match.
+fn skip_to_candidate<'a>(text: &'a str, tokens: &[Token]) -> Option<&'a str> {
+    match tokens {
+        [Token::Literal(literal), ..] => text.get(text.find(literal.chars().next()?)?..),
+        _ => Some(text),
     }
 }
 
