@@ -13,10 +13,17 @@ use toml::{Table, Value};
 /// The settings of a file as flags, without those that `given` has from elsewhere.
 pub(crate) fn read_flags(path: &Path, given: &ArgMatches) -> Result<Vec<OsString>, String> {
     let text = text_file::read(path).map_err(|error| error.to_string())?;
-    let table: Table = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
+    let table: Table = text.parse().map_err(|error| syntax_error(&text, &error))?;
     let settings = settings("", &table).into_iter();
     let missing = settings.filter(|(flag, _)| !is_given(given, flag));
     Ok(missing.filter_map(|(flag, value)| as_flag(&flag, value)).map(OsString::from).collect())
+}
+
+/// The parser's own message quotes the line, which may have the password of a catalog URL.
+fn syntax_error(text: &str, error: &toml::de::Error) -> String {
+    let start = error.span().map_or(0, |span| span.start);
+    let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
+    format!("TOML parse error at line {line}: {}", error.message())
 }
 
 fn is_given(given: &ArgMatches, flag: &str) -> bool {
@@ -62,6 +69,13 @@ mod tests {
         let cli = Cli::read(args.into_iter().chain([file.path().into()])).unwrap();
         let cli::Command::Master(args) = cli.command else { panic!("another command") };
         assert_eq!((args.port, args.cluster_port), (1, Some(3)));
+    }
+
+    #[test]
+    fn a_syntax_error_does_not_repeat_its_line() {
+        let text = "port = 1\ncatalog-url = postgres://me:hunter2@host/db";
+        let error = syntax_error(text, &text.parse::<Table>().unwrap_err());
+        assert!(error.contains("line 2") && !error.contains("hunter2"), "{error}");
     }
 
     #[test]

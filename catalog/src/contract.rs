@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use dulse_shared::wire::{Commit, FeatureLevel, Page, Problem, Row, Scan};
+use dulse_shared::{
+    id::ClusterId,
+    wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
+};
 use futures_util::{future::BoxFuture, stream::BoxStream};
 
 /// An ordered key-value store with conditional commits.
@@ -31,6 +34,16 @@ pub trait Catalog: Send + Sync {
 
     /// The cluster's feature level, which decides the formats that may be written. It may lag.
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>>;
+
+    /// The id of the cluster. Only the masters' back end knows it.
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no cluster id")) })
+    }
+
+    /// Fails if the last read showed that commits are refused, so that a caller can save their preparation.
+    fn check_writable(&self) -> Result<(), Problem> {
+        Ok(())
+    }
 }
 
 /// Rows in key order. The stream ends without an error only if it is complete.

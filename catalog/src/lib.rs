@@ -9,6 +9,7 @@ pub mod conformance;
 mod contract;
 pub mod counter;
 mod memory;
+pub mod placement;
 pub mod protocol;
 pub mod row_stream;
 

@@ -23,6 +23,8 @@ pub const COMMITS: &str = "/leader/catalog/commits";
 pub const EXPORT: &str = "/leader/catalog/export";
 /// `POST` nothing; returns the cluster's feature level.
 pub const LEVEL: &str = "/leader/catalog/level";
+/// `POST` nothing; returns the cluster's id. From feature level 2 on.
+pub const CLUSTER: &str = "/leader/catalog/cluster";
 /// `POST` nothing; returns a [`Salvage`], or `null` if the catalog is healthy.
 pub const SALVAGE: &str = "/leader/catalog/salvage";
 

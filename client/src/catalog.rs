@@ -8,7 +8,7 @@ use dulse_catalog::{
     row_stream::read_export,
 };
 use dulse_shared::{
-    id::{Collection, NeedleKey, VolumeId},
+    id::{ClusterId, Collection, NeedleKey, VolumeId},
     net::peer::PeerError,
     wire::{Code, Commit, DescribedNeedles, FeatureLevel, HeldVolumes, Page, Problem, Row, Scan},
 };
@@ -150,6 +150,12 @@ impl Catalog for S3Catalog {
         Box::pin(async {
             let level = self.0.post_to_the_leader(protocol::LEVEL, &(), READ_LIMIT).await;
             default_if_no_route(level).map_err(problem)
+        })
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async {
+            self.0.post_to_the_leader(protocol::CLUSTER, &(), READ_LIMIT).await.map_err(problem)
         })
     }
 }

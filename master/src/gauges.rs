@@ -127,7 +127,7 @@ impl Collector for Findings {
             .look(|agreed, topology| judge(why_leaderless, &masters, agreed, topology, &layouts))
             .with(cluster.log.findings())
             .with(coding::findings(&coding::coding_status(cluster)))
-            .with(s3_status::findings(s3_status::read(cluster).as_ref()));
+            .with(s3_status::findings(cluster, s3_status::read(cluster).as_ref()));
         let mut found = found.lock();
         found.values_mut().for_each(|count| *count = 0);
         for finding in health.findings {

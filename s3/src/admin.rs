@@ -124,6 +124,11 @@ impl Admin {
         Ok(quarantine::purge(&self.0.storage).await?)
     }
 
+    /// How many rows checks, rebuilds and purges have examined through this gateway so far.
+    pub fn examined_rows(&self) -> u64 {
+        self.0.store().progress.maintenance_rows.get()
+    }
+
     /// The persisted trusted time and this machine's wall clock, in milliseconds since 1970.
     pub async fn clocks(&self) -> Result<(u64, u64), Problem> {
         let now = self.0.store().now().await?;

@@ -2,12 +2,11 @@
 //!
 //! The hold precedes the export, so every needle that the export references outlives the copying.
 
-use std::{path::PathBuf, sync::Arc};
+use std::path::PathBuf;
 
 use clap::Args;
 use dulse_catalog::{Catalog, Problem};
 use dulse_client::{
-    S3Catalog,
     backup::{BackupWriter, CatalogEntry, CatalogRows, CopySummary, Series, inventory},
     command::{Outcome, report_backup},
 };
@@ -19,7 +18,7 @@ use super::{
     error::failed,
     references::{ReferenceCheck, ReferenceReport},
 };
-use crate::{administration::AdminArgs, exit::Exit, offline, resources};
+use crate::{exit::Exit, offline, resources, s3::S3AdminArgs};
 
 /// Back up the running cluster into a directory: its volumes, S3 catalog and access keys.
 ///
@@ -37,18 +36,17 @@ pub(crate) struct BackupArgs {
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: S3AdminArgs,
 }
 
 impl BackupArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         resources::keep_files_private();
-        let client = self.admin.connect()?;
+        let (client, catalog) = (self.admin.cluster.connect()?, self.admin.catalog()?);
         let mut writer = BackupWriter::open(&client, &self.dir).await.map_err(failed)?;
         if inventory(&client).await.map_err(failed)?.is_none() {
             return self.volumes_only(writer).await;
         }
-        let catalog: Arc<dyn Catalog> = Arc::new(S3Catalog::from(client));
         refuse_unfinished_restore(&*catalog).await?;
         begin_run(&mut writer, &*catalog).await?;
         let hold = GcHold::acquire(catalog.clone()).await.map_err(failed)?;
@@ -111,7 +109,7 @@ async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<b
 }
 
 fn lost_state() -> Exit {
-    let message = "the previous backup is kept: the masters have lost state that it may still contain; \
+    let message = "the previous backup is kept: the catalog has lost state that it may still contain; \
                    restore it with `dulse cluster restore`, or back up into a new directory";
     Exit::Failed(message.to_owned())
 }

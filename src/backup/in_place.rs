@@ -16,8 +16,11 @@ use super::{
     restore_volume::await_served,
 };
 use crate::{
-    administration::AdminArgs, cli::ListenArgs, cluster::TokenArgs, exit::Exit,
-    s3::quarantine_orphans,
+    administration::AdminArgs,
+    cli::ListenArgs,
+    cluster::TokenArgs,
+    exit::Exit,
+    s3::{CatalogArgs, S3AdminArgs, quarantine_orphans},
 };
 
 const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +33,7 @@ pub(crate) struct InPlaceRestore(Vec<(PathBuf, Manifest)>);
 /// The same, once they have claimed the cluster.
 pub(crate) struct StartedRestore {
     restores: Vec<Restore>,
-    admin: AdminArgs,
+    admin: S3AdminArgs,
     tokens: TokenArgs,
 }
 
@@ -59,11 +62,14 @@ impl InPlaceRestore {
         self,
         listen: &ListenArgs,
         masters: &[ServerAddress],
+        catalog: &CatalogArgs,
     ) -> Result<StartedRestore, Exit> {
-        let (admin, mut restores) = (AdminArgs::of_server(listen, masters), Vec::new());
+        let admin =
+            S3AdminArgs { cluster: AdminArgs::of_server(listen, masters), url: catalog.clone() };
+        let mut restores = Vec::new();
         for (path, manifest) in self.0 {
             tracing::info!("restoring the backup in {}", path.display());
-            let restore = Restore::new(admin.connect()?, manifest, &path);
+            let restore = Restore::new(&admin, manifest, &path)?;
             while let Err(error) = inventory(&restore.client).await {
                 tracing::warn!("the restore is waiting for a leader: {error}");
                 sleep(LEADER_POLL_INTERVAL).await;

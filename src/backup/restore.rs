@@ -5,11 +5,13 @@
 use std::{
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use clap::Args;
+use dulse_catalog::Catalog;
 use dulse_client::{
-    Client, S3Catalog,
+    Client,
     backup::{CatalogRows, Manifest, inventory, reserve_ids},
     command::Outcome,
 };
@@ -26,8 +28,10 @@ use super::{
     verify::open_backup,
 };
 use crate::{
-    administration::AdminArgs, cli_values::parse_replication, cluster::TokenArgs, exit::Exit,
-    s3::quarantine_orphans,
+    cli_values::parse_replication,
+    cluster::TokenArgs,
+    exit::Exit,
+    s3::{S3AdminArgs, quarantine_orphans},
 };
 
 /// Restore a backup into a new, empty cluster: its volumes, S3 catalog and access keys.
@@ -47,14 +51,14 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     tokens: TokenArgs,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: S3AdminArgs,
 }
 
 impl RestoreArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         let (dir, manifest) = open_backup(&self.dir)?;
         check_files(&manifest, dir.path()).map_err(damaged)?;
-        let restore = Restore::new(self.admin.connect()?, manifest, dir.path());
+        let restore = Restore::new(&self.admin, manifest, dir.path())?;
         let mut gaps = gaps(&restore.manifest);
         if restore.import().state().await? == ImportState::Finished {
             let message = "nothing was restored: this cluster was already restored from this backup. To \
@@ -142,16 +146,17 @@ pub(super) struct Restore {
     pub(super) client: Client,
     pub(super) manifest: Manifest,
     pub(super) dir: PathBuf,
-    catalog: S3Catalog,
+    catalog: Arc<dyn Catalog>,
 }
 
 impl Restore {
-    pub(super) fn new(client: Client, manifest: Manifest, dir: &Path) -> Self {
-        Self { catalog: client.clone().into(), client, manifest, dir: dir.to_owned() }
+    pub(super) fn new(admin: &S3AdminArgs, manifest: Manifest, dir: &Path) -> Result<Self, Exit> {
+        let (client, catalog) = (admin.cluster.connect()?, admin.catalog()?);
+        Ok(Self { client, catalog, manifest, dir: dir.to_owned() })
     }
 
     pub(super) fn import(&self) -> CatalogImport<'_> {
-        CatalogImport { catalog: &self.catalog, manifest: &self.manifest, dir: &self.dir }
+        CatalogImport { catalog: &*self.catalog, manifest: &self.manifest, dir: &self.dir }
     }
 
     /// Claims the cluster. From then on, a volume with an id of the backup's is the backup's.
@@ -188,7 +193,7 @@ impl Restore {
         }
         let advice = "restore into a new cluster, started without --s3-buckets, or restore one \
                       volume with `dulse volume restore`";
-        if !is_catalog_empty(&self.catalog).await.map_err(failed)? {
+        if !is_catalog_empty(&*self.catalog).await.map_err(failed)? {
             return refused(format!("the cluster has S3 data of its own: {advice}"));
         }
         let highest = self.next_ids().volume_id.wrapping_sub(1);

@@ -6,8 +6,9 @@ use std::{
 };
 
 use clap::Args;
+use dulse_catalog::Catalog;
 use dulse_client::{
-    Client, S3Catalog,
+    Client,
     backup::{Manifest, VolumeEntry, assign_volume, upload_volume},
     command::Outcome,
 };
@@ -25,7 +26,7 @@ use super::{
     restore::require_inventory,
     verify::open_backup,
 };
-use crate::{administration::AdminArgs, exit::Exit};
+use crate::{exit::Exit, s3::S3AdminArgs};
 
 /// A volume is admitted within a few heartbeats.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(60);
@@ -49,7 +50,7 @@ pub(crate) struct RestoreVolumeArgs {
     #[arg(long)]
     may_lose: bool,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: S3AdminArgs,
 }
 
 impl RestoreVolumeArgs {
@@ -59,8 +60,8 @@ impl RestoreVolumeArgs {
             |id| Exit::Failed(format!("the backup {} has no volume {id}", dir.path().display()));
         let volumes = self.volumes.iter().map(|id| manifest.volume(*id).ok_or_else(|| absent(id)));
         let volumes = volumes.collect::<Result<Vec<_>, _>>()?;
-        let client = self.admin.connect()?;
-        check_origin(&client, &manifest).await?;
+        let client = self.admin.cluster.connect()?;
+        check_origin(&client, &*self.admin.catalog()?, &manifest).await?;
         let mut outcome = Outcome::Done;
         for volume in volumes {
             let id = volume.id;
@@ -92,10 +93,14 @@ impl RestoreVolumeArgs {
 }
 
 /// In another cluster, the same ids name other volumes.
-async fn check_origin(client: &Client, backup: &Manifest) -> Result<(), Exit> {
+async fn check_origin(
+    client: &Client,
+    catalog: &dyn Catalog,
+    backup: &Manifest,
+) -> Result<(), Exit> {
     let own = require_inventory(client).await?.cluster.to_string();
     let origin = &backup.cluster;
-    if own == *origin || descends_from(&S3Catalog::from(client.clone()), backup).await? {
+    if own == *origin || descends_from(catalog, backup).await? {
         return Ok(());
     }
     Err(Exit::Failed(format!(

@@ -20,7 +20,7 @@ use crate::{
     cli::{OutputArgs, parse_duration},
     cli_values::{parse_bytes, parse_replication},
     exit::Exit,
-    s3::KeyFileArgs,
+    s3::{CatalogArgs, KeyFileArgs},
 };
 
 const DEFAULT_COUNT: u32 = 10_000;
@@ -82,6 +82,8 @@ pub(crate) struct BenchmarkArgs {
     pub(super) output: OutputArgs,
     #[command(flatten)]
     pub(super) admin: AdminArgs,
+    #[command(flatten)]
+    pub(super) catalog: CatalogArgs,
 }
 
 impl BenchmarkArgs {

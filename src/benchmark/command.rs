@@ -9,7 +9,6 @@ use std::{
     time::Duration,
 };
 
-use dulse_client::S3Catalog;
 use dulse_shared::net::peer::PeerClient;
 use tokio::{
     runtime::{Builder, Runtime},
@@ -64,18 +63,18 @@ async fn s3_target(args: &BenchmarkArgs, bucket: String) -> Result<S3Target, Exi
         }
         _ => http,
     };
-    let catalog = S3Catalog::from(args.admin.connect()?);
+    let catalog = args.catalog.connect(&args.admin)?;
     if keys.is_none() || args.endpoint.is_none() {
-        await_first_start(&catalog, args.endpoint.is_none()).await;
+        await_first_start(&*catalog, args.endpoint.is_none()).await;
     }
     let keys = match keys {
         Some(keys) => keys,
-        None => find_full_access_key(&catalog, &args.key_file).await?,
+        None => find_full_access_key(catalog.clone(), &args.key_file).await?,
     };
     let endpoint = match args.endpoint.clone() {
         Some(endpoint) => endpoint,
         None => {
-            let url = find_endpoint(&catalog, &args.admin).await?;
+            let url = find_endpoint(&*catalog, &args.admin).await?;
             let invalid = |_| format!("invalid gateway address {url}: pass --endpoint");
             url.parse::<Endpoint>().map_err(invalid).map_err(Exit::Failed)?
         }

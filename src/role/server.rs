@@ -121,7 +121,7 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     // The public port need not listen where the cluster port does.
     let reachable =
         [&place.masters[..], &[address_of(&master, plan.listening.advertise.clone())]].concat();
-    let restore = restore.begin(&plan.args.listen, &reachable).await?;
+    let restore = restore.begin(&plan.args.listen, &reachable, &plan.args.s3.catalog).await?;
     let volume = volume_config(place, &plan.listening, plan.args.store.clone());
     let volume = start_volume(volume, plan.args.fid_api, &metrics, tasks).await?;
     volume.ready().await;

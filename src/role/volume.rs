@@ -24,6 +24,7 @@ use crate::{
     cli::{ListenArgs, StoreArgs, VolumeArgs},
     cli_values::VolumeDir,
     exit::{Exit, one_line},
+    s3::CatalogArgs,
 };
 
 /// The most a needle holds: 256 MB.
@@ -65,7 +66,8 @@ async fn start(
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<Running, Exit> {
-    let restore = InPlaceRestore::find(&config.dirs)?.begin(listen, &config.masters).await?;
+    let restore = InPlaceRestore::find(&config.dirs)?;
+    let restore = restore.begin(listen, &config.masters, &CatalogArgs::default()).await?;
     let volume = start_volume(config, fid_api, &Metrics::default(), tasks).await?;
     volume.ready().await;
     restore.finish().await?;

@@ -3,13 +3,15 @@
 use std::{sync::Arc, time::Duration};
 
 use clap::Subcommand;
-use dulse_client::S3Catalog;
+use dulse_catalog::Catalog;
 use dulse_s3::{
     AccessAdmin, KeyInfo, Keys, OnConflict, Permission, gc_lease_holder, list_access_keys,
 };
 use tokio::net::TcpStream;
 
 use super::{
+    S3AdminArgs,
+    catalog::{self, CatalogCommand},
     keys::{self, KeyCommand},
     maintenance::{DataArgs, failed, say},
     master_keys::{AddMasterKeyArgs, KeyFileArgs, MasterKeysArgs},
@@ -38,7 +40,7 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         key_file: KeyFileArgs,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     #[command(flatten)]
     Keys(KeyCommand),
@@ -48,6 +50,8 @@ pub(crate) enum S3Command {
     Usage(UsageCommand),
     AddMasterKey(AddMasterKeyArgs),
     MasterKeys(MasterKeysArgs),
+    #[command(subcommand)]
+    Catalog(CatalogCommand),
     /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
     /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
@@ -107,6 +111,7 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
         S3Command::Usage(command) => usage::run(command).await?,
         S3Command::AddMasterKey(args) => args.run()?,
         S3Command::MasterKeys(args) => args.run().await?,
+        S3Command::Catalog(command) => catalog::run(command).await?,
         S3Command::Check { quarantine, data } => {
             let maintenance = data.connect().await?;
             if quarantine {
@@ -128,15 +133,15 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
 async fn print_env(
     endpoint: Option<String>,
     key_file: &KeyFileArgs,
-    admin: &AdminArgs,
+    admin: &S3AdminArgs,
 ) -> Result<(), Exit> {
-    let catalog = S3Catalog::from(admin.connect()?);
-    await_first_start(&catalog, endpoint.is_none()).await;
+    let catalog = admin.catalog()?;
+    await_first_start(&*catalog, endpoint.is_none()).await;
     let endpoint = match endpoint {
         Some(endpoint) => endpoint,
-        None => find_endpoint(&catalog, admin).await?,
+        None => find_endpoint(&*catalog, &admin.cluster).await?,
     };
-    let Keys { access_key, secret_key } = find_full_access_key(&catalog, key_file).await?;
+    let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
     say(&format!(
         "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
          AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1"
@@ -145,7 +150,7 @@ async fn print_env(
 }
 
 /// Waits for a new cluster's first access key and gateway. The lookups report whatever is still missing.
-pub(crate) async fn await_first_start(catalog: &S3Catalog, needs_gateway: bool) {
+pub(crate) async fn await_first_start(catalog: &dyn Catalog, needs_gateway: bool) {
     let first_start = async {
         while list_access_keys(catalog).await.is_ok_and(|keys| keys.is_empty())
             || (needs_gateway && matches!(gc_lease_holder(catalog).await, Ok(None)))
@@ -157,7 +162,10 @@ pub(crate) async fn await_first_start(catalog: &S3Catalog, needs_gateway: bool) 
 }
 
 /// The URL of a reachable gateway.
-pub(crate) async fn find_endpoint(catalog: &S3Catalog, admin: &AdminArgs) -> Result<String, Exit> {
+pub(crate) async fn find_endpoint(
+    catalog: &dyn Catalog,
+    admin: &AdminArgs,
+) -> Result<String, Exit> {
     let gateway = gc_lease_holder(catalog).await.map_err(failed)?;
     let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
     let gateway = gateway.ok_or_else(none)?;
@@ -167,10 +175,10 @@ pub(crate) async fn find_endpoint(catalog: &S3Catalog, admin: &AdminArgs) -> Res
 
 /// The stored access key with every permission on every bucket that lasts longest.
 pub(crate) async fn find_full_access_key(
-    catalog: &S3Catalog,
+    catalog: Arc<dyn Catalog>,
     key_file: &KeyFileArgs,
 ) -> Result<Keys, Exit> {
-    let admin = AccessAdmin::new(Arc::new(catalog.clone())).with_key_file(key_file.read()?);
+    let admin = AccessAdmin::new(catalog).with_key_file(key_file.read()?);
     let mut keys = admin.keys().await.map_err(failed)?;
     let everything = ("*".to_owned(), Permission::All);
     keys.retain(|key| key.is_active && key.rights.iter().flatten().any(|it| *it == everything));

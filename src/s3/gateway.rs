@@ -11,6 +11,7 @@ use std::{
 use clap::Args;
 use dulse_client::Client;
 use dulse_master::Master;
+use dulse_postgres::{Database, SelectedCatalog};
 use dulse_s3::{
     AccessLog, Gateway, GatewayConfig, KeyFile, Keys, PortConfig, S3Port, check_bucket_name,
 };
@@ -27,7 +28,9 @@ use dulse_shared::{
 };
 use dulse_volume::server::VolumeServer;
 
-use super::{command::S3Command, master_keys::KeyFileArgs, remote, root_key::RootKeyArgs};
+use super::{
+    CatalogArgs, command::S3Command, master_keys::KeyFileArgs, remote, root_key::RootKeyArgs,
+};
 use crate::{
     cli::ListenArgs,
     cli_values::parse_interval,
@@ -48,6 +51,8 @@ pub(crate) struct S3Args {
     root_key: RootKeyArgs,
     #[command(flatten)]
     key_file: KeyFileArgs,
+    #[command(flatten)]
+    pub(crate) catalog: CatalogArgs,
     /// Comma-separated buckets to create at start, unless they exist.
     #[arg(long, value_name = "BUCKET", env = "DULSE_S3_BUCKETS", value_delimiter = ',')]
     s3_buckets: Vec<String>,
@@ -76,6 +81,7 @@ pub(crate) struct S3Settings {
     port: u16,
     keys: Option<Keys>,
     key_file: Option<KeyFile>,
+    database: Option<Arc<dyn Database>>,
     buckets: Vec<String>,
     config: PortConfig,
     gc_grace: Duration,
@@ -102,6 +108,7 @@ impl S3Args {
             port: self.s3_port,
             keys,
             key_file,
+            database: self.catalog.database()?,
             buckets,
             config,
             gc_grace: self.s3_gc_grace,
@@ -239,6 +246,9 @@ async fn serve(
     config.gc_grace = settings.gc_grace;
     // A standalone gateway serves its metrics to every S3 client.
     config.has_bucket_metrics = settings.has_bucket_metrics.unwrap_or(is_server);
+    let catalog = Arc::new(SelectedCatalog::new(config.catalog, settings.database));
+    catalog.clone().spawn_watcher(config.name.clone(), tasks);
+    config.catalog = catalog;
     let gateway = Gateway::open(config);
     gateway.spawn_workers(metrics, tasks);
     // Before the port answers, so that a passing health check implies the master keys and the buckets.

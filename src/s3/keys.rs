@@ -1,19 +1,18 @@
 //! The commands for access keys.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use dulse_client::S3Catalog;
 use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
+use super::S3AdminArgs;
 use super::{
     maintenance::{failed, say},
     master_keys::KeyFileArgs,
 };
 use crate::{
-    administration::AdminArgs,
     cli::{OutputArgs, parse_duration},
     cli_values::parse_interval,
     exit::Exit,
@@ -28,7 +27,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Create an access key: for a user, for the buckets that it creates, or for those given with --bucket.
     #[command(before_help = "Examples:\n  \
@@ -50,7 +49,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Replace an access key by a new one with the same permissions and buckets.
     #[command(before_help = "Example:\n  dulse s3 rotate-key DULSE0123456789ABCDE --grace 1h")]
@@ -68,7 +67,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Delete an access key. Its buckets are kept.
     #[command(before_help = "Example:\n  dulse s3 delete-key DULSE0123456789ABCDE")]
@@ -76,7 +75,7 @@ pub(crate) enum KeyCommand {
         #[arg(value_name = "ACCESS KEY")]
         access_key: String,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
 }
 
@@ -121,11 +120,11 @@ fn parse_bucket(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(super) fn connect(admin: &AdminArgs) -> Result<AccessAdmin, Exit> {
-    Ok(AccessAdmin::new(Arc::new(S3Catalog::from(admin.connect()?))))
+pub(super) fn connect(admin: &S3AdminArgs) -> Result<AccessAdmin, Exit> {
+    Ok(AccessAdmin::new(admin.catalog()?))
 }
 
-fn connect_with(admin: &AdminArgs, key_file: &KeyFileArgs) -> Result<AccessAdmin, Exit> {
+fn connect_with(admin: &S3AdminArgs, key_file: &KeyFileArgs) -> Result<AccessAdmin, Exit> {
     Ok(connect(admin)?.with_key_file(key_file.read()?))
 }
 
@@ -155,8 +154,8 @@ pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
             print_key(&key.map_err(failed)?, output.json);
         }
         KeyCommand::DeleteKey { access_key, admin } => {
-            let catalog = S3Catalog::from(admin.connect()?);
-            if !delete_access_key(&catalog, &access_key).await.map_err(failed)? {
+            let catalog = admin.catalog()?;
+            if !delete_access_key(&*catalog, &access_key).await.map_err(failed)? {
                 return Err(Exit::Failed(format!(
                     "access key {access_key} not found: see `dulse s3 keys`"
                 )));

@@ -1,6 +1,6 @@
 //! The commands that check and repair S3's data: check, rebuild, purge and confirm-clock.
 
-use std::{collections::BTreeSet, io::Write};
+use std::{cell::Cell, collections::BTreeSet, io::Write};
 
 use clap::Args;
 use dulse_client::{Client, ClientError, S3Catalog, backup::inventory};
@@ -11,9 +11,8 @@ use dulse_shared::{
     wire::Problem,
 };
 
-use super::remote;
+use super::{S3AdminArgs, progress::with_progress, remote};
 use crate::{
-    administration::AdminArgs,
     cluster::TokenArgs,
     exit::{Exit, one_line},
 };
@@ -24,7 +23,7 @@ pub(crate) struct DataArgs {
     #[command(flatten)]
     tokens: TokenArgs,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: S3AdminArgs,
 }
 
 impl DataArgs {
@@ -49,19 +48,24 @@ pub(super) struct Maintenance {
 }
 
 /// Quarantines every needle that the catalog does not know, and returns their number.
-pub(crate) async fn quarantine_orphans(tokens: &TokenArgs, admin: &AdminArgs) -> Result<u64, Exit> {
+pub(crate) async fn quarantine_orphans(
+    tokens: &TokenArgs,
+    admin: &S3AdminArgs,
+) -> Result<u64, Exit> {
     Maintenance::connect(tokens, admin, None).await?.quarantine().await
 }
 
 impl Maintenance {
     async fn connect(
         tokens: &TokenArgs,
-        admin: &AdminArgs,
+        admin: &S3AdminArgs,
         key_file: Option<KeyFile>,
     ) -> Result<Self, Exit> {
-        let client = admin.connect()?;
+        let client = admin.cluster.connect()?;
         let mut config =
-            remote::cluster(client.clone(), admin.http()?, admin.masters(), None).await?;
+            remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), None)
+                .await?;
+        config.catalog = admin.catalog()?;
         config.tokens = tokens.keys("127.0.0.1")?;
         config.key_file = key_file;
         let gateway = Gateway::open(config);
@@ -84,7 +88,10 @@ impl Maintenance {
             faults += 1;
             say(&finding);
         };
-        let rows = check_rows(&self.gateway, report).await.map_err(Exit::Failed)?;
+        let rows = self
+            .over_rows("checked", check_rows(&self.gateway, report))
+            .await
+            .map_err(Exit::Failed)?;
         Ok((rows, faults))
     }
 
@@ -125,7 +132,10 @@ impl Maintenance {
         let unavailable = self.unavailable_volumes().await?;
         (run.into_buckets, run.is_partial) = (into_buckets, !unavailable.is_empty());
         self.sum_over_needles(async |page| self.admin.quarantine_for_rebuild(page).await).await?;
-        let report = self.admin.finish_rebuild(&run).await.map_err(failed)?;
+        let report = self
+            .over_rows("rebuilt from", self.admin.finish_rebuild(&run))
+            .await
+            .map_err(failed)?;
         print_objects(&report);
         print_lost_settings(&report);
         let (_, faults) = self.check_rows().await?;
@@ -160,7 +170,7 @@ impl Maintenance {
     }
 
     pub(super) async fn purge(&self) -> Result<(), Exit> {
-        let report = self.admin.purge().await.map_err(failed)?;
+        let report = self.over_rows("examined", self.admin.purge()).await.map_err(failed)?;
         say(&format!("{} needles were released to garbage collection", report.released));
         if report.locked > 0 {
             say(&format!(
@@ -213,6 +223,15 @@ impl Maintenance {
         Ok(count)
     }
 
+    /// Runs work that goes through the catalog's rows, and shows how far it is.
+    async fn over_rows<T>(&self, verb: &str, work: impl Future<Output = T>) -> T {
+        let before = self.admin.examined_rows();
+        with_progress(work, || {
+            format!("{verb} {} rows so far", self.admin.examined_rows() - before)
+        })
+        .await
+    }
+
     /// Passes all needles of S3's collection to `visit`, a page at a time, and adds up its results.
     async fn sum_over_needles(
         &self,
@@ -220,23 +239,38 @@ impl Maintenance {
     ) -> Result<u64, Exit> {
         // Masters without a cluster list no volumes, which must not pass for success.
         self.catalog.rows(&[]).await.map_err(unreachable_cluster)?;
-        let mut sum = 0;
-        for volume in self.held_volumes().await? {
-            let mut first = None;
-            loop {
-                let page = self
-                    .catalog
-                    .described_needles(&volume, first)
-                    .await
-                    .map_err(unreachable_cluster)?;
-                sum += visit(page.needles).await.map_err(failed)?;
-                first = page.next;
-                if first.is_none() {
-                    break;
+        let volumes = self.held_volumes().await?;
+        let (position, needles) = (Cell::new(0), Cell::new(0));
+        let scan = async {
+            let mut sum = 0;
+            for volume in &volumes {
+                position.set(position.get() + 1);
+                let mut first = None;
+                loop {
+                    let page = self
+                        .catalog
+                        .described_needles(volume, first)
+                        .await
+                        .map_err(unreachable_cluster)?;
+                    needles.set(needles.get() + page.needles.len());
+                    sum += visit(page.needles).await.map_err(failed)?;
+                    first = page.next;
+                    if first.is_none() {
+                        break;
+                    }
                 }
             }
-        }
-        Ok(sum)
+            Ok(sum)
+        };
+        let describe = || {
+            format!(
+                "scanned {} needles so far, in volume {} of {}",
+                needles.get(),
+                position.get(),
+                volumes.len()
+            )
+        };
+        with_progress(scan, describe).await
     }
 }
 
@@ -247,6 +281,9 @@ fn print_objects(report: &RebuildReport) {
     for failure in &report.failures {
         say(&format!("not restored: {failure}"));
     }
+    if report.more_failures > 0 {
+        say(&format!("{} more objects were not restored", report.more_failures));
+    }
     if report.skipped > 0 {
         say(&format!("{} overwritten or incomplete uploads stay in quarantine", report.skipped));
     }
@@ -255,7 +292,7 @@ fn print_objects(report: &RebuildReport) {
         eprintln!(
             "{} conflicting uploads were not restored, because they may have been rejected; if the \
              catalog was outdated, `dulse s3 rebuild --replace` restores them",
-            report.conflicts.len()
+            report.conflicts.len() as u64 + report.more_conflicts
         );
     }
 }

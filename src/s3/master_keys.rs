@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use dulse_client::S3Catalog;
 use dulse_s3::{
     DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
 };
 use serde_json::json;
 
+use super::S3AdminArgs;
 use super::maintenance::{failed, say};
-use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
+use crate::{cli::OutputArgs, exit::Exit};
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyFileArgs {
@@ -95,16 +95,16 @@ pub(crate) struct MasterKeysArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: S3AdminArgs,
 }
 
 impl MasterKeysArgs {
     pub(super) async fn run(&self) -> Result<(), Exit> {
-        let catalog = S3Catalog::from(self.admin.connect()?);
+        let catalog = self.admin.catalog()?;
         if let Some(fingerprint) = &self.forget {
-            forget_master_key(&catalog, fingerprint).await.map_err(failed)?;
+            forget_master_key(&*catalog, fingerprint).await.map_err(failed)?;
         }
-        let keys = list_master_keys(&catalog).await.map_err(failed)?;
+        let keys = list_master_keys(&*catalog).await.map_err(failed)?;
         if keys.is_empty() {
             eprintln!(
                 "no gateway has registered a master key: that needs --s3-key-file and feature level 2"

@@ -6,11 +6,12 @@ use dulse_s3::{BucketUsage, Quota};
 use dulse_shared::size::ByteSize;
 use serde_json::json;
 
+use super::S3AdminArgs;
 use super::{
     keys::connect,
     maintenance::{failed, say},
 };
-use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
+use crate::{cli::OutputArgs, exit::Exit};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum UsageCommand {
@@ -25,7 +26,7 @@ pub(crate) enum UsageCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Limit what a bucket may hold, noncurrent versions included. It replaces the bucket's whole quota.
     #[command(
@@ -46,7 +47,7 @@ pub(crate) enum UsageCommand {
         #[arg(long, group = "limit", conflicts_with_all = ["size", "versions"])]
         none: bool,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
 }
 

@@ -7,11 +7,12 @@ use dulse_s3::{Question, UserInfo};
 use dulse_shared::{text_file, wire::Code};
 use serde_json::json;
 
+use super::S3AdminArgs;
 use super::{
     keys::{RightsArgs, connect, describe_rights},
     maintenance::{failed, say},
 };
-use crate::{administration::AdminArgs, cli::OutputArgs, exit::Exit};
+use crate::{cli::OutputArgs, exit::Exit};
 
 const DEFAULT_POLICY: &str = "default";
 
@@ -22,7 +23,7 @@ pub(crate) enum UserCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Create a user. It may do nothing but what --bucket and its policies allow.
     #[command(before_help = "Examples:\n  \
@@ -37,14 +38,14 @@ pub(crate) enum UserCommand {
         #[arg(long, value_name = "FILE")]
         policy: Option<PathBuf>,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Delete a user with its access keys and policies. Its buckets are kept.
     #[command(before_help = "Example:\n  dulse s3 delete-user app")]
     DeleteUser {
         name: String,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Add or replace a policy of a user, or of an access key that has no user.
     #[command(before_help = "Example:\n  dulse s3 set-policy app app.json")]
@@ -56,7 +57,7 @@ pub(crate) enum UserCommand {
         #[arg(long, default_value = DEFAULT_POLICY)]
         name: String,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Delete a policy of a user.
     #[command(before_help = "Example:\n  dulse s3 delete-policy app")]
@@ -66,7 +67,7 @@ pub(crate) enum UserCommand {
         #[arg(long, default_value = DEFAULT_POLICY)]
         name: String,
         #[command(flatten)]
-        admin: AdminArgs,
+        admin: S3AdminArgs,
     },
     /// Show whether a request would be allowed, and which statement decides.
     ///
@@ -96,7 +97,7 @@ pub(crate) struct CanIArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    admin: AdminArgs,
+    admin: S3AdminArgs,
 }
 
 pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {

@@ -1,4 +1,4 @@
-//! Which part may know which: `shared ← catalog ← master, volume, client, s3 ← dulse`, and the names that stay
+//! Which part may know which: `shared ← catalog ← master, volume, client, s3, postgres ← dulse`, and the names that stay
 //! behind one door.
 
 use std::collections::BTreeSet;
@@ -13,20 +13,22 @@ use syn::{
 use crate::source::RustFile;
 
 /// Each crate's directory and the crates of ours that it may name.
-const LAYERS: [(&str, &[&str]); 7] = [
+const LAYERS: [(&str, &[&str]); 8] = [
     ("shared", &[]),
     ("codec", &[]),
     ("catalog", &["dulse_shared"]),
+    ("postgres", &["dulse_shared", "dulse_catalog"]),
     ("s3", &["dulse_shared", "dulse_catalog"]),
     ("master", &["dulse_shared", "dulse_catalog"]),
     ("volume", &["dulse_shared", "dulse_codec"]),
     ("client", &["dulse_shared", "dulse_catalog"]),
 ];
 /// All crates of ours.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     "dulse",
     "dulse_catalog",
     "dulse_codec",
+    "dulse_postgres",
     "dulse_s3",
     "dulse_shared",
     "dulse_master",

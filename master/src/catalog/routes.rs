@@ -9,9 +9,10 @@ use axum::{
     routing::{get, post},
 };
 use dulse_catalog::protocol::{
-    COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
+    CLUSTER, COMMIT, COMMITS, CommitResult, EXPORT, LEVEL, ROWS, SALVAGE, SCAN, Salvage,
 };
 use dulse_shared::{
+    id::ClusterId,
     net::feature_level::caller_level,
     wire::{Code, FeatureLevel, Page, Problem, ProblemBody, Row},
 };
@@ -32,6 +33,7 @@ impl CatalogService {
             .route(COMMITS, post(commits))
             .route(EXPORT, get(export))
             .route(LEVEL, post(level))
+            .route(CLUSTER, post(cluster))
             .route(SALVAGE, post(salvage))
             .route_layer(middleware::from_fn_with_state(self.clone(), refuse_outdated))
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
@@ -77,6 +79,11 @@ async fn export(State(service): State<CatalogService>) -> Result<Body, Problem> 
 async fn level(State(service): State<CatalogService>, _: Bytes) -> Answer<FeatureLevel> {
     service.require_election()?;
     Ok(Json(service.raft().applied.feature_level()))
+}
+
+async fn cluster(State(service): State<CatalogService>, _: Bytes) -> Answer<ClusterId> {
+    service.require_election()?;
+    dulse_catalog::Catalog::cluster_id(&service).await.map(Json)
 }
 
 async fn salvage(State(service): State<CatalogService>, _: Bytes) -> Answer<Option<Salvage>> {

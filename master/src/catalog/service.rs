@@ -12,6 +12,7 @@ use dulse_catalog::{
     row_stream::read_export,
 };
 use dulse_shared::{
+    id::ClusterId,
     net::{address::ServerAddress, peer::PeerClient, tasks::Tasks},
     wire::{Code, Commit, FeatureLevel, OUTDATED_KEY, Page, Problem, Row, Scan},
 };
@@ -175,5 +176,9 @@ impl dulse_catalog::Catalog for CatalogService {
             self.0.cluster.cluster_id()?;
             Ok(self.0.raft.applied.feature_level())
         })
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async { self.0.cluster.cluster_id() })
     }
 }

@@ -6,10 +6,10 @@
 use std::{
     io,
     ops::Bound::{Excluded, Included, Unbounded},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
-use dulse_catalog::checksum::Digest;
+use dulse_catalog::{checksum::Digest, placement::PLACEMENT_KEY};
 use dulse_shared::wire::Row;
 
 use super::{
@@ -24,6 +24,8 @@ pub(super) struct View {
     /// `None` before the first commit.
     pub(super) table: Option<Arc<Table>>,
     pub(super) file: Option<Arc<CatalogFile>>,
+    /// Gateways read this row with every other, and it is usually absent, which is slow to verify.
+    placement: Arc<OnceLock<Option<Row>>>,
 }
 
 impl View {
@@ -37,10 +39,21 @@ impl View {
             }
             Ok((Header::read(&transaction)?, Some(Arc::new(Table::open(&transaction)?))))
         })?;
-        Ok(Self { header, table, file: Some(file) })
+        Ok(Self { header, table, file: Some(file), placement: Arc::default() })
     }
 
     pub(super) fn row(&self, key: &str) -> io::Result<Option<Row>> {
+        if key != PLACEMENT_KEY {
+            return self.look_up(key);
+        }
+        if let Some(known) = self.placement.get() {
+            return Ok(known.clone());
+        }
+        let row = self.look_up(key)?;
+        Ok(self.placement.get_or_init(|| row).clone())
+    }
+
+    fn look_up(&self, key: &str) -> io::Result<Option<Row>> {
         let Some(table) = &self.table else { return Ok(None) };
         match table.range(Included(key), Unbounded)?.forward()?.transpose()? {
             Some(next) if &*next.key == key => Ok(Some(next.row)),

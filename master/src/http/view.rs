@@ -234,7 +234,7 @@ fn information(cluster: &Cluster) -> (Information, Vec<Finding>) {
     let (s3, mut erasure_coding) = (s3_status::read(cluster), coding::coding_status(cluster));
     let findings = [
         cluster.log.findings(),
-        s3_status::findings(s3.as_ref()),
+        s3_status::findings(cluster, s3.as_ref()),
         coding::findings(&erasure_coding),
     ];
     let mut notices = coding::notices(cluster, &erasure_coding);

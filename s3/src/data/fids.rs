@@ -176,6 +176,8 @@ impl Fids {
         needles: &dyn NeedleStore,
         mut placement: Placement,
     ) -> Result<NewNeedle> {
+        // Or each retry during a migration would leave a needle that nothing can release.
+        store.catalog().check_writable()?;
         if store.clock.boot() < self.pool.lock().near_paused_until {
             placement = Placement::Spread;
         }

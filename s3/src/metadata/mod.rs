@@ -19,6 +19,7 @@ pub(crate) mod object_lock;
 pub(crate) mod objects;
 pub(crate) mod outdated;
 pub(crate) mod permissions;
+pub(crate) mod progress;
 pub(crate) mod restore;
 pub(crate) mod rows;
 pub(crate) mod session_salt;

@@ -17,6 +17,7 @@ use super::{
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
     keys::Table,
+    progress::Progress,
     transaction::Transaction,
     turns::Turns,
     walk::Walk,
@@ -35,6 +36,7 @@ pub(crate) struct Store {
     random: Mutex<StdRng>,
     pub(crate) turns: Turns,
     pub(crate) keyring: Keyring,
+    pub(crate) progress: Progress,
 }
 
 impl Store {
@@ -56,6 +58,7 @@ impl Store {
             random: Mutex::new(random),
             turns: Turns::default(),
             keyring: Keyring::default(),
+            progress: Progress::default(),
         }
     }
 

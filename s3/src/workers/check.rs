@@ -28,6 +28,7 @@ pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)
         let (mut walk, mut page) = (storage.store.walk(table.prefix()), Vec::new());
         while let Some(row) = walk.next_row().await? {
             count += 1;
+            storage.store.progress.maintenance_rows.inc();
             page.push(row);
             if page.len() == PAGE_ROWS || walk.peek().await?.is_none() {
                 let findings = filter_map(std::mem::take(&mut page), |(key, row)| {

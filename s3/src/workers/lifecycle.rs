@@ -3,7 +3,9 @@
 //! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
 //! left to the next pass.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, sync::Arc};
+
+use dulse_catalog::Row;
 
 use crate::{
     error::{Error, Result},
@@ -60,6 +62,12 @@ impl Pass<'_> {
         Some(self.store.walk(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix))
     }
 
+    async fn next_row(&self, walk: &mut Walk<'_>) -> Result<Option<(Arc<str>, Row)>> {
+        let row = walk.next_row().await?;
+        self.store.progress.lifecycle_rows.inc_by(row.is_some().into());
+        Ok(row)
+    }
+
     fn begin(&self) -> Transaction<'_> {
         let mut txn = self.store.begin();
         txn.require(&self.bucket);
@@ -77,7 +85,7 @@ impl Pass<'_> {
             return Ok(());
         };
         let mut result = Ok(());
-        while let Some((key, row)) = walk.next_row().await? {
+        while let Some((key, row)) = self.next_row(&mut walk).await? {
             let expired = async { self.expire_object(&Stored::decode(&key, &row)?).await };
             result = result.and(expired.await);
         }
@@ -109,7 +117,7 @@ impl Pass<'_> {
         // The surviving newer versions of the same key, nearest first.
         let mut newer = VecDeque::<StoredVersion>::new();
         let mut result = Ok(());
-        while let Some((key, row)) = walk.next_row().await? {
+        while let Some((key, row)) = self.next_row(&mut walk).await? {
             // A version that fails is not counted as newer, which only keeps the older ones longer.
             let expired = async {
                 let version = StoredVersion::decode(&key, &row)?;
@@ -166,7 +174,7 @@ impl Pass<'_> {
             return Ok(());
         };
         let mut result = Ok(());
-        while let Some((key, row)) = walk.next_row().await? {
+        while let Some((key, row)) = self.next_row(&mut walk).await? {
             let aborted = async { self.abort_upload(&Stored::decode(&key, &row)?).await };
             result = result.and(aborted.await);
         }

@@ -12,7 +12,16 @@ pub(crate) struct WorkerMetrics {
 }
 
 impl WorkerMetrics {
-    pub(crate) fn register(metrics: &Metrics, deleted_needles: Counter) -> Self {
+    pub(crate) fn register(
+        metrics: &Metrics,
+        deleted_needles: Counter,
+        lifecycle_rows: Counter,
+    ) -> Self {
+        metrics.add(
+            "s3_lifecycle_examined_rows",
+            "Objects, versions and uploads that this gateway tested against lifecycle rules",
+            lifecycle_rows,
+        );
         metrics.add(
             "s3_gc_deleted_needles",
             "Needles that this gateway's garbage collector deleted",

@@ -121,6 +121,7 @@ pub(crate) async fn next_confirmed(
     {
         rows.extend(walk.next().await?);
     }
+    storage.store.progress.maintenance_rows.inc_by(rows.len() as u64);
     let confirmed =
         unreferenced(storage, rows.iter().map(|row| row.value.clone()).collect()).await?;
     let confirmed: HashSet<_> = confirmed.iter().map(|needle| needle.fid).collect();

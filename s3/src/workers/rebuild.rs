@@ -52,18 +52,25 @@ pub enum OnConflict {
     Replace,
 }
 
+/// The most conflicts, and the most failures, that a report names.
+const MAX_NAMED: usize = 10_000;
+
 /// The result of a rebuild.
 #[derive(Default, Debug)]
 #[non_exhaustive]
 pub struct RebuildReport {
     /// Object versions that are back in the catalog.
     pub adopted: u64,
-    /// Candidates that [`OnConflict::Replace`] would adopt.
+    /// The first 10,000 candidates that [`OnConflict::Replace`] would adopt.
     pub conflicts: Vec<String>,
+    /// The number of further ones.
+    pub more_conflicts: u64,
     /// Candidates that are incomplete or were overwritten. They stay in quarantine.
     pub skipped: u64,
-    /// Candidates that could not be adopted, and why.
+    /// The first 10,000 candidates that could not be adopted, and why.
     pub failures: Vec<String>,
+    /// The number of further ones.
+    pub more_failures: u64,
     /// How many candidates stay in quarantine because another bucket now has their bucket's name.
     pub bucket_conflicts: BTreeMap<String, u64>,
     /// Buckets that were recreated, without their owner and settings.
@@ -78,6 +85,22 @@ pub struct RebuildReport {
     pub was_outdated: bool,
     /// Whether it still is.
     pub is_outdated: bool,
+}
+
+impl RebuildReport {
+    fn record(&mut self, name: String, outcome: Result<Outcome>) {
+        match outcome {
+            Ok(Outcome::Adopted) => self.adopted += 1,
+            Ok(Outcome::Conflict) if self.conflicts.len() >= MAX_NAMED => self.more_conflicts += 1,
+            Ok(Outcome::Conflict) => self.conflicts.push(name),
+            Ok(Outcome::BucketConflict(bucket)) => {
+                *self.bucket_conflicts.entry(bucket).or_default() += 1
+            }
+            Ok(Outcome::Skipped) => self.skipped += 1,
+            Err(_) if self.failures.len() >= MAX_NAMED => self.more_failures += 1,
+            Err(error) => self.failures.push(format!("{name}: {error}")),
+        }
+    }
 }
 
 enum Outcome {
@@ -199,15 +222,7 @@ async fn adopt_quarantined(
         for (name, outcome) in
             filter_map(by_key.into_values().collect(), adopt_all).await?.into_iter().flatten()
         {
-            match outcome {
-                Ok(Outcome::Adopted) => report.adopted += 1,
-                Ok(Outcome::Conflict) => report.conflicts.push(name),
-                Ok(Outcome::BucketConflict(bucket)) => {
-                    *report.bucket_conflicts.entry(bucket).or_default() += 1
-                }
-                Ok(Outcome::Skipped) => report.skipped += 1,
-                Err(error) => report.failures.push(format!("{name}: {error}")),
-            }
+            report.record(name, outcome);
         }
     }
     Ok(())
@@ -417,4 +432,20 @@ async fn quarantine_replaced(storage: &Storage, replaced: &Object) -> Result<()>
         fids.extend(rebuild_parts::detach_parts(&storage.store, &upload.id).await?);
     }
     quarantine::add_detached(storage, fids).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_counts_what_it_has_no_room_to_name() {
+        let mut report = RebuildReport::default();
+        for n in 0..MAX_NAMED + 3 {
+            report.record(n.to_string(), Ok(Outcome::Conflict));
+            report.record(n.to_string(), Err(Error::Contention));
+        }
+        assert_eq!((report.conflicts.len(), report.more_conflicts), (MAX_NAMED, 3));
+        assert_eq!((report.failures.len(), report.more_failures), (MAX_NAMED, 3));
+    }
 }

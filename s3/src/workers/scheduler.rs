@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
 use parking_lot::Mutex;
+use prometheus_client::metrics::counter::Counter;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
@@ -26,6 +27,8 @@ const MAX_TICK: Duration = Duration::from_secs(5);
 const START_PAUSE: Duration = Duration::from_millis(200);
 /// After an outage or a leap of trusted time, gateways get this many ticks to renew their holds.
 const SETTLING_TICKS: u32 = 3;
+/// A pass that takes longer logs its progress at this interval.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// The name of the worker that follows the key file.
 const MASTER_KEYS: &str = "master_keys";
 /// A gateway that cannot deregister within this time stops all the same.
@@ -85,7 +88,11 @@ pub(crate) fn spawn(
     tasks: &Tasks,
 ) {
     let collector = Collector::default();
-    let metrics = WorkerMetrics::register(metrics, collector.deleted_needles.clone());
+    let metrics = WorkerMetrics::register(
+        metrics,
+        collector.deleted_needles.clone(),
+        storage.store.progress.lifecycle_rows.clone(),
+    );
     WORKERS.iter().for_each(|(_, name, _)| drop(metrics.errors_of(name)));
     let scheduler = Arc::new(Scheduler {
         storage,
@@ -118,6 +125,26 @@ fn spawn_until_stopped(tasks: &Tasks, work: impl Future<Output = ()> + Send + 's
             () = work => {}
         }
     });
+}
+
+/// Runs a pass, and logs by how much it has raised `counter` if it takes long.
+async fn log_progress(
+    pass: impl Future<Output = Result<()>>,
+    counter: &Counter,
+    what: &str,
+) -> Result<()> {
+    let (mut pass, before, mut is_long) = (std::pin::pin!(pass), counter.get(), false);
+    loop {
+        let finished = timeout(PROGRESS_INTERVAL, &mut pass).await.ok();
+        is_long |= finished.is_none();
+        if is_long {
+            let state = if finished.is_some() { "has ended" } else { "goes on" };
+            tracing::info!("S3: {} {what} in this pass, which {state}", counter.get() - before);
+        }
+        if let Some(result) = finished {
+            return result;
+        }
+    }
 }
 
 impl Scheduler {
@@ -199,7 +226,9 @@ impl Scheduler {
                 if state.steady_ticks < SETTLING_TICKS || self.is_leap(state, now_ms) {
                     return Ok(());
                 }
-                self.collector.collect(storage).await
+                let (pass, needles) =
+                    (self.collector.collect(storage), &self.collector.deleted_needles);
+                log_progress(pass, needles, "needles deleted by garbage collection").await
             }
             Worker::Sealing => {
                 sealing::seal_abandoned(store).await?;
@@ -213,7 +242,10 @@ impl Scheduler {
                 Ok(())
             }
             Worker::SecretKeys => secret_keys::seal_all(store).await,
-            Worker::Lifecycle => lifecycle::expire(store).await,
+            Worker::Lifecycle => {
+                let (pass, rows) = (lifecycle::expire(store), &store.progress.lifecycle_rows);
+                log_progress(pass, rows, "rows examined by lifecycle rules").await
+            }
             Worker::Recount => recount::start_metering(store).await,
             Worker::BucketMetrics => match &self.bucket_metrics {
                 Some(metrics) => metrics.refresh(store).await,

@@ -20,6 +20,7 @@ use dulse_catalog::{Catalog, CommitOutcome, Export};
 use dulse_master::Master;
 use dulse_s3::HttpTransport;
 use dulse_shared::{
+    id::ClusterId,
     id::{Fid, VolumeId},
     net::{
         gateway::{Caller, LocalVolumes, WholeNeedle},
@@ -263,5 +264,9 @@ impl Catalog for AnyMaster {
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
         Box::pin(async { self.catalog().feature_level().await })
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async { self.catalog().cluster_id().await })
     }
 }

@@ -1,0 +1,165 @@
+//! Decides a batch of commits, in order, from what one transaction has read. Pure.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    ops::Bound,
+    sync::Arc,
+};
+
+use dulse_catalog::{Commit, Row, counter};
+
+use super::stored::{self, shard_key, stored_bound, stored_keys};
+
+/// What a batch has to read.
+#[derive(Default)]
+pub(super) struct Reads {
+    pub(super) keys: BTreeSet<String>,
+    /// Each commit's `expect_none`, in order.
+    pub(super) ranges: Vec<(String, String)>,
+}
+
+/// What it found.
+pub(super) struct Found {
+    pub(super) rows: HashMap<Arc<str>, Row>,
+    /// For each of [`Reads::ranges`].
+    pub(super) occupied: Vec<bool>,
+}
+
+/// One transaction's commits.
+#[derive(Clone, Copy)]
+pub(super) struct Batch<'a> {
+    pub(super) commits: &'a [Commit],
+    /// The shard to which counters are added.
+    pub(super) shard: u8,
+    /// Of all rows that it writes.
+    pub(super) revision: u64,
+}
+
+/// The new value of each stored row, in key order, so that transactions rarely deadlock.
+pub(super) type Writes = BTreeMap<String, Option<Arc<str>>>;
+
+impl Batch<'_> {
+    pub(super) fn reads(self) -> Reads {
+        let mut reads = Reads::default();
+        for commit in self.commits {
+            reads.keys.extend(commit.expect.iter().flat_map(|(key, _)| stored_keys(key)));
+            let added = commit
+                .rows
+                .iter()
+                .filter(|(key, value)| counter::is_counter(key) && value.is_some());
+            reads.keys.extend(added.map(|(key, _)| shard_key(key, self.shard)));
+            let ranges = commit.expect_none.iter();
+            reads.ranges.extend(ranges.map(|(from, to)| (stored_bound(from), stored_bound(to))));
+        }
+        reads
+    }
+
+    /// Whether each commit's conditions hold, and the writes of those that do.
+    ///
+    /// A range that an earlier commit of the batch emptied still counts as occupied. The commits are
+    /// concurrent, so the conflict is ordered before that one.
+    pub(super) fn decide(self, reads: &Reads, found: &Found) -> (Vec<bool>, Writes) {
+        let (mut outcomes, mut writes) = (Vec::new(), Writes::new());
+        let mut first_range = 0;
+        for commit in self.commits {
+            let mut ranges = first_range..first_range + commit.expect_none.len();
+            first_range = ranges.end;
+            let is_empty = |index: usize| {
+                found.occupied.get(index) == Some(&false)
+                    && reads.ranges.get(index).is_some_and(|range| !is_written(&writes, range))
+            };
+            let revision = |key: &str| {
+                stored::assemble(key, |key| self.row(key, &writes, found))
+                    .map_or(0, |row| row.revision)
+            };
+            let holds = ranges.all(is_empty)
+                && commit.expect.iter().all(|(key, expected)| revision(key) == *expected);
+            if holds {
+                commit
+                    .rows
+                    .iter()
+                    .for_each(|(key, value)| self.write(key, value.clone(), &mut writes, found));
+            }
+            outcomes.push(holds);
+        }
+        (outcomes, writes)
+    }
+
+    fn row(self, key: &str, writes: &Writes, found: &Found) -> Option<Row> {
+        match writes.get(key) {
+            Some(written) => written.clone().map(|value| Row { revision: self.revision, value }),
+            None => found.rows.get(key).cloned(),
+        }
+    }
+
+    fn write(self, key: &str, value: Option<Arc<str>>, writes: &mut Writes, found: &Found) {
+        match value {
+            Some(added) if counter::is_counter(key) => {
+                let key = shard_key(key, self.shard);
+                let stored = self.row(&key, writes, found);
+                writes.insert(
+                    key,
+                    Some(counter::add(stored.as_ref().map(|row| &*row.value), &added)),
+                );
+            }
+            Some(value) => drop(writes.insert(key.to_owned(), Some(value))),
+            None => writes.extend(stored_keys(key).into_iter().map(|key| (key, None))),
+        }
+    }
+}
+
+fn is_written(writes: &Writes, (from, to): &(String, String)) -> bool {
+    let later = writes.range::<str, _>((Bound::Included(from.as_str()), Bound::Unbounded));
+    later.take_while(|(key, _)| *key < to).any(|(_, value)| value.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn commit(
+        expect: &[(&str, u64)],
+        empty: &[(&str, &str)],
+        rows: &[(&str, Option<&str>)],
+    ) -> Commit {
+        Commit {
+            expect: expect.iter().map(|(key, revision)| (key.to_string(), *revision)).collect(),
+            expect_none: empty
+                .iter()
+                .map(|(from, to)| (from.to_string(), to.to_string()))
+                .collect(),
+            rows: rows
+                .iter()
+                .map(|(key, value)| (key.to_string(), value.map(Into::into)))
+                .collect(),
+        }
+    }
+
+    #[test]
+    fn each_commit_sees_the_writes_of_the_earlier_ones_that_hold() {
+        let commits = [
+            commit(
+                &[("a", 7)],
+                &[("r", "s")],
+                &[("a", None), ("r1", Some("x")), ("+n", Some("1"))],
+            ),
+            commit(&[("a", 7)], &[("b", "c")], &[("lost", Some("x")), ("+n", Some("100"))]),
+            commit(&[], &[("r", "s")], &[("lost", Some("x"))]),
+            commit(&[], &[("x", "y")], &[("lost", Some("x"))]),
+            commit(&[("+n", 9)], &[], &[("lost", Some("x"))]),
+            commit(&[("a", 0)], &[("b", "c")], &[("+n", Some("2"))]),
+        ];
+        let batch = Batch { commits: &commits, shard: 3, revision: 99 };
+        let reads = batch.reads();
+        let row =
+            |key: &str, revision, value: &str| (key.into(), Row { revision, value: value.into() });
+        let found = Found {
+            rows: [row("a", 7, "old"), row("+n\u{0}3", 4, "10"), row("+n\0f", 5, "20")].into(),
+            occupied: reads.ranges.iter().map(|(from, _)| from == "x").collect(),
+        };
+        let (outcomes, writes) = batch.decide(&reads, &found);
+        assert_eq!(outcomes, [true, false, false, false, false, true]);
+        let writes: Vec<_> = writes.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
+        assert_eq!(writes, [("+n\u{0}3", Some("13")), ("a", None), ("r1", Some("x"))]);
+    }
+}

@@ -1,0 +1,177 @@
+//! The back end's entry points. Concurrent lookups share a transaction, and so do concurrent commits.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_catalog::{
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan, counter,
+    protocol::unknown_outcome,
+};
+use dulse_shared::{
+    net::{
+        batcher::{BatchError, Batcher, Limits},
+        tasks::Tasks,
+    },
+    wire::Code,
+};
+use futures_util::future::BoxFuture;
+use tokio::time::timeout;
+
+use super::{
+    commit::{Committer, Outcome},
+    failure::{Retries, unavailable},
+    pool::{NO_RESPONSE, Pool, in_time},
+    read, schema,
+    url::DatabaseUrl,
+};
+
+/// For a call, with its time in a queue and its retries.
+const CALL_LIMIT: Duration = Duration::from_secs(15);
+/// Keys and values of the largest commit. The same as the masters', so that every row can be migrated.
+const MAX_COMMIT_BYTES: usize = 128 << 10;
+/// The weight is the number of keys.
+const LOOKUP_LIMITS: Limits =
+    Limits { queued: 8_192, batch_weight: 1_024, in_flight: 3, patience: Duration::from_millis(1) };
+/// The weight is bytes. A gateway's own transactions would conflict with each other, so it has one at a time.
+const COMMIT_LIMITS: Limits = Limits {
+    queued: 4_096,
+    batch_weight: 512 << 10,
+    in_flight: 1,
+    patience: Duration::from_millis(2),
+};
+
+/// A back end whose storage has to be created.
+pub trait Database: Catalog {
+    /// Creates it unless it exists. Until then, calls fail with [`Code::NotFound`].
+    fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>>;
+}
+
+/// Rows in a table, whoever owns them. Gateways use it through [`crate::SelectedCatalog`].
+pub struct PostgresCatalog {
+    pool: Pool,
+    lookups: Batcher<Vec<String>, Result<Vec<Option<Row>>, Problem>>,
+    commits: Batcher<Commit, Outcome>,
+}
+
+impl PostgresCatalog {
+    /// Connects on first use, and again after every failure. Fails if a certificate cannot be read.
+    pub fn new(url: DatabaseUrl) -> Result<Self, String> {
+        let (pool, tasks) = (Pool::new(url)?, Tasks::new());
+        let (for_lookups, committer) = (pool.clone(), Arc::new(Committer::new(pool.clone())));
+        let look_up = move |lookups: Vec<Vec<String>>| {
+            let pool = for_lookups.clone();
+            async move {
+                match read::lookups(&pool, &lookups).await {
+                    Ok(rows) => rows.into_iter().map(Ok).collect(),
+                    Err(problem) if problem.code == Code::Corrupt => {
+                        one_by_one(&pool, lookups).await
+                    }
+                    Err(problem) => vec![Err(problem); lookups.len()],
+                }
+            }
+        };
+        let apply = move |commits: Vec<Commit>| {
+            let committer = committer.clone();
+            async move { committer.apply(&commits).await }
+        };
+        Ok(Self {
+            pool,
+            lookups: Batcher::new(LOOKUP_LIMITS, &tasks, look_up),
+            commits: Batcher::new(COMMIT_LIMITS, &tasks, apply),
+        })
+    }
+
+    #[cfg(test)]
+    pub(crate) async fn execute(&self, sql: &str) {
+        self.pool.connect().await.unwrap().client.batch_execute(sql).await.unwrap();
+    }
+}
+
+/// So that a corrupt row fails only the lookups that name it.
+async fn one_by_one(
+    pool: &Pool,
+    lookups: Vec<Vec<String>>,
+) -> Vec<Result<Vec<Option<Row>>, Problem>> {
+    let mut results = Vec::new();
+    for keys in lookups {
+        results.push(read::lookups(pool, &[keys]).await.map(|rows| rows.concat()));
+    }
+    results
+}
+
+async fn within_limit<T>(read: impl Future<Output = Result<T, Problem>>) -> Result<T, Problem> {
+    timeout(CALL_LIMIT, read).await.unwrap_or_else(|_| Err(unavailable(NO_RESPONSE)))
+}
+
+fn overloaded() -> Problem {
+    Problem::new(
+        Code::Overloaded,
+        "too many requests wait for the S3 catalog's database: try again",
+    )
+}
+
+/// The size of a commit that the back end can store.
+fn validated_size(Commit { expect, expect_none, rows }: &Commit) -> Result<usize, Problem> {
+    if rows.iter().any(|(key, _)| counter::is_counter(key) && key.contains('\0')) {
+        return Err(Problem::new(Code::Internal, "the key of a counter must not contain NUL"));
+    }
+    let conditions = expect.iter().map(|(key, _)| key.len());
+    let gaps = expect_none.iter().map(|(from, to)| from.len() + to.len());
+    let writes = rows.iter().map(|(key, value)| key.len() + value.as_deref().map_or(0, str::len));
+    match conditions.chain(gaps).chain(writes).sum() {
+        bytes @ ..=MAX_COMMIT_BYTES => Ok(bytes),
+        _ => Err(Problem::new(
+            Code::TooLarge,
+            "the S3 catalog transaction exceeds the size limit: change fewer objects per request",
+        )),
+    }
+}
+
+impl Catalog for PostgresCatalog {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(within_limit(async {
+            self.lookups.call(keys.to_vec(), keys.len()).await.map_err(|error| match error {
+                BatchError::Full => overloaded(),
+                BatchError::Aborted => unavailable(error),
+            })?
+        }))
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(within_limit(read::scan(&self.pool, scan)))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async {
+            let bytes = validated_size(commit)?;
+            match timeout(CALL_LIMIT, self.commits.call(commit.clone(), bytes)).await {
+                Ok(Ok(outcome)) => outcome,
+                Ok(Err(BatchError::Full)) => Err(overloaded()),
+                Ok(Err(error @ BatchError::Aborted)) => {
+                    Ok(CommitOutcome::Unknown(unknown_outcome(error)))
+                }
+                Err(_) => Ok(CommitOutcome::Unknown(unknown_outcome(unavailable(NO_RESPONSE)))),
+            }
+        })
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(read::export(&self.pool))
+    }
+
+    /// The masters know the level; a database is used only from this one.
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async { Ok(crate::selection::FEATURE_LEVEL) })
+    }
+}
+
+impl Database for PostgresCatalog {
+    fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async {
+            let (connection, mut retries) = (self.pool.connect().await?, Retries::default());
+            while let Err(failure) = in_time(schema::create(&connection.client)).await {
+                retries.after(failure).await?;
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Why an attempt at a transaction failed, and whether another may follow.
+
+use std::{error::Error as _, time::Duration};
+
+use dulse_catalog::{Problem, protocol::unknown_outcome};
+use dulse_shared::wire::Code;
+use tokio_postgres::error::{Severity, SqlState};
+
+/// One of the competing transactions commits in each round, so a batch rarely needs more than a few.
+const MAX_SERIALIZATION_FAILURES: u32 = 30;
+/// The second connection is a new one.
+const MAX_LOST_CONNECTIONS: u32 = 2;
+/// Pauses are random, and their bound doubles from a millisecond this often.
+const MAX_DOUBLINGS: u32 = 7;
+
+/// After any but [`Self::Unknown`], the transaction was not applied.
+#[derive(Debug)]
+pub(super) enum Failure {
+    /// The server rolled it back in favour of another.
+    Serialization,
+    /// The connection is lost, or its server is no longer the primary.
+    Connection(String),
+    /// Another attempt would not help.
+    Final(Problem),
+    /// COMMIT may have been executed.
+    Unknown(String),
+}
+
+impl From<tokio_postgres::Error> for Failure {
+    fn from(error: tokio_postgres::Error) -> Self {
+        let Some(reported) = error.as_db_error() else { return Self::Connection(describe(&error)) };
+        let is_fatal =
+            matches!(reported.parsed_severity(), Some(Severity::Fatal | Severity::Panic));
+        match *reported.code() {
+            SqlState::T_R_SERIALIZATION_FAILURE | SqlState::T_R_DEADLOCK_DETECTED => {
+                Self::Serialization
+            }
+            SqlState::UNDEFINED_TABLE => Self::Final(no_catalog()),
+            SqlState::READ_ONLY_SQL_TRANSACTION => Self::Connection(describe(&error)),
+            _ if is_fatal => Self::Connection(describe(&error)),
+            _ => Self::Final(unavailable(describe(&error))),
+        }
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Serialization => Self::new(
+                Code::Overloaded,
+                "too many transactions compete in the catalog's database: try again",
+            ),
+            Failure::Connection(cause) => unavailable(cause),
+            Failure::Final(problem) => problem,
+            Failure::Unknown(cause) => unknown_outcome(cause),
+        }
+    }
+}
+
+/// The failed attempts at one transaction.
+#[derive(Default)]
+pub(super) struct Retries {
+    serialization_failures: u32,
+    lost_connections: u32,
+}
+
+impl Retries {
+    /// Returns when the next attempt is due, or fails if there is none.
+    pub(super) async fn after(&mut self, failure: Failure) -> Result<(), Problem> {
+        match failure {
+            Failure::Serialization if self.serialization_failures < MAX_SERIALIZATION_FAILURES => {
+                let longest_ms = (1 << self.serialization_failures.min(MAX_DOUBLINGS)) - 1;
+                self.serialization_failures += 1;
+                if longest_ms > 0 {
+                    tokio::time::sleep(Duration::from_millis(rand::random_range(0..=longest_ms)))
+                        .await;
+                }
+                Ok(())
+            }
+            Failure::Connection(_) if self.lost_connections < MAX_LOST_CONNECTIONS => {
+                self.lost_connections += 1;
+                Ok(())
+            }
+            failure => Err(failure.into()),
+        }
+    }
+}
+
+pub(super) fn unavailable(cause: impl std::fmt::Display) -> Problem {
+    Problem::new(Code::NotReady, format!("the S3 catalog's database is unavailable: {cause}"))
+}
+
+fn no_catalog() -> Problem {
+    Problem::new(Code::NotFound, "the database has no catalog")
+}
+
+/// Without the server's detail line, which may quote a row.
+pub(super) fn describe(error: &tokio_postgres::Error) -> String {
+    match (error.as_db_error(), error.source()) {
+        (Some(reported), _) => {
+            format!("{} (SQLSTATE {})", reported.message(), reported.code().code())
+        }
+        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, None) => error.to_string(),
+    }
+}

@@ -1,0 +1,96 @@
+//! Rows as the table has them.
+//!
+//! A counter is stored as up to [`SHARDS`] rows, so that gateways that add to it do not conflict. A shard's
+//! key is the counter's, NUL and its number. The counter's value and revision are the sums of its shards'.
+
+use std::sync::Arc;
+
+use dulse_catalog::{Problem, Row, checksum::row_checksum, counter};
+use dulse_shared::wire::Code;
+
+use super::failure::Failure;
+
+/// Part of the format: a read of a counter asks for all of them.
+pub(super) const SHARDS: u8 = 16;
+
+pub(super) fn shard_key(key: &str, shard: u8) -> String {
+    format!("{key}\0{shard:x}")
+}
+
+/// The keys of the stored rows that make up a row.
+pub(super) fn stored_keys(key: &str) -> Vec<String> {
+    match counter::is_counter(key) {
+        true => (0..SHARDS).map(|shard| shard_key(key, shard)).collect(),
+        false => vec![key.to_owned()],
+    }
+}
+
+/// The key of the row that a stored row belongs to.
+pub(super) fn owner_key(stored: &str) -> &str {
+    match counter::is_counter(stored) {
+        true => stored.split_once('\0').map_or(stored, |(key, _)| key),
+        false => stored,
+    }
+}
+
+/// The bound of stored keys that corresponds to a bound of keys. No counter's key contains NUL.
+pub(super) fn stored_bound(bound: &str) -> String {
+    match owner_key(bound) {
+        counter if counter.len() < bound.len() => format!("{counter}\u{1}"),
+        _ => bound.to_owned(),
+    }
+}
+
+/// Whether a range of keys can contain a counter.
+pub(super) fn may_have_counters(from: &str, to: &str) -> bool {
+    from.as_bytes().first() <= Some(&counter::PREFIX)
+        && to.as_bytes().first() >= Some(&counter::PREFIX)
+}
+
+/// A counter with one more of its shards.
+pub(super) fn add_shard(sum: Row, shard: Row) -> Row {
+    Row {
+        revision: sum.revision.wrapping_add(shard.revision).max(1),
+        value: counter::add(Some(&sum.value), &shard.value),
+    }
+}
+
+/// The row with `key`, from a lookup of stored rows.
+pub(super) fn assemble(key: &str, stored: impl Fn(&str) -> Option<Row>) -> Option<Row> {
+    match counter::is_counter(key) {
+        true => stored_keys(key).iter().filter_map(|key| stored(key)).reduce(add_shard),
+        false => stored(key),
+    }
+}
+
+/// Random, because a sequence would be a hot row. Positive as `int8`.
+pub(super) fn new_revision() -> u64 {
+    rand::random_range(1..=i64::MAX.cast_unsigned())
+}
+
+pub(super) fn checksum(key: &str, revision: u64, value: &str) -> i64 {
+    row_checksum(key.as_bytes(), revision, value.as_bytes()).into()
+}
+
+/// Verifies a result row of key, revision, checksum and value, and cuts the value if only its head is wanted.
+pub(super) fn decode(
+    row: &tokio_postgres::Row,
+    only_head: bool,
+) -> Result<(Arc<str>, Row), Failure> {
+    let (key, value): (&[u8], &[u8]) = (row.try_get(0)?, row.try_get(3)?);
+    let (revision, stored): (i64, i64) = (row.try_get(1)?, row.try_get(2)?);
+    let revision = revision.cast_unsigned();
+    match (str::from_utf8(key), str::from_utf8(value)) {
+        (Ok(key), Ok(value)) if checksum(key, revision, value) == stored => {
+            let head = value.split_once('\n').filter(|_| only_head).map(|(head, _)| head);
+            Ok((key.into(), Row { revision, value: head.unwrap_or(value).into() }))
+        }
+        _ => Err(Failure::Final(Problem::new(
+            Code::Corrupt,
+            format!(
+                "the row with revision {revision} in the S3 catalog's database is corrupt: restore the \
+                 database, or delete the row and run `dulse s3 rebuild`"
+            ),
+        ))),
+    }
+}

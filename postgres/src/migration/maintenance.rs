@@ -1,0 +1,179 @@
+//! What surrounds a migration: its status and abort, the deletion of its source, and the way out of a lost
+//! catalog.
+
+use dulse_catalog::{
+    Catalog, Problem,
+    placement::{Placement, State},
+};
+use dulse_shared::clock::Clock;
+use serde::Serialize;
+
+use super::{
+    copy::Target,
+    steps::{Backend, Migration, PROGRESS_INTERVAL, Progress, refused, resumable},
+};
+use crate::selection::{
+    EPOCH_KEY, Recorded, detect_rollback, is_marked, marker_row, require_feature_level,
+};
+
+/// Where a cluster's catalog is.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CatalogStatus {
+    /// The back end that the masters name.
+    pub current: Backend,
+    /// The target of an unfinished migration.
+    pub migrating_to: Option<Backend>,
+    /// Whether the given database is that back end. None if none was given.
+    pub is_database_current: Option<bool>,
+}
+
+impl Migration {
+    /// Where the catalog is. It needs no database.
+    pub async fn status(&self) -> Result<CatalogStatus, Problem> {
+        let masters = Recorded::read(&*self.masters).await?;
+        let mut status = CatalogStatus {
+            current: masters.database_in_use().map_or(Backend::Embedded, |_| Backend::Postgres),
+            migrating_to: match masters.state() {
+                Some(State::Frozen) => Some(Backend::Postgres),
+                Some(State::Receiving) => Some(Backend::Embedded),
+                _ => None,
+            },
+            is_database_current: None,
+        };
+        if self.database.is_some() {
+            let now = self.placements().await?;
+            status.is_database_current =
+                Some(now.database_in_use().is_some_and(State::is_authoritative));
+            if resumable(now.masters, now.database) {
+                status.migrating_to = Some(Backend::Postgres);
+            } else if now.database_in_use() == Some(State::Frozen) {
+                status.migrating_to = Some(Backend::Embedded);
+            }
+        }
+        Ok(status)
+    }
+
+    /// Cancels an unfinished migration, so that its source accepts writes again. Returns whether there was one.
+    pub async fn abort(&self) -> Result<bool, Problem> {
+        let masters = Recorded::read(&*self.masters).await?;
+        if masters.database_in_use().is_none() {
+            // The database may be why the migration is given up.
+            return set_state(&*self.masters, masters, State::Frozen, State::Current).await;
+        }
+        let now = self.placements().await?;
+        if !now.database_in_use().is_some_and(State::is_authoritative) {
+            return Err(refused(
+                match resumable(now.masters, now.database) || resumable(now.database, now.masters) {
+                    true => "the source is retired already: run the migration again to finish it",
+                    false => {
+                        "the database does not have the cluster's current catalog: correct --catalog-url"
+                    }
+                },
+            ));
+        }
+        let was_frozen =
+            set_state(self.database()?, now.database, State::Frozen, State::Current).await?;
+        Ok(set_state(&*self.masters, now.masters, State::Receiving, State::Retired).await?
+            || was_frozen)
+    }
+
+    /// Makes a back end current as it is, and marks it as outdated: a rebuild then adds what it lacks.
+    pub async fn replace(&self, with: Backend) -> Result<(), Problem> {
+        let masters = &*self.masters;
+        let is_current = || refused("that is the cluster's current catalog already");
+        let no_epoch = (EPOCH_KEY.to_owned(), None);
+        if with == Backend::Embedded {
+            require_feature_level(masters).await?;
+            let recorded = Recorded::read(masters).await?;
+            let placement = recorded
+                .placement
+                .filter(|it| !it.state.is_authoritative())
+                .ok_or_else(is_current)?;
+            let current = Placement { state: State::Current, migration: 0, ..placement };
+            return recorded.change(masters, current, vec![marker_row(), no_epoch]).await.map(drop);
+        }
+        let (now, database) = (self.placements().await?, self.database()?);
+        if now.database_in_use().is_some_and(State::is_authoritative) {
+            return Err(is_current());
+        }
+        database.create_schema().await?;
+        let current = Placement {
+            state: State::Current,
+            cluster: now.cluster,
+            database: rand::random(),
+            migration: 0,
+        };
+        now.database.change(database, current, vec![marker_row()]).await?;
+        now.masters
+            .change(masters, Placement { state: State::Retired, ..current }, vec![no_epoch])
+            .await
+            .map(drop)
+    }
+
+    /// The back end whose stale copy [`Self::prune`] deletes. Refuses while that copy could be needed.
+    pub async fn retired(&self) -> Result<Backend, Problem> {
+        Ok(self.find_retired().await?.0)
+    }
+
+    async fn find_retired(&self) -> Result<(Backend, Target<'_>), Problem> {
+        let now = self.placements().await?;
+        let masters = Target { catalog: &*self.masters, placement: now.masters };
+        let database = Target { catalog: self.database()?, placement: now.database };
+        let (current, retired) = match (now.masters.state(), now.database.state()) {
+            (Some(State::Retired), _) if now.database_in_use() == Some(State::Current) => {
+                detect_rollback((masters.catalog, now.masters), (database.catalog, now.database))
+                    .await?;
+                (database, (Backend::Embedded, masters))
+            }
+            (Some(State::Current), Some(State::Retired | State::Receiving)) => {
+                (masters, (Backend::Postgres, database))
+            }
+            _ => {
+                return Err(refused(
+                    "no back end has a retired copy: see `dulse s3 catalog status`",
+                ));
+            }
+        };
+        if is_marked(current.catalog).await? {
+            return Err(refused(
+                "the current catalog is outdated: run `dulse s3 rebuild --replace` first",
+            ));
+        }
+        Ok(retired)
+    }
+
+    /// Deletes the rows that a migration left in its source, and returns their number.
+    pub async fn prune(&self, progress: &(dyn Fn(Progress) + Sync)) -> Result<u64, Problem> {
+        let (_, retired) = self.find_retired().await?;
+        let (mut deleted, mut next, mut reported_at) =
+            (0, Some(String::new()), Clock::System.boot());
+        while let Some(from) = next {
+            let rows;
+            (rows, next) = retired.delete_page(&from).await?;
+            deleted += rows;
+            if Clock::System.since(reported_at) >= PROGRESS_INTERVAL {
+                progress(Progress::Deleted(deleted));
+                reported_at = Clock::System.boot();
+            }
+        }
+        Ok(deleted)
+    }
+}
+
+/// Returns whether the back end was in the state `from`.
+async fn set_state(
+    catalog: &dyn Catalog,
+    recorded: Recorded,
+    from: State,
+    state: State,
+) -> Result<bool, Problem> {
+    let Some(placement) = recorded.placement.filter(|it| it.state == from) else {
+        return Ok(false);
+    };
+    recorded
+        .change(catalog, Placement { state, migration: 0, ..placement }, Vec::new())
+        .await
+        .map(|_| true)
+}

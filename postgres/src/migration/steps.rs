@@ -1,0 +1,328 @@
+//! The steps of a migration, and where an interrupted one continues.
+
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+use dulse_catalog::{
+    Catalog, Problem,
+    placement::{Placement, State},
+};
+use dulse_shared::{clock::Clock, id::ClusterId, wire::Code};
+use futures_util::{TryStreamExt, future::try_join};
+use serde::{Deserialize, Serialize};
+
+use super::{copy::Target, digest::digest};
+use crate::{
+    Database,
+    selection::{
+        EPOCH_KEY, Recorded, detect_rollback, is_empty, is_marked, marker_row,
+        require_feature_level,
+    },
+};
+
+/// In the target: how far the copy is.
+const CURSOR_KEY: &str = "#cursor";
+/// Between two reports of progress, and two writes of the cursor.
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Where a catalog is stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Backend {
+    /// In the masters.
+    Embedded,
+    /// In a database.
+    Postgres,
+}
+
+impl fmt::Display for Backend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Embedded => "the embedded catalog",
+            Self::Postgres => "PostgreSQL",
+        })
+    }
+}
+
+/// How many rows a command has dealt with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Progress {
+    /// An earlier run copied these.
+    Resumed(u64),
+    /// The target has these.
+    Copied(u64),
+    /// These are part of the target's digest.
+    Verified(u64),
+    /// The retired back end no longer has these.
+    Deleted(u64),
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Resumed(rows) => write!(f, "resuming after {rows} rows"),
+            Self::Copied(rows) => write!(f, "copied {rows} rows"),
+            Self::Verified(rows) => write!(f, "verified {rows} rows"),
+            Self::Deleted(rows) => write!(f, "deleted {rows} rows"),
+        }
+    }
+}
+
+/// What both back ends had when the catalog moved.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Migrated {
+    /// The number of rows.
+    pub rows: u64,
+    /// The SHA-256 of their keys and values, in hexadecimal.
+    pub digest: String,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Cursor {
+    next: String,
+    rows: u64,
+}
+
+/// Changes which back end has a cluster's catalog. Every method can be interrupted and repeated.
+pub struct Migration {
+    pub(super) masters: Arc<dyn Catalog>,
+    pub(super) database: Option<Arc<dyn Database>>,
+}
+
+/// Both placement rows.
+#[derive(Clone, Copy)]
+pub(super) struct Placements {
+    pub(super) cluster: ClusterId,
+    pub(super) masters: Recorded,
+    pub(super) database: Recorded,
+}
+
+impl Placements {
+    /// The database's state, if it is the one that the masters name.
+    pub(super) fn database_in_use(self) -> Option<State> {
+        let named = self.masters.database_in_use()?;
+        self.database.placement.filter(|found| found.database == named).map(|found| found.state)
+    }
+}
+
+pub(super) fn refused(message: &str) -> Problem {
+    Problem::new(Code::Conflict, message)
+}
+
+impl Migration {
+    /// Without a `database`, whatever needs one fails.
+    pub fn new(masters: Arc<dyn Catalog>, database: Option<Arc<dyn Database>>) -> Self {
+        Self { masters, database }
+    }
+
+    pub(super) fn database(&self) -> Result<&dyn Database, Problem> {
+        let missing =
+            || refused("this needs the database: pass --catalog-url or set DULSE_CATALOG_URL");
+        self.database.as_deref().ok_or_else(missing)
+    }
+
+    /// Refuses a database of another cluster.
+    pub(super) async fn placements(&self) -> Result<Placements, Problem> {
+        require_feature_level(&*self.masters).await?;
+        let (cluster, masters) =
+            (self.masters.cluster_id().await?, Recorded::read(&*self.masters).await?);
+        let database = Recorded::read(self.database()?).await?;
+        if database.placement.is_some_and(|found| found.cluster != cluster) {
+            return Err(refused("the database belongs to another cluster: correct --catalog-url"));
+        }
+        Ok(Placements { cluster, masters, database })
+    }
+
+    /// Moves the catalog. Returns None if it is there already.
+    pub async fn migrate(
+        &self,
+        to: Backend,
+        progress: &(dyn Fn(Progress) + Sync),
+    ) -> Result<Option<Migrated>, Problem> {
+        let now = self.placements().await?;
+        let masters = Target { catalog: &*self.masters, placement: now.masters };
+        let database = Target { catalog: self.database()?, placement: now.database };
+        let (source, target) = match to {
+            Backend::Postgres => (masters, database),
+            Backend::Embedded => (database, masters),
+        };
+        let (source, target) = match resumable(source.placement, target.placement) {
+            true => (source, target),
+            false => match self.new_target_placement(to, now).await? {
+                Some(placement) => begin(source, target, placement).await?,
+                None => return Ok(None),
+            },
+        };
+        if source.placement.state() == Some(State::Frozen) {
+            copy(source.catalog, target, progress).await?;
+        }
+        let migrated = verify(source, target, progress).await?;
+        switch(source, target, to).await?;
+        Ok(Some(migrated))
+    }
+
+    /// None if the catalog is at `to` already. Refuses unless the source is current and the target may be
+    /// overwritten.
+    async fn new_target_placement(
+        &self,
+        to: Backend,
+        now: Placements,
+    ) -> Result<Option<Placement>, Problem> {
+        let (masters, database) = (&*self.masters, self.database()?);
+        let in_use = now.database_in_use().filter(|state| state.is_authoritative());
+        let id = match (to, now.masters.database_in_use(), in_use) {
+            (_, Some(_), None) => {
+                return Err(refused(
+                    "the database does not have the cluster's current catalog: correct --catalog-url, or see \
+                     `dulse s3 catalog status`",
+                ));
+            }
+            (Backend::Postgres, Some(_), Some(State::Current)) => return Ok(None),
+            (Backend::Embedded, None, _) if now.masters.state() != Some(State::Frozen) => {
+                return Ok(None);
+            }
+            (Backend::Postgres, Some(_), _) | (Backend::Embedded, None, _) => {
+                return Err(refused(
+                    "a migration in the other direction is unfinished: finish or --abort it",
+                ));
+            }
+            (Backend::Embedded, Some(id), _) => {
+                detect_rollback((masters, now.masters), (database, now.database)).await?;
+                id
+            }
+            (Backend::Postgres, None, _) => {
+                database.create_schema().await?;
+                let is_stale = now.database.state().is_some_and(|state| !state.is_authoritative());
+                if !is_stale && !is_empty(database).await? {
+                    return Err(refused(
+                        "the database already has a catalog, which may be the newer one: use an empty \
+                         database, or see `dulse s3 catalog replace --help`",
+                    ));
+                }
+                rand::random()
+            }
+        };
+        let migration = rand::random_range(1..=u64::MAX);
+        Ok(Some(Placement {
+            state: State::Receiving,
+            cluster: now.cluster,
+            database: id,
+            migration,
+        }))
+    }
+}
+
+/// Whether the two rows are those of one unfinished migration.
+pub(super) fn resumable(source: Recorded, target: Recorded) -> bool {
+    source.placement.zip(target.placement).is_some_and(|(source, target)| {
+        source.migration == target.migration
+            && matches!(source.state, State::Frozen | State::Retired)
+            && target.state == State::Receiving
+    })
+}
+
+async fn begin<'a>(
+    source: Target<'a>,
+    target: Target<'a>,
+    receiving: Placement,
+) -> Result<(Target<'a>, Target<'a>), Problem> {
+    let no_cursor = vec![(CURSOR_KEY.to_owned(), None)];
+    let target = Target {
+        placement: target.placement.change(target.catalog, receiving, no_cursor).await?,
+        ..target
+    };
+    let frozen = Placement { state: State::Frozen, ..receiving };
+    let source = Target {
+        placement: source.placement.change(source.catalog, frozen, Vec::new()).await?,
+        ..source
+    };
+    Ok((source, target))
+}
+
+async fn copy(
+    source: &dyn Catalog,
+    target: Target<'_>,
+    progress: &(dyn Fn(Progress) + Sync),
+) -> Result<(), Problem> {
+    let saved = target.catalog.get(&[CURSOR_KEY.to_owned()]).await?.pop().flatten();
+    let saved = saved.and_then(|row| serde_json::from_str::<Cursor>(&row.value).ok());
+    let mut cursor =
+        saved.inspect(|saved| progress(Progress::Resumed(saved.rows))).unwrap_or_default();
+    let save = async |cursor: &Cursor| {
+        let value = serde_json::to_string(cursor).ok().map(Arc::from);
+        target.write(vec![(CURSOR_KEY.to_owned(), value)]).await?;
+        progress(Progress::Copied(cursor.rows));
+        Ok(())
+    };
+    let mut ranges = std::pin::pin!(target.copy_from(source, cursor.next.clone()));
+    let mut saved_at = Clock::System.boot();
+    while let Some(copied) = ranges.try_next().await? {
+        cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows };
+        if Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
+            save(&cursor).await?;
+            saved_at = Clock::System.boot();
+        }
+    }
+    save(&cursor).await
+}
+
+async fn verify(
+    source: Target<'_>,
+    target: Target<'_>,
+    progress: &(dyn Fn(Progress) + Sync),
+) -> Result<Migrated, Problem> {
+    let (source_rows, target_rows) = (AtomicU64::new(0), AtomicU64::new(0));
+    let mut digests = std::pin::pin!(try_join(
+        digest(source.catalog, &source_rows),
+        digest(target.catalog, &target_rows)
+    ));
+    let (expected, found) = loop {
+        match tokio::time::timeout(PROGRESS_INTERVAL, &mut digests).await {
+            Ok(digests) => break digests?,
+            Err(_) => {
+                progress(Progress::Verified(target_rows.load(std::sync::atomic::Ordering::Relaxed)))
+            }
+        }
+    };
+    if expected == found {
+        return Ok(Migrated { rows: found.0, digest: found.1 });
+    }
+    target.write(vec![(CURSOR_KEY.to_owned(), None)]).await?;
+    let remedy = match source.placement.state() {
+        Some(State::Frozen) => "run the command again to repeat the copy",
+        _ => "see `dulse s3 catalog replace --help`",
+    };
+    Err(Problem::new(
+        Code::Corrupt,
+        format!(
+            "the copy differs from the source ({} rows with digest {}, instead of {} with {}), so it is not \
+             used: {remedy}",
+            found.0, found.1, expected.0, expected.1
+        ),
+    ))
+}
+
+/// An outdated source makes the target outdated.
+async fn switch(source: Target<'_>, target: Target<'_>, to: Backend) -> Result<(), Problem> {
+    let placement =
+        target.placement.placement.ok_or_else(|| refused("the target has no placement"))?;
+    if source.placement.state() == Some(State::Frozen) {
+        // The masters' epoch is that of an earlier database.
+        let epoch = (to == Backend::Postgres).then(|| (EPOCH_KEY.to_owned(), None));
+        let retired = Placement { state: State::Retired, ..placement };
+        source.placement.change(source.catalog, retired, epoch.into_iter().collect()).await?;
+    }
+    let mut rows = vec![(CURSOR_KEY.to_owned(), None)];
+    match is_marked(source.catalog).await? {
+        true => rows.push(marker_row()),
+        // The masters' own marker still holds, but a database's is from when it was last current.
+        false => rows.extend((to == Backend::Postgres).then(|| (marker_row().0, None))),
+    }
+    let current = Placement { state: State::Current, ..placement };
+    target.placement.change(target.catalog, current, rows).await.map(drop)
+}

@@ -1,0 +1,99 @@
+//! Establishes that a database is the one that the masters name. A new cluster claims a blank one.
+
+use dulse_catalog::{
+    Catalog, Commit, CommitOutcome, FeatureLevel, Problem,
+    placement::{Placement, State},
+};
+use dulse_shared::id::ClusterId;
+
+use super::{
+    placement::{Recorded, data_ranges, is_empty, placement_row},
+    refusal::{self, REFUSED},
+    rollback::EPOCH_KEY,
+};
+use crate::Database;
+
+/// Gateways below it would ignore the placement.
+pub(crate) const FEATURE_LEVEL: FeatureLevel = FeatureLevel::PROTECTED_S3;
+
+/// The database that the masters name.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Binding {
+    pub(super) cluster: ClusterId,
+    pub(super) database: u64,
+    /// The masters' row that names it.
+    pub(super) masters: Recorded,
+}
+
+impl Binding {
+    /// What the masters say now. If their catalog was never used, `database` becomes the cluster's.
+    pub(super) async fn read(
+        masters: &dyn Catalog,
+        database: &dyn Database,
+    ) -> Result<Self, Problem> {
+        let mut recorded = Recorded::read(masters).await?;
+        if recorded.placement.is_none() && is_empty(masters).await? {
+            claim(masters, database).await?;
+            recorded = Recorded::read(masters).await?;
+        }
+        match recorded.placement.zip(recorded.database_in_use()) {
+            Some((Placement { cluster, .. }, database)) => {
+                Ok(Self { cluster, database, masters: recorded })
+            }
+            None => Err(refusal::is_embedded()),
+        }
+    }
+
+    /// The state of a database whose row is `found`, if it is this one.
+    pub(super) fn admit(self, found: Recorded) -> Result<State, Problem> {
+        match found.placement {
+            None => Err(refusal::is_empty()),
+            Some(found) if found.cluster != self.cluster => Err(refusal::is_foreign()),
+            Some(found) if found.database == self.database && found.state.is_authoritative() => {
+                Ok(found.state)
+            }
+            Some(_) => Err(refusal::is_not_current()),
+        }
+    }
+}
+
+pub(crate) async fn require_feature_level(masters: &dyn Catalog) -> Result<(), Problem> {
+    match masters.feature_level().await? >= FEATURE_LEVEL {
+        true => Ok(()),
+        false => Err(Problem::new(
+            REFUSED,
+            "older gateways would ignore the database: upgrade every server, then run `dulse cluster \
+             finalize-upgrade`",
+        )),
+    }
+}
+
+/// The database is marked first, and is not used until the masters name it. Gateways that start together
+/// agree on the first mark. Masters that were recovered from the volumes find their database again.
+async fn claim(masters: &dyn Catalog, database: &dyn Database) -> Result<(), Problem> {
+    require_feature_level(masters).await?;
+    let cluster = masters.cluster_id().await?;
+    if Recorded::read(database).await?.placement.is_none() {
+        database.create_schema().await?;
+        let new =
+            Placement { state: State::Current, cluster, database: rand::random(), migration: 0 };
+        write_if_unused(database, new).await?;
+    }
+    match Recorded::read(database).await?.placement {
+        Some(found) if found.cluster != cluster => Err(refusal::is_foreign()),
+        Some(found) if found.state == State::Current => {
+            write_if_unused(masters, Placement { state: State::Retired, ..found }).await
+        }
+        _ => Err(refusal::is_not_current()),
+    }
+}
+
+async fn write_if_unused(catalog: &dyn Catalog, placement: Placement) -> Result<(), Problem> {
+    let rows = vec![placement_row(placement)?, (EPOCH_KEY.to_owned(), None)];
+    let commit = Commit { expect_none: data_ranges(), ..Recorded::default().guarding(rows) };
+    match catalog.commit(&commit).await? {
+        // The caller reads what the winner wrote.
+        CommitOutcome::Committed | CommitOutcome::Conflict => Ok(()),
+        CommitOutcome::Unknown(problem) => Err(problem),
+    }
+}

@@ -1,0 +1,16 @@
+//! Which back end a gateway may use.
+//!
+//! Each back end has a [placement row](dulse_catalog::placement). Every read verifies it and every commit
+//! depends on it, so none gets past a migration. The masters' row also names the database that is in use.
+
+mod binding;
+mod catalog;
+mod placement;
+mod refusal;
+mod rollback;
+mod watch;
+
+pub(crate) use binding::{FEATURE_LEVEL, require_feature_level};
+pub use catalog::SelectedCatalog;
+pub(crate) use placement::{Recorded, is_empty, is_local};
+pub(crate) use rollback::{EPOCH_KEY, detect_rollback, is_marked, marker_row};

@@ -1,0 +1,49 @@
+//! Why a back end is refused, and what to do. Health shows these without authentication.
+
+use dulse_catalog::Problem;
+use dulse_shared::wire::Code;
+
+/// Only refusals have this code.
+pub(super) const REFUSED: Code = Code::Conflict;
+
+pub(super) fn needs_url() -> Problem {
+    Problem::new(
+        REFUSED,
+        "the cluster's S3 catalog is in PostgreSQL: pass --catalog-url or set DULSE_CATALOG_URL",
+    )
+}
+
+pub(super) fn is_embedded() -> Problem {
+    Problem::new(
+        REFUSED,
+        "the cluster uses the embedded S3 catalog: remove --catalog-url and DULSE_CATALOG_URL, or run \
+         `dulse s3 catalog migrate --to postgres`",
+    )
+}
+
+pub(super) fn is_empty() -> Problem {
+    Problem::new(
+        REFUSED,
+        "the database has no S3 catalog: correct --catalog-url or restore the database; if it is lost, see \
+         `dulse s3 catalog replace --help`",
+    )
+}
+
+pub(super) fn is_foreign() -> Problem {
+    Problem::new(REFUSED, "the database belongs to another cluster: correct --catalog-url")
+}
+
+pub(super) fn is_not_current() -> Problem {
+    Problem::new(
+        REFUSED,
+        "the database does not have the cluster's current S3 catalog: correct --catalog-url, or see `dulse \
+         s3 catalog status`",
+    )
+}
+
+pub(super) fn is_migrating() -> Problem {
+    Problem::new(
+        Code::NotReady,
+        "S3 writes are paused while the catalog is migrated: try again later",
+    )
+}

@@ -1,0 +1,102 @@
+//! A gateway's regular verification of its catalog. Faults go to the log, and to the masters' health.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_catalog::{
+    Commit, Problem, Scan,
+    placement::{FAULT_KEY, Fault},
+};
+use dulse_shared::{net::tasks::Tasks, wire::Code};
+
+use super::{catalog::SelectedCatalog, refusal::REFUSED};
+
+/// A rollback that loses only the commits of the last interval is not detected.
+const DATABASE_INTERVAL: Duration = Duration::from_secs(1);
+/// Here the verification serves only the report.
+const EMBEDDED_INTERVAL: Duration = Duration::from_secs(5);
+/// For the last verification, of commits just before a stop.
+const STOP_LIMIT: Duration = Duration::from_secs(1);
+
+struct Watcher {
+    catalog: Arc<SelectedCatalog>,
+    gateway: String,
+    /// The fault that was logged last.
+    fault: Option<Problem>,
+    /// Whether the masters may have a report under this gateway's name, even from an earlier run.
+    may_be_reported: bool,
+}
+
+impl SelectedCatalog {
+    /// Verifies the catalog of the gateway with this `host:port` until `tasks` stop.
+    pub fn spawn_watcher(self: Arc<Self>, gateway: String, tasks: &Tasks) {
+        let has_database = self.database.is_some();
+        let interval = if has_database { DATABASE_INTERVAL } else { EMBEDDED_INTERVAL };
+        let mut watcher = Watcher { catalog: self, gateway, fault: None, may_be_reported: true };
+        let inner = tasks.clone();
+        tasks.spawn("catalog verification", async move {
+            while !inner.is_stopping() {
+                tokio::select! {
+                    () = inner.stopped() => {}
+                    () = watcher.check() => drop(inner.pause(interval).await),
+                }
+            }
+            if has_database {
+                drop(tokio::time::timeout(STOP_LIMIT, watcher.catalog.verify()).await);
+            }
+        });
+    }
+}
+
+impl Watcher {
+    async fn check(&mut self) {
+        let reported = match self.catalog.verify().await {
+            Ok(()) => self.clear().await,
+            Err(problem) => self.report(problem).await,
+        };
+        if let Err(error) = reported {
+            tracing::debug!("S3: cannot report the catalog's state to the masters: {error}");
+        }
+    }
+
+    async fn report(&mut self, problem: Problem) -> Result<(), Problem> {
+        let is_refusal = problem.code == REFUSED;
+        if !is_refusal && self.catalog.database.is_none() {
+            return Ok(());
+        }
+        // If this fails too, the fault is the masters', which they report themselves.
+        let at_ms = self.catalog.masters.scan(&Scan::default()).await?.now_ms;
+        if !is_refusal && self.catalog.verify().await.is_ok() {
+            return Ok(());
+        }
+        if self.fault.as_ref() != Some(&problem) {
+            tracing::error!("S3 requests fail: {problem}");
+        }
+        let refusal = is_refusal.then(|| problem.message.clone());
+        (self.fault, self.may_be_reported) = (Some(problem), true);
+        let fault = serde_json::to_string(&Fault { gateway: self.gateway.clone(), refusal, at_ms })
+            .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+        let rows = vec![(FAULT_KEY.to_owned(), Some(fault.into()))];
+        self.catalog.masters.commit(&Commit { rows, ..Commit::default() }).await.map(drop)
+    }
+
+    async fn clear(&mut self) -> Result<(), Problem> {
+        if self.fault.take().is_some() {
+            tracing::info!("S3: the catalog is available again");
+        }
+        if !self.may_be_reported {
+            return Ok(());
+        }
+        let masters = &self.catalog.masters;
+        let row = masters.get(&[FAULT_KEY.to_owned()]).await?.pop().flatten();
+        let is_own = |value: &str| {
+            serde_json::from_str(value).is_ok_and(|it: Fault| it.gateway == self.gateway)
+        };
+        let Some(row) = row.filter(|row| is_own(&row.value)) else {
+            self.may_be_reported = false;
+            return Ok(());
+        };
+        let (expect, rows) =
+            (vec![(FAULT_KEY.to_owned(), row.revision)], vec![(FAULT_KEY.to_owned(), None)]);
+        masters.commit(&Commit { expect, rows, ..Commit::default() }).await.map(drop)
+    }
+}

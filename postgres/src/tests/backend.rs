@@ -1,0 +1,176 @@
+//! A back end in memory that can fail and be rolled back, and a cluster of two.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+};
+
+use dulse_catalog::{
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, MemoryCatalog, Page, Problem, Row, Scan,
+};
+use dulse_shared::{
+    id::ClusterId,
+    wire::{Code, OUTDATED_KEY},
+};
+use futures_util::future::BoxFuture;
+
+use crate::{Database, Migration, SelectedCatalog, selection::is_local};
+
+pub(super) type Rows = BTreeMap<String, String>;
+
+pub(super) struct Backend {
+    pub(super) rows: MemoryCatalog,
+    cluster: ClusterId,
+    /// Calls that succeed before all fail. The first commit that fails is applied all the same.
+    calls_left: Arc<AtomicI64>,
+}
+
+impl Backend {
+    fn count_call(&self) -> Result<(), Problem> {
+        match self.calls_left.fetch_sub(1, Ordering::Relaxed) {
+            1.. => Ok(()),
+            // A code that nobody retries, as if the caller had been killed.
+            _ => Err(Problem::new(Code::BadRequest, "interrupted")),
+        }
+    }
+
+    pub(super) fn all(&self) -> Rows {
+        let rows = self.rows.snapshot().into_iter();
+        rows.map(|(key, row)| (key.to_string(), row.value.to_string())).collect()
+    }
+
+    pub(super) fn data(&self) -> Rows {
+        self.all().into_iter().filter(|(key, _)| !is_local(key)).collect()
+    }
+
+    /// Replaces all rows, as the restore of a database does.
+    pub(super) async fn restore(&self, rows: &Rows) {
+        let old = self.all().into_keys().map(|key| (key, None));
+        let new = rows.iter().map(|(key, value)| (key.clone(), Some(value.as_str().into())));
+        let commit = Commit { rows: old.chain(new).collect(), ..Commit::default() };
+        assert_eq!(self.rows.commit(&commit).await, Ok(CommitOutcome::Committed));
+    }
+}
+
+impl Catalog for Backend {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        Box::pin(async {
+            tokio::task::yield_now().await;
+            self.count_call()?;
+            self.rows.get(keys).await
+        })
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(async {
+            self.count_call()?;
+            self.rows.scan(scan).await
+        })
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async {
+            tokio::task::yield_now().await;
+            let is_applied = self.calls_left.load(Ordering::Relaxed) == 0;
+            match self.count_call() {
+                Ok(()) => self.rows.commit(commit).await,
+                Err(problem) if is_applied => {
+                    self.rows.commit(commit).await.map(|_| CommitOutcome::Unknown(problem))
+                }
+                Err(problem) => Err(problem),
+            }
+        })
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        Box::pin(async {
+            self.count_call()?;
+            self.rows.export().await
+        })
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        self.rows.feature_level()
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        Box::pin(async { Ok(self.cluster) })
+    }
+}
+
+impl Database for Backend {
+    fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>> {
+        Box::pin(async { self.count_call() })
+    }
+}
+
+pub(super) struct Cluster {
+    pub(super) masters: Arc<Backend>,
+    pub(super) database: Arc<Backend>,
+}
+
+impl Cluster {
+    pub(super) fn new() -> Self {
+        let (cluster, calls_left) = (ClusterId::random(), Arc::new(AtomicI64::new(i64::MAX)));
+        let backend = || {
+            Arc::new(Backend {
+                rows: MemoryCatalog::default(),
+                cluster,
+                calls_left: calls_left.clone(),
+            })
+        };
+        Self { masters: backend(), database: backend() }
+    }
+
+    pub(super) fn fail_after(&self, calls: i64) {
+        self.masters.calls_left.store(calls, Ordering::Relaxed);
+    }
+
+    pub(super) fn without_url(&self) -> SelectedCatalog {
+        SelectedCatalog::new(self.masters.clone(), None)
+    }
+
+    pub(super) fn with_url(&self) -> SelectedCatalog {
+        SelectedCatalog::new(self.masters.clone(), Some(self.database.clone()))
+    }
+
+    pub(super) fn migration(&self) -> Migration {
+        Migration::new(self.masters.clone(), Some(self.database.clone()))
+    }
+}
+
+pub(super) fn writing(key: &str, value: Option<&str>) -> Commit {
+    Commit { rows: vec![(key.to_owned(), value.map(Into::into))], ..Commit::default() }
+}
+
+pub(super) async fn put(catalog: &dyn Catalog, key: &str, value: &str) -> Result<(), Problem> {
+    assert_eq!(catalog.commit(&writing(key, Some(value))).await?, CommitOutcome::Committed);
+    Ok(())
+}
+
+pub(super) async fn value(catalog: &dyn Catalog, key: &str) -> Result<Option<String>, Problem> {
+    Ok(catalog.get(&[key.to_owned()]).await?.pop().flatten().map(|row| row.value.to_string()))
+}
+
+/// What the garbage collector asks before it deletes.
+pub(super) async fn may_delete(catalog: &dyn Catalog) -> bool {
+    value(catalog, OUTDATED_KEY).await == Ok(None)
+}
+
+/// Every kind of call fails with this text.
+pub(super) async fn assert_refused(catalog: &dyn Catalog, reason: &str) {
+    let scan = Scan { from: "a".into(), to: "z".into(), limit: 10, ..Scan::default() };
+    let errors = [
+        catalog.commit(&writing("refused", Some(""))).await.err(),
+        catalog.get(&[]).await.err(),
+        catalog.scan(&scan).await.err(),
+        catalog.export().await.err(),
+        value(catalog, OUTDATED_KEY).await.err(),
+    ];
+    for error in errors {
+        assert!(error.as_ref().is_some_and(|error| error.message.contains(reason)), "{error:?}");
+    }
+}

@@ -1,0 +1,6 @@
+//! Selection and migration on back ends in memory, and the database back end on a real server.
+
+mod backend;
+mod database;
+mod migration;
+mod selection;

@@ -1,0 +1,11 @@
+//! Counts the rows that work over the whole catalog has visited, so that it can show its progress.
+
+use prometheus_client::metrics::counter::Counter;
+
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// Objects, versions and uploads that lifecycle rules were tested against.
+    pub(crate) lifecycle_rows: Counter,
+    /// Rows that a check, a rebuild or a purge has examined.
+    pub(crate) maintenance_rows: Counter,
+}

@@ -1,0 +1,78 @@
+//! The flags that select the catalog's back end.
+
+use std::{fmt, path::PathBuf, sync::Arc};
+
+use clap::Args;
+use dulse_catalog::Catalog;
+use dulse_client::S3Catalog;
+use dulse_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
+use dulse_shared::text_file;
+
+use crate::{administration::AdminArgs, exit::Exit};
+
+/// Not validated by clap, whose errors repeat the value.
+#[derive(Clone, Default, Args)]
+pub(crate) struct CatalogArgs {
+    /// PostgreSQL database of the S3 catalog, as postgres://USER:PASSWORD@HOST:PORT/DATABASE [default: the
+    /// catalog embedded in the masters].
+    #[arg(long, value_name = "URL", env = "DULSE_CATALOG_URL", hide_env_values = true)]
+    catalog_url: Option<String>,
+    /// File containing the catalog URL, which keeps its password out of the process list.
+    #[arg(long, value_name = "FILE", env = "DULSE_CATALOG_URL_FILE")]
+    catalog_url_file: Option<PathBuf>,
+}
+
+impl fmt::Debug for CatalogArgs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CatalogArgs").finish_non_exhaustive()
+    }
+}
+
+impl CatalogArgs {
+    /// None for the embedded catalog. It does not connect yet.
+    pub(crate) fn database(&self) -> Result<Option<Arc<dyn Database>>, Exit> {
+        // Compose files leave an unset variable empty.
+        let given = self.catalog_url.as_deref().filter(|url| !url.trim().is_empty());
+        let (text, source) = match (given, &self.catalog_url_file) {
+            (None, None) => return Ok(None),
+            (Some(url), None) => (url.to_owned(), "--catalog-url".to_owned()),
+            (None, Some(file)) => {
+                let source = format!("--catalog-url-file {}", file.display());
+                let unreadable = |error| Exit::Usage(format!("cannot read {source}: {error}"));
+                (text_file::read(file).map_err(unreadable)?, source)
+            }
+            (Some(_), Some(_)) => {
+                let message =
+                    "--catalog-url (DULSE_CATALOG_URL) and --catalog-url-file cannot be combined";
+                return Err(Exit::Usage(message.to_owned()));
+            }
+        };
+        let invalid = |cause: String| Exit::Usage(format!("invalid {source}: {cause}"));
+        let mut url: DatabaseUrl = text.parse().map_err(invalid)?;
+        if let Ok(password) = std::env::var("PGPASSWORD") {
+            url = url.with_default_password(&password);
+        }
+        Ok(Some(Arc::new(PostgresCatalog::new(url).map_err(invalid)?)))
+    }
+
+    /// The catalog of the cluster that `admin` reaches.
+    pub(crate) fn connect(&self, admin: &AdminArgs) -> Result<Arc<dyn Catalog>, Exit> {
+        let masters = Arc::new(S3Catalog::from(admin.connect()?));
+        Ok(Arc::new(SelectedCatalog::new(masters, self.database()?)))
+    }
+}
+
+/// What a command needs to reach the masters and the catalog.
+#[derive(Debug, Args)]
+pub(crate) struct S3AdminArgs {
+    #[command(flatten)]
+    pub(crate) cluster: AdminArgs,
+    #[command(flatten)]
+    pub(crate) url: CatalogArgs,
+}
+
+impl S3AdminArgs {
+    pub(crate) fn catalog(&self) -> Result<Arc<dyn Catalog>, Exit> {
+        self.url.connect(&self.cluster)
+    }
+}
