@@ -6,13 +6,14 @@
     --stages LIST       of the stages below, which run in that order (default load,embedded,migrate,postgres)
     --small N           objects to load into the small deployment (default 1000000)
     --large N           objects to load into the large deployment (default 10000000)
-    --deployments LIST  of small,large: those that load, migrate, check and rebuild work on (default both)
+    --deployments LIST  of small,large: limits all stages but embedded and postgres (default both)
     --seconds N         length of a round (default 2)
     --rounds N          rounds per figure (default 7)
 
     load      stores the missing objects, with 54-byte keys in pseudo-random order and 64-byte bodies
     embedded  measures both deployments, with the objects that are loaded so far
     migrate   times `dulse s3 catalog migrate --to postgres`, then runs VACUUM ANALYZE and CHECKPOINT
+    prune     times `dulse s3 catalog prune`. Until then, the stale embedded catalog counts towards dulse's memory
     postgres  measures both deployments again
     check     times `dulse s3 check`
     rebuild   times `dulse s3 rebuild` on the intact catalog
@@ -50,7 +51,8 @@ from process import ScriptError
 from programs import find_program
 
 DEFAULT_STAGES = ("load", "embedded", "migrate", "postgres")
-STAGES = (*DEFAULT_STAGES, "check", "rebuild", "report")
+STAGES = ("load", "embedded", "migrate", "prune", "postgres", "check", "rebuild", "report")
+MAINTENANCE_COMMANDS = {"prune": ("catalog", "prune", "--yes"), "check": ("check",), "rebuild": ("rebuild",)}
 
 
 def parse_options() -> argparse.Namespace:
@@ -88,8 +90,8 @@ def run_stage(stage: str, deployments: list[Deployment], results: SavedResults, 
             scale_stages.load(deployment, getattr(options, deployment.name))
         elif stage == "migrate":
             scale_stages.migrate(deployment, results)
-        elif stage in ("check", "rebuild"):
-            scale_stages.maintain(deployment, stage, results)
+        elif stage in MAINTENANCE_COMMANDS:
+            scale_stages.maintain(deployment, MAINTENANCE_COMMANDS[stage], results)
 
 
 def main() -> None:

@@ -92,10 +92,9 @@ class Deployment(CatalogDulse):
                 raise ScriptError(f"{self.name} did not stop within {STOP_LIMIT_S} s") from None
 
     def settle(self) -> None:
-        """Waits for the work that follows a start, above all the scrub of the embedded catalog."""
+        """Waits for the work that follows a start, above all the scrub of the embedded catalog, even a stale one."""
         began = time.monotonic()
-        if not self.database:
-            wait_until(f"{self.name}: the catalog is scrubbed", self._is_scrubbed, SETTLE_LIMIT_S)
+        wait_until(f"{self.name}: the catalog is scrubbed", self._is_scrubbed, SETTLE_LIMIT_S)
         wait_until(f"{self.name}: the server is idle", self._is_idle, SETTLE_LIMIT_S)
         say(f"{self.name}: idle after {time.monotonic() - began:.0f} s")
 

@@ -47,7 +47,8 @@ class SavedResults:
         return {name: Measurement(**each) for name, each in saved.items()}
 
     def save_command(self, deployment: str, run: CommandRun) -> None:
-        write_json(self.directory / f"command-{run.command.split()[-1]}-{run.backend}-{deployment}.json", asdict(run))
+        name = "-".join(("command", *run.command.replace("-", " ").split(), run.backend, deployment))
+        write_json(self.directory / f"{name}.json", asdict(run))
 
     def commands(self) -> list[CommandRun]:
         saved = [json.loads(path.read_text()) for path in self.directory.glob("command-*.json")]

@@ -121,13 +121,14 @@ def migrate(deployment: Deployment, results: SavedResults) -> None:
     results.save_command(name, CommandRun("catalog migrate", "postgres", rows, "rows", cost))
 
 
-def maintain(deployment: Deployment, command: str, results: SavedResults) -> None:
-    """Times `dulse s3 check` or `dulse s3 rebuild` on the back end that has the catalog."""
+def maintain(deployment: Deployment, command: Sequence[str], results: SavedResults) -> None:
+    """Times `dulse s3 COMMAND` on the back end that has the catalog."""
     _require_objects(deployment)
     with deployment.started():
         deployment.settle()
-        objects, cost = deployment.object_count(), deployment.time_command(command)
-    results.save_command(deployment.name, CommandRun(command, deployment.state.backend, objects, "objects", cost))
+        objects, cost = deployment.object_count(), deployment.time_command(*command)
+    run = CommandRun(" ".join(command), deployment.state.backend, objects, "objects", cost)
+    results.save_command(deployment.name, run)
 
 
 def _require_objects(deployment: Deployment) -> None:
