@@ -87,6 +87,7 @@ class Sample:
     def __init__(self, s3: S3) -> None:
         self.s3 = s3
         self.uploads: list[Upload] = []
+        self.aborted_upload_ids: list[str] = []
         self.locked: list[str] = []
         self.objects: list[str] = []
         self.documents = [
@@ -187,6 +188,8 @@ class Sample:
         completed = upload_parts(self.s3, f"{base}/completed", parts("completed"))
         call(self.s3, "POST", completed.target, completed.completion)
         self.objects += [f"{base}/completed", f"{base}/completed?partNumber=2"]
-        call(self.s3, "DELETE", upload_parts(self.s3, f"{base}/aborted", [b"aborted"]).target)
+        aborted = upload_parts(self.s3, f"{base}/aborted", [b"aborted"]).target
+        call(self.s3, "DELETE", aborted)
+        self.aborted_upload_ids.append(aborted.rpartition("=")[2])
         self.uploads.append(upload_parts(self.s3, f"{base}/open", parts("open")))
         self.documents.append(self.uploads[-1].target)

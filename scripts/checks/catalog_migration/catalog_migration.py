@@ -69,11 +69,11 @@ class Scenario:
 
     def state(self, label: str, listing: Listing | None = None) -> State:
         """Pass `listing` if the large bucket cannot have changed."""
-        began = time.monotonic()
+        began, aborted = time.monotonic(), self.data.sample.aborted_upload_ids
         if self.cluster.catalog_url:
-            rows = row_digest.of_postgres(self.postgres, DATABASE)
+            rows = row_digest.of_postgres(self.postgres, DATABASE, aborted)
         else:
-            rows = row_digest.of_embedded(self.cluster)
+            rows = row_digest.of_embedded(self.cluster, aborted)
         listing = listing or self.data.listing()
         if rows.rows < listing.versions + listing.delete_markers:
             raise ScriptError(f"the catalog has only {rows.rows} rows for {listing}")
