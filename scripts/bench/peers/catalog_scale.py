@@ -10,7 +10,7 @@
     --seconds N         length of a round (default 2)
     --rounds N          rounds per figure (default 7)
 
-    load      stores the missing objects, with 54-byte keys in pseudo-random order and 64-byte bodies
+    load      stores the missing objects, in key order, with 54-byte pseudo-random keys and 64-byte bodies
     embedded  measures both deployments, with the objects that are loaded so far
     migrate   times `dulse s3 catalog migrate --to postgres`, then runs VACUUM ANALYZE and CHECKPOINT
     prune     times `dulse s3 catalog prune`. Until then, the stale embedded catalog counts towards dulse's memory

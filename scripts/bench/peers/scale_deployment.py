@@ -39,6 +39,9 @@ def write_json(path: Path, value: Any) -> None:
 class State:
     # The objects numbered below this exist. Measured PUTs add others.
     loaded_objects: int = 0
+    # The size that an unfinished load is to reach, and how many of the missing objects it has stored.
+    loading_objects: int = 0
+    loading_position: int = 0
     load_peak_bytes: int = 0
     backend: Backend = "embedded"
 

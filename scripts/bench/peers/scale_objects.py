@@ -1,6 +1,6 @@
 """The objects of a large bucket, and requests that are spread evenly over them.
 
-A key is a hash of the object's number, so any key can be computed, and objects are not stored in key order.
+A key is a hash of the object's number, so any key can be computed, and new keys are spread over the whole bucket.
 """
 
 import hashlib

@@ -33,19 +33,25 @@ OPERATIONS: dict[str, Operation] = {
 
 
 def load(deployment: Deployment, objects: int) -> None:
-    """Stores the objects that are still missing. An interrupted batch is stored again by the next run."""
-    if deployment.state.loaded_objects >= objects:
+    """Stores the missing objects in key order, which is the cheapest. The next run continues an interrupted one."""
+    state = deployment.state
+    if state.loaded_objects >= objects:
         return
+    if state.loading_objects != objects:
+        state.loading_objects, state.loading_position = objects, 0
+    missing = sorted(paths(range(state.loaded_objects, objects)))
 
     def sign(first: int) -> list[str]:
-        return list(deployment.client().links("PUT", paths(range(first, min(first + BATCH_OBJECTS, objects)))))
+        return list(deployment.client().links("PUT", missing[first : first + BATCH_OBJECTS]))
 
     with deployment.started(), ThreadPoolExecutor(1) as signer:
-        targets = sign(deployment.state.loaded_objects)
+        targets = sign(state.loading_position)
         while targets:
-            following = signer.submit(sign, deployment.state.loaded_objects + len(targets))
+            following = signer.submit(sign, state.loading_position + len(targets))
             _load_batch(deployment, targets)
             targets = following.result()
+    state.loaded_objects, state.loading_position = objects, 0
+    deployment.save_state()
 
 
 def _load_batch(deployment: Deployment, targets: list[str]) -> None:
@@ -53,12 +59,12 @@ def _load_batch(deployment: Deployment, targets: list[str]) -> None:
     stored = send(Load(deployment.s3_address, "PUT", targets, BODY_BYTES, MAX_CONNECTIONS, BATCH_LIMIT_S))
     if stored != len(targets):
         raise ScriptError(f"{deployment.name}: only {stored} of {len(targets)} PUTs in {BATCH_LIMIT_S} s")
-    state.loaded_objects += stored
+    state.loading_position += stored
     state.load_peak_bytes = max(state.load_peak_bytes, deployment.peak_bytes())
     deployment.save_state()
     rate, cpu_us = stored / (time.monotonic() - began), (deployment.cpu_seconds() - cpu_before) / stored * 1e6
     cost = f"{rate:,.0f} per second, {cpu_us:.0f} µs of CPU each, peak RSS {state.load_peak_bytes // MIB} MiB"
-    say(f"{deployment.name}: {state.loaded_objects:,} objects, {cost}")
+    say(f"{deployment.name}: {state.loaded_objects + state.loading_position:,} objects, {cost}")
 
 
 def measure(deployments: Sequence[Deployment], backend: Backend, rounds: int, seconds: float) -> dict[str, Measurement]:
