@@ -21,7 +21,7 @@ import s3_endpoints
 from isolation import isolate
 from process import ScriptError
 from s3_endpoints import Certificates
-from s3_server import ACCESS_KEY, SECRET_KEY, s3_server
+from s3_server import ACCESS_KEY, SECRET_KEY
 
 MODULE, VERSION = "github.com/minio/minio-go/v7", "v7.4.1"
 SUITE_LIMIT_S = 1800
@@ -43,13 +43,8 @@ def dulse_with_master_key(scratch: Path, tls: Certificates | None) -> Iterator[i
     directory, key_file = scratch / "dulse", scratch / "master-keys"
     add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}"]
     subprocess.run(add_key, check=True, capture_output=True)
-    flags = [f"--s3-key-file={key_file}"]
-    if tls:
-        flags += [f"--tls-cert-file={tls.certificate}", f"--tls-key-file={tls.key}", f"--tls-ca-file={tls.ca}"]
-    server, _ = s3_server("dulse", str(directory), flags)
-    ready = s3_endpoints._Probe(server.s3_port, "/readyz", tls)
-    with s3_endpoints._running(server.command, server.env, directory, ready):
-        yield server.s3_port
+    with s3_endpoints.dulse(directory, tls, [f"--s3-key-file={key_file}"]) as port:
+        yield port
 
 
 def run_suite(program: Path, port: int, tls: Certificates | None, kms: bool, scratch: Path, log: Path) -> None:

@@ -5,7 +5,7 @@ import http.client
 import os
 import ssl
 import subprocess
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence, Mapping, Sequence
 from pathlib import Path
 
 from process import ScriptError
@@ -33,11 +33,11 @@ class Certificates:
 
 
 @contextlib.contextmanager
-def dulse(directory: Path, tls: Certificates | None = None) -> Iterator[int]:
+def dulse(directory: Path, tls: Certificates | None = None, extra_flags: Sequence[str] = ()) -> Iterator[int]:
     flags = (
         [f"--tls-cert-file={tls.certificate}", f"--tls-key-file={tls.key}", f"--tls-ca-file={tls.ca}"] if tls else []
     )
-    server, _ = s3_server("dulse", str(directory), flags)
+    server, _ = s3_server("dulse", str(directory), [*flags, *extra_flags])
     with _running(server.command, server.env, directory, _Probe(server.s3_port, "/readyz", tls)):
         yield server.s3_port
 
