@@ -40,11 +40,20 @@ pub trait Catalog: Send + Sync {
         Box::pin(async { Err(Problem::new(Code::Internal, "this catalog has no cluster id")) })
     }
 
+    /// Whether rows that were read are unchanged, and now as durable as an acknowledged commit. A database
+    /// can show a commit whose outcome is unknown before its standby has it.
+    fn confirm_durable(&self, _revisions: Vec<(String, u64)>) -> BoxFuture<'_, bool> {
+        Box::pin(async { true })
+    }
+
     /// Fails if the last read showed that commits are refused, so that a caller can save their preparation.
     fn check_writable(&self) -> Result<(), Problem> {
         Ok(())
     }
 }
+
+/// In a back end's error message, what follows this is for logs and operators, not for S3 clients.
+pub const PRIVATE_DETAIL: &str = "; database error: ";
 
 /// Rows in key order. The stream ends without an error only if it is complete.
 pub type Export = BoxStream<'static, Result<(Arc<str>, Row), Problem>>;

@@ -17,6 +17,7 @@ use crate::{
     },
     cluster::{SecretArgs, TlsArgs, TokenArgs},
     role::{CodingArgs, FidApiArgs, RaftArgs},
+    s3::CatalogArgs,
     s3::S3Args,
 };
 
@@ -124,6 +125,9 @@ pub(crate) struct VolumeArgs {
     pub(crate) fid_api: FidApiArgs,
     #[command(flatten)]
     pub(crate) store: StoreArgs,
+    // For a directory that is a copy of a backup, whose catalog is restored at the start.
+    #[command(flatten)]
+    pub(crate) catalog: CatalogArgs,
 }
 
 /// Where to listen and what others are told.

@@ -38,9 +38,11 @@ pub(crate) fn run_volume(args: VolumeArgs) -> Result<(), Exit> {
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
     let place = VolumePlace { dirs, port: args.port, cluster_port, masters: args.master };
     let listening = listening::from_args(&args.listen)?;
+    // Only a restore uses it, but an invalid one is refused in any case.
+    args.catalog.database()?;
     let config = volume_config(place, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
-        start(config, args.fid_api, &args.listen, &listening, tasks).await
+        start(config, args.fid_api, (&args.listen, &args.catalog), &listening, tasks).await
     })
 }
 
@@ -62,12 +64,12 @@ pub(super) fn with_limits(dirs: Vec<VolumeDir>, args: &StoreArgs) -> Result<Vec<
 async fn start(
     config: VolumeServerConfig,
     fid_api: FidApiArgs,
-    listen: &ListenArgs,
+    (listen, catalog): (&ListenArgs, &CatalogArgs),
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<Running, Exit> {
     let restore = InPlaceRestore::find(&config.dirs)?;
-    let restore = restore.begin(listen, &config.masters, &CatalogArgs::default()).await?;
+    let restore = restore.begin(listen, &config.masters, catalog).await?;
     let volume = start_volume(config, fid_api, &Metrics::default(), tasks).await?;
     volume.ready().await;
     restore.finish().await?;

@@ -11,7 +11,7 @@ use dulse_shared::text_file;
 use crate::{administration::AdminArgs, exit::Exit};
 
 /// Not validated by clap, whose errors repeat the value.
-#[derive(Clone, Default, Args)]
+#[derive(Clone, Args)]
 pub(crate) struct CatalogArgs {
     /// PostgreSQL database of the S3 catalog, as postgres://USER:PASSWORD@HOST:PORT/DATABASE [default: the
     /// catalog embedded in the masters].
@@ -48,10 +48,7 @@ impl CatalogArgs {
             }
         };
         let invalid = |cause: String| Exit::Usage(format!("invalid {source}: {cause}"));
-        let mut url: DatabaseUrl = text.parse().map_err(invalid)?;
-        if let Ok(password) = std::env::var("PGPASSWORD") {
-            url = url.with_default_password(&password);
-        }
+        let url = DatabaseUrl::parse(&text, |name| std::env::var(name).ok()).map_err(invalid)?;
         Ok(Some(Arc::new(PostgresCatalog::new(url).map_err(invalid)?)))
     }
 

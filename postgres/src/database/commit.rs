@@ -17,9 +17,9 @@ use super::{
     stored::{self, SHARDS},
 };
 
-const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE";
 /// A commit that is acknowledged must survive a crash, whatever the server's default.
-const BEGIN_DURABLE: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE; SET LOCAL synchronous_commit = on";
+const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE;
+    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 
 pub(super) type Outcome = Result<CommitOutcome, Problem>;
 
@@ -100,7 +100,7 @@ impl Committer {
 
 async fn begin(session: &Session, reads: &Reads) -> Result<Found, Failure> {
     let client = session.client();
-    let begin = client.batch_execute(if session.is_asynchronous { BEGIN_DURABLE } else { BEGIN });
+    let begin = client.batch_execute(BEGIN);
     let keys: Vec<&[u8]> = reads.keys.iter().map(String::as_bytes).collect();
     let (began, rows, occupied) =
         join3(begin, session.rows(&keys), session.occupied(&reads.ranges)).await;
@@ -124,6 +124,9 @@ async fn write(session: &Session, revision: u64, writes: &Writes) -> Result<(), 
     let commit = session.client().batch_execute("COMMIT");
     match join3(session.put(revision, &puts), session.delete(&deletes), commit).await {
         (put, delete, Ok(())) => match put.and(delete) {
+            Ok(()) if session.has_skipped_standby() => {
+                Err(Failure::Unknown("the wait for the standby was cancelled".to_owned()))
+            }
             Ok(()) => Ok(()),
             Err(error) if error.as_db_error().is_some() => Err(error.into()),
             // The server may not know of this failure.

@@ -2,7 +2,7 @@
 
 use std::{error::Error as _, time::Duration};
 
-use dulse_catalog::{Problem, protocol::unknown_outcome};
+use dulse_catalog::{PRIVATE_DETAIL, Problem, protocol::unknown_outcome};
 use dulse_shared::wire::Code;
 use tokio_postgres::error::{Severity, SqlState};
 
@@ -52,7 +52,7 @@ impl From<Failure> for Problem {
             ),
             Failure::Connection(cause) => unavailable(cause),
             Failure::Final(problem) => problem,
-            Failure::Unknown(cause) => unknown_outcome(cause),
+            Failure::Unknown(cause) => unknown_outcome(unavailable(cause)),
         }
     }
 }
@@ -87,7 +87,10 @@ impl Retries {
 }
 
 pub(super) fn unavailable(cause: impl std::fmt::Display) -> Problem {
-    Problem::new(Code::NotReady, format!("the S3 catalog's database is unavailable: {cause}"))
+    Problem::new(
+        Code::NotReady,
+        format!("the S3 catalog's database is unavailable{PRIVATE_DETAIL}{cause}"),
+    )
 }
 
 fn no_catalog() -> Problem {

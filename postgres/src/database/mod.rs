@@ -6,6 +6,7 @@
 mod batch;
 mod catalog;
 mod commit;
+mod engine;
 mod failure;
 mod pool;
 mod read;

@@ -5,7 +5,7 @@ use dulse_catalog::Problem;
 use dulse_shared::wire::Code;
 use tokio_postgres::{Client, error::SqlState};
 
-use super::failure::Failure;
+use super::{engine::Engine, failure::Failure};
 
 /// The statements that lead to each version, from 1.
 const MIGRATIONS: [&[&str]; 1] = [&[
@@ -55,13 +55,11 @@ async fn migrate(client: &Client, current: i64) -> Result<(), Failure> {
     }
     for (version, statements) in (1_i64..).zip(MIGRATIONS).filter(|(version, _)| *version > current)
     {
-        // The driver would log a notice for each table that exists.
-        client.batch_execute("SET client_min_messages = warning").await?;
-        let engine: String = client.query_one("SELECT version()", &[]).await?.try_get(0)?;
+        let engine = Engine::of(client).await?;
         for statement in statements {
-            let statement = match engine.contains("-YB-") {
-                true => statement.replace(RANGE_SHARDED.0, RANGE_SHARDED.1),
-                false => (*statement).to_owned(),
+            let statement = match engine {
+                Engine::Yugabyte => statement.replace(RANGE_SHARDED.0, RANGE_SHARDED.1),
+                _ => (*statement).to_owned(),
             };
             client.batch_execute(&statement).await.map_err(as_race)?;
         }
@@ -70,9 +68,14 @@ async fn migrate(client: &Client, current: i64) -> Result<(), Failure> {
     Ok(())
 }
 
-/// `IF NOT EXISTS` does not see a table that another session is creating.
+/// `IF NOT EXISTS` does not see a table that another session is creating. YugabyteDB has no code for that.
 fn as_race(error: tokio_postgres::Error) -> Failure {
-    let races = [SqlState::UNIQUE_VIOLATION, SqlState::DUPLICATE_TABLE, SqlState::DUPLICATE_OBJECT];
+    let races = [
+        SqlState::UNIQUE_VIOLATION,
+        SqlState::DUPLICATE_TABLE,
+        SqlState::DUPLICATE_OBJECT,
+        SqlState::INTERNAL_ERROR,
+    ];
     match error.code().is_some_and(|code| races.contains(code)) {
         true => Failure::Serialization,
         false => error.into(),

@@ -1,51 +1,66 @@
 //! One connection to the primary, and the statements that it runs. Transactions are the callers' concern.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{
+    collections::HashMap,
+    fmt,
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use bytes::BytesMut;
 use dulse_catalog::Row;
 use dulse_shared::net::tasks::Tasks;
-use futures_util::{TryStreamExt, future::try_join5};
+use futures_util::{
+    TryStreamExt,
+    future::{join_all, try_join4},
+};
 use tokio::sync::oneshot;
 use tokio_postgres::{
-    Client, Config, Statement,
+    AsyncMessage, Client, Config, Statement,
     types::{IsNull, ToSql, Type, to_sql_checked},
 };
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::{failure::Failure, schema, stored};
+use super::{engine::Engine, failure::Failure, schema, stored};
 
 const GET: &str =
     "SELECT key, revision, checksum, value FROM dulse_rows WHERE key = ANY ($1::bytea[])";
 const RANGE: &str = "SELECT key, revision, checksum, value FROM dulse_rows
     WHERE key >= $1::bytea AND key < $2::bytea ORDER BY key LIMIT $3::int8";
-/// A scalar subquery, because a join could be planned as a scan of the whole table.
-const OCCUPIED: &str =
-    "SELECT (SELECT key FROM dulse_rows WHERE key >= r.low AND key < r.high ORDER BY key LIMIT 1)
-        IS NOT NULL
-    FROM unnest($1::bytea[], $2::bytea[]) WITH ORDINALITY AS r (low, high, n) ORDER BY r.n";
 const PUT: &str = "INSERT INTO dulse_rows (key, revision, checksum, value)
     SELECT w.k, $1::int8, w.c, w.v FROM unnest($2::bytea[], $3::int8[], $4::bytea[]) AS w (k, c, v)
     ON CONFLICT (key) DO UPDATE
     SET revision = excluded.revision, checksum = excluded.checksum, value = excluded.value";
 const DELETE: &str = "DELETE FROM dulse_rows WHERE key = ANY ($1::bytea[])";
 
-/// None is needed for correctness, and an engine may lack any.
+/// An engine may lack any of them.
 const TUNING: [&str; 6] = [
     // A plan that was cached while the table was small must suit it when it is large.
     "SET enable_seqscan = off",
     "SET enable_bitmapscan = off",
-    "SET plan_cache_mode = force_generic_plan",
     "SET jit = off",
+    "SET client_min_messages = warning",
     // The server lets go of what a gateway has given up on.
     "SET statement_timeout = '10s'",
     "SET idle_in_transaction_session_timeout = '30s'",
 ];
 
+/// Saves planning each statement. CockroachDB's generic plans could not use a limit or an array of keys.
+const GENERIC_PLANS: &str = "SET plan_cache_mode = force_generic_plan";
+const CUSTOM_PLANS: &str = "SET plan_cache_mode = force_custom_plan";
+
+/// If its wait for the standby is cancelled, COMMIT succeeds with a warning from this file of the server.
+/// The warning has no code, and its text is translated.
+const STANDBY_WAIT_SOURCE: &str = "syncrep.c";
+
 /// A connection without prepared statements. Dropping it closes it, even while a statement runs.
 pub(super) struct Connection {
     pub(super) client: Client,
     keeps_open: Option<oneshot::Sender<()>>,
+    skipped_standby: Arc<AtomicBool>,
 }
 
 impl Connection {
@@ -53,18 +68,28 @@ impl Connection {
         config: &Config,
         tls: MakeRustlsConnect,
     ) -> Result<Self, tokio_postgres::Error> {
-        let (client, driver) = config.connect(tls).await?;
+        let (client, mut driver) = config.connect(tls).await?;
         let (keeps_open, dropped) = oneshot::channel();
+        let skipped_standby = Arc::new(AtomicBool::new(false));
+        let warned = skipped_standby.clone();
+        // Its errors reach the statements.
+        let drive = async move {
+            while let Some(Ok(message)) = poll_fn(|cx| driver.poll_message(cx)).await {
+                if matches!(message, AsyncMessage::Notice(it) if it.file() == Some(STANDBY_WAIT_SOURCE))
+                {
+                    warned.store(true, Ordering::SeqCst);
+                }
+            }
+        };
         // In no set that stops with the process: requests that are being drained still need it.
         Tasks::new().spawn_contained(async move {
-            // The driver's errors reach the statements.
             tokio::select! {
                 biased;
-                _ = driver => {}
+                () = drive => {}
                 _ = dropped => {}
             }
         });
-        Ok(Self { client, keeps_open: Some(keeps_open) })
+        Ok(Self { client, keeps_open: Some(keeps_open), skipped_standby })
     }
 }
 
@@ -72,11 +97,8 @@ pub(super) struct Session {
     connection: Connection,
     get: Statement,
     range: Statement,
-    occupied: Statement,
     put: Statement,
     delete: Statement,
-    /// Whether commits are durable only if they ask for it.
-    pub(super) is_asynchronous: bool,
     pub(super) may_be_in_transaction: bool,
 }
 
@@ -84,31 +106,28 @@ impl Session {
     pub(super) async fn prepare(connection: Connection) -> Result<Self, Failure> {
         let client = &connection.client;
         schema::upgrade(client).await?;
-        for setting in TUNING {
+        let plans = if Engine::of(client).await? == Engine::Cockroach {
+            CUSTOM_PLANS
+        } else {
+            GENERIC_PLANS
+        };
+        for setting in TUNING.into_iter().chain([plans]) {
             if let Err(error) = client.batch_execute(setting).await {
                 tracing::debug!("the database refused `{setting}`: {error}");
             }
         }
-        let durability = client.query_one("SHOW synchronous_commit", &[]).await?;
-        let is_asynchronous = durability.try_get::<_, &str>(0)? == "off";
-        let [get, range, occupied, put, delete] =
-            [GET, RANGE, OCCUPIED, PUT, DELETE].map(|sql| client.prepare(sql));
-        let (get, range, occupied, put, delete) =
-            try_join5(get, range, occupied, put, delete).await?;
-        Ok(Self {
-            connection,
-            get,
-            range,
-            occupied,
-            put,
-            delete,
-            is_asynchronous,
-            may_be_in_transaction: false,
-        })
+        let [get, range, put, delete] = [GET, RANGE, PUT, DELETE].map(|sql| client.prepare(sql));
+        let (get, range, put, delete) = try_join4(get, range, put, delete).await?;
+        Ok(Self { connection, get, range, put, delete, may_be_in_transaction: false })
     }
 
     pub(super) fn close(&mut self) {
         self.connection.keeps_open = None;
+    }
+
+    /// Whether a COMMIT on this connection has succeeded without its standby.
+    pub(super) fn has_skipped_standby(&self) -> bool {
+        self.connection.skipped_standby.load(Ordering::SeqCst)
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -143,13 +162,9 @@ impl Session {
 
     /// Whether each range of stored keys has a row.
     pub(super) async fn occupied(&self, ranges: &[(String, String)]) -> Result<Vec<bool>, Failure> {
-        if ranges.is_empty() {
-            return Ok(Vec::new());
-        }
-        let (low, high): (Vec<_>, Vec<_>) =
-            ranges.iter().map(|(from, to)| (from.as_bytes(), to.as_bytes())).unzip();
-        let rows = self.client().query(&self.occupied, &[&low, &high]).await?;
-        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        // One statement each: as a join, some engines would scan the whole table.
+        let first_rows = ranges.iter().map(|(from, to)| self.range((from, to), 1, true));
+        join_all(first_rows).await.into_iter().map(|rows| Ok(!rows?.is_empty())).collect()
     }
 
     pub(super) async fn put(

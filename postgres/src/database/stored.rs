@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use dulse_catalog::{Problem, Row, checksum::row_checksum, counter};
+use dulse_catalog::{PRIVATE_DETAIL, Problem, Row, checksum::row_checksum, counter};
 use dulse_shared::wire::Code;
 
 use super::failure::Failure;
@@ -85,12 +85,15 @@ pub(super) fn decode(
             let head = value.split_once('\n').filter(|_| only_head).map(|(head, _)| head);
             Ok((key.into(), Row { revision, value: head.unwrap_or(value).into() }))
         }
-        _ => Err(Failure::Final(Problem::new(
-            Code::Corrupt,
-            format!(
-                "the row with revision {revision} in the S3 catalog's database is corrupt: restore the \
-                 database, or delete the row and run `dulse s3 rebuild`"
-            ),
-        ))),
+        _ => Err(Failure::Final(corrupt(key))),
     }
+}
+
+fn corrupt(key: &[u8]) -> Problem {
+    let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
+    let message = format!(
+        "a row of the S3 catalog is corrupt{PRIVATE_DETAIL}checksum mismatch; restore the database, or run \
+         `DELETE FROM dulse_rows WHERE key = '\\x{hex}'`, and then `dulse s3 rebuild`"
+    );
+    Problem::new(Code::Corrupt, message)
 }

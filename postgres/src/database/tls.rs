@@ -40,18 +40,6 @@ pub(super) struct TlsSettings {
     pub(super) key: Option<PathBuf>,
 }
 
-impl Default for TlsSettings {
-    fn default() -> Self {
-        Self {
-            mode: SslMode::Prefer,
-            verification: Verification::None,
-            root_certificates: None,
-            certificate: None,
-            key: None,
-        }
-    }
-}
-
 impl TlsSettings {
     /// Whoever names root certificates wants them used, so they imply TLS and verification.
     pub(super) fn validated(mut self) -> Result<Self, String> {
@@ -81,10 +69,8 @@ impl TlsSettings {
             (Some(path), _) => read_certificates("sslrootcert", path)?,
             (None, _) => rustls_native_certs::load_native_certs().certs,
         };
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let algorithms = provider.signature_verification_algorithms;
-        let verifier = Verifier { verification: self.verification, trusted, roots, algorithms };
+        let verifier =
+            Verifier::new(self.verification, trusted, provider.signature_verification_algorithms);
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
@@ -126,6 +112,18 @@ struct Verifier {
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    fn new(
+        verification: Verification,
+        trusted: Vec<CertificateDer<'static>>,
+        algorithms: WebPkiSupportedAlgorithms,
+    ) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(trusted.iter().cloned());
+        Self { verification, trusted, roots, algorithms }
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -178,5 +176,46 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+
+    use super::*;
+
+    fn params(is_ca: bool) -> CertificateParams {
+        let mut params = CertificateParams::new(["db.example".to_owned()]).unwrap();
+        if is_ca {
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        }
+        params
+    }
+
+    #[test]
+    fn each_mode_checks_what_libpq_does() {
+        let [key, other_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let (ca, stranger) = (
+            params(true).self_signed(&key).unwrap(),
+            params(false).self_signed(&other_key).unwrap(),
+        );
+        let issued = params(false).signed_by(&other_key, &Issuer::new(params(true), key)).unwrap();
+        let accepts = |verification, certificate: &rcgen::Certificate, name: &'static str| {
+            let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
+            let verifier = Verifier::new(verification, vec![ca.der().clone()], algorithms);
+            let name = ServerName::try_from(name).unwrap();
+            verifier.verify_server_cert(certificate.der(), &[], &name, &[], UnixTime::now()).is_ok()
+        };
+        for (certificate, name, expected) in [
+            (&issued, "db.example", [true, true, true]),
+            (&issued, "other.example", [true, true, false]),
+            (&ca, "db.example", [true, true, true]),
+            (&ca, "other.example", [true, true, false]),
+            (&stranger, "db.example", [true, false, false]),
+        ] {
+            let modes = [Verification::None, Verification::Chain, Verification::ChainAndName];
+            assert_eq!(modes.map(|mode| accepts(mode, certificate, name)), expected, "{name}");
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Connection URLs as libpq writes them. No error and no `Debug` output repeats one, because of its password.
 
-use std::{fmt, path::PathBuf, str::FromStr, time::Duration};
+use std::{collections::BTreeMap, fmt, path::PathBuf, str::FromStr, time::Duration};
 
 use percent_encoding::percent_decode_str;
 use tokio_postgres::{
@@ -27,13 +27,20 @@ pub struct DatabaseUrl {
 }
 
 impl DatabaseUrl {
-    /// Uses `password` unless the URL has one.
-    #[must_use]
-    pub fn with_default_password(mut self, password: &str) -> Self {
-        for host in self.hosts.iter_mut().filter(|host| host.get_password().is_none()) {
-            host.password(password);
-        }
-        self
+    /// Parses a URL. What it leaves open may come from libpq's variables for the password and for TLS.
+    pub fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        let Parts { credentials, hosts, path, query } = Parts::of(text.trim())?;
+        let Parameters { tls, pool_size, for_driver } = Parameters::of(query, &variable)?;
+        let config_of = |host: &str| {
+            let url = format!("postgres://{credentials}{host}{path}?{}", for_driver.join("&"));
+            let mut config: Config = url.parse().map_err(|error| describe(&error))?;
+            if let (None, Some(password)) = (config.get_password(), variable("PGPASSWORD")) {
+                config.password(password);
+            }
+            complete(config, &tls)
+        };
+        let hosts = hosts.split(',').map(str::trim).map(config_of).collect::<Result<_, _>>()?;
+        Ok(Self { hosts, tls, pool_size })
     }
 }
 
@@ -61,15 +68,7 @@ impl FromStr for DatabaseUrl {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let Parts { credentials, hosts, path, query } = Parts::of(text.trim())?;
-        let Parameters { tls, pool_size, for_driver } = Parameters::of(query)?;
-        let config_of = |host: &str| {
-            let url = format!("postgres://{credentials}{host}{path}?{}", for_driver.join("&"));
-            let config = url.parse().map_err(|error| describe(&error))?;
-            complete(config, &tls)
-        };
-        let hosts = hosts.split(',').map(str::trim).map(config_of).collect::<Result<_, _>>()?;
-        Ok(Self { hosts, tls, pool_size })
+        Self::parse(text, |_| None)
     }
 }
 
@@ -127,22 +126,32 @@ struct Parameters<'a> {
 }
 
 impl<'a> Parameters<'a> {
-    fn of(query: &'a str) -> Result<Self, String> {
-        let (mut tls, mut pool_size) = (TlsSettings::default(), DEFAULT_POOL_SIZE);
-        let mut for_driver = Vec::new();
+    fn of(query: &'a str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+        let (mut own, mut for_driver) = (BTreeMap::new(), Vec::new());
         for parameter in query.split('&').filter(|it| !it.is_empty()) {
-            let (name, value) = parameter.split_once('=').ok_or("a parameter has no value")?;
-            let value = percent_decode_str(value).decode_utf8_lossy();
-            match name {
-                "sslmode" => (tls.mode, tls.verification) = ssl_mode(&value)?,
-                "sslrootcert" => tls.root_certificates = Some(PathBuf::from(&*value)),
-                "sslcert" => tls.certificate = Some(PathBuf::from(&*value)),
-                "sslkey" => tls.key = Some(PathBuf::from(&*value)),
-                "pool_max_conns" => pool_size = parse_pool_size(&value)?,
+            match parameter.split_once('=').ok_or("a parameter has no value")? {
+                (
+                    name @ ("sslmode" | "sslrootcert" | "sslcert" | "sslkey" | "pool_max_conns"),
+                    value,
+                ) => {
+                    own.insert(name, percent_decode_str(value).decode_utf8_lossy().into_owned());
+                }
                 _ => for_driver.push(parameter),
             }
         }
-        Ok(Self { tls: tls.validated()?, pool_size, for_driver })
+        let setting = |name: &str| {
+            let inherited =
+                || variable(&format!("PG{}", name.to_uppercase())).filter(|it| !it.is_empty());
+            own.get(name).cloned().or_else(inherited)
+        };
+        let (mode, verification) = ssl_mode(setting("sslmode").as_deref().unwrap_or("prefer"))?;
+        let [root_certificates, certificate, key] =
+            ["sslrootcert", "sslcert", "sslkey"].map(|name| setting(name).map(PathBuf::from));
+        let tls =
+            TlsSettings { mode, verification, root_certificates, certificate, key }.validated()?;
+        let pool_size =
+            own.get("pool_max_conns").map_or(Ok(DEFAULT_POOL_SIZE), |it| parse_pool_size(it))?;
+        Ok(Self { tls, pool_size, for_driver })
     }
 }
 
@@ -175,13 +184,30 @@ mod tests {
                 .unwrap();
         assert_eq!(format!("{url:?}"), r#"["a:1", "::1:5432", "c:5432"]"#);
         assert_eq!((url.pool_size, url.tls.verification), (5, Verification::ChainAndName));
-        for host in url.with_default_password("other").hosts {
+        for host in url.hosts {
             assert_eq!((host.get_password(), host.get_dbname()), (Some(&b"p@ss"[..]), Some("db")));
             assert_eq!(
                 (connect_timeout(&host).as_secs(), host.get_ssl_mode()),
                 (7, SslMode::Require)
             );
             assert_eq!(host.get_target_session_attrs(), TargetSessionAttrs::ReadWrite);
+        }
+    }
+
+    #[test]
+    fn variables_supply_what_the_url_leaves_open() {
+        let variable = |name: &str| match name {
+            "PGPASSWORD" => Some("inherited".to_owned()),
+            "PGSSLMODE" => Some("verify-full".to_owned()),
+            _ => None,
+        };
+        for (url, password, verification) in [
+            ("postgres://me@a/db", "inherited", Verification::ChainAndName),
+            ("postgres://me:own@a/db?sslmode=require", "own", Verification::None),
+        ] {
+            let url = DatabaseUrl::parse(url, variable).unwrap();
+            assert_eq!(url.hosts[0].get_password(), Some(password.as_bytes()));
+            assert_eq!(url.tls.verification, verification);
         }
     }
 

@@ -34,6 +34,7 @@ pub(super) struct Copied {
     /// Where the next range begins.
     pub(super) next: String,
     pub(super) rows: u64,
+    pub(super) is_last: bool,
 }
 
 /// A back end that may be written while its placement row is unchanged.
@@ -83,7 +84,7 @@ impl<'a> Target<'a> {
             reset.into_iter().chain([(key.to_string(), Some(value))]).collect()
         };
         self.write_all(rows.into_iter().map(replace).collect::<Vec<_>>()).await?;
-        Ok(Copied { next: to, rows: count })
+        Ok(Copied { is_last: to == END, next: to, rows: count })
     }
 
     /// The writes of each change go into the same commit.

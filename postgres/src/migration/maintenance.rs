@@ -60,7 +60,11 @@ impl Migration {
         let masters = Recorded::read(&*self.masters).await?;
         if masters.database_in_use().is_none() {
             // The database may be why the migration is given up.
-            return set_state(&*self.masters, masters, State::Frozen, State::Current).await;
+            let is_frozen = masters.state() == Some(State::Frozen);
+            if is_frozen {
+                set_state(&*self.masters, masters, State::Current).await?;
+            }
+            return Ok(is_frozen);
         }
         let now = self.placements().await?;
         if !now.database_in_use().is_some_and(State::is_authoritative) {
@@ -73,10 +77,14 @@ impl Migration {
                 },
             ));
         }
-        let was_frozen =
-            set_state(self.database()?, now.database, State::Frozen, State::Current).await?;
-        Ok(set_state(&*self.masters, now.masters, State::Receiving, State::Retired).await?
-            || was_frozen)
+        if now.database.state() == Some(State::Current)
+            && now.masters.state() == Some(State::Retired)
+        {
+            return Ok(false);
+        }
+        // Even if it is not frozen yet, so that a migration that is about to do that fails.
+        set_state(self.database()?, now.database, State::Current).await?;
+        set_state(&*self.masters, now.masters, State::Retired).await.map(|_| true)
     }
 
     /// Makes a back end current as it is, and marks it as outdated: a rebuild then adds what it lacks.
@@ -146,7 +154,11 @@ impl Migration {
 
     /// Deletes the rows that a migration left in its source, and returns their number.
     pub async fn prune(&self, progress: &(dyn Fn(Progress) + Sync)) -> Result<u64, Problem> {
-        let (_, retired) = self.find_retired().await?;
+        let (_, mut retired) = self.find_retired().await?;
+        if retired.placement.state() == Some(State::Receiving) {
+            retired.placement =
+                set_state(retired.catalog, retired.placement, State::Retired).await?;
+        }
         let (mut deleted, mut next, mut reported_at) =
             (0, Some(String::new()), Clock::System.boot());
         while let Some(from) = next {
@@ -162,18 +174,12 @@ impl Migration {
     }
 }
 
-/// Returns whether the back end was in the state `from`.
+/// Also ends the back end's part in a migration, whose later commits then conflict.
 async fn set_state(
     catalog: &dyn Catalog,
     recorded: Recorded,
-    from: State,
     state: State,
-) -> Result<bool, Problem> {
-    let Some(placement) = recorded.placement.filter(|it| it.state == from) else {
-        return Ok(false);
-    };
-    recorded
-        .change(catalog, Placement { state, migration: 0, ..placement }, Vec::new())
-        .await
-        .map(|_| true)
+) -> Result<Recorded, Problem> {
+    let placement = recorded.placement.ok_or_else(|| refused("the catalog has no placement"))?;
+    recorded.change(catalog, Placement { state, migration: 0, ..placement }, Vec::new()).await
 }

@@ -73,7 +73,7 @@ impl fmt::Display for Progress {
 }
 
 /// What both back ends had when the catalog moved.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Migrated {
     /// The number of rows.
@@ -86,6 +86,20 @@ pub struct Migrated {
 struct Cursor {
     next: String,
     rows: u64,
+    /// Set once the digests were equal.
+    verified: Option<Migrated>,
+}
+
+impl Cursor {
+    async fn read(target: Target<'_>) -> Result<Option<Self>, Problem> {
+        let row = target.catalog.get(&[CURSOR_KEY.to_owned()]).await?.pop().flatten();
+        Ok(row.and_then(|row| serde_json::from_str(&row.value).ok()))
+    }
+
+    async fn save(&self, target: Target<'_>) -> Result<(), Problem> {
+        let value = serde_json::to_string(self).ok().map(Arc::from);
+        target.write(vec![(CURSOR_KEY.to_owned(), value)]).await
+    }
 }
 
 /// Changes which back end has a cluster's catalog. Every method can be interrupted and repeated.
@@ -158,10 +172,19 @@ impl Migration {
                 None => return Ok(None),
             },
         };
-        if source.placement.state() == Some(State::Frozen) {
-            copy(source.catalog, target, progress).await?;
-        }
-        let migrated = verify(source, target, progress).await?;
+        let cursor = Cursor::read(target).await?;
+        let migrated = match (source.placement.state(), cursor) {
+            (Some(State::Frozen), cursor) => {
+                let cursor = copy(source.catalog, target, cursor, progress).await?;
+                let migrated = verify(source, target, progress).await?;
+                Cursor { verified: Some(migrated.clone()), ..cursor }.save(target).await?;
+                migrated
+            }
+            // No back end serves until the switch is complete.
+            (_, Some(Cursor { verified: Some(migrated), .. })) => migrated,
+            // The target was restored to a time before the verification.
+            _ => verify(source, target, progress).await?,
+        };
         switch(source, target, to).await?;
         Ok(Some(migrated))
     }
@@ -247,28 +270,22 @@ async fn begin<'a>(
 async fn copy(
     source: &dyn Catalog,
     target: Target<'_>,
+    saved: Option<Cursor>,
     progress: &(dyn Fn(Progress) + Sync),
-) -> Result<(), Problem> {
-    let saved = target.catalog.get(&[CURSOR_KEY.to_owned()]).await?.pop().flatten();
-    let saved = saved.and_then(|row| serde_json::from_str::<Cursor>(&row.value).ok());
+) -> Result<Cursor, Problem> {
     let mut cursor =
         saved.inspect(|saved| progress(Progress::Resumed(saved.rows))).unwrap_or_default();
-    let save = async |cursor: &Cursor| {
-        let value = serde_json::to_string(cursor).ok().map(Arc::from);
-        target.write(vec![(CURSOR_KEY.to_owned(), value)]).await?;
-        progress(Progress::Copied(cursor.rows));
-        Ok(())
-    };
     let mut ranges = std::pin::pin!(target.copy_from(source, cursor.next.clone()));
     let mut saved_at = Clock::System.boot();
     while let Some(copied) = ranges.try_next().await? {
-        cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows };
-        if Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
-            save(&cursor).await?;
+        cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows, verified: None };
+        if copied.is_last || Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
+            cursor.save(target).await?;
+            progress(Progress::Copied(cursor.rows));
             saved_at = Clock::System.boot();
         }
     }
-    save(&cursor).await
+    Ok(cursor)
 }
 
 async fn verify(

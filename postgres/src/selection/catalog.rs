@@ -22,6 +22,9 @@ use parking_lot::RwLock;
 use super::{binding::Binding, placement::Recorded, refusal, rollback};
 use crate::Database;
 
+/// A row that is written only to wait for the standby.
+const BARRIER_KEY: &str = "#barrier";
+
 /// The embedded catalog or a database, whose every call fails unless it is the cluster's current one.
 ///
 /// With a database, the masters keep only the placement and the status that they show.
@@ -231,6 +234,16 @@ impl Catalog for SelectedCatalog {
 
     fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
         self.masters.cluster_id()
+    }
+
+    /// The standby gets the log in order, so a commit that waits for it covers those that it depends on.
+    fn confirm_durable(&self, expect: Vec<(String, u64)>) -> BoxFuture<'_, bool> {
+        let rows = vec![(BARRIER_KEY.to_owned(), Some("".into()))];
+        let barrier = Commit { expect, rows, ..Commit::default() };
+        Box::pin(async move {
+            self.database.is_none()
+                || self.commit_guarded(&barrier).await == Ok(CommitOutcome::Committed)
+        })
     }
 
     fn check_writable(&self) -> Result<(), Problem> {

@@ -63,11 +63,14 @@ impl Watcher {
         if !is_refusal && self.catalog.database.is_none() {
             return Ok(());
         }
-        // If this fails too, the fault is the masters', which they report themselves.
-        let at_ms = self.catalog.masters.scan(&Scan::default()).await?.now_ms;
-        if !is_refusal && self.catalog.verify().await.is_ok() {
-            return Ok(());
+        if !is_refusal && self.fault.is_none() {
+            // An election fails a verification too, and the masters report their own faults.
+            self.catalog.masters.scan(&Scan::default()).await?;
+            if self.catalog.verify().await.is_ok() {
+                return Ok(());
+            }
         }
+        let at_ms = self.catalog.masters.scan(&Scan::default()).await?.now_ms;
         if self.fault.as_ref() != Some(&problem) {
             tracing::error!("S3 requests fail: {problem}");
         }

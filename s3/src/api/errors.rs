@@ -1,6 +1,7 @@
 //! Error responses, and the one mapping from the gateway's errors to S3's error codes.
 
 use axum::response::{IntoResponse, Response};
+use dulse_catalog::PRIVATE_DETAIL;
 use dulse_shared::wire::Code;
 use http::{HeaderValue, StatusCode, header};
 use quick_xml::escape::partial_escape;
@@ -72,6 +73,13 @@ pub(super) fn from_response(response: s3s::HttpResponse, operation: &str) -> S3E
     error
 }
 
+/// A database's errors name its hosts and users, which belong in the log alone.
+fn public_message(error: &S3Error, status: StatusCode) -> &str {
+    let message = error.message().unwrap_or_default();
+    let parts = message.split_once(PRIVATE_DETAIL).filter(|_| status.is_server_error());
+    parts.map_or(message, |(public, _)| public)
+}
+
 pub(super) fn to_response(error: &S3Error, request: &Entry) -> Response {
     let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let mut headers = error.headers().cloned().unwrap_or_default();
@@ -81,7 +89,7 @@ pub(super) fn to_response(error: &S3Error, request: &Entry) -> Response {
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     let fields = [
         ("Code", error.code().as_str()),
-        ("Message", error.message().unwrap_or_default()),
+        ("Message", public_message(error, status)),
         ("BucketName", &request.bucket),
         ("Key", &request.key),
         ("RequestId", &request.request_id),

@@ -142,9 +142,10 @@ impl<'a> Transaction<'a> {
             return false;
         }
         let keys: Vec<String> = rows().map(|(key, _)| key.clone()).collect();
-        self.catalog.get(&keys).await.is_ok_and(|found| {
-            let found = found.iter().map(|row| row.as_ref().map(|row| &row.value));
-            found.eq(rows().map(|(_, value)| value.as_ref()))
-        })
+        let Ok(found) = self.catalog.get(&keys).await else { return false };
+        let values = found.iter().map(|row| row.as_ref().map(|row| &row.value));
+        let revisions = found.iter().map(|row| row.as_ref().map_or(0, |row| row.revision));
+        values.eq(rows().map(|(_, value)| value.as_ref()))
+            && self.catalog.confirm_durable(keys.into_iter().zip(revisions).collect()).await
     }
 }

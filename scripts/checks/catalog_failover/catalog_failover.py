@@ -6,7 +6,7 @@ Three gateways serve writes and races of conditional PUTs, until --races of thos
 the primary is killed and the standby promoted. No gateway is restarted. Needs PostgreSQL's server programs.
 
 Exit 1 unless no acknowledged write is lost, no race has two winners, the outage gives 503 and a finding that clears,
-no needle is missing, and each bucket's usage equals its listing.
+no write is acknowledged without the standby, no needle is missing, and each bucket's usage equals its listing.
 """
 
 import argparse
@@ -21,6 +21,7 @@ from pathlib import Path
 
 from commit_cutter import CommitCutter, Cut
 from races import PLAIN, VERSIONED, Races
+from standby_waits import verify_not_acknowledged
 
 from catalog_deployment import CatalogDeployment
 from postgres import Postgres
@@ -124,6 +125,7 @@ def main() -> None:
         hosts = f"127.0.0.1:{standby_proxy.port},127.0.0.1:{primary_proxy.port}"
         cluster.start(f"postgres://{primary.credentials}@{hosts}/{DATABASE}?sslmode=disable")
         with never_outdated(cluster):
+            verify_not_acknowledged(cluster.clients[0], primary, standby)
             with Load(cluster.clients, LOAD_BUCKET) as load, Races(cluster.clients) as races:
                 run_phase("primary", primary_proxy, races, load, options.races // 2)
                 fail_over(cluster, primary, standby)
