@@ -7,11 +7,28 @@ use std::{
     net::TcpListener,
     ops::{Deref, DerefMut},
     path::{Path, PathBuf},
-    process::Output,
+    process::{Command, Output},
     sync::atomic::{AtomicU16, Ordering},
 };
 
-pub use crate::process::{Process, dulse, eventually, run};
+pub use crate::process::{Process, dulse, eventually};
+use crate::test_database::catalog_variable;
+
+/// [`crate::process::run`], with the catalog of the command's cluster.
+pub fn run(command: &mut Command) -> Output {
+    let catalog = catalog_variable(command);
+    crate::process::run(command.envs(catalog))
+}
+
+/// A process with these arguments and variables, and the catalog of its cluster.
+pub fn process(
+    scratch: tempfile::TempDir,
+    args: Vec<String>,
+    mut envs: Vec<(String, String)>,
+) -> Process {
+    envs.extend(catalog_variable(dulse().args(&args).envs(envs.iter().cloned())));
+    Process::new(scratch, args).envs(envs)
+}
 
 /// A port nobody listens on, below those that the kernel gives to outgoing connections, and
 /// given out once in this process.
@@ -147,7 +164,7 @@ impl ServerBuilder {
             args.push(format!("--{name}={port}"));
         }
         args.extend(self.flags);
-        let process = Process::new(scratch, args).envs(self.envs).run_by(self.prefix);
+        let process = process(scratch, args, self.envs).run_by(self.prefix);
         Server { dir, process }
     }
 }

@@ -6,7 +6,7 @@ use reqwest::Method;
 use serde_json::json;
 
 use crate::{
-    harness::{Process, Role, Server, ServerBuilder, dulse, eventually, free_port, run},
+    harness::{Role, Server, ServerBuilder, dulse, eventually, free_port, process, run},
     http::{Answer, attempt, get, get_by_way_of, send},
     needles::{assign, body, try_assign},
     s3_client::{Caller, PART_BYTES},
@@ -224,7 +224,7 @@ fn embedded_and_standalone_gateways_share_objects_behind_tokens_and_s3_only() {
     let port = free_port();
     let master = format!("--master={}", server.master_address());
     let args = vec!["s3".to_owned(), format!("--s3-port={port}"), master, write, read];
-    let mut gateway = Process::new(tempfile::tempdir().unwrap(), args);
+    let mut gateway = process(tempfile::tempdir().unwrap(), args, Vec::new());
     gateway.restart();
     let embedded = Caller::of(&server);
     let standalone = Caller { host: format!("127.0.0.1:{port}"), ..embedded.clone() };

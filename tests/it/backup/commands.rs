@@ -15,6 +15,7 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     http::send,
     s3_client::Caller,
+    test_database::catalog_variable,
 };
 
 /// Asserts an exit code; returns all that was printed.
@@ -70,6 +71,7 @@ pub struct Background(Option<Child>);
 impl Background {
     pub fn start(server: &Server, words: &str, dir: &Path) -> Self {
         let mut command = command(server, words);
+        command.envs(catalog_variable(&command));
         Self(Some(command.arg(dir).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()))
     }
 

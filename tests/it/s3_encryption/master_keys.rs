@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{KeyFile, LIMIT, ROOT_KEY, SSE_S3, start_with};
 use crate::{
-    harness::{Process, Server, eventually, free_port},
+    harness::{Process, Server, eventually, free_port, process},
     s3_client::{Caller, s3},
     s3_protocol::store::{Store, refused},
 };
@@ -24,7 +24,7 @@ fn start_gateway(store: &Store, keys: &KeyFile) -> (Process, Caller) {
     let (master, port) = (format!("--master={}", store.server.master_address()), free_port());
     let args = vec!["s3".to_owned(), master, format!("--s3-port={port}"), keys.flag()];
     let envs = ROOT_KEY.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let mut gateway = Process::new(tempfile::tempdir().unwrap(), args).envs(envs.into());
+    let mut gateway = process(tempfile::tempdir().unwrap(), args, envs.into());
     gateway.spawn();
     gateway.await_ready();
     (gateway, Caller { host: format!("127.0.0.1:{port}"), ..store.caller.clone() })

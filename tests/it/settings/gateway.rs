@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::Method;
 
 use crate::{
-    harness::{Process, Server, eventually, free_port},
+    harness::{Server, eventually, free_port, process},
     s3_client::Caller,
 };
 
@@ -20,7 +20,7 @@ fn a_gateway_waits_for_a_master_with_its_own_cluster_port() {
     let master = format!("--master={}", server.master_address());
     assert!(server.terminate().success());
     let args = vec!["s3".to_owned(), master, format!("--s3-port={port}")];
-    let mut gateway = Process::new(tempfile::tempdir().unwrap(), args);
+    let mut gateway = process(tempfile::tempdir().unwrap(), args, Vec::new());
     gateway.spawn();
     eventually("a warning", LIMIT, || {
         gateway.stderr().contains("waiting for a master").then_some(())

@@ -1,0 +1,165 @@
+//! The catalog in PostgreSQL: its URL, its faults, and migrations. The other S3 tests run on it too.
+
+use std::{process::Output, time::Duration};
+
+use reqwest::Method;
+
+use crate::{
+    harness::{Server, ServerBuilder, dulse, eventually, free_port, run},
+    http::get,
+    s3_client::{Caller, PART_BYTES},
+    s3_garbage::await_deleted,
+    test_database::{new_schema, sql},
+};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const URL: &str = "DULSE_CATALOG_URL";
+/// Selects the embedded catalog.
+const NO_URL: &str = "";
+
+fn server(url: &str) -> ServerBuilder {
+    Server::builder().env(URL, url).flag("--s3-gc-grace=1s")
+}
+
+fn text(output: &Output) -> String {
+    String::from_utf8([&*output.stdout, &*output.stderr].concat()).unwrap()
+}
+
+/// What `dulse s3 …` prints, having exited with this code.
+#[track_caller]
+fn s3(server: &Server, url: &str, words: &str, code: i32) -> String {
+    let mut command = dulse();
+    command.arg("s3").args(words.split(' ')).env("DULSE_MASTER", server.master_address());
+    let output = run(command.env(URL, url));
+    assert_eq!(output.status.code(), Some(code), "{words}: {}", text(&output));
+    text(&output)
+}
+
+fn caller(server: &Server, url: &str) -> Caller {
+    let keys = s3(server, url, "keys --json", 0);
+    Caller::new(server, &serde_json::from_str(keys.lines().next().unwrap()).unwrap())
+}
+
+#[track_caller]
+fn await_finding(server: &Server, code: &str, is_expected: bool) {
+    eventually(code, LIMIT, || {
+        let health = get(&format!("{}/cluster/health", server.master_url())).text();
+        (health.contains(code) == is_expected).then_some(())
+    });
+}
+
+#[test]
+fn an_invalid_url_is_a_usage_error_that_does_not_repeat_the_password() {
+    let dir = tempfile::tempdir().unwrap();
+    let (url, file) =
+        ("postgres://me:hunter2@127.0.0.1:1/db?sslmode=maybe", dir.path().join("url"));
+    std::fs::write(&file, format!("\u{feff}{url}\r\n")).unwrap();
+    let in_file = server(NO_URL).flag(format!("--catalog-url-file={}", file.display()));
+    for builder in [server(url), server(NO_URL).flag(format!("--catalog-url={url}")), in_file] {
+        let output = builder.run_to_exit();
+        assert_eq!(output.status.code(), Some(2));
+        assert!(text(&output).contains("sslmode must be") && !text(&output).contains("hunter2"));
+    }
+    let help = text(&run(dulse().args(["server", "--help"]).env(URL, url)));
+    assert!(help.contains(URL) && !help.contains("hunter2"));
+}
+
+#[test]
+fn an_unreachable_database_gives_503_and_a_finding_while_files_are_served() {
+    let url = format!("postgres://me:hunter2@127.0.0.1:{}/db", free_port());
+    let server = server(&url).env("RUST_LOG", "debug,openraft=error").start();
+    let response = get(&format!("{}/bucket/key", server.s3_url()));
+    assert_eq!(response.status, 503);
+    assert!(response.text().contains("database is unavailable</Message>"), "{}", response.text());
+    assert_eq!(get(&format!("{}/readyz", server.s3_url())).status, 503);
+    await_finding(&server, "S3_CATALOG_UNAVAILABLE", true);
+    assert_eq!(get(&format!("{}/dir/assign", server.master_url())).status, 200);
+    for output in [server.stderr(), s3(&server, &url, "keys", 1)] {
+        assert!(output.contains("Connection refused") && !output.contains("hunter2"), "{output}");
+    }
+}
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn a_catalog_migrates_there_and_back_and_gateways_of_the_other_back_end_are_refused() {
+    let (dir, url) = (tempfile::tempdir().unwrap(), new_schema());
+    let mut running = server(NO_URL).dir(dir.path()).start();
+    caller(&running, NO_URL).put("/bucket", Vec::new());
+    let mut stored = Vec::new();
+    for (to, from_url, to_url) in [("postgres", NO_URL, &*url), ("embedded", &*url, NO_URL)] {
+        let before = caller(&running, from_url);
+        before.put(&format!("/bucket/{to}"), to.into());
+        stored.push(to);
+        assert!(s3(&running, to_url, "keys", 1).contains("--catalog-url"));
+        let migrated = s3(&running, &url, &format!("catalog migrate --to {to}"), 0);
+        assert!(migrated.contains("digest"), "{migrated}");
+        assert_eq!(before.get(&format!("/bucket/{to}")).status, 503);
+        await_finding(&running, "S3_CATALOG_REFUSED", true);
+        assert!(running.terminate().success());
+
+        running = server(to_url).dir(dir.path()).start();
+        s3(&running, &url, "catalog prune", 1);
+        s3(&running, &url, "catalog prune --yes", 0);
+        let after = caller(&running, to_url);
+        stored.iter().for_each(|key| assert_eq!(after.get(&format!("/bucket/{key}")).text(), *key));
+        assert!(
+            s3(&running, &url, "catalog status --json", 0)
+                .contains(&format!(r#""current":"{to}""#))
+        );
+        s3(&running, to_url, "check", 0);
+    }
+}
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn a_rolled_back_database_deletes_no_needle_and_a_rebuild_restores_what_it_lost() {
+    let url = new_schema();
+    let server = server(&url).start();
+    let caller = caller(&server, &url);
+    caller.put("/bucket", Vec::new());
+    caller.put("/bucket/old", b"old".to_vec());
+    let epoch = || sql(&url, "SELECT value FROM dulse_rows WHERE key = '#epoch'");
+    sql(&url, "CREATE TABLE dump AS SELECT * FROM dulse_rows");
+    let parts = [vec![7; PART_BYTES], vec![8; 10]];
+    caller.put_parts("/bucket/lost", &parts);
+    // The masters have the first of two new epochs.
+    for _ in 0..2 {
+        let before = epoch();
+        eventually("the next epoch", LIMIT, || (epoch() != before).then_some(()));
+    }
+    sql(&url, "LOCK dulse_rows; DELETE FROM dulse_rows; INSERT INTO dulse_rows SELECT * FROM dump");
+    await_finding(&server, "S3_CATALOG_OUTDATED", true);
+    assert_eq!(caller.send(Method::DELETE, "/bucket/old", &[], Vec::new()).status, 204);
+    assert!(s3(&server, &url, "purge --yes", 1).contains("older than the volumes"));
+    // Several grace periods.
+    std::thread::sleep(Duration::from_secs(3));
+    assert_eq!(await_deleted(&server, 0), 0);
+
+    s3(&server, &url, "rebuild --replace", 0);
+    assert!(caller.get("/bucket/lost").body == parts.concat());
+    await_finding(&server, "S3_CATALOG_OUTDATED", false);
+}
+
+#[test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+fn an_emptied_database_is_refused_until_it_is_replaced_and_rebuilt() {
+    let url = new_schema();
+    let server = server(&url).start();
+    let before = caller(&server, &url);
+    before.put("/bucket", Vec::new());
+    before.put("/bucket/key", b"kept".to_vec());
+    sql(&url, "DROP TABLE dulse_rows, dulse_schema");
+    await_finding(&server, "S3_CATALOG_REFUSED", true);
+    assert_eq!(before.get("/bucket/key").status, 503);
+    for command in ["check --quarantine", "purge --yes", "rebuild"] {
+        assert!(s3(&server, &url, command, 1).contains("has no S3 catalog"));
+    }
+    s3(&server, &url, "catalog replace --with postgres", 1);
+    s3(&server, &url, "catalog replace --with postgres --yes", 0);
+    s3(&server, &url, "rebuild --replace", 0);
+    await_finding(&server, "S3_CATALOG_", false);
+    s3(&server, &url, "add-key --bucket * --permission all", 0);
+    let after = caller(&server, &url);
+    eventually("the object", LIMIT, || (after.get("/bucket/key").text() == "kept").then_some(()));
+    assert_eq!(await_deleted(&server, 0), 0);
+}
