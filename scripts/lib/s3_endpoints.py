@@ -5,7 +5,7 @@ import http.client
 import os
 import ssl
 import subprocess
-from collections.abc import Iterator, Sequence, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from process import ScriptError
