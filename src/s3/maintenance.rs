@@ -354,7 +354,7 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
     }
     if report.is_outdated {
         steps.push(
-            "lifecycle rules and garbage collection stay paused: rebuild again with --replace"
+            "lifecycle rules and garbage collection stay paused until a rebuild with --replace has left no such object"
                 .to_owned(),
         );
     }

@@ -58,9 +58,9 @@ impl Epoch {
     }
 }
 
-/// The write that marks a catalog as outdated.
+/// The write that marks a catalog as outdated. Health reports it even if the catalog is empty.
 pub(crate) fn marker_row() -> (String, Option<Arc<str>>) {
-    (OUTDATED_KEY.to_owned(), Some("{}".into()))
+    (OUTDATED_KEY.to_owned(), Some(r#"{"is_urgent":true}"#.into()))
 }
 
 /// The revision of a catalog's marker. A scan, because masters refuse a lookup until volume servers report.

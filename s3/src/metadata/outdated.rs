@@ -18,7 +18,11 @@ pub(crate) const MESSAGE: &str = "the S3 catalog is older than the volumes, so l
     collection and purges are paused: run `dulse s3 rebuild --replace`";
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Marker {}
+pub(crate) struct Marker {
+    /// Whether health reports it even if the catalog has no buckets.
+    #[serde(default)]
+    pub(crate) is_urgent: bool,
+}
 
 impl RowValue for Marker {}
 

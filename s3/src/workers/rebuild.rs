@@ -85,10 +85,23 @@ pub struct RebuildReport {
     pub was_outdated: bool,
     /// Whether it still is.
     pub is_outdated: bool,
+    /// Whether a candidate failed for a reason that may pass.
+    has_transient_failure: bool,
 }
 
 impl RebuildReport {
+    /// Whether another rebuild could restore more. Until then a purge must not run.
+    fn has_left_objects(&self) -> bool {
+        !self.conflicts.is_empty()
+            || !self.bucket_conflicts.is_empty()
+            || self.has_transient_failure
+    }
+
     fn record(&mut self, name: String, outcome: Result<Outcome>) {
+        self.has_transient_failure |= outcome.as_ref().is_err_and(|error| {
+            matches!(error, Error::Contention | Error::OutcomeUnknown(_) | Error::Cluster(_))
+                && !error.is_corruption()
+        });
         match outcome {
             Ok(Outcome::Adopted) => self.adopted += 1,
             Ok(Outcome::Conflict) if self.conflicts.len() >= MAX_NAMED => self.more_conflicts += 1,
@@ -164,7 +177,7 @@ impl RebuildRun {
         adopt_quarantined(storage, self, &mut report).await?;
         if let Some(marker) = &self.marker {
             report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
-            if !self.skips_open_batches && !self.is_partial && report.conflicts.is_empty() {
+            if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
                 // After the adoptions: most of it was rightly deleted or rejected.
                 report.quarantined_garbage =
                     rebuild_outdated::rescue_garbage(storage, |_| true).await?;
@@ -437,6 +450,15 @@ async fn quarantine_replaced(storage: &Storage, replaced: &Object) -> Result<()>
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_failure_that_may_pass_calls_for_another_rebuild() {
+        let mut report = RebuildReport::default();
+        report.record(String::new(), Err(Error::Corrupt(String::new())));
+        assert!(!report.has_left_objects());
+        report.record(String::new(), Err(Error::Contention));
+        assert!(report.has_left_objects());
+    }
 
     #[test]
     fn a_report_counts_what_it_has_no_room_to_name() {

@@ -81,9 +81,11 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
     let S3Status { gc_backlog, gc_backlog_age_secs, .. } = *status;
     if restore::is_unfinished(&mut store.begin()).await? {
         findings.push(("S3_RESTORE_UNFINISHED".to_owned(), restore::UNFINISHED.to_owned()));
-    } else if outdated::marker(store.catalog()).await?.is_some() {
+    } else if let Some(marker) = outdated::marker(store.catalog()).await? {
         // After a recovery, operators wait for a healthy cluster before they rebuild its empty catalog.
-        if store.walk(Table::Buckets.prefix()).page_size(1).peek().await?.is_some() {
+        if marker.value.is_urgent
+            || store.walk(Table::Buckets.prefix()).page_size(1).peek().await?.is_some()
+        {
             findings.push(("S3_CATALOG_OUTDATED".to_owned(), outdated::MESSAGE.to_owned()));
         }
     } else if gc_backlog_age_secs > STALLED_GRACE_PERIODS * store.gc_grace.as_secs() {

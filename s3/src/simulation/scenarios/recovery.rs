@@ -154,13 +154,15 @@ fn a_newer_bucket_gets_the_objects_of_its_namesake_only_on_request() {
     let (store, created_ms) = (&cluster.storage().store, cluster.world().now_ms());
     let newer = Bucket { owner: "other".to_owned(), created_ms, ..Bucket::default() };
     finish(buckets::create(store, BUCKET, &newer)).unwrap();
+    cluster.mark_outdated();
 
     let report = cluster.rebuild(OnConflict::Replace);
+    assert!(report.is_outdated, "a purge would delete the objects");
     assert_eq!((report.adopted, report.bucket_conflicts), (0, [(BUCKET.to_owned(), 1)].into()));
     assert_eq!(cluster.bucket(), Bucket { metering: Metering::Counting, ..newer });
     let mut run = finish(RebuildRun::begin(store, OnConflict::Keep)).unwrap();
     run.into_buckets.push(BUCKET.to_owned());
-    finish(run.finish(cluster.storage())).unwrap();
+    assert!(!finish(run.finish(cluster.storage())).unwrap().is_outdated);
     assert_eq!(cluster.get(A).unwrap(), "kept");
 }
 
