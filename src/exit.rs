@@ -21,6 +21,10 @@ impl Exit {
     /// Prints the reason and gives the exit code.
     pub(crate) fn report(self) -> ExitCode {
         match self {
+            Self::Clap(error) if error.use_stderr() && has_url(&error.to_string()) => {
+                eprint!("{}", without_urls(&error.to_string()));
+                ExitCode::from(2)
+            }
             Self::Clap(error) => {
                 let code = u8::try_from(error.exit_code()).unwrap_or(2);
                 // Nowhere to complain when the terminal is gone.
@@ -28,7 +32,7 @@ impl Exit {
                 ExitCode::from(code)
             }
             Self::Usage(reason) => {
-                eprintln!("error: {reason}");
+                eprintln!("error: {}", without_urls(&reason));
                 ExitCode::from(2)
             }
             Self::Failed(reason) => {
@@ -39,6 +43,26 @@ impl Exit {
             Self::Interrupted(signal) => ExitCode::from(128 + signal as u8),
         }
     }
+}
+
+fn has_url(text: &str) -> bool {
+    without_urls(text) != text
+}
+
+/// A catalog URL in the wrong place is quoted by the error, with its password. Examples name no real one.
+fn without_urls(text: &str) -> String {
+    let hide = |word: &str| match word.split_once("://") {
+        Some((before, url))
+            if before.contains("postgres")
+                && !url.starts_with("USER")
+                && url.contains(['@', '?']) =>
+        {
+            let end = url.trim_end_matches(['\'', ':', ' ', '\n']).len();
+            format!("{before}://…{}", url.get(end..).unwrap_or_default())
+        }
+        _ => word.to_owned(),
+    };
+    text.split_inclusive([' ', '\n']).map(hide).collect()
 }
 
 /// An error and what caused it, in one line. A cause that the line already has is left out.

@@ -12,5 +12,5 @@ mod selection;
 mod tests;
 
 pub use database::{Database, DatabaseUrl, PostgresCatalog};
-pub use migration::{Backend, CatalogStatus, Migrated, Migration, Progress};
+pub use migration::{Backend, CatalogStatus, DatabaseContent, Migrated, Migration, Progress};
 pub use selection::SelectedCatalog;

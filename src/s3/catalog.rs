@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use clap::{Subcommand, ValueEnum};
 use dulse_client::S3Catalog;
-use dulse_postgres::{Backend, CatalogStatus, Migration, Progress};
+use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
 
 use super::{
     catalog_url::S3AdminArgs,
@@ -52,7 +52,7 @@ pub(crate) enum CatalogCommand {
     },
     /// Give up a lost catalog, and make a back end current as it is: empty, or with an older copy.
     ///
-    /// Prefer a backup of the database. Stop the gateways first, and run `dulse s3 rebuild --replace`
+    /// Prefer a backup of the database. Stop the clients first, and run `dulse s3 rebuild --replace`
     /// afterwards: until then nothing is garbage collected.
     #[command(before_help = "Example:\n  dulse s3 catalog replace --with postgres --yes")]
     Replace {
@@ -173,9 +173,15 @@ fn print_status(status: &CatalogStatus) {
     if let Some(target) = status.migrating_to {
         say(&format!("a migration to {target} is unfinished, so writes are paused"));
     }
-    match status.is_database_current {
-        Some(true) => say("the database of --catalog-url has the current catalog"),
-        Some(false) => say("the database of --catalog-url does not have the current catalog"),
-        None => {}
-    }
+    let content = match status.database {
+        None => return,
+        Some(DatabaseContent::Current) => "the current catalog",
+        Some(DatabaseContent::Outdated) => {
+            "the current catalog, which is outdated: run `dulse s3 rebuild --replace`"
+        }
+        Some(DatabaseContent::PartialCopy) => "the copy of an unfinished migration",
+        Some(DatabaseContent::StaleCopy) => "a catalog that is no longer current",
+        Some(DatabaseContent::Empty) => "no catalog",
+    };
+    say(&format!("the database of --catalog-url has {content}"));
 }

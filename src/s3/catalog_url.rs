@@ -1,6 +1,6 @@
 //! The flags that select the catalog's back end.
 
-use std::{fmt, path::PathBuf, sync::Arc};
+use std::{env, fmt, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use dulse_catalog::Catalog;
@@ -10,15 +10,18 @@ use dulse_shared::text_file;
 
 use crate::{administration::AdminArgs, exit::Exit};
 
+const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
+const FILE_VARIABLE: &str = "DULSE_CATALOG_URL_FILE";
+
 /// Not validated by clap, whose errors repeat the value.
 #[derive(Clone, Args)]
 pub(crate) struct CatalogArgs {
     /// PostgreSQL database of the S3 catalog, as postgres://USER:PASSWORD@HOST:PORT/DATABASE [default: the
     /// catalog embedded in the masters].
-    #[arg(long, value_name = "URL", env = "DULSE_CATALOG_URL", hide_env_values = true)]
+    #[arg(long, value_name = "URL", env = URL_VARIABLE, hide_env_values = true)]
     catalog_url: Option<String>,
     /// File containing the catalog URL, which keeps its password out of the process list.
-    #[arg(long, value_name = "FILE", env = "DULSE_CATALOG_URL_FILE")]
+    #[arg(long, value_name = "FILE", env = FILE_VARIABLE)]
     catalog_url_file: Option<PathBuf>,
 }
 
@@ -33,7 +36,14 @@ impl CatalogArgs {
     pub(crate) fn database(&self) -> Result<Option<Arc<dyn Database>>, Exit> {
         // Compose files leave an unset variable empty.
         let given = self.catalog_url.as_deref().filter(|url| !url.trim().is_empty());
-        let (text, source) = match (given, &self.catalog_url_file) {
+        let mut file = self.catalog_url_file.as_ref();
+        // A flag overrides the other setting's variable.
+        let is_url_variable = given.is_some() && env::var(URL_VARIABLE).ok().as_deref() == given;
+        let is_file_variable =
+            file.is_some() && env::var_os(FILE_VARIABLE).map(PathBuf::from).as_ref() == file;
+        let given = given.filter(|_| !(is_url_variable && file.is_some() && !is_file_variable));
+        file.take_if(|_| is_file_variable && given.is_some() && !is_url_variable);
+        let (text, source) = match (given, file) {
             (None, None) => return Ok(None),
             (Some(url), None) => (url.to_owned(), "--catalog-url".to_owned()),
             (None, Some(file)) => {
@@ -42,13 +52,12 @@ impl CatalogArgs {
                 (text_file::read(file).map_err(unreadable)?, source)
             }
             (Some(_), Some(_)) => {
-                let message =
-                    "--catalog-url (DULSE_CATALOG_URL) and --catalog-url-file cannot be combined";
+                let message = "--catalog-url and --catalog-url-file cannot be combined, nor can their variables";
                 return Err(Exit::Usage(message.to_owned()));
             }
         };
         let invalid = |cause: String| Exit::Usage(format!("invalid {source}: {cause}"));
-        let url = DatabaseUrl::parse(&text, |name| std::env::var(name).ok()).map_err(invalid)?;
+        let url = DatabaseUrl::parse(&text, |name| env::var(name).ok()).map_err(invalid)?;
         Ok(Some(Arc::new(PostgresCatalog::new(url).map_err(invalid)?)))
     }
 

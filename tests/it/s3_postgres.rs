@@ -54,11 +54,21 @@ fn an_invalid_url_is_a_usage_error_that_does_not_repeat_the_password() {
     let (url, file) =
         ("postgres://me:hunter2@127.0.0.1:1/db?sslmode=maybe", dir.path().join("url"));
     std::fs::write(&file, format!("\u{feff}{url}\r\n")).unwrap();
-    let in_file = server(NO_URL).flag(format!("--catalog-url-file={}", file.display()));
+    let in_file = server("overridden").flag(format!("--catalog-url-file={}", file.display()));
     for builder in [server(url), server(NO_URL).flag(format!("--catalog-url={url}")), in_file] {
         let output = builder.run_to_exit();
         assert_eq!(output.status.code(), Some(2));
         assert!(text(&output).contains("sslmode must be") && !text(&output).contains("hunter2"));
+    }
+    for misplaced in
+        [&["users"][..], &["catalog", "migrate", "--to"], &["users", "--catalog-url-file"]]
+    {
+        let output = text(&run(dulse()
+            .arg("s3")
+            .args(misplaced)
+            .arg(url)
+            .env("DULSE_MASTER", "127.0.0.1:1")));
+        assert!(output.contains("postgres://…") && !output.contains("hunter2"), "{output}");
     }
     let help = text(&run(dulse().args(["server", "--help"]).env(URL, url)));
     assert!(help.contains(URL) && !help.contains("hunter2"));
@@ -156,6 +166,7 @@ fn an_emptied_database_is_refused_until_it_is_replaced_and_rebuilt() {
     }
     s3(&server, &url, "catalog replace --with postgres", 1);
     s3(&server, &url, "catalog replace --with postgres --yes", 0);
+    await_finding(&server, "S3_CATALOG_OUTDATED", true);
     s3(&server, &url, "rebuild --replace", 0);
     await_finding(&server, "S3_CATALOG_", false);
     s3(&server, &url, "add-key --bucket * --permission all", 0);

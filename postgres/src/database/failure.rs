@@ -6,6 +6,8 @@ use dulse_catalog::{PRIVATE_DETAIL, Problem, protocol::unknown_outcome};
 use dulse_shared::wire::Code;
 use tokio_postgres::error::{Severity, SqlState};
 
+use super::tls;
+
 /// One of the competing transactions commits in each round, so a batch rarely needs more than a few.
 const MAX_SERIALIZATION_FAILURES: u32 = 30;
 /// The second connection is a new one.
@@ -37,6 +39,10 @@ impl From<tokio_postgres::Error> for Failure {
             }
             SqlState::UNDEFINED_TABLE => Self::Final(no_catalog()),
             SqlState::READ_ONLY_SQL_TRANSACTION => Self::Connection(describe(&error)),
+            SqlState::INSUFFICIENT_PRIVILEGE if !is_fatal => Self::Final(unavailable(format!(
+                "{}: the user should own the database",
+                describe(&error)
+            ))),
             _ if is_fatal => Self::Connection(describe(&error)),
             _ => Self::Final(unavailable(describe(&error))),
         }
@@ -103,7 +109,7 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
         (Some(reported), _) => {
             format!("{} (SQLSTATE {})", reported.message(), reported.code().code())
         }
-        (None, Some(cause)) => format!("{error}: {cause}"),
+        (None, Some(cause)) => tls::with_advice(format!("{error}: {cause}")),
         (None, None) => error.to_string(),
     }
 }

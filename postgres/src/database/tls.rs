@@ -79,11 +79,24 @@ impl TlsSettings {
         let mut config = match self.certificate.as_ref().zip(self.key.as_ref()) {
             Some((certificate, key)) => builder
                 .with_client_auth_cert(read_certificates("sslcert", certificate)?, read_key(key)?)
-                .map_err(|error| format!("cannot use sslcert with sslkey: {error}"))?,
+                .map_err(|error| with_advice(format!("cannot use sslcert with sslkey: {error}")))?,
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(MakeRustlsConnect::new(config))
+    }
+}
+
+/// Explains the two errors of rustls that people meet, which it names only by their variants.
+pub(super) fn with_advice(error: String) -> String {
+    if error.contains("UnsupportedCertVersion") {
+        format!(
+            "{error}: X.509 version 1 is not supported, so issue it again with a subjectAltName extension"
+        )
+    } else if error.contains("UnknownIssuer") {
+        format!("{error}: pass the certificate of its CA as sslrootcert")
+    } else {
+        error
     }
 }
 

@@ -83,7 +83,9 @@ fn complete(mut config: Config, tls: &TlsSettings) -> Result<Config, String> {
             "target_session_attrs must be read-write: a standby may be out of date".to_owned()
         );
     }
-    config.target_session_attrs(TargetSessionAttrs::ReadWrite).ssl_mode(tls.mode);
+    let is_socket = matches!(config.get_hosts(), [Host::Unix(_)]);
+    config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+    config.ssl_mode(if is_socket { SslMode::Disable } else { tls.mode });
     if config.get_application_name().is_none() {
         config.application_name("dulse");
     }

@@ -25,8 +25,24 @@ pub struct CatalogStatus {
     pub current: Backend,
     /// The target of an unfinished migration.
     pub migrating_to: Option<Backend>,
-    /// Whether the given database is that back end. None if none was given.
-    pub is_database_current: Option<bool>,
+    /// What the given database has. None if none was given.
+    pub database: Option<DatabaseContent>,
+}
+
+/// What a database of this cluster has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DatabaseContent {
+    /// The current catalog.
+    Current,
+    /// The current catalog, which has lost commits and awaits a rebuild.
+    Outdated,
+    /// The copy of an unfinished or aborted migration.
+    PartialCopy,
+    /// A catalog that was current earlier.
+    StaleCopy,
+    /// No catalog.
+    Empty,
 }
 
 impl Migration {
@@ -40,12 +56,19 @@ impl Migration {
                 Some(State::Receiving) => Some(Backend::Embedded),
                 _ => None,
             },
-            is_database_current: None,
+            database: None,
         };
         if self.database.is_some() {
             let now = self.placements().await?;
-            status.is_database_current =
-                Some(now.database_in_use().is_some_and(State::is_authoritative));
+            status.database = Some(match now.database.state() {
+                None => DatabaseContent::Empty,
+                Some(State::Receiving) => DatabaseContent::PartialCopy,
+                _ if !now.database_in_use().is_some_and(State::is_authoritative) => {
+                    DatabaseContent::StaleCopy
+                }
+                _ if is_marked(self.database()?).await? => DatabaseContent::Outdated,
+                _ => DatabaseContent::Current,
+            });
             if resumable(now.masters, now.database) {
                 status.migrating_to = Some(Backend::Postgres);
             } else if now.database_in_use() == Some(State::Frozen) {
@@ -140,7 +163,7 @@ impl Migration {
             }
             _ => {
                 return Err(refused(
-                    "no back end has a retired copy: see `dulse s3 catalog status`",
+                    "a stale copy is pruned only while the other back end is current: see `dulse s3 catalog status`",
                 ));
             }
         };

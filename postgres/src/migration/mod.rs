@@ -16,5 +16,5 @@ mod digest;
 mod maintenance;
 mod steps;
 
-pub use maintenance::CatalogStatus;
+pub use maintenance::{CatalogStatus, DatabaseContent};
 pub use steps::{Backend, Migrated, Migration, Progress};
