@@ -8,6 +8,8 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
+use crate::harness::{Server, dulse};
+
 const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
 
 /// The URL of each cluster, by its data directory or list of peers, and by its masters' ports.
@@ -59,6 +61,11 @@ pub fn catalog_variable(command: &Command) -> Option<(String, String)> {
         }
     };
     Some((URL_VARIABLE.to_owned(), url?))
+}
+
+/// The URL of a server's catalog. None if it is embedded.
+pub fn catalog_url(server: &Server) -> Option<String> {
+    catalog_variable(dulse().env("DULSE_MASTER", server.master_address())).map(|(_, url)| url)
 }
 
 fn flag(command: &Command, name: &str) -> Option<String> {

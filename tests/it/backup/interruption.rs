@@ -14,6 +14,7 @@ use crate::{
     http::runtime,
     needles::Needles,
     s3_client::Caller,
+    test_database::{catalog_url, sql},
 };
 
 fn slow_server() -> Server {
@@ -83,10 +84,17 @@ fn a_run_that_loses_its_hold_is_not_published() {
     add_ballast(&server);
     let backup = Background::copying(&server, dir.path());
     // As the collector does when a hold expires.
-    let holds =
-        call_master(&server, "/leader/catalog/scan", &json!({"from": "h", "to": "i", "limit": 1}));
-    let removal = json!({"expect": [], "rows": [[holds["items"][0]["Row"][0], null]]});
-    call_master(&server, "/leader/catalog/commit", &removal);
+    if let Some(url) = catalog_url(&server) {
+        sql(&url, "DELETE FROM dulse_rows WHERE key >= 'h' AND key < 'i'");
+    } else {
+        let holds = call_master(
+            &server,
+            "/leader/catalog/scan",
+            &json!({"from": "h", "to": "i", "limit": 1}),
+        );
+        let removal = json!({"expect": [], "rows": [[holds["items"][0]["Row"][0], null]]});
+        call_master(&server, "/leader/catalog/commit", &removal);
+    }
     assert_failure(backup.wait(), "lost its hold");
     assert_eq!(cat_in(dir.path(), &root), "first cat");
 }

@@ -10,7 +10,7 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     s3_client::{PART_BYTES, elements, hex, s3},
     s3_protocol::store::{Pairs, Store, refused},
-    test_database::sql,
+    test_database::{catalog_url, sql},
 };
 
 const SECRET: &str = "a confidential sentence. ";
@@ -65,10 +65,8 @@ fn no_directory_has_plaintext_or_a_key_and_a_backup_is_served_with_the_key_file(
     command.args(["cluster", "backup", "--master", &store.server.master_address()]).arg(&backup);
     assert!(run(command.env("TMPDIR", scratch.path())).status.success());
     store.server.kill9();
-    if let Some(url) =
-        command.get_envs().find_map(|(name, url)| url.filter(|_| name == "DULSE_CATALOG_URL"))
-    {
-        let rows = sql(url.to_str().unwrap(), "SELECT encode(value, 'escape') FROM dulse_rows");
+    if let Some(url) = catalog_url(&store.server) {
+        let rows = sql(&url, "SELECT encode(value, 'escape') FROM dulse_rows");
         fs::write(data.join("rows of the database"), rows).unwrap();
     }
 
