@@ -26,7 +26,7 @@ type Write = (String, Option<Arc<str>>);
 struct Range {
     from: String,
     to: String,
-    rows: BTreeMap<Arc<str>, Arc<str>>,
+    rows: Rows,
 }
 
 /// A range that is equal on both sides.
@@ -34,7 +34,12 @@ pub(super) struct Copied {
     /// Where the next range begins.
     pub(super) next: String,
     pub(super) rows: u64,
-    pub(super) is_last: bool,
+}
+
+impl Copied {
+    pub(super) fn is_last(&self) -> bool {
+        self.next == END
+    }
 }
 
 /// A back end that may be written while its placement row is unchanged.
@@ -84,7 +89,7 @@ impl<'a> Target<'a> {
             reset.into_iter().chain([(key.to_string(), Some(value))]).collect()
         };
         self.write_all(rows.into_iter().map(replace).collect::<Vec<_>>()).await?;
-        Ok(Copied { is_last: to == END, next: to, rows: count })
+        Ok(Copied { next: to, rows: count })
     }
 
     /// The writes of each change go into the same commit.

@@ -8,13 +8,12 @@ use ring::digest::{Context, SHA256};
 
 use crate::selection::is_local;
 
-/// The number of rows, and the SHA-256 of their keys and values in hexadecimal. `rows` counts them meanwhile.
+/// The number of rows, and the SHA-256 of their keys and values in hexadecimal. `rows` counts them from 0.
 pub(super) async fn digest(
     catalog: &dyn Catalog,
     rows: &AtomicU64,
 ) -> Result<(u64, String), Problem> {
     let (mut export, mut sha256) = (catalog.export().await?, Context::new(&SHA256));
-    rows.store(0, Ordering::Relaxed);
     while let Some((key, row)) = export.try_next().await? {
         if !is_local(&key) {
             for text in [&key, &row.value] {

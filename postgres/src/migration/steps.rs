@@ -18,7 +18,7 @@ use super::{copy::Target, digest::digest};
 use crate::{
     Database,
     selection::{
-        EPOCH_KEY, Recorded, detect_rollback, is_empty, is_marked, marker_row,
+        EPOCH_KEY, Recorded, detect_rollback, is_empty, is_foreign, is_marked, marker_row,
         require_feature_level,
     },
 };
@@ -147,7 +147,7 @@ impl Migration {
             (self.masters.cluster_id().await?, Recorded::read(&*self.masters).await?);
         let database = Recorded::read(self.database()?).await?;
         if database.placement.is_some_and(|found| found.cluster != cluster) {
-            return Err(refused("the database belongs to another cluster: correct --catalog-url"));
+            return Err(is_foreign());
         }
         Ok(Placements { cluster, masters, database })
     }
@@ -278,8 +278,9 @@ async fn copy(
     let mut ranges = std::pin::pin!(target.copy_from(source, cursor.next.clone()));
     let mut saved_at = Clock::System.boot();
     while let Some(copied) = ranges.try_next().await? {
+        let is_last = copied.is_last();
         cursor = Cursor { next: copied.next, rows: cursor.rows + copied.rows, verified: None };
-        if copied.is_last || Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
+        if is_last || Clock::System.since(saved_at) >= PROGRESS_INTERVAL {
             cursor.save(target).await?;
             progress(Progress::Copied(cursor.rows));
             saved_at = Clock::System.boot();

@@ -13,4 +13,5 @@ mod watch;
 pub(crate) use binding::{FEATURE_LEVEL, require_feature_level};
 pub use catalog::SelectedCatalog;
 pub(crate) use placement::{Recorded, is_empty, is_local};
+pub(crate) use refusal::is_foreign;
 pub(crate) use rollback::{EPOCH_KEY, detect_rollback, is_marked, marker_row};

@@ -29,7 +29,7 @@ pub(super) fn is_empty() -> Problem {
     )
 }
 
-pub(super) fn is_foreign() -> Problem {
+pub(crate) fn is_foreign() -> Problem {
     Problem::new(REFUSED, "the database belongs to another cluster: correct --catalog-url")
 }
 
