@@ -3,6 +3,8 @@
 //! In a running master that is Raft; in a test a single state in memory. The trait is small so
 //! that everything above it is tested without consensus.
 
+use std::sync::Arc;
+
 use dulse_shared::{
     id::ClusterId,
     net::address::ServerAddress,
@@ -12,6 +14,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 
 use crate::{
     cluster_state::{ClusterState, Command, Outcome},
+    desired_state::{DesiredChange, DesiredState},
     health::Finding,
     raft::{Leadership, ProposeError, Raft},
 };
@@ -20,6 +23,15 @@ use crate::{
 pub(crate) trait ClusterLog: Send + Sync {
     /// Commits and applies a command; what applying it gave. Only the leader can.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// The same for the desired state. Only from feature level 3 on.
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// The applied desired state. Do not call it while the state is shown.
+    fn desired(&self) -> Arc<DesiredState>;
 
     /// Shows the applied state, under a short lock: `look` must not block.
     fn show(&self, look: &mut dyn FnMut(&ClusterState));
@@ -76,6 +88,17 @@ pub(crate) trait ClusterLog: Send + Sync {
 impl ClusterLog for Raft {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
         self.proposals.propose(command).boxed()
+    }
+
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.proposals.propose(change).boxed()
+    }
+
+    fn desired(&self) -> Arc<DesiredState> {
+        self.applied.desired()
     }
 
     fn show(&self, look: &mut dyn FnMut(&ClusterState)) {

@@ -58,6 +58,9 @@ pub struct MasterOptions {
     pub erasure_after: Duration,
     /// How long an unreachable server is waited for before its shards are rebuilt.
     pub shard_repair_delay: Duration,
+    /// Whether the default replication follows from the cluster's shape, and not from a flag. Volumes that were
+    /// created under such a default get more replicas when it rises.
+    pub is_replication_implicit: bool,
 }
 
 impl MasterOptions {
@@ -80,6 +83,7 @@ impl Default for MasterOptions {
             erasure_coding: None,
             erasure_after: Duration::from_secs(3_600),
             shard_repair_delay: Duration::from_secs(15 * 60),
+            is_replication_implicit: false,
         }
     }
 }

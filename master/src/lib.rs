@@ -11,6 +11,7 @@ mod config;
 mod contradiction;
 mod copies;
 mod copy_rooms;
+mod desired_state;
 mod error;
 mod event_board;
 mod events;

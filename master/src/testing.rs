@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use crate::{
     cluster_log::ClusterLog,
     cluster_state::{ClusterState, Command, Outcome},
+    desired_state::{DesiredChange, DesiredState, Proposal, ReplicatedState},
     raft::{Leadership, ProposeError},
     volume_layout::{LayoutKey, Place},
 };
@@ -28,7 +29,7 @@ pub(crate) const LIMIT: u64 = 1_000_000;
 
 /// A master by itself: what is proposed is applied at once.
 pub(crate) struct LoneLog {
-    state: Mutex<ClusterState>,
+    state: Mutex<ReplicatedState>,
     applied: AtomicU64,
     is_leader: bool,
     term: AtomicU64,
@@ -40,12 +41,26 @@ impl LoneLog {
         let mut state = ClusterState::default();
         state.apply(&Command::FoundCluster { cluster: cluster() });
         let (applied, term) = (AtomicU64::new(1), AtomicU64::new(1));
-        Self { state: Mutex::new(state), applied, is_leader, term }
+        Self { state: Mutex::new(state.into()), applied, is_leader, term }
     }
 
     /// Applies what was agreed on, here or at another master.
     pub(crate) fn apply(&self, command: &Command) -> Outcome {
-        let outcome = self.state.lock().apply(command);
+        self.apply_proposal(&command.clone().into())
+    }
+
+    fn commit(&self, proposal: Proposal) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        async move {
+            if !self.is_leader {
+                return Err(ProposeError::NotLeader { leader: None });
+            }
+            Ok(self.apply_proposal(&proposal))
+        }
+        .boxed()
+    }
+
+    pub(crate) fn apply_proposal(&self, proposal: &Proposal) -> Outcome {
+        let outcome = self.state.lock().apply(proposal);
         self.applied.fetch_add(1, Ordering::SeqCst);
         outcome
     }
@@ -58,17 +73,22 @@ impl LoneLog {
 
 impl ClusterLog for LoneLog {
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
-        async move {
-            if !self.is_leader {
-                return Err(ProposeError::NotLeader { leader: None });
-            }
-            Ok(self.apply(&command))
-        }
-        .boxed()
+        self.commit(command.into())
+    }
+
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.commit(change.into())
+    }
+
+    fn desired(&self) -> Arc<DesiredState> {
+        self.state.lock().desired.clone()
     }
 
     fn show(&self, look: &mut dyn FnMut(&ClusterState)) {
-        look(&self.state.lock());
+        look(&self.state.lock().cluster);
     }
 
     fn applied(&self) -> u64 {

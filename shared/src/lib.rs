@@ -6,8 +6,10 @@
 //! - [`net`]: listening, calling peers, background tasks, telemetry.
 //! - [`disk`]: directories, locked and made so that a crash does not undo it.
 //! - [`traffic`] and [`history`]: what servers count of their requests, and what graphs show of it.
+//! - [`capacity`]: how much of a disk each kind of work may use.
 //! - [`clock`]: the only place that reads a clock.
 
+pub mod capacity;
 pub mod clock;
 pub mod disk;
 pub mod history;

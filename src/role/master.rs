@@ -87,6 +87,7 @@ pub(super) fn master_config(
 pub(super) fn master_options(args: &ClusterArgs, fid_api: FidApiArgs) -> MasterOptions {
     let mut options = args.coding.apply(args.raft.options());
     options.s3_only = fid_api.s3_only;
+    options.is_replication_implicit = args.default_replication.is_none();
     options
 }
 

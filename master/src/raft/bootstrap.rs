@@ -148,7 +148,7 @@ fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, RaftStartErr
     let (oldest, snapshot) = contents
         .snapshot
         .as_ref()
-        .map_or((0, None), |(meta, state)| (state.catalog, meta.last_log_id));
+        .map_or((0, None), |(meta, state)| (state.cluster.catalog, meta.last_log_id));
     let log_end = contents.last().max(snapshot).map_or(0, |log_id| log_id.index);
     // A file that is ahead of the log may be of another history. If a transfer left it, that is repeated.
     Catalog::open(dir, oldest..=log_end.max(oldest)).map_err(|error| RaftStartError::NotOurs {

@@ -28,7 +28,7 @@ use super::{
     },
     type_config::{Entry, LogId, NodeId, SnapshotMeta, Vote},
 };
-use crate::cluster_state::ClusterState;
+use crate::desired_state::ReplicatedState;
 
 /// The database's name in the master's directory.
 pub(super) const DATABASE_FILE: &str = "raft.redb";
@@ -76,7 +76,7 @@ pub(super) struct Contents {
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
     pub(super) log: BTreeMap<u64, Entry>,
-    pub(super) snapshot: Option<(SnapshotMeta, ClusterState)>,
+    pub(super) snapshot: Option<(SnapshotMeta, ReplicatedState)>,
 }
 
 impl Contents {
@@ -201,7 +201,9 @@ impl Database {
     }
 
     /// Reads the snapshot, if there is one.
-    pub(super) fn snapshot(&self) -> Result<Option<(SnapshotMeta, ClusterState)>, DatabaseError> {
+    pub(super) fn snapshot(
+        &self,
+    ) -> Result<Option<(SnapshotMeta, ReplicatedState)>, DatabaseError> {
         let read = self.redb.begin_read().map_err(redb::Error::from)?;
         let meta = read.open_table(META).map_err(redb::Error::from)?;
         let snapshot = read_value::<SnapshotJson>(&meta, SNAPSHOT)?;

@@ -4,7 +4,10 @@
 //! over the wire. A reader refuses a version it does not know and ignores fields it does not
 //! know, so fields may be added and nothing else changed. Golden tests hold the exact bytes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use dulse_shared::wire::FeatureLevel;
 use openraft::{EntryPayload, entry::RaftEntry};
@@ -13,7 +16,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 use super::type_config::{
     Entry, LeaderId, LogId, Membership, NodeId, Payload, Peer, SnapshotMeta, StoredMembership, Vote,
 };
-use crate::cluster_state::{ClusterState, Command};
+use crate::{
+    cluster_state::{ClusterState, Command},
+    desired_state::{DesiredChange, DesiredState, Proposal, ReplicatedState},
+};
 
 /// The version that every shape but the snapshot has today.
 const VERSION: u32 = 1;
@@ -123,6 +129,8 @@ pub(super) enum PayloadJson {
     Blank,
     /// Changes the cluster's state.
     Command(Command),
+    /// Changes the desired state.
+    Desired(DesiredChange),
     /// Changes who the masters are.
     Membership(MembershipJson),
 }
@@ -147,6 +155,8 @@ pub(super) struct SnapshotJson {
     pub(super) membership_at: Option<LogIdJson>,
     pub(super) membership: MembershipJson,
     pub(super) state: ClusterState,
+    #[serde(default, skip_serializing_if = "DesiredState::is_empty")]
+    pub(super) desired: Arc<DesiredState>,
 }
 
 impl From<&LogId> for LogIdJson {
@@ -198,7 +208,10 @@ impl From<&Entry> for EntryJson {
         let LogIdJson { term, index } = (&entry.log_id).into();
         let payload = match &entry.payload {
             EntryPayload::Blank => PayloadJson::Blank,
-            EntryPayload::Normal(command) => PayloadJson::Command(command.clone()),
+            EntryPayload::Normal(Proposal::Cluster(command)) => {
+                PayloadJson::Command(command.clone())
+            }
+            EntryPayload::Normal(Proposal::Desired(change)) => PayloadJson::Desired(change.clone()),
             EntryPayload::Membership(membership) => PayloadJson::Membership(membership.into()),
         };
         Self { version: Version, term, index, payload }
@@ -209,7 +222,8 @@ impl EntryJson {
     pub(super) fn into_entry(self) -> Result<Entry, FormatError> {
         let payload = match self.payload {
             PayloadJson::Blank => Payload::Blank,
-            PayloadJson::Command(command) => Payload::Normal(command),
+            PayloadJson::Command(command) => Payload::Normal(command.into()),
+            PayloadJson::Desired(change) => Payload::Normal(change.into()),
             PayloadJson::Membership(membership) => {
                 Payload::Membership(membership.into_membership()?)
             }
@@ -240,23 +254,25 @@ impl MembershipJson {
 
 impl SnapshotJson {
     /// A snapshot of `state`.
-    pub(super) fn new(meta: &SnapshotMeta, state: ClusterState) -> Self {
+    pub(super) fn new(meta: &SnapshotMeta, state: impl Into<ReplicatedState>) -> Self {
+        let ReplicatedState { cluster: state, desired } = state.into();
         Self {
             version: state.feature_level,
             last_applied: meta.last_log_id.as_ref().map(LogIdJson::from),
             membership_at: meta.last_membership.log_id().as_ref().map(LogIdJson::from),
             membership: meta.last_membership.membership().into(),
             state,
+            desired,
         }
     }
 
-    pub(super) fn into_parts(self) -> Result<(SnapshotMeta, ClusterState), FormatError> {
+    pub(super) fn into_parts(self) -> Result<(SnapshotMeta, ReplicatedState), FormatError> {
         let membership_at = self.membership_at.map(LogId::from);
         let membership = self.membership.into_membership()?;
         let meta = SnapshotMeta {
             last_log_id: self.last_applied.map(LogId::from),
             last_membership: StoredMembership::new(membership_at, membership),
         };
-        Ok((meta, self.state))
+        Ok((meta, ReplicatedState { cluster: self.state, desired: self.desired }))
     }
 }

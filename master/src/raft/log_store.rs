@@ -24,7 +24,7 @@ use super::{
     storage_thread::Storage,
     type_config::{Entry, LogId, TypeConfig, Vote},
 };
-use crate::{catalog::text_bytes, cluster_state::Command};
+use crate::{catalog::text_bytes, cluster_state::Command, desired_state::Proposal};
 
 /// An append ends with the entry that reaches this size, so that it delays no heartbeat for long.
 const APPEND_BYTES: usize = 256 << 10;
@@ -34,7 +34,7 @@ const FRAMING_BYTES: usize = 100;
 /// The approximate size of an entry as JSON.
 pub(super) fn entry_bytes(entry: &Entry) -> usize {
     let payload = match &entry.payload {
-        EntryPayload::Normal(Command::ChangeCatalog { commits }) => {
+        EntryPayload::Normal(Proposal::Cluster(Command::ChangeCatalog { commits })) => {
             commits.iter().map(|commit| FRAMING_BYTES + text_bytes(commit)).sum()
         }
         EntryPayload::Normal(command) => serde_json::to_vec(command).map_or(0, |json| json.len()),

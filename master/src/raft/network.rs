@@ -32,10 +32,10 @@ use super::{
     timing::Timing,
     type_config::{NodeId, Peer, TypeConfig, Vote},
 };
-use crate::cluster_state::ClusterState;
+use crate::desired_state::ReplicatedState;
 
 type RpcError = RPCError<TypeConfig>;
-type Snapshot = alias::SnapshotOf<TypeConfig, ClusterState>;
+type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 
 /// Between two offers of a snapshot to a follower that is still receiving the catalog.
 const OFFER_PAUSE: Duration = Duration::from_millis(200);
@@ -135,7 +135,7 @@ impl Connection {
 }
 
 impl RaftNetworkV2<TypeConfig> for Connection {
-    type SnapshotData = ClusterState;
+    type SnapshotData = ReplicatedState;
 
     async fn append_entries(
         &mut self,

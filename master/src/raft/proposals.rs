@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::{error::ProposeError, type_config::Core};
-use crate::cluster_state::{Command, Outcome};
+use crate::{cluster_state::Outcome, desired_state::Proposal};
 
 /// Commands under way at a time; each holds its place in memory until it is applied.
 const MAX_PROPOSALS: usize = 1_024;
@@ -27,7 +27,11 @@ impl Proposals {
 
     /// Commits and applies `command` and tells what it did. Only the leader can; a refusal by the
     /// state is an outcome, not an error.
-    pub(crate) async fn propose(&self, command: Command) -> Result<Outcome, ProposeError> {
+    pub(crate) async fn propose(
+        &self,
+        command: impl Into<Proposal>,
+    ) -> Result<Outcome, ProposeError> {
+        let command = command.into();
         check_size(&command)?;
         let _place = self.places.try_acquire().map_err(|_| ProposeError::Overloaded)?;
         let written = tokio::time::timeout(LIMIT, self.core.client_write(command)).await;
@@ -40,7 +44,7 @@ impl Proposals {
     }
 }
 
-fn check_size(command: &Command) -> Result<(), ProposeError> {
+fn check_size(command: &Proposal) -> Result<(), ProposeError> {
     let encoded = serde_json::to_vec(command)
         .map_err(|error| ProposeError::Unknown { reason: error.to_string() })?;
     if encoded.len() > MAX_COMMAND_BYTES {

@@ -36,7 +36,7 @@ use super::{
     rpc::{self, Addressed, SnapshotRequest},
     type_config::{NodeId, TypeConfig, Vote},
 };
-use crate::cluster_state::ClusterState;
+use crate::desired_state::ReplicatedState;
 
 /// Votes and the like: a few hundred bytes.
 const MAX_SMALL_BYTES: usize = 64 << 10;
@@ -130,9 +130,9 @@ async fn snapshot(State(raft): State<Raft>, body: Bytes) -> Answer<SnapshotRespo
     let SnapshotRequest { vote, snapshot } = request(&raft, &body)?;
     check_term(&raft, &vote)?;
     let (meta, snapshot) = snapshot.into_parts().map_err(unreadable)?;
-    raft.catalog.raise_level(snapshot.feature_level);
-    resync::require(&raft, snapshot.catalog).await?;
-    let snapshot = alias::SnapshotOf::<TypeConfig, ClusterState> { meta, snapshot };
+    raft.catalog.raise_level(snapshot.cluster.feature_level);
+    resync::require(&raft, snapshot.cluster.catalog).await?;
+    let snapshot = alias::SnapshotOf::<TypeConfig, ReplicatedState> { meta, snapshot };
     raft.core.install_full_snapshot(vote, snapshot).await.map(Json).map_err(fatal)
 }
 

@@ -32,9 +32,10 @@ use super::{
 use crate::{
     catalog::{Catalog, is_corrupt},
     cluster_state::{ClusterState, Command, Outcome},
+    desired_state::{DesiredState, Proposal, ReplicatedState},
 };
 
-type Snapshot = alias::SnapshotOf<TypeConfig, ClusterState>;
+type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 
 /// The state and how far it is; clones share it.
 #[derive(Clone)]
@@ -48,24 +49,29 @@ pub(crate) struct Applied {
 
 #[derive(Default)]
 struct Inner {
-    state: ClusterState,
+    state: ReplicatedState,
     last: Option<LogId>,
     membership: StoredMembership,
 }
 
 impl Applied {
     /// The state as of `snapshot`, or the empty one.
-    pub(super) fn new(snapshot: Option<(SnapshotMeta, ClusterState)>) -> Self {
+    pub(super) fn new(snapshot: Option<(SnapshotMeta, ReplicatedState)>) -> Self {
         let inner = snapshot.map_or_else(Inner::default, |(meta, state)| Inner::of(&meta, state));
         let (index, _) = watch::channel(inner.index());
-        let is_named = Arc::new(AtomicBool::new(inner.state.cluster.is_some()));
+        let is_named = Arc::new(AtomicBool::new(inner.state.cluster.cluster.is_some()));
         Self { inner: Arc::new(RwLock::new(inner)), index, is_named }
     }
 
     /// Looks at the state; `read` must be quick, nothing is applied meanwhile.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         let inner = self.inner.read();
-        read(&inner.state)
+        read(&inner.state.cluster)
+    }
+
+    /// Do not call it inside [`Applied::read`].
+    pub(crate) fn desired(&self) -> Arc<DesiredState> {
+        self.inner.read().state.desired.clone()
     }
 
     pub(crate) fn feature_level(&self) -> FeatureLevel {
@@ -95,20 +101,20 @@ impl Applied {
     fn note_catalog(&self, log_id: LogId, changed_last: u64) {
         let mut inner = self.inner.write();
         inner.last = Some(log_id);
-        inner.state.catalog = changed_last;
+        inner.state.cluster.catalog = changed_last;
     }
 
     fn change<R>(&self, change: impl FnOnce(&mut Inner) -> R) -> R {
         let mut inner = self.inner.write();
         let result = change(&mut inner);
         let index = inner.index();
-        self.is_named.store(inner.state.cluster.is_some(), Ordering::Release);
+        self.is_named.store(inner.state.cluster.cluster.is_some(), Ordering::Release);
         drop(inner);
         self.index.send_replace(index);
         result
     }
 
-    fn snapshot(&self) -> (SnapshotMeta, ClusterState) {
+    fn snapshot(&self) -> (SnapshotMeta, ReplicatedState) {
         let inner = self.inner.read();
         let meta =
             SnapshotMeta { last_log_id: inner.last, last_membership: inner.membership.clone() };
@@ -117,7 +123,7 @@ impl Applied {
 }
 
 impl Inner {
-    fn of(meta: &SnapshotMeta, state: ClusterState) -> Self {
+    fn of(meta: &SnapshotMeta, state: ReplicatedState) -> Self {
         Self { state, last: meta.last_log_id, membership: meta.last_membership.clone() }
     }
 
@@ -162,7 +168,7 @@ impl StateMachine {
     async fn apply_one(&self, entry: Entry) -> io::Result<Option<Outcome>> {
         let log_bytes = self.retention.count(entry_bytes(&entry));
         match &entry.payload {
-            EntryPayload::Normal(Command::ChangeCatalog { commits }) => {
+            EntryPayload::Normal(Proposal::Cluster(Command::ChangeCatalog { commits })) => {
                 if log_bytes > MAX_HELD_BYTES && self.catalog.damage().is_some() {
                     return Err(io::Error::other(
                         "the Raft log exceeded its size limit before the damaged catalog was \
@@ -176,10 +182,10 @@ impl StateMachine {
                 self.applied.note_catalog(entry.log_id, self.catalog.applied());
                 return Ok(Some(Outcome::Committed { made }));
             }
-            EntryPayload::Normal(Command::SalvageCatalog) => {
+            EntryPayload::Normal(Proposal::Cluster(Command::SalvageCatalog)) => {
                 self.catalog.apply_salvage_entry(entry.log_id.index);
             }
-            EntryPayload::Normal(Command::RaiseFeatureLevel { level }) => {
+            EntryPayload::Normal(Proposal::Cluster(Command::RaiseFeatureLevel { level })) => {
                 level.admit("this master", FeatureLevel::HIGHEST).map_err(io::Error::other)?;
                 self.catalog.raise_level(*level);
             }
@@ -190,7 +196,7 @@ impl StateMachine {
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotData = ClusterState;
+    type SnapshotData = ReplicatedState;
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
@@ -228,7 +234,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
-        snapshot: ClusterState,
+        snapshot: ReplicatedState,
     ) -> Result<(), io::Error> {
         // Its rows may be only in memory here, and their log entries are purged next.
         flush(&self.catalog, &self.storage).await?;
@@ -245,7 +251,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
-    type SnapshotData = ClusterState;
+    type SnapshotData = ReplicatedState;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (meta, mut snapshot) = self.applied.snapshot();
@@ -259,7 +265,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
             return Ok(Snapshot { meta, snapshot });
         };
         // A repair advances the catalog without passing through the state.
-        snapshot.catalog = flushed.min(meta.last_log_id.map_or(0, |log_id| log_id.index));
+        snapshot.cluster.catalog = flushed.min(meta.last_log_id.map_or(0, |log_id| log_id.index));
         self.storage.save_snapshot(SnapshotJson::new(&meta, snapshot.clone())).await?;
         self.retention.note_snapshot();
         Ok(Snapshot { meta, snapshot })
@@ -308,7 +314,7 @@ mod tests {
         let mut machine =
             StateMachine::new(Applied::new(None), catalog, storage, Retention::default());
         let (mut meta, mut snapshot) = machine.applied.snapshot();
-        (meta.last_log_id, snapshot.catalog) = (Some(LogId::new_term_index(1, 9)), 5);
+        (meta.last_log_id, snapshot.cluster.catalog) = (Some(LogId::new_term_index(1, 9)), 5);
         machine.install_snapshot(&meta, snapshot).await.unwrap();
         drop(machine);
 

@@ -23,7 +23,7 @@ use super::{
     format::SnapshotJson,
     type_config::{Entry, LogId, SnapshotMeta, TypeConfig, Vote},
 };
-use crate::cluster_state::ClusterState;
+use crate::desired_state::ReplicatedState;
 
 /// Writes that may wait. Raft itself waits for most of its writes, so this is never near full;
 /// past it, appending waits too.
@@ -32,7 +32,7 @@ const QUEUE: usize = 1024;
 /// not kept waiting while thousands are encoded.
 const MAX_BATCH: usize = 256;
 
-type Snapshot = (SnapshotMeta, ClusterState);
+type Snapshot = (SnapshotMeta, ReplicatedState);
 
 /// Sends to the thread. Cheap to clone.
 #[derive(Clone)]

@@ -8,12 +8,12 @@ use openraft::{alias, impls::leader_id_std};
 use serde::{Deserialize, Serialize};
 
 use super::state_machine::StateMachine;
-use crate::cluster_state::{Command, Outcome};
+use crate::{cluster_state::Outcome, desired_state::Proposal};
 
 openraft::declare_raft_types!(
     /// The types of our Raft.
     pub(super) TypeConfig:
-        D = Command,
+        D = Proposal,
         R = Option<Outcome>,
         NodeId = NodeId,
         Node = Peer,

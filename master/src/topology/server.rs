@@ -60,6 +60,8 @@ pub(crate) struct VolumeServer {
     /// The last report taken in; 0 until this run's first full report.
     pub(crate) seq: u64,
     pub(crate) dirs: Vec<DirReport>,
+    /// The device number of each directory's file system. Empty if the server does not report them.
+    pub(crate) file_systems: Vec<u64>,
     pub(crate) volumes: BTreeMap<VolumeId, VolumeReport>,
     /// Volume files of no cluster.
     pub(crate) foreign: Vec<ForeignVolume>,
@@ -97,6 +99,7 @@ impl VolumeServer {
             rack: String::new(),
             seq: 0,
             dirs: Vec::new(),
+            file_systems: Vec::new(),
             volumes: BTreeMap::new(),
             foreign: Vec::new(),
             unserved: Vec::new(),

@@ -117,7 +117,7 @@ impl Store {
     }
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
-        if !self.has_level(FeatureLevel::HIGHEST) {
+        if !self.has_level(FeatureLevel::PROTECTED_S3) {
             self.feature_level.fetch_max(self.catalog.feature_level().await?.0, Ordering::Relaxed);
         }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);

@@ -20,8 +20,10 @@ impl FeatureLevel {
     pub const ERASURE_CODING: Self = Self(2);
     /// S3 policies, users, ACL grants, usage counters and quotas.
     pub const ACCESS_CONTROL: Self = Self(2);
+    /// Masters, replication and codes converge without an operator.
+    pub const CONVERGENCE: Self = Self(3);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::PROTECTED_S3;
+    pub const HIGHEST: Self = Self::CONVERGENCE;
 
     /// Whether this is the level that stored formats omit.
     pub fn is_initial(&self) -> bool {

@@ -87,7 +87,7 @@ fn a_log_entry_is_written_and_read_as_it_ever_was() {
 fn each_command_is_written_and_read_as_it_ever_was() {
     let golden_command = |command: Command, text: &str| {
         let text = format!(r#"{{"command":{text}}}"#);
-        golden_entry(EntryPayload::Normal(command), &text);
+        golden_entry(EntryPayload::Normal(command.into()), &text);
     };
     golden_command(
         Command::FoundCluster { cluster: ClusterId::from(255) },
@@ -153,7 +153,7 @@ fn a_change_of_the_catalog_is_written_and_read_as_it_ever_was() {
         rows: vec![("a".to_owned(), Some("{}".into())), ("d".to_owned(), None)],
     };
     golden_entry(
-        EntryPayload::Normal(Command::ChangeCatalog { commits: vec![commit] }),
+        EntryPayload::Normal(Command::ChangeCatalog { commits: vec![commit] }.into()),
         concat!(
             r#"{"command":{"do":"change_catalog","commits":[{"expect":[["a",7]],"#,
             r#""expect_none":[["b","c"]],"rows":[["a","{}"],["d",null]]}]}}"#,
@@ -176,7 +176,7 @@ fn change(epoch: u64, to: NextEpoch) -> Command {
 fn each_change_of_a_volume_is_written_and_read_as_it_ever_was() {
     let golden_command = |command: Command, text: &str| {
         let text = format!(r#"{{"command":{text}}}"#);
-        golden_entry(EntryPayload::Normal(command), &text);
+        golden_entry(EntryPayload::Normal(command.into()), &text);
     };
     let repair = NextEpoch::Repair { target: ServerId::from(2) };
     for (to, text) in [
@@ -302,7 +302,7 @@ fn a_snapshot_is_written_and_read_as_it_ever_was() {
     let (meta, state) = snapshot();
     let json = SnapshotJson::new(&meta, state.clone());
     golden(&json, &snapshot_text());
-    assert_eq!(json.into_parts().unwrap(), (meta, state));
+    assert_eq!(json.into_parts().unwrap(), (meta, state.into()));
 }
 
 #[test]
@@ -319,14 +319,14 @@ fn a_snapshot_has_its_feature_level_as_version() {
 
 #[test]
 fn a_salvage_entry_keeps_its_format() {
-    let payload = EntryPayload::Normal(Command::SalvageCatalog);
+    let payload = EntryPayload::Normal(Command::SalvageCatalog.into());
     golden_entry(payload, r#"{"command":{"do":"salvage_catalog"}}"#);
 }
 
 #[test]
 fn the_entries_of_erasure_coding_keep_their_format() {
     golden_entry(
-        EntryPayload::Normal(Command::CodeByDefault),
+        EntryPayload::Normal(Command::CodeByDefault.into()),
         r#"{"command":{"do":"code_by_default"}}"#,
     );
     let server = format!(r#""{:032x}""#, 5);
@@ -339,7 +339,7 @@ fn the_entries_of_erasure_coding_keep_their_format() {
         r#""stays_replicated":false}"#,
     ]
     .concat();
-    let payload = EntryPayload::Normal(serde_json::from_str(&command).unwrap());
+    let payload = EntryPayload::Normal(serde_json::from_str::<Command>(&command).unwrap().into());
     golden_entry(payload, &format!(r#"{{"command":{command}}}"#));
 }
 
@@ -353,7 +353,7 @@ fn a_snapshot_with_deleted_volumes_is_written_and_read_as_it_ever_was() {
     let text = snapshot_text();
     let (before, _) = text.split_once(r#","13":"#).unwrap();
     golden(&json, &format!(r#"{before}}},"deleted":[[13,13]]}}}}"#));
-    assert_eq!(json.into_parts().unwrap(), (meta, state));
+    assert_eq!(json.into_parts().unwrap(), (meta, state.into()));
 }
 
 /// What masters say to each other is the consensus library's; an update that says it otherwise cannot be

@@ -72,7 +72,7 @@ impl Model {
         let entry = |n: u8| {
             let index = first + u64::from(n);
             let log_id = LogId::new_term_index(self.term, index);
-            Entry::new(log_id, Payload::Normal(grant(index)))
+            Entry::new(log_id, Payload::Normal(grant(index).into()))
         };
         (0..count).map(entry).collect()
     }
@@ -114,7 +114,7 @@ async fn perform(
         Operation::Committed => store.save_committed(model.last()).await.unwrap(),
         Operation::Snapshot => {
             let meta = SnapshotMeta { last_log_id: model.last(), ..SnapshotMeta::default() };
-            let snapshot = SnapshotJson::new(&meta, Default::default());
+            let snapshot = SnapshotJson::new(&meta, crate::cluster_state::ClusterState::default());
             storage.save_snapshot(snapshot).await.unwrap();
             // An older one does not take the place of a newer one.
             model.snapshot = model.snapshot.max(model.last());

@@ -36,7 +36,7 @@ impl From<Contents> for Kept {
             committed: contents.committed,
             purged: contents.purged,
             log: contents.log,
-            snapshot: contents.snapshot.map(|(meta, state)| (meta.last_log_id, state)),
+            snapshot: contents.snapshot.map(|(meta, state)| (meta.last_log_id, state.cluster)),
         }
     }
 }
@@ -128,9 +128,9 @@ impl Changes {
     fn entry(&mut self, index: u64) -> Entry {
         let payload = match self.random.random_range(0..8) {
             0 => Payload::Blank,
-            1 => Payload::Normal(self.large_command()),
+            1 => Payload::Normal(self.large_command().into()),
             2 => Payload::Membership(membership(self.random.random_range(1..4))),
-            _ => Payload::Normal(grant(self.random.random())),
+            _ => Payload::Normal(grant(self.random.random()).into()),
         };
         Entry::new(LogId::new_term_index(self.term, index), payload)
     }

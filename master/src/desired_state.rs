@@ -1,0 +1,186 @@
+//! What the cluster converges to, as far as [`ClusterState`] does not say it. Replicated with Raft from
+//! [`FeatureLevel::CONVERGENCE`] on.
+//!
+//! It is a separate type because `ClusterState` and `Command` are public, and cannot gain members. Like them it
+//! is pure and deterministic.
+//!
+//! [`FeatureLevel::CONVERGENCE`]: dulse_shared::wire::FeatureLevel::CONVERGENCE
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
+
+use dulse_shared::{
+    id::{ReplicaPlacement, VolumeId},
+    wire::{ErasureCode, VolumeConfig},
+};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster_state::{ClusterState, Command, Outcome};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DesiredState {
+    /// The default on which all voters last agreed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) default_replication: Option<DefaultReplication>,
+    /// Volumes that were created under a lower implicit default. It may list deleted ones.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    outgrown: BTreeSet<VolumeId>,
+    /// The codes of volumes that were forced to a narrower one, or to replicas.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) wanted_codes: BTreeMap<VolumeId, ErasureCode>,
+    /// The addresses of masters that an operator removed. They do not join from `--peers`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) removed_masters: BTreeSet<String>,
+}
+
+/// The replication of an upload that names none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DefaultReplication {
+    pub(crate) placement: ReplicaPlacement,
+    /// It follows from the cluster's shape, and not from `--default-replication`.
+    pub(crate) is_implicit: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub(crate) enum DesiredChange {
+    RecordReplication {
+        default: DefaultReplication,
+    },
+    /// Gives an outgrown volume the default replication. Repair then adds its replicas.
+    RaiseReplication {
+        volume: VolumeId,
+    },
+    /// Sets or clears the code that a volume returns to.
+    WantCode {
+        volume: VolumeId,
+        code: Option<ErasureCode>,
+    },
+    RemoveMaster {
+        address: String,
+    },
+    AdmitMaster {
+        address: String,
+    },
+}
+
+impl DesiredState {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
+    pub(crate) fn outgrown<'a>(
+        &'a self,
+        state: &'a ClusterState,
+        default: DefaultReplication,
+    ) -> impl Iterator<Item = &'a VolumeConfig> {
+        state.configs().filter(move |config| self.is_outgrown(state, config, default))
+    }
+
+    fn is_outgrown(
+        &self,
+        state: &ClusterState,
+        config: &VolumeConfig,
+        default: DefaultReplication,
+    ) -> bool {
+        let had_implicit_default = self
+            .default_replication
+            .is_some_and(|recorded| recorded.is_implicit && recorded.placement == config.placement);
+        config.placement.copies() < default.placement.copies()
+            && !state.placements.contains_key(&config.collection)
+            && (had_implicit_default || self.outgrown.contains(&config.id))
+    }
+
+    /// Applies one committed change.
+    pub(crate) fn apply(&mut self, state: &mut ClusterState, change: &DesiredChange) -> Outcome {
+        let mut ids = Vec::new();
+        match change {
+            DesiredChange::RecordReplication { default } => {
+                self.outgrown = self.outgrown(state, *default).map(|config| config.id).collect();
+                self.default_replication = Some(*default);
+            }
+            DesiredChange::RaiseReplication { volume } => ids.extend(self.raise(state, *volume)),
+            DesiredChange::WantCode { volume, code } => {
+                match code {
+                    Some(code) => self.wanted_codes.insert(*volume, *code),
+                    None => self.wanted_codes.remove(volume),
+                };
+                self.wanted_codes.retain(|id, _| state.volumes.contains_key(id));
+            }
+            DesiredChange::RemoveMaster { address } => {
+                self.removed_masters.insert(address.clone());
+            }
+            DesiredChange::AdmitMaster { address } => {
+                self.removed_masters.remove(address);
+            }
+        }
+        Outcome::Changed { ids }
+    }
+
+    /// The epoch stays: the next one brings the new replicas.
+    fn raise(&mut self, state: &mut ClusterState, id: VolumeId) -> Option<VolumeId> {
+        let default = self.default_replication?;
+        let is_due = self.is_outgrown(state, state.volume(id)?, default);
+        self.outgrown.remove(&id);
+        let config = state.volumes.get_mut(&id).filter(|_| is_due)?;
+        Arc::make_mut(config).placement = default.placement;
+        Some(id)
+    }
+}
+
+/// Everything that the masters replicate, apart from the catalog.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ReplicatedState {
+    pub(crate) cluster: ClusterState,
+    pub(crate) desired: Arc<DesiredState>,
+}
+
+/// A change of the [`ReplicatedState`]: one entry of the Raft log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Proposal {
+    Cluster(Command),
+    /// Propose it only at feature level 3 or higher: older masters cannot read it.
+    Desired(DesiredChange),
+}
+
+impl ReplicatedState {
+    pub(crate) fn apply(&mut self, proposal: &Proposal) -> Outcome {
+        match proposal {
+            Proposal::Cluster(command) => self.cluster.apply(command),
+            Proposal::Desired(change) => {
+                Arc::make_mut(&mut self.desired).apply(&mut self.cluster, change)
+            }
+        }
+    }
+}
+
+impl From<ClusterState> for ReplicatedState {
+    fn from(cluster: ClusterState) -> Self {
+        Self { cluster, desired: Arc::default() }
+    }
+}
+
+impl From<Command> for Proposal {
+    fn from(command: Command) -> Self {
+        Self::Cluster(command)
+    }
+}
+
+impl From<DesiredChange> for Proposal {
+    fn from(change: DesiredChange) -> Self {
+        Self::Desired(change)
+    }
+}
+
+/// Raft's own log shows it.
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}

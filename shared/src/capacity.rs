@@ -1,0 +1,72 @@
+//! How much of a disk each kind of work must leave available. Masters plan by this rule, and volume servers
+//! enforce it.
+//!
+//! *Available* space is free space plus purgeable trash, less the claims of running jobs. The *reserve* is
+//! `--min-free-space`. Only work that returns space may use the lower part of it, so a full cluster can always
+//! delete and vacuum.
+
+/// A needle of the largest size, while it arrives and is written.
+const LARGEST_UPLOAD_BYTES: u64 = 512 << 20;
+/// Twice the largest default volume, so that any volume can be vacuumed within the reserve.
+const MAX_DEFAULT_RESERVE_BYTES: u64 = 60 << 30;
+/// Enough for tombstones, sidecars and a master's state, however large the reserve is.
+const MAX_FLOOR_BYTES: u64 = 1 << 30;
+
+/// A kind of work that takes disk space.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Work {
+    /// Assignments, new volumes, repairs, moves, encoding and decoding. They leave the whole reserve.
+    Placement,
+    /// Uploads to fids that were assigned already. They leave three quarters of it.
+    Upload,
+    /// Vacuums, and the stubs that take the deletes of coded volumes. They leave the floor.
+    Reclaim,
+    /// Tombstones, sidecars and a master's state. They may fill the disk.
+    Metadata,
+}
+
+impl Work {
+    /// The bytes that must stay available after this work.
+    pub fn must_leave(self, reserve_bytes: u64) -> u64 {
+        match self {
+            Self::Placement => reserve_bytes,
+            Self::Upload => reserve_bytes - reserve_bytes / 4,
+            Self::Reclaim => (reserve_bytes / 4).min(MAX_FLOOR_BYTES),
+            Self::Metadata => 0,
+        }
+    }
+
+    /// The bytes that this work may take.
+    pub fn usable_bytes(self, available_bytes: u64, reserve_bytes: u64) -> u64 {
+        available_bytes.saturating_sub(self.must_leave(reserve_bytes))
+    }
+}
+
+/// The reserve of a disk without `--min-free-space`: 2 % of it, at most 60 GB. It is at least as large as the
+/// largest upload, or else a tenth of a small disk.
+pub fn default_reserve(total_bytes: u64) -> u64 {
+    (total_bytes / 50).clamp(LARGEST_UPLOAD_BYTES.min(total_bytes / 10), MAX_DEFAULT_RESERVE_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_of_half_the_reserve_can_be_vacuumed_when_uploads_have_stopped() {
+        for reserve in [0, 7, 16 << 20, 3 << 30, 60 << 30] {
+            let available = Work::Upload.must_leave(reserve);
+            assert!(Work::Reclaim.usable_bytes(available, reserve) >= reserve / 2);
+            assert_eq!(Work::Placement.usable_bytes(available, reserve), 0);
+        }
+    }
+
+    #[test]
+    fn the_default_reserve_follows_the_disk_up_to_two_of_the_largest_volumes() {
+        assert_eq!(default_reserve(1_000 << 20), 100 << 20);
+        assert_eq!(default_reserve(10 << 30), 512 << 20);
+        assert_eq!(default_reserve(1_000 << 30), 20 << 30);
+        assert_eq!(default_reserve(20_000 << 30), 60 << 30);
+    }
+}

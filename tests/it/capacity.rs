@@ -1,0 +1,1 @@
+//! Full disks still delete, and get the space back.

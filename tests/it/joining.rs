@@ -1,0 +1,1 @@
+//! Masters join from `--peers` without an operator.

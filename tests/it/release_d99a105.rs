@@ -1,0 +1,1 @@
+//! Data that the release d99a105 wrote opens whole.
