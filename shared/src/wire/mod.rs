@@ -58,7 +58,8 @@ pub use lookup::{Location, LookupResponse, PeerLocation, PeerLookup};
 pub use masters::{ChangeMasters, MasterReport, MasterRole, Masters};
 pub use problem::{Code, Problem, ProblemBody};
 pub use recovery::{
-    AbsentServer, GRANTED_BELOW, HeldVolumes, RecoveredServer, RecoveryReport, StartRecovery,
+    AbsentServer, GRANTED_BELOW, HeldVolumes, RecoveredServer, RecoveryOutcome, RecoveryReport,
+    StartRecovery, WithSettings,
 };
 pub use replica::{
     ChangeCopies, Configure, CopiesChanged, CopyNeedles, CopyReport, DescribedNeedles, Discard,

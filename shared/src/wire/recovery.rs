@@ -26,6 +26,26 @@ pub struct HeldVolumes {
     pub left_out: Vec<String>,
 }
 
+/// A message with the cluster's settings beside its fields. Masters send them in the response to a heartbeat, and
+/// volume servers return them with [`HeldVolumes`]. Older builds ignore them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct WithSettings<T> {
+    /// The message.
+    #[serde(flatten)]
+    pub message: T,
+    /// Whether full volumes are coded without `--erasure-coding`, if the sender knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub codes_by_default: Option<bool>,
+}
+
+impl<T> WithSettings<T> {
+    /// `message` with these settings.
+    pub fn new(message: T, codes_by_default: Option<bool>) -> Self {
+        Self { message, codes_by_default }
+    }
+}
+
 /// Keys from here on were invented by clients: a cluster that assigned a million files a second would
 /// be granted the first of them after nine years.
 pub const GRANTED_BELOW: u64 = 1 << 48;
@@ -58,6 +78,25 @@ pub struct RecoveryReport {
     pub absent: Vec<AbsentServer>,
     /// What was left as it is, and why: sentences.
     pub left_out: Vec<String>,
+}
+
+/// The response to a [`StartRecovery`]: its report, with further fields that older builds ignore.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RecoveryOutcome {
+    /// The report.
+    #[serde(flatten)]
+    pub report: RecoveryReport,
+    /// What became of the cluster's settings: sentences.
+    #[serde(default)]
+    pub notices: Vec<String>,
+}
+
+impl RecoveryOutcome {
+    /// `report` with these notices.
+    pub fn new(report: RecoveryReport, notices: Vec<String>) -> Self {
+        Self { report, notices }
+    }
 }
 
 /// A volume server that was asked.
