@@ -128,6 +128,15 @@ impl Topology {
         }
     }
 
+    /// Takes in the devices that came with a heartbeat, if there is one for each directory.
+    pub(crate) fn note_file_systems(&mut self, server: ServerId, devices: Vec<u64>) -> Change {
+        let Some(server) = self.servers.get_mut(&server) else { return Change::None };
+        let devices = if devices.len() == server.dirs.len() { devices } else { Vec::new() };
+        let change = if server.file_systems == devices { Change::None } else { Change::Sizes };
+        server.file_systems = devices;
+        change
+    }
+
     /// A server, dead or alive.
     pub(crate) fn server(&self, id: ServerId) -> Option<&VolumeServer> {
         self.servers.get(&id)
