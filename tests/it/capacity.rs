@@ -1,1 +1,254 @@
-//! Full disks still delete, and get the space back.
+//! Full disks still delete, and get the space back. The coding default survives the loss of all masters.
+//!
+//! A small disk is a tmpfs in its server's own mount namespace, so it goes with the process. Without the permission
+//! to mount, those tests are skipped.
+
+use std::{fs, path::PathBuf, process::Command, time::Duration};
+
+use reqwest::Method;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{
+    harness::{Role, Server, dulse, eventually, run},
+    http,
+    needles::{Needles, assign, body, grow, try_assign},
+};
+
+const LIMIT: Duration = Duration::from_secs(120);
+const MB: usize = 1 << 20;
+const FILE_BYTES: usize = 128 << 10;
+
+/// A master with two replicas by default, and a volume server on each small disk.
+struct SmallDisks {
+    master: Server,
+    servers: Vec<Server>,
+    needles: Needles,
+    mount_point: TempDir,
+}
+
+impl SmallDisks {
+    fn start(sizes_mb: &[usize], volume_size: &str, reserve: &str) -> Option<Self> {
+        let mount_point = tempfile::tempdir().unwrap();
+        let dir = mount_point.path().to_str().unwrap();
+        let mut probe = Command::new("unshare");
+        probe.args(["--mount", "mount", "-t", "tmpfs", "dulse-test", dir]);
+        if !probe.output().is_ok_and(|output| output.status.success()) {
+            eprintln!("skipped: cannot mount a tmpfs");
+            return None;
+        }
+        let master = Server::builder().role(Role::Master).flag("--default-replication=001");
+        let master = master.flag(format!("--volume-size-limit={volume_size}")).start();
+        let spawn = |size_mb: &usize| {
+            let script =
+                format!("mount -t tmpfs -o size={size_mb}m dulse-test \"$0\" && exec \"$@\"");
+            let server =
+                master.volume_server().dir(dir).flag(format!("--min-free-space={reserve}"));
+            server.run_by(&["unshare", "--mount", "sh", "-c", &script, dir]).spawn()
+        };
+        let mut servers: Vec<Server> = sizes_mb.iter().map(spawn).collect();
+        servers.iter_mut().for_each(|server| server.await_ready());
+        Some(Self { master, servers, needles: Needles::default(), mount_point })
+    }
+
+    /// A server's data directory, as seen from outside its namespace.
+    fn dir(&self, server: usize) -> PathBuf {
+        let (pid, dir) = (self.servers[server].pid(), self.mount_point.path().display());
+        format!("/proc/{pid}/root{dir}").into()
+    }
+
+    fn free_bytes(&self, server: usize) -> usize {
+        let stat = rustix::fs::statvfs(self.dir(server)).unwrap();
+        usize::try_from(stat.f_bavail * stat.f_frsize).unwrap()
+    }
+
+    fn trash_files(&self, server: usize) -> usize {
+        fs::read_dir(self.dir(server).join("trash")).map_or(0, Iterator::count)
+    }
+
+    fn coding(&self) -> Value {
+        coding_status(&self.master)
+    }
+
+    /// Stores one file in each volume in turn.
+    fn spread(&mut self, volumes: usize, files: usize) {
+        for number in 0..files {
+            let prefix = format!("{},", number % volumes + 1);
+            let mut assigned = std::iter::repeat_with(|| assign(&self.master));
+            let assigned = assigned.find(|at| at.fid.starts_with(&prefix)).unwrap();
+            let data = body(number as u64, FILE_BYTES);
+            assert_eq!(http::send(Method::PUT, &assigned.url, &[], data.clone()).status, 201);
+            self.needles.note(&assigned.fid, &data);
+        }
+    }
+}
+
+fn coding_status(master: &Server) -> Value {
+    http::get(&format!("{}/cluster/erasure-coding", master.master_url())).json()
+}
+
+/// Runs a command that must succeed, and returns all that it printed.
+#[track_caller]
+fn administer(master: &Server, args: &[&str]) -> String {
+    let output = run(dulse().args(args).env("DULSE_MASTER", master.master_address()));
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+/// The fid and the URL of one more file, if it is accepted.
+fn try_put(master: &Server, needles: &mut Needles, bytes: usize) -> Option<(String, String)> {
+    let (assigned, data) = (try_assign(master, "").ok()?, body(needles.len() as u64, bytes));
+    let answer = http::attempt(Method::PUT, &assigned.url, &[], data.clone()).ok()?;
+    (answer.status == 201).then(|| {
+        needles.note(&assigned.fid, &data);
+        (assigned.fid, assigned.url)
+    })
+}
+
+/// Uploads until nothing has been accepted for two seconds.
+fn fill(master: &Server, needles: &mut Needles) -> Vec<(String, String)> {
+    let mut next = || {
+        (0..20).find_map(|_| {
+            try_put(master, needles, FILE_BYTES).or_else(|| {
+                std::thread::sleep(Duration::from_millis(100));
+                None
+            })
+        })
+    };
+    std::iter::from_fn(&mut next).collect()
+}
+
+/// Deletes every fifth file of each volume, which is less than the garbage threshold, and stores half as much again.
+fn assert_deletes_make_space(master: &Server, needles: &mut Needles) {
+    let mut files = fill(master, needles);
+    files.sort();
+    let mut deleted = 0;
+    for (fid, url) in files.iter().step_by(5) {
+        assert_eq!(http::send(Method::DELETE, url, &[], Vec::new()).status, 202);
+        needles.note_deleted(fid);
+        deleted += 1;
+    }
+    assert!(deleted >= 6, "only {} files were stored", files.len());
+    for _ in 0..deleted / 2 {
+        eventually("an upload", LIMIT, || try_put(master, needles, FILE_BYTES));
+    }
+    needles.assert_kept(master);
+}
+
+#[test]
+fn full_disks_take_uploads_again_after_deletes_below_the_garbage_threshold() {
+    let Some(mut cluster) = SmallDisks::start(&[32, 32], "4MB", "8MB") else { return };
+    assert_deletes_make_space(&cluster.master, &mut cluster.needles);
+}
+
+#[test]
+fn a_full_volume_in_the_last_slot_takes_uploads_again_after_deletes() {
+    let server = Server::builder().flag("--max-volumes=1").flag("--volume-size-limit=4MB").start();
+    assert_deletes_make_space(&server, &mut Needles::default());
+}
+
+#[test]
+fn uploads_to_assigned_fids_leave_the_reserve_of_every_replica() {
+    let Some(cluster) = SmallDisks::start(&[32, 32], "30MB", "8MB") else { return };
+    grow(&cluster.master, 1);
+    let fid = try_assign(&cluster.master, "count=1000").ok().unwrap().fid;
+    let mut urls =
+        (1..).map(|n| [0, 1].map(|at| format!("{}/{fid}_{n}", cluster.servers[at].volume_url())));
+    // One of the two is not the primary.
+    for (full, other) in [(0, 1), (1, 0)] {
+        let mut put = || http::send(Method::PUT, &urls.next().unwrap()[other], &[], vec![7; 100]);
+        eventually("an upload", LIMIT, || (put().status == 201).then_some(()));
+        let ballast = cluster.dir(full).join("ballast");
+        fs::write(&ballast, vec![0; cluster.free_bytes(full) - 5 * MB]).unwrap();
+        let refused = eventually("a refusal", Duration::from_secs(30), || {
+            std::thread::sleep(Duration::from_millis(100));
+            Some(put()).filter(|answer| answer.status != 201)
+        });
+        refused.error(507, "volume_full");
+        fs::remove_file(ballast).unwrap();
+    }
+}
+
+#[test]
+fn a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
+    const VOLUMES: usize = 4;
+    let Some(mut cluster) = SmallDisks::start(&[24; 5], "8MB", "2MB") else { return };
+    grow(&cluster.master, VOLUMES);
+    cluster.spread(VOLUMES, 24 * MB / FILE_BYTES);
+    for volume in 1..=VOLUMES {
+        administer(&cluster.master, &["volume", "encode", &volume.to_string()]);
+    }
+    let has_code = |cluster: &SmallDisks, code: &str| {
+        let volumes = cluster.coding()["volumes"].as_array().unwrap().clone();
+        let is_coded = |volume: &&Value| volume["code"] == code && volume["stage"] == "coded";
+        (volumes.iter().filter(is_coded).count() == VOLUMES).then_some(())
+    };
+    eventually("all volumes are 3+2", LIMIT, || has_code(&cluster, "3+2"));
+
+    // Each remaining disk gets 12 MB of new shards, beside 8 MB of old ones and its trashed replicas.
+    let leaving = cluster.servers[0].volume_address();
+    let (master, mut uploaded) = (&cluster.master, Needles::default());
+    std::thread::scope(|scope| {
+        let drain = scope.spawn(|| administer(master, &["cluster", "drain", &leaving]));
+        while !drain.is_finished() {
+            eventually("an upload", Duration::from_secs(30), || {
+                try_put(master, &mut uploaded, 1000)
+            });
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        assert!(drain.join().unwrap().contains("can be shut down"));
+    });
+    eventually("all volumes are 2+2", LIMIT, || has_code(&cluster, "2+2"));
+    assert!(cluster.servers[0].terminate().success());
+    assert!((1..5).any(|server| cluster.trash_files(server) > 0), "what was not in the way stays");
+
+    // The remaining trash gives way to uploads as well.
+    for _ in 0..12 * MB / FILE_BYTES {
+        eventually("an upload", LIMIT, || try_put(&cluster.master, &mut uploaded, FILE_BYTES));
+    }
+    cluster.needles.extend(uploaded);
+    cluster.needles.assert_kept(&cluster.master);
+}
+
+/// Loses the master's directory, lets `edit` change the identity of the volume server, and recovers. Returns what
+/// the recovery printed, and the policy afterwards.
+fn recover_coding_default(edit: impl FnOnce(&mut Value)) -> (String, Value) {
+    let mut server = Server::builder().start();
+    let (mut needles, addresses) =
+        (Needles::default(), [server.master_address(), server.volume_address()]);
+    needles.put(&server, b"kept");
+    assert_eq!(coding_status(&server)["policy"], "auto");
+    server.kill9();
+    fs::remove_dir_all(server.dir().join("master")).unwrap();
+    let path = server.dir().join("dulse.json");
+    let mut identity: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    edit(&mut identity);
+    fs::write(path, identity.to_string()).unwrap();
+    server.spawn();
+    let output = eventually("a recovery", LIMIT, || {
+        let [master, volume] = &addresses;
+        let output =
+            run(dulse().args(["cluster", "recover", "--from", volume, "--master", master]));
+        output.status.success().then_some(output)
+    });
+    server.await_ready();
+    needles.assert_kept(&server);
+    (String::from_utf8(output.stderr).unwrap(), coding_status(&server)["policy"].clone())
+}
+
+#[test]
+fn the_coding_default_survives_a_recovery() {
+    let (printed, policy) = recover_coding_default(|_| {});
+    assert_eq!(policy, "auto");
+    assert!(printed.contains("--erasure-coding is auto"), "{printed}");
+}
+
+#[test]
+fn a_recovery_says_that_coding_is_off_if_no_server_stored_the_default() {
+    let (printed, policy) = recover_coding_default(|identity| {
+        identity.as_object_mut().unwrap().remove("codes_by_default");
+        identity["version"] = 2.into();
+    });
+    assert_eq!(policy, "off");
+    assert!(printed.contains("start the masters with --erasure-coding auto"), "{printed}");
+}

@@ -14,6 +14,7 @@ use dulse_shared::{
     wire::{
         Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, Problem, ScrubReport,
         ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport, VolumeReport,
+        WithSettings,
     },
 };
 use serde::Deserialize;
@@ -95,11 +96,13 @@ async fn vacuum_report(
 async fn held_volumes(
     State((store, masters)): State<(Store, Arc<Masters>)>,
     headers: HeaderMap,
-) -> Result<Json<HeldVolumes>, Problem> {
+) -> Result<Json<WithSettings<HeldVolumes>>, Problem> {
     // Older masters would recover the cluster at their own level.
     store.level().active().admit("the caller", caller_level(&headers))?;
     let masters = masters.answering().iter().map(ToString::to_string).collect();
-    let held = on_blocking_pool(move || Ok(store.held_volumes(masters)));
+    let held = on_blocking_pool(move || {
+        Ok(WithSettings::new(store.held_volumes(masters), store.level().codes_by_default()))
+    });
     held.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }
 

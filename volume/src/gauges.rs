@@ -58,7 +58,8 @@ impl Collector for StoreGauges {
         let clocks = store.shared().clock_trust.differences();
         let help = "Clock offset of each master from this server; positive if the master is ahead";
         encode_family(encoder, "clock_difference_seconds", help, "master", clocks)?;
-        let free = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.free_bytes)));
+        let free = dirs.iter().zip(store.data_dirs());
+        let free = free.map(|(report, dir)| (report.dir.clone(), signed(dir.free_bytes())));
         let help = "Free disk space per data directory; 0 if the directory was missing at startup";
         encode_family(encoder, "disk_free_bytes", help, "dir", free)?;
         let kept = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.min_free_bytes)));

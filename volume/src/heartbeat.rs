@@ -27,7 +27,7 @@ use dulse_shared::{
     traffic::TrafficCounter,
     wire::{
         CatalogPosition, Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport,
-        Watch, WithLevel, WithPosition,
+        Watch, WithLevel, WithPosition, WithSettings,
     },
 };
 use tokio::sync::{Notify, watch};
@@ -196,8 +196,9 @@ impl Reporter {
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) = (self.master.cluster(), self.of.store.shared().clock.boot());
         let answer = self.of.peers.post(&cluster_port, &self.path(), &heartbeat, LIMIT).await;
-        let WithPosition { message, catalog_position } =
+        let WithSettings { message, codes_by_default, .. } =
             answer.map_err(|error| self.failure(error))?;
+        let WithPosition { message, catalog_position } = message;
         let WithLevel::<HeartbeatAnswer> { message: answer, feature_level } = message;
         self.of.store.shared().clock_trust.heard(&self.master.to_string(), answer.wall_ns);
         if answer.has_lease {
@@ -215,6 +216,7 @@ impl Reporter {
         self.join(&answer)?;
         // Before volumes are admitted: they may hold S3's needles.
         self.adopt_level(feature_level, answer.is_leader).await?;
+        self.adopt_coding_default(codes_by_default).await?;
         self.of.masters.taken(&self.master, &answer);
         self.apply(answer).await;
         if let Some(position) = catalog_position {
@@ -223,12 +225,15 @@ impl Reporter {
         Ok(pause)
     }
 
+    /// What `Heartbeat` has no field for goes into the query.
     fn path(&self) -> String {
+        let devices = self.of.store.data_dirs().iter().map(|dir| dir.device().to_string());
+        let path = format!("/heartbeat?file_systems={}", devices.collect::<Vec<_>>().join(","));
         match Witness::of(&self.of.store).latest() {
             Some(CatalogPosition { tenure, index }) => {
-                format!("/heartbeat?tenure={tenure}&index={index}")
+                format!("{path}&tenure={tenure}&index={index}")
             }
-            None => "/heartbeat".to_owned(),
+            None => path,
         }
     }
 
@@ -354,6 +359,18 @@ impl Reporter {
         }
         if is_leader {
             self.of.store.level().confirm();
+        }
+        Ok(())
+    }
+
+    async fn adopt_coding_default(&self, reported: Option<bool>) -> Result<(), BeatError> {
+        let store = self.of.store.clone();
+        let is_news = reported > store.level().codes_by_default();
+        let Some(codes_by_default) = reported.filter(|_| is_news) else { return Ok(()) };
+        let stored =
+            on_blocking_pool(move || Ok(store.level().store_coding_default(codes_by_default)));
+        for error in stored.await.map_err(BeatError::Unmeasured)? {
+            tracing::error!("cannot save the cluster's erasure coding default to disk: {error}");
         }
         Ok(())
     }

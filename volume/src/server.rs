@@ -28,8 +28,8 @@ use crate::{
     admin::cluster_routes,
     coding::{self, CodingService},
     config::{VolumeServerConfig, offset_width},
-    copies::Links,
-    disk::{DataDirError, Disk, RealDisk, open_data_dirs},
+    copies::{Links, warn_primaries},
+    disk::{DataDirError, Disk, FileSystems, RealDisk, open_data_dirs_on},
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
@@ -47,6 +47,10 @@ use crate::{
     reader::on_blocking_pool,
     store::Store,
 };
+
+/// A process runs one volume server per disk. Those whose directories share a file system must not claim its space
+/// twice.
+static FILE_SYSTEMS: FileSystems = FileSystems::new();
 
 /// Why a volume server does not start.
 #[derive(Debug, thiserror::Error)]
@@ -117,6 +121,7 @@ impl VolumeServer {
         let peers = PeerClient::new(at.identity.as_ref());
         let links = Links::new(store.clone(), peers, tasks.clone(), config.repair_rate);
         tasks.spawn("links", links.clone().run(errands));
+        tasks.spawn("exhausted replicas", warn_primaries(links.clone()));
         let coding = CodingService::start(&links, tasks).await?;
         let (acknowledge, acknowledged) = watch::channel(false);
         let mut server = Self {
@@ -299,7 +304,7 @@ async fn open_store(
     let configs = config.dirs.clone();
     let opened = on_blocking_pool(move || {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let dirs = open_data_dirs(&disk, &configs);
+        let dirs = open_data_dirs_on(&FILE_SYSTEMS, &disk, &configs);
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });
     Ok((opened.await??, errands))

@@ -19,6 +19,7 @@ use std::{
 };
 
 use dulse_shared::{
+    capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
     net::gateway::PLAIN_KEY_BIT,
     wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport},
@@ -39,6 +40,7 @@ pub(crate) use self::{
 use crate::{
     disk::{DataDir, DataDirError, VolumeName},
     engine::{
+        base::takes_slot,
         log::close,
         open::Opener,
         volume::{Shared, Volume},
@@ -260,7 +262,7 @@ impl Store {
         free.collect::<BTreeMap<u64, u64>>().values().sum()
     }
 
-    /// The directories and their room.
+    /// The directories and their available space.
     pub fn dirs(&self) -> Vec<DirReport> {
         let held = self.slots_in_use();
         let reports = self.0.dirs.iter().zip(held).map(|(dir, volumes)| DirReport {
@@ -269,7 +271,7 @@ impl Store {
             max_volumes: slots_of(dir, volumes),
             volumes,
             total_bytes: dir.total_bytes(),
-            free_bytes: dir.free_bytes(),
+            free_bytes: dir.space().available_bytes(),
             min_free_bytes: dir.min_free_bytes(),
             is_low: dir.is_low(),
             trouble: dir.failure().map(str::to_owned),
@@ -278,7 +280,8 @@ impl Store {
     }
 
     fn slots_in_use(&self) -> Vec<u32> {
-        let volumes = self.open_volumes();
+        let mut volumes = self.open_volumes();
+        volumes.retain(|volume| takes_slot(volume));
         let in_use = self.0.dirs.iter().map(|dir| {
             let held = volumes.iter().filter(|volume| volume.dir().path() == dir.path()).count();
             u32::try_from(held).unwrap_or(u32::MAX)
@@ -361,9 +364,18 @@ impl Store {
     fn roomiest_dir(&self, config: &VolumeConfig) -> Option<&Arc<DataDir>> {
         let in_use = self.slots_in_use();
         let with_room = self.0.dirs.iter().zip(in_use).filter(|(dir, in_use)| {
-            *dir.disk() == config.disk && !dir.is_low() && *in_use < slots_of(dir, *in_use)
+            let fits = match config.has_stubs() {
+                true => dir.space().admits(Work::Reclaim, 0),
+                false => !dir.is_low() && *in_use < slots_of(dir, *in_use),
+            };
+            *dir.disk() == config.disk && dir.failure().is_none() && fits
         });
-        with_room.max_by_key(|(dir, _)| dir.free_bytes()).map(|(dir, _)| dir)
+        // Directories may have different reserves.
+        let usable_bytes = |dir: &DataDir| {
+            let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
+            [Work::Placement, Work::Reclaim].map(|work| work.usable_bytes(available, reserve))
+        };
+        with_room.map(|(dir, _)| dir).max_by_key(|dir| usable_bytes(dir))
     }
 
     pub(crate) fn check_cluster(&self, theirs: ClusterId) -> Result<(), StoreError> {
@@ -423,7 +435,8 @@ fn without_duplicates<'a>(
 /// Volumes that a directory may hold: as told, else as many as have some room.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
-        let free_bytes = dir.free_bytes().saturating_sub(dir.min_free_bytes());
+        let free_bytes =
+            Work::Placement.usable_bytes(dir.space().available_bytes(), dir.min_free_bytes());
         in_use.saturating_add(u32::try_from(free_bytes / LEAST_ROOM_BYTES).unwrap_or(u32::MAX))
     })
 }

@@ -10,7 +10,10 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use dulse_shared::wire::{CodingOrder, Generation, ShardId};
+use dulse_shared::{
+    capacity::Work,
+    wire::{CodingOrder, Generation, ShardId},
+};
 use futures_util::{future::try_join_all, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
@@ -22,7 +25,7 @@ use super::{
     routes::{self, ShardQuery},
 };
 use crate::{
-    disk::{FileRange, VolumeFile, write_all_at},
+    disk::{DataDir, DirSpace, FileRange, VolumeFile, write_all_at},
     engine::{base::read_base, volume::Volume},
     format::append_crc,
     shards::{BaseRow, Descriptor, ROW_BYTES, ShardAccess, StripeEncoder, Trailer},
@@ -49,7 +52,7 @@ pub(super) fn encode(
     let first_shard = ShardId { volume: order.volume, generation, number: 0 };
     let mut uploads = Uploads::begin(service, order, total_bytes / code.data_shards() as u64)?;
     let mut stripes = StripeEncoder::new(first_shard, code, |blocks| uploads.send(blocks))?;
-    let mut rows = RowSpool::new(volume.dir().files().spool(volume.dir().path())?);
+    let mut rows = RowSpool::new(volume.dir())?;
     let mut done_bytes = 0;
     let extent = read_base(volume, &mut |bytes, new_rows| {
         done_bytes += bytes.len() as u64;
@@ -170,6 +173,7 @@ fn wait(
 /// The rows of the base, which follow its records. A volume may have more than memory should hold.
 struct RowSpool {
     file: Arc<dyn VolumeFile>,
+    space: Arc<DirSpace>,
     spooled_bytes: u64,
     recent: Vec<u8>,
     count: u64,
@@ -177,8 +181,9 @@ struct RowSpool {
 }
 
 impl RowSpool {
-    fn new(file: Arc<dyn VolumeFile>) -> Self {
-        Self { file, spooled_bytes: 0, recent: Vec::new(), count: 0, crc: 0 }
+    fn new(dir: &DataDir) -> io::Result<Self> {
+        let (file, space) = (dir.files().spool(dir.path())?, dir.space().clone());
+        Ok(Self { file, space, spooled_bytes: 0, recent: Vec::new(), count: 0, crc: 0 })
     }
 
     fn append(&mut self, rows: &[BaseRow]) -> io::Result<()> {
@@ -187,6 +192,7 @@ impl RowSpool {
         self.crc = append_crc(self.crc, &self.recent[before..]);
         self.count += rows.len() as u64;
         if self.recent.len() >= ROWS_PIECE_BYTES {
+            self.space.try_take(Work::Reclaim, self.recent.len() as u64)?;
             write_all_at(&*self.file, &mut [IoSlice::new(&self.recent)], self.spooled_bytes)?;
             self.spooled_bytes += self.recent.len() as u64;
             self.recent.clear();

@@ -6,14 +6,12 @@
 
 use std::str::FromStr;
 
-use dulse_shared::size::ByteSize;
+use dulse_shared::{capacity::default_reserve, size::ByteSize};
 
 /// What says that a directory decides by its disk.
 const BY_THE_DISK: &str = "auto";
 /// Hundredths of a per cent in a whole.
 const WHOLE: u16 = 10_000;
-/// A needle of the largest size, while it arrives and is written.
-const LARGEST_UPLOAD_BYTES: u64 = 512 << 20;
 
 /// The limits of one data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -24,10 +22,10 @@ pub struct DirLimits {
     pub min_free_space: MinFreeSpace,
 }
 
-/// The free bytes below which no volume is created in a directory and none there is assigned.
+/// The reserve: the available bytes below which no volume is created in a directory and none there is assigned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MinFreeSpace {
-    /// 2 % of the disk, at most 10 GB, but so much that the largest upload fits; on a small disk a tenth.
+    /// 2 % of the disk, at most 60 GB, but so much that the largest upload fits; on a small disk a tenth.
     #[default]
     Default,
     /// This many.
@@ -72,12 +70,10 @@ fn one_for_each<T: Copy + Default>(
 }
 
 impl MinFreeSpace {
-    /// The mark of a disk of `total_bytes`.
+    /// The reserve of a disk of `total_bytes`.
     pub fn bytes(self, total_bytes: u64) -> u64 {
         match self {
-            Self::Default => {
-                (total_bytes / 50).clamp(LARGEST_UPLOAD_BYTES.min(total_bytes / 10), 10 << 30)
-            }
+            Self::Default => default_reserve(total_bytes),
             Self::Bytes(bytes) => bytes,
             Self::HundredthsOfPercent(part) => {
                 let part = u128::from(part.min(WHOLE));
@@ -139,7 +135,7 @@ mod tests {
     #[test]
     fn the_mark_is_two_percent_within_bounds() {
         assert_eq!(MinFreeSpace::Default.bytes(100 << 30), 2 << 30);
-        assert_eq!(MinFreeSpace::Default.bytes(10 << 40), 10 << 30);
+        assert_eq!(MinFreeSpace::Default.bytes(10 << 40), 60 << 30);
         assert_eq!(MinFreeSpace::Default.bytes(10 << 30), 512 << 20);
         assert_eq!(MinFreeSpace::Default.bytes(1 << 30), (1 << 30) / 10);
         assert_eq!(MinFreeSpace::Bytes(7).bytes(100), 7);

@@ -9,21 +9,23 @@ use std::{
     time::Duration,
 };
 
-use axum::body::Body;
+use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use dulse_shared::{
+    capacity::Work,
     id::{ServerId, VolumeId},
-    wire::Epoch,
+    wire::{VolumeConfig, VolumeState},
 };
 use futures_util::stream;
 use parking_lot::Mutex;
+use serde::Deserialize;
 
 use super::{
     frame::{self, Frames},
     send::Links,
 };
 use crate::{
-    disk::{OpenMode, VolumeFile, staged_path, write_all_at},
+    disk::{Claim, OpenMode, VolumeFile, staged_path, write_all_at},
     engine::{log::Snapshot, volume::Volume},
     pacer::Pacer,
     reader::on_blocking_pool,
@@ -66,25 +68,65 @@ pub(super) async fn copy(links: Links, id: VolumeId, from: ServerId) {
     links.copying.end(id);
 }
 
-async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
-    let gone = || io::Error::from(io::ErrorKind::NotFound);
-    let volume = links.store.volume(id).ok_or_else(gone)?;
-    let source = links.store.neighbours().find(from).ok_or_else(gone)?;
-    let epoch: Epoch = volume.config().epoch;
-    let path = format!("/replica/file?volume={id}&pending_rows=true");
+/// Claims the space for a new replica that is about to be sent its volume's log. A member that only catches up is
+/// never refused, because the volume takes no deletes without it.
+pub(super) async fn claim_for_log(
+    links: &Links,
+    volume: &Arc<Volume>,
+    from: ServerId,
+) -> io::Result<()> {
+    let (config, me) = (volume.config(), links.store.server());
+    if config.state != (VolumeState::Repairing { target: me }) || was_member(&config, me) {
+        return Ok(());
+    }
+    let (snapshot, _) = request(links, volume.id(), from, "&snapshot_only=true").await?;
+    let (volume, work) = (volume.clone(), work_of(&config, me));
+    let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
+    let bytes = bytes.saturating_sub(volume.report().size_bytes);
+    on_blocking_pool(move || Ok(volume.claim_for_repair(config.epoch, work, bytes)?)).await
+}
+
+/// A stub is needed for deletes, and a member's new replica replaces its old one.
+fn work_of(config: &VolumeConfig, me: ServerId) -> Work {
+    if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Placement }
+}
+
+fn was_member(config: &VolumeConfig, me: ServerId) -> bool {
+    config.holders().any(|holder| holder.server == me)
+}
+
+/// Asks for a volume's files: their snapshot, and the stream of their bytes.
+async fn request(
+    links: &Links,
+    id: VolumeId,
+    from: ServerId,
+    options: &str,
+) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
+    let source = links.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
+    let path = format!("/replica/file?volume={id}&pending_rows=true{options}");
     let body = links.peers.download(&source.cluster_url, &path).await.map_err(io::Error::other)?;
     let mut frames = Frames::new(body.into_data_stream());
     let len = frames.take(LEN_BYTES).await?;
     let len = len.as_ref().try_into().map_or(0, u32::from_be_bytes) as usize;
-    let snapshot: Snapshot = serde_json::from_slice(&frames.take(len).await?)?;
-    if !volume.dir().has_room_for(snapshot.dat_len + snapshot.idx_len) {
-        return Err(io::ErrorKind::StorageFull.into());
-    }
+    Ok((serde_json::from_slice(&frames.take(len).await?)?, frames))
+}
+
+async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
+    let volume = links.store.volume(id).ok_or(io::ErrorKind::NotFound)?;
+    let config = volume.config();
+    let (epoch, work) = (config.epoch, work_of(&config, links.store.server()));
+    let (snapshot, mut frames) = request(links, id, from, "").await?;
+    let (claimant, bytes) = (volume.clone(), snapshot.dat_len.saturating_add(snapshot.idx_len));
+    let claim = on_blocking_pool(move || {
+        claimant.release_repair_claim();
+        Ok(Arc::new(claimant.dir().space().claim(work, bytes)?))
+    });
+    let claim = claim.await?;
     let (dir, name) = (volume.dir().path(), volume.name());
     let (dat, idx) = (name.dat(dir), name.idx(dir));
     let copied = async {
-        receive(&mut frames, &volume, &dat, snapshot.dat_len).await?;
-        receive(&mut frames, &volume, &idx, snapshot.idx_len).await?;
+        receive(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
+        receive(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
         let (store, volume) = (links.store.clone(), volume.clone());
         let replace =
@@ -106,6 +148,7 @@ async fn receive<S>(
     volume: &Arc<Volume>,
     path: &Path,
     len: u64,
+    claim: &Arc<Claim>,
 ) -> io::Result<()>
 where
     S: stream::Stream<Item = Result<Bytes, axum::Error>> + Unpin,
@@ -117,14 +160,39 @@ where
         let (file, at) = (file.clone(), len - missing);
         let chunk = frames.some(&mut missing).await?;
         volume.note_arrived(len - missing);
-        on_blocking_pool(move || write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)).await?;
+        write_claimed(file, claim.clone(), chunk, at).await?;
     }
     on_blocking_pool(move || file.sync_data()).await
 }
 
+pub(super) async fn write_claimed(
+    file: Arc<dyn VolumeFile>,
+    claim: Arc<Claim>,
+    chunk: Bytes,
+    at: u64,
+) -> io::Result<()> {
+    on_blocking_pool(move || {
+        claim.consume(chunk.len() as u64)?;
+        write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)
+    })
+    .await
+}
+
+#[derive(Deserialize)]
+pub(super) struct FileQuery {
+    pub(super) volume: VolumeId,
+    /// Whether the index is to include the uncommitted records.
+    #[serde(default)]
+    pending_rows: bool,
+    /// Whether the files are left out. Earlier releases send them anyway.
+    #[serde(default)]
+    snapshot_only: bool,
+}
+
 /// A volume as [`fetch`] reads it. A replica, which asks for `pending_rows`, gets a stub as it is stored. A backup
 /// gets the ordinary volume that it stands for.
-pub(super) fn whole(volume: &Volume, pending_rows: bool, rate: Arc<Pacer>) -> io::Result<Body> {
+pub(super) fn whole(volume: &Volume, query: &FileQuery, rate: Arc<Pacer>) -> io::Result<Body> {
+    let FileQuery { pending_rows, snapshot_only, .. } = *query;
     let (mut snapshot, [mut dat, idx]) =
         if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };
     if let Some(stub) = dat.stub().filter(|_| pending_rows) {
@@ -135,6 +203,9 @@ pub(super) fn whole(volume: &Volume, pending_rows: bool, rate: Arc<Pacer>) -> io
     let head = serde_json::to_vec(&snapshot)?;
     let mut first = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
     first.extend(head);
+    if snapshot_only {
+        return Ok(first.into());
+    }
     let files = vec![(idx, 0..snapshot.idx_len), (dat, 0..snapshot.dat_len)];
     Ok(stream_files(Some(first.into()), files, rate))
 }

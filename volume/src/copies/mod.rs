@@ -5,11 +5,12 @@
 //! volume and direction; when that breaks, something is lost and the masters begin another epoch.
 
 mod copy;
+mod exhausted;
 mod frame;
 mod mend;
 mod receive;
 mod restore;
 mod send;
 
-pub(crate) use self::receive::routes;
 pub use self::send::Links;
+pub(crate) use self::{exhausted::warn_primaries, receive::routes};

@@ -14,13 +14,14 @@ use dulse_shared::{
 };
 use serde::Deserialize;
 
-use super::{copy, frame::Frames, mend::send_record, send::Links};
+use super::{copy, exhausted, frame::Frames, mend::send_record, send::Links};
 use crate::{
     engine::{
         log::{Heard, hear},
         volume::Volume,
     },
     reader::{ReadError, describe, on_blocking_pool},
+    replica::Word,
     shards::UNAVAILABLE,
     store::Store,
 };
@@ -43,6 +44,7 @@ pub(crate) fn routes(links: Links) -> Router {
         .route("/replica/needles", get(needles))
         .route("/replica/described", get(described))
         .route("/replica/discard", post(discard))
+        .route(exhausted::ROUTE, post(exhausted::pause_uploads))
         .route("/replica/restore", post(super::restore::restore))
         .with_state(links)
 }
@@ -62,16 +64,23 @@ async fn take_log(
     let mut frames = Frames::new(body.into_data_stream());
     let broken = |error: io::Error| Problem::new(Code::BadRequest, error.to_string());
     let store = &links.store;
-    let first = find(store, id)?;
+    // Not the volume: its open files would keep their space after a move to the trash.
+    let dir = find(store, id)?.shared_dir();
     loop {
         let next = tokio::select! {
-            next = frames.next(first.dir()) => next,
+            next = frames.next(&dir) => next,
             () = links.stopped() => return Ok(()),
         };
         let Some((message, records)) = next.map_err(broken)? else { return Ok(()) };
         let volume = find(store, id)?;
         let is_here = || volume.config().epoch >= message.epoch && volume.has_room_to_hear();
         until(is_here).await.map_err(broken)?;
+        let begins_log = matches!(message.word, Word::Parted { at: Some(_), .. });
+        if begins_log && copy::claim_for_log(&links, &volume, from).await.is_err() {
+            // As after any failure of a repair. The copy is refused in turn, and tells the masters.
+            links.tasks.spawn_in_background(copy::copy(links.clone(), id, from));
+            continue;
+        }
         let heard = hear(&volume, Heard { from, message, records });
         heard.map_err(|error| broken(io::Error::other(error)))?;
     }
@@ -99,21 +108,13 @@ async fn epoch(
     Ok(Json(find(&store, which.volume)?.config().epoch))
 }
 
-#[derive(Deserialize)]
-struct FileQuery {
-    volume: VolumeId,
-    /// Whether the index is to include the uncommitted records.
-    #[serde(default)]
-    pending_rows: bool,
-}
-
 /// Sends a whole volume.
 async fn send_file(
     State(links): State<Links>,
-    Query(FileQuery { volume, pending_rows }): Query<FileQuery>,
+    Query(query): Query<copy::FileQuery>,
 ) -> Result<Body, Problem> {
-    let volume = find(&links.store, volume)?;
-    let whole = on_blocking_pool(move || copy::whole(&volume, pending_rows, links.rate)).await;
+    let volume = find(&links.store, query.volume)?;
+    let whole = on_blocking_pool(move || copy::whole(&volume, &query, links.rate)).await;
     whole.map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }
 

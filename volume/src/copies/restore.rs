@@ -1,9 +1,6 @@
 //! Receives a volume's files from a backup, and opens them only if their checksums match.
 
-use std::{
-    io::{self, IoSlice},
-    sync::Arc,
-};
+use std::{io, sync::Arc};
 
 use axum::{
     body::{Body, BodyDataStream},
@@ -11,9 +8,9 @@ use axum::{
 };
 use dulse_shared::wire::{Code, FileDigest, Problem, VolumeUpload};
 
-use super::{frame::Frames, send::Links};
+use super::{copy::write_claimed, frame::Frames, send::Links};
 use crate::{
-    disk::{VolumeFile, write_all_at},
+    disk::{Claim, VolumeFile},
     reader::on_blocking_pool,
     store::IncomingVolume,
 };
@@ -33,7 +30,7 @@ pub(super) async fn restore(State(links): State<Links>, body: Body) -> Result<()
     let (files, incoming) = created.map_err(failed)?;
     let received = async {
         for (file, digest) in files.into_iter().zip(digests) {
-            receive(&mut frames, file, digest).await?;
+            receive(&mut frames, file, digest, incoming.claim()).await?;
         }
         Ok(())
     };
@@ -51,13 +48,14 @@ async fn receive(
     frames: &mut Frames<BodyDataStream>,
     file: Arc<dyn VolumeFile>,
     expected: FileDigest,
+    claim: &Arc<Claim>,
 ) -> io::Result<()> {
     let (mut missing, mut checksum) = (expected.bytes, 0);
     while missing > 0 {
         let (file, at) = (file.clone(), expected.bytes - missing);
         let chunk = frames.some(&mut missing).await?;
         checksum = crc32c::crc32c_append(checksum, &chunk);
-        on_blocking_pool(move || write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)).await?;
+        write_claimed(file, claim.clone(), chunk, at).await?;
     }
     if checksum != expected.crc32c {
         return Err(io::Error::other(format!(

@@ -14,6 +14,7 @@ use std::{
 };
 
 use dulse_shared::{
+    capacity::Work,
     clock::{BootTime, Clock},
     id::{ClusterId, ServerId},
     wire::{DiskType, FeatureLevel, bounded_sentence},
@@ -24,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     VolumeName,
     file::{Disk, Lock, durable_replace, read_small_file},
-    room::DiskRoom,
+    space::DirSpace,
     trash::Trash,
 };
 use crate::config::{DirConfig, DirLimits};
@@ -104,13 +105,9 @@ pub struct DataDir {
     files: Arc<dyn Disk>,
     path: PathBuf,
     disk: DiskType,
-    identity: Mutex<Identity>,
-    /// The directories that the server was last started with.
-    known_dirs: Vec<String>,
+    identity: Mutex<IdentityFile>,
     limits: DirLimits,
-    room: Arc<DiskRoom>,
-    /// The file system that it lies on.
-    device: u64,
+    space: Arc<DirSpace>,
     /// Since when its disk answers errors.
     troubled_since: Mutex<Option<BootTime>>,
     failure: OnceLock<String>,
@@ -130,6 +127,9 @@ pub(super) struct IdentityFile {
     /// taken for a new one.
     #[serde(default)]
     pub(super) dirs: Vec<String>,
+    /// The cluster's default of `--erasure-coding`, for a recovery of its masters. Stored from format 3 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) codes_by_default: Option<bool>,
 }
 
 impl Identity {
@@ -148,17 +148,15 @@ impl DataDir {
         path: PathBuf,
         identity: IdentityFile,
         lock: Option<Box<dyn Lock>>,
-        (room, device): (Arc<DiskRoom>, u64),
+        space: DirSpace,
     ) -> Self {
         Self {
             files: files.clone(),
             path,
             disk: config.disk.clone(),
-            identity: Mutex::new(identity.identity),
-            known_dirs: identity.dirs,
+            identity: Mutex::new(identity),
             limits: config.limits,
-            room,
-            device,
+            space: Arc::new(space),
             troubled_since: Mutex::default(),
             failure: OnceLock::new(),
             mean_sync: AtomicU64::default(),
@@ -174,6 +172,7 @@ impl DataDir {
     /// It is not used until the server is started again: only a start looks at what the disk holds.
     pub(crate) fn fail(&self, reason: &str) {
         self.failure.get_or_init(|| bounded_sentence(reason));
+        self.space.trash().abandon();
     }
 
     /// Where its files come from.
@@ -196,34 +195,45 @@ impl DataDir {
 
     /// A number of the file system it lies on; 0 if it cannot be used.
     pub fn device(&self) -> u64 {
-        self.device
+        self.space.device()
     }
 
     /// Whose files it holds.
     pub fn identity(&self) -> Identity {
-        *self.identity.lock()
+        self.identity.lock().identity
     }
 
     /// Records the cluster that the server has joined, durably. One that cannot be used is passed
     /// over: it takes over what the others say when it is there again.
     pub fn join(&self, cluster: ClusterId) -> Result<(), DataDirError> {
-        self.update_identity(|identity| identity.cluster = Some(cluster))
+        self.update_identity(|file| file.identity.cluster = Some(cluster))
     }
 
     /// Records the cluster's feature level in the same way, unless a higher one is recorded.
     pub(crate) fn raise_level(&self, level: FeatureLevel) -> Result<(), DataDirError> {
-        self.update_identity(|identity| identity.version = identity.version.max(level.0))
+        self.update_identity(|file| file.identity.version = file.identity.version.max(level.0))
     }
 
-    fn update_identity(&self, update: impl FnOnce(&mut Identity)) -> Result<(), DataDirError> {
+    pub(crate) fn codes_by_default(&self) -> Option<bool> {
+        self.identity.lock().codes_by_default
+    }
+
+    /// Records the cluster's coding default in the same way.
+    pub(crate) fn store_coding_default(&self, codes_by_default: bool) -> Result<(), DataDirError> {
+        self.update_identity(|file| {
+            file.codes_by_default = file.codes_by_default.max(Some(codes_by_default));
+        })
+    }
+
+    fn update_identity(&self, update: impl FnOnce(&mut IdentityFile)) -> Result<(), DataDirError> {
         if self.failure().is_some() {
             return Ok(());
         }
         let mut identity = self.identity.lock();
-        let mut file = IdentityFile { identity: *identity, dirs: self.known_dirs.clone() };
-        update(&mut file.identity);
+        let mut file = identity.clone();
+        update(&mut file);
         write_identity(&*self.files, &self.path, &file)?;
-        *identity = file.identity;
+        *identity = file;
         Ok(())
     }
 
@@ -272,9 +282,9 @@ impl DataDir {
     }
 
     fn look(&self) -> Result<(), String> {
-        let room = self.room.measure(|| self.files.room(&self.path));
+        let room = self.space.measure();
         let room = room.map_err(|error| format!("cannot access the directory: {error}"))?;
-        if room.device != self.device {
+        if room.device != self.device() {
             return Err(
                 "the disk was unmounted: the path is now on a different file system".to_owned()
             );
@@ -303,17 +313,17 @@ impl DataDir {
 
     /// Files that can still be made.
     pub fn free_files(&self) -> u64 {
-        self.room.free_files()
+        self.space.counts().measured.free_files
     }
 
     /// Size of the file system in bytes, as last measured.
     pub fn total_bytes(&self) -> u64 {
-        self.room.total_bytes()
+        self.space.counts().measured.total_bytes
     }
 
     /// Bytes free for us at least.
     pub fn free_bytes(&self) -> u64 {
-        self.room.free_bytes()
+        self.space.counts().free_bytes()
     }
 
     /// Volumes it holds at most, if somebody said so.
@@ -321,43 +331,44 @@ impl DataDir {
         self.limits.max_volumes
     }
 
-    /// The first mark, in free bytes.
+    /// Admits writes, and counts them.
+    pub(crate) fn space(&self) -> &Arc<DirSpace> {
+        &self.space
+    }
+
+    /// The reserve.
     pub fn min_free_bytes(&self) -> u64 {
-        self.limits.min_free_space.bytes(self.total_bytes())
+        self.space.reserve_bytes()
     }
 
-    /// Below the first mark: no volume is created here, none is assigned.
+    /// Less than the reserve is available: no volume is created here, and none is assigned.
     pub fn is_low(&self) -> bool {
-        self.free_bytes() < self.min_free_bytes() || self.failure().is_some()
+        !self.space.admits(Work::Placement, 0) || self.failure().is_some()
     }
 
-    /// Below twice the first mark: garbage is not left for later.
+    /// Less than twice the reserve is available: garbage is not left for later.
     pub fn is_short(&self) -> bool {
-        self.free_bytes() / 2 < self.min_free_bytes()
+        !self.space.admits(Work::Placement, self.min_free_bytes())
     }
 
-    /// Whether that much more would leave it above the second mark.
+    /// Whether an upload of so many bytes would be admitted.
     pub fn has_room_for(&self, bytes: u64) -> bool {
-        self.free_bytes() >= self.second_mark_bytes().saturating_add(bytes)
+        self.space.admits(Work::Upload, bytes)
     }
 
-    /// Below the second mark: nothing is uploaded, so that deletes and sidecars still fit.
+    /// No upload is admitted, so that vacuums, deletes and sidecars still fit.
     pub fn is_exhausted(&self) -> bool {
-        self.free_bytes() < self.second_mark_bytes()
+        !self.has_room_for(0)
     }
 
-    /// Counts `bytes` that are about to be written, whatever is left after them.
+    /// Counts `bytes` that are about to be written, whatever is left after them. It may purge trash.
     pub fn take_room(&self, bytes: u64) {
-        self.room.take(bytes);
+        self.space.take(bytes);
     }
 
-    /// Counts `bytes` that are to be uploaded, if what is kept for deletes and sidecars stays free.
+    /// Counts `bytes` that are to be uploaded, if they are admitted. It may purge trash.
     pub fn try_take_room(&self, bytes: u64) -> bool {
-        self.room.try_take(bytes, self.second_mark_bytes())
-    }
-
-    fn second_mark_bytes(&self) -> u64 {
-        self.min_free_bytes() / 4
+        self.space.try_take(Work::Upload, bytes).is_ok()
     }
 }
 
@@ -473,6 +484,18 @@ mod tests {
         dirs[0].raise_level(FeatureLevel::INITIAL).unwrap();
         drop(dirs);
         assert_eq!(open(&[temp[0].path()]).unwrap()[0].identity().version, 2);
+    }
+
+    #[test]
+    fn the_coding_default_of_format_3_is_read_and_reaches_a_new_directory() {
+        let temp = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let stored = include_str!("../../../tests/fixtures/identity-format-3.json");
+        fs::write(temp[0].path().join(IDENTITY_FILE), stored).unwrap();
+        let dirs = open(&[temp[0].path(), temp[1].path()]).unwrap();
+        dirs[1].store_coding_default(false).unwrap();
+        drop(dirs);
+        let dir = open(&[temp[1].path()]).unwrap().remove(0);
+        assert_eq!((dir.identity().version, dir.codes_by_default()), (3, Some(true)));
     }
 
     #[test]

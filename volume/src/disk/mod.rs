@@ -7,6 +7,7 @@ mod open_dirs;
 mod real;
 mod room;
 pub mod simulated;
+mod space;
 mod trash;
 
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
@@ -16,6 +17,9 @@ pub use file::{
     write_file,
 };
 pub use names::VolumeName;
+pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 pub use real::{RealDisk, RealFile};
+pub(crate) use room::FileSystems;
+pub(crate) use space::{Claim, DirSpace, NoSpace};
 pub use trash::{Trash, TrashedVolume};

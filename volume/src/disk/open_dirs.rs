@@ -19,7 +19,8 @@ use super::{
     },
     file::{Disk, Lock},
     real::RealDisk,
-    room::DiskRoom,
+    room::FileSystems,
+    space::DirSpace,
 };
 use crate::config::DirConfig;
 
@@ -43,15 +44,21 @@ struct FoundDir<'a> {
     lock: Option<Box<dyn Lock>>,
 }
 
-/// The disks of the directories opened so far, by file system.
-type Rooms = Vec<(u64, Arc<DiskRoom>)>;
-
 /// Opens, locks and identifies all directories of a server.
 ///
 /// New ones take the identity of the others, or a fresh one; a mixture is refused before anything
 /// is written. One that is missing is in the answer as one that has failed, as long as another
 /// one of the server is there.
 pub fn open_data_dirs(
+    files: &Arc<dyn Disk>,
+    configs: &[DirConfig],
+) -> Result<Vec<DataDir>, DataDirError> {
+    open_data_dirs_on(&FileSystems::new(), files, configs)
+}
+
+/// The same, sharing claims and trash with the other directories on `file_systems`.
+pub(crate) fn open_data_dirs_on(
+    file_systems: &FileSystems,
     files: &Arc<dyn Disk>,
     configs: &[DirConfig],
 ) -> Result<Vec<DataDir>, DataDirError> {
@@ -63,15 +70,16 @@ pub fn open_data_dirs(
     let identity = common_identity(&found)?;
     let is_first_start = identity.is_none();
     let identity = identity.unwrap_or_else(Identity::fresh);
-    let file = IdentityFile { identity, dirs: spellings(&found) };
-    let mut rooms = Rooms::new();
+    let stored = found.iter().filter_map(FoundDir::identity_file);
+    let codes_by_default = stored.filter_map(|file| file.codes_by_default).max();
+    let file = IdentityFile { identity, dirs: spellings(&found), codes_by_default };
     let mut dirs = Vec::new();
     for dir in found {
         let is_known = !is_first_start && dir.spellings().iter().any(|s| known_dirs.contains(s));
         let config = dir.config;
         let opened = match (&dir.found, is_known) {
             (Ok((_, None)), true) => Err(DataDirError::Missing),
-            _ => dir.open(files, &file, &mut rooms),
+            _ => dir.open(files, &file, file_systems),
         };
         dirs.push(match opened {
             Err(error) if is_known && is_disk_trouble(&error) => {
@@ -80,8 +88,9 @@ pub fn open_data_dirs(
                     "cannot open {}: {error}; starting without this directory and its volumes",
                     path.display()
                 );
-                let identity = IdentityFile { identity, dirs: Vec::new() };
-                let dir = DataDir::new(files, config, path, identity, None, Default::default());
+                let identity = IdentityFile { identity, dirs: Vec::new(), codes_by_default };
+                let space = DirSpace::unusable(files, &path, config.limits.min_free_space);
+                let dir = DataDir::new(files, config, path, identity, None, space);
                 dir.fail(&error.to_string());
                 dir
             }
@@ -181,7 +190,7 @@ impl FoundDir<'_> {
         self,
         files: &Arc<dyn Disk>,
         file: &IdentityFile,
-        rooms: &mut Rooms,
+        file_systems: &FileSystems,
     ) -> Result<DataDir, DataDirError> {
         let (path, said) = self.found?;
         let (path, lock) = match self.lock {
@@ -191,8 +200,9 @@ impl FoundDir<'_> {
         if said.as_ref() != Some(file) {
             write_identity(&**files, &path, file)?;
         }
-        let room = measure(&**files, &path, rooms)?;
-        Ok(DataDir::new(files, self.config, path, file.clone(), Some(lock), room))
+        let space = DirSpace::open(files, &path, self.config.limits.min_free_space, file_systems);
+        let space = space.map_err(io_error("determine the free space", &path))?;
+        Ok(DataDir::new(files, self.config, path, file.clone(), Some(lock), space))
     }
 }
 
@@ -201,18 +211,4 @@ fn make(files: &dyn Disk, path: &Path) -> Result<(PathBuf, Box<dyn Lock>), DataD
     let path = files.resolve(path).map_err(io_error("resolve the path", path))?;
     let lock = lock_dir(files, &path)?;
     Ok((path, lock))
-}
-
-/// The room of a directory's disk, shared with those on the same one.
-fn measure(
-    files: &dyn Disk,
-    path: &Path,
-    rooms: &mut Rooms,
-) -> Result<(Arc<DiskRoom>, u64), DataDirError> {
-    let room = files.room(path).map_err(io_error("determine the free space", path))?;
-    let known = rooms.iter().find(|(device, _)| *device == room.device);
-    let disk = known.map(|(_, disk)| disk.clone()).unwrap_or_default();
-    disk.measure(|| Ok(room)).map_err(io_error("determine the free space", path))?;
-    rooms.push((room.device, disk.clone()));
-    Ok((disk, room.device))
 }

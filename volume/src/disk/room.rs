@@ -1,110 +1,153 @@
-//! The room of a disk, between two measurements of it.
+//! The space of one file system, between two measurements of it.
 //!
 //! It is measured twice a second, in which a fast disk takes gigabytes. So what is written since is
-//! counted against what was free, and what a measurement may have seen or not is counted once more:
-//! the room is never overestimated. Directories on one disk share a count.
+//! counted against what was free, and what a measurement may have seen or not is counted once more.
+//! Directories on one file system share a count, and with it their claims and their trash.
 
 use std::{
+    collections::BTreeMap,
     io,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{Arc, Weak},
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
-use super::file::Room;
+use super::{file::Room, trash::TrashLedger};
 
-/// What is known of a disk's room.
+/// The file systems that have open data directories, by device number.
+#[derive(Debug, Default)]
+pub(crate) struct FileSystems(Mutex<BTreeMap<u64, Weak<DiskRoom>>>);
+
+impl FileSystems {
+    pub(crate) const fn new() -> Self {
+        Self(Mutex::new(BTreeMap::new()))
+    }
+
+    pub(super) fn of_device(&self, device: u64) -> Arc<DiskRoom> {
+        let mut known = self.0.lock();
+        let room = known.get(&device).and_then(Weak::upgrade).unwrap_or_default();
+        known.insert(device, Arc::downgrade(&room));
+        room
+    }
+}
+
+/// What is known of a file system's space.
 #[derive(Debug, Default)]
 pub(super) struct DiskRoom {
-    total_bytes: AtomicU64,
-    measured_free_bytes: AtomicU64,
-    free_files: AtomicU64,
-    /// Written, or about to be, since the last measurement began.
-    taken_bytes: AtomicU64,
+    counts: Mutex<Counts>,
+    trashes: Mutex<Vec<Weak<TrashLedger>>>,
     /// One measurement at a time.
     measuring: Mutex<()>,
+    /// One purge at a time, so that two do not both free the same missing bytes.
+    pub(super) purging: Mutex<()>,
+    /// One vacuum at a time: the reserve is sized for one.
+    pub(super) vacuuming: Mutex<()>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) measured: Room,
+    /// Written, or about to be, since the last measurement began.
+    pub(super) taken_bytes: u64,
+    /// What running jobs have claimed and not written yet.
+    pub(super) claimed_bytes: u64,
+    /// Trash that may be purged on demand.
+    pub(super) trash_bytes: u64,
+}
+
+impl Counts {
+    /// What is free at least.
+    pub(super) fn free_bytes(&self) -> u64 {
+        self.measured.free_bytes.saturating_sub(self.taken_bytes)
+    }
+
+    /// Free space plus trash, minus claims.
+    pub(super) fn available_bytes(&self) -> u64 {
+        let obtainable = self.measured.free_bytes.saturating_add(self.trash_bytes);
+        obtainable.saturating_sub(self.taken_bytes).saturating_sub(self.claimed_bytes)
+    }
+
+    /// The trash that has to go for `bytes` to be free beside the claims.
+    pub(super) fn trash_in_the_way(&self, bytes: u64) -> u64 {
+        let wanted = bytes.saturating_add(self.taken_bytes).saturating_add(self.claimed_bytes);
+        wanted.saturating_sub(self.measured.free_bytes).min(self.trash_bytes)
+    }
 }
 
 impl DiskRoom {
-    /// Takes in what `look` finds, if it finds anything.
-    pub(super) fn measure(&self, look: impl FnOnce() -> io::Result<Room>) -> io::Result<Room> {
+    /// Held for a moment only.
+    pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock()
+    }
+
+    /// Takes in what `look` finds, unless that is another file system than `device`.
+    pub(super) fn measure(
+        &self,
+        device: u64,
+        look: impl FnOnce() -> io::Result<Room>,
+    ) -> io::Result<Room> {
         let _measuring = self.measuring.lock();
-        let before = self.taken_bytes.load(Ordering::Acquire);
+        let before = self.counts().taken_bytes;
         let room = look()?;
-        self.total_bytes.store(room.total_bytes, Ordering::Relaxed);
-        self.measured_free_bytes.store(room.free_bytes, Ordering::Release);
-        self.free_files.store(room.free_files, Ordering::Relaxed);
-        self.taken_bytes.fetch_sub(before, Ordering::AcqRel);
+        if room.device == device {
+            let trashes = self.trashes();
+            let mut counts = self.counts();
+            counts.measured = room;
+            counts.taken_bytes = counts.taken_bytes.saturating_sub(before);
+            counts.trash_bytes = purgeable_bytes(&trashes);
+        }
         Ok(room)
     }
 
-    /// Size of the disk.
-    pub(super) fn total_bytes(&self) -> u64 {
-        self.total_bytes.load(Ordering::Relaxed)
+    /// Takes in the current sums of the directories' trash.
+    pub(super) fn sum_trash(&self) {
+        let trashes = self.trashes();
+        let mut counts = self.counts();
+        counts.trash_bytes = purgeable_bytes(&trashes);
     }
 
-    /// Files that can still be made, as last measured.
-    pub(super) fn free_files(&self) -> u64 {
-        self.free_files.load(Ordering::Relaxed)
+    pub(super) fn add_trash(&self, trash: &Arc<TrashLedger>) {
+        let mut trashes = self.trashes.lock();
+        trashes.retain(|trash| trash.strong_count() > 0);
+        trashes.push(Arc::downgrade(trash));
     }
 
-    /// What is free at least.
-    pub(super) fn free_bytes(&self) -> u64 {
-        let taken = self.taken_bytes.load(Ordering::Acquire);
-        self.measured_free_bytes.load(Ordering::Acquire).saturating_sub(taken)
+    pub(super) fn trashes(&self) -> Vec<Arc<TrashLedger>> {
+        self.trashes.lock().iter().filter_map(Weak::upgrade).collect()
     }
+}
 
-    /// Counts `bytes` as written.
-    pub(super) fn take(&self, bytes: u64) {
-        self.taken_bytes.fetch_add(bytes, Ordering::AcqRel);
-    }
-
-    /// Counts `bytes` as written if `kept_bytes` stay free after them.
-    pub(super) fn try_take(&self, bytes: u64, kept_bytes: u64) -> bool {
-        let count = |taken: u64| {
-            let taken = taken.saturating_add(bytes);
-            let free = self.measured_free_bytes.load(Ordering::Acquire);
-            (taken.saturating_add(kept_bytes) <= free).then_some(taken)
-        };
-        self.taken_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, count).is_ok()
-    }
+fn purgeable_bytes(trashes: &[Arc<TrashLedger>]) -> u64 {
+    trashes.iter().map(|trash| trash.purgeable_bytes()).fold(0, u64::saturating_add)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn measured(free_bytes: u64) -> DiskRoom {
-        let room = DiskRoom::default();
-        let found = Room { total_bytes: 1000, free_bytes, ..Room::default() };
-        room.measure(|| Ok(found)).unwrap();
-        room
-    }
-
-    #[test]
-    fn what_was_written_since_the_measurement_is_not_free() {
-        let room = measured(100);
-        assert!(room.try_take(60, 20));
-        assert_eq!(room.free_bytes(), 40);
-        assert!(!room.try_take(21, 20), "it would leave 19");
-        assert_eq!(room.free_bytes(), 40, "what was refused is not counted");
-        assert!(room.try_take(20, 20));
-        room.take(50);
-        assert_eq!(room.free_bytes(), 0);
+    fn found(free_bytes: u64) -> Room {
+        Room { total_bytes: 1000, free_bytes, ..Room::default() }
     }
 
     #[test]
     fn a_measurement_forgets_only_what_was_written_before_it_began() {
-        let room = measured(100);
-        room.take(30);
-        let found = Room { total_bytes: 1000, free_bytes: 70, ..Room::default() };
-        let looked = room.measure(|| {
-            room.take(5);
-            Ok(found)
+        let room = DiskRoom::default();
+        room.counts().taken_bytes += 30;
+        let looked = room.measure(0, || {
+            room.counts().taken_bytes += 5;
+            Ok(found(70))
         });
         looked.unwrap();
-        assert_eq!(room.free_bytes(), 65);
-        room.measure(|| Err(io::ErrorKind::Other.into())).unwrap_err();
-        assert_eq!(room.free_bytes(), 65);
+        assert_eq!(room.counts().free_bytes(), 65);
+        room.measure(0, || Err(io::ErrorKind::Other.into())).unwrap_err();
+        assert_eq!(room.counts().free_bytes(), 65);
+    }
+
+    #[test]
+    fn the_file_system_beneath_an_unmounted_disk_is_not_counted() {
+        let room = DiskRoom::default();
+        room.measure(0, || Ok(found(70))).unwrap();
+        room.measure(0, || Ok(Room { device: 1, ..found(900) })).unwrap();
+        assert_eq!(room.counts().free_bytes(), 70);
     }
 }

@@ -3,9 +3,10 @@
 //!
 //! An entry's name says what it was and when it came, `7.1795305600000000000.torn`: a rename keeps
 //! the time of modification, so that cannot tell its age. Only what has such a name is ever removed,
-//! in [`Trash::purge`] and nowhere else, but for a copy that could not be finished.
+//! in `purge` and nowhere else, but for a copy that could not be finished.
 
 mod deleted_volume;
+mod ledger;
 mod purge;
 
 use std::{
@@ -15,6 +16,7 @@ use std::{
 };
 
 pub use self::deleted_volume::TrashedVolume;
+pub(super) use self::ledger::{TrashLedger, purge_oldest};
 use super::file::{Disk, OpenMode, VolumeFile, write_all_at};
 
 const TRASH: &str = "trash";
@@ -52,11 +54,16 @@ impl Trash {
         kept.map(|()| path)
     }
 
+    /// The name that the shard file `name` gets in the trash.
+    pub(crate) fn name_of_shard(name: &str, now_ns: u64) -> String {
+        kept_name(name.rsplit_once('.').map_or(name, |(stem, _)| stem), now_ns, SHARD)
+    }
+
     /// Moves the shard file with this name here, durably.
     pub(crate) fn take_shard(&self, name: &str, now_ns: u64) -> io::Result<()> {
         self.disk.create_dir(&self.path)?;
-        let stem = name.rsplit_once('.').map_or(name, |(stem, _)| stem);
-        self.disk.rename(&self.dir.join(name), &self.path.join(kept_name(stem, now_ns, SHARD)))?;
+        let kept = self.path.join(Self::name_of_shard(name, now_ns));
+        self.disk.rename(&self.dir.join(name), &kept)?;
         self.disk.sync_dir(&self.path)?;
         self.disk.sync_dir(&self.dir)
     }

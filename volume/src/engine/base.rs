@@ -42,6 +42,16 @@ pub(crate) fn base_of(volume: &Volume) -> Option<GenerationId> {
     volume.published().dat.stub().map(Stub::generation)
 }
 
+/// Whether `volume` counts against `--max-volumes`. A stub does not, nor does the empty replica that is about to
+/// become one: a coded volume needs its stubs to take deletes.
+pub(crate) fn takes_slot(volume: &Volume) -> bool {
+    let is_awaiting_stub = || {
+        let config = volume.config();
+        config.has_stubs() && !config.has_member(volume.me.server)
+    };
+    base_of(volume).is_none() && !is_awaiting_stub()
+}
+
 /// The file of `volume`, if it is a stub.
 pub(crate) fn stub_file(volume: &Volume) -> Option<Arc<dyn VolumeFile>> {
     Some(&volume.published().dat).filter(|dat| dat.stub().is_some()).cloned()

@@ -48,9 +48,11 @@ impl Volume {
     /// was closed before. From here on nothing is written to them, nor beside where they were.
     /// Repeating it finishes what was begun. Readers that hold the file go on.
     pub fn withdraw(&self) -> io::Result<()> {
-        let _log = self.log();
+        let mut log = self.log();
+        log.repair_claim = None;
         self.obstacle.set(Condition::Deleted, None);
-        self.dir.trash().take_volume(&self.name, self.clock().wall_ns())
+        let now_ns = self.clock().wall_ns();
+        self.dir.space().move_to_trash(|trash| trash.take_volume(&self.name, now_ns))
     }
 }
 

@@ -16,7 +16,7 @@ use dulse_shared::{
 use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
     schedule::Routine,
-    vacuum_schedule::DEFAULT_THRESHOLD,
+    vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
     worker::Worker,
 };
 use crate::{
@@ -86,7 +86,8 @@ impl Maintenance {
             let Some(worker) = self.worker_of(volume.id()) else { continue };
             let threshold = asked.garbage_threshold.or(worker.routine.garbage_threshold);
             let threshold = threshold.unwrap_or(DEFAULT_THRESHOLD);
-            let has_garbage = worker.candidate(&volume).is_above(threshold);
+            let sizes = volume.report();
+            let has_garbage = is_above(sizes.garbage_bytes, sizes.logical_bytes(), threshold);
             // One member's request re-encodes a coded volume for all.
             let is_first = volume
                 .config()

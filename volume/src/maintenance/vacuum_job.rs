@@ -1,23 +1,29 @@
 //! The vacuum as a job of a directory's worker: which volume is due, how fast it goes, and how it
 //! ended.
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use dulse_shared::{
+    capacity::Work,
     clock::BootTime,
     id::VolumeId,
     wire::{CodingStage, JobKind, VacuumOutcome},
 };
 
 use super::{
-    vacuum_schedule::{Candidate, due},
+    vacuum_schedule::{Candidate, Headroom, due, trickle},
     worker::{Job, Worker},
 };
 use crate::{
     disk::VolumeFile,
     engine::{
-        base::{base_of, stub_file},
-        compact::{Compacted, CompactionError},
+        base::{base_of, stub_file, takes_slot},
+        compact::{Compacted, CompactionError, compacted_bytes},
         volume::Volume,
     },
     shards::Stub,
@@ -45,42 +51,89 @@ pub(super) struct Vacuumed {
 }
 
 impl Worker {
-    /// The routine vacuum whose time has come.
+    /// The routine vacuum whose time has come. Those of coded volumes are requested from the masters instead.
     pub(super) fn due_vacuum(&self) -> Option<Job> {
-        let volumes = self.volumes();
-        let replicated = volumes.iter().filter(|volume| self.is_replicated(volume));
-        let takes_part = replicated.filter(|volume| volume.condition().takes_deletes());
-        let candidates: Vec<_> = takes_part.map(|volume| self.candidate(volume)).collect();
-        let (threshold, now) = (self.routine.garbage_threshold, self.clock.boot());
-        let volume = due(&candidates, threshold, self.dir.is_short(), now)?;
+        let (threshold, now) = (self.routine.garbage_threshold?, self.clock.boot());
+        self.dir.measure(&self.clock);
+        let (mut replicated, mut coded) = (Vec::new(), Vec::new());
+        let (headroom, disk_headroom) = (self.headroom(), self.disk_headroom());
+        for volume in self.volumes() {
+            if let Some(stub) = stub_file(&volume).as_deref().and_then(VolumeFile::stub) {
+                // The masters find the space for its shards, and it takes no slot.
+                let candidate = Candidate { fits: true, ..self.candidate(&volume, disk_headroom) };
+                if candidate.has_garbage(threshold) {
+                    stub.request_vacuum();
+                }
+                coded.extend((!stub.wants_vacuum()).then_some(candidate));
+            } else if volume.config().coding.is_none() && volume.condition().takes_deletes() {
+                replicated.push(self.candidate(&volume, headroom));
+            }
+        }
+        let volume = due(&replicated, threshold, self.volume_size_limit_bytes(), now);
+        let volume = volume.or_else(|| self.trickle(&[replicated, coded].concat()))?;
         Some((JobKind::Vacuum, volume))
     }
 
-    /// Whether a volume has no coding state. One that has gets a vacuum requested if it is due.
-    fn is_replicated(&self, volume: &Volume) -> bool {
-        let is_due = |threshold| self.candidate(volume).is_above(threshold);
-        if let Some(stub) = stub_file(volume).as_deref().and_then(VolumeFile::stub)
-            && self.routine.garbage_threshold.is_some_and(is_due)
-        {
-            stub.request_vacuum();
-        }
-        volume.config().coding.is_none()
+    /// A replicated volume with little garbage, if one has its turn.
+    fn trickle(&self, candidates: &[Candidate]) -> Option<VolumeId> {
+        let (mut next_at, now) = (self.next_trickle_at.lock(), self.clock.boot());
+        let chosen = trickle(candidates, now).filter(|_| now >= *next_at)?;
+        *next_at = now.plus(chosen.trickle_pause());
+        let file = stub_file(&*self.store.volume(chosen.volume)?);
+        let Some(stub) = file.as_deref().and_then(VolumeFile::stub) else {
+            return Some(chosen.volume);
+        };
+        stub.request_vacuum();
+        None
     }
 
-    /// A volume as the schedule sees it.
-    pub(super) fn candidate(&self, volume: &Volume) -> Candidate {
-        let report = volume.report();
-        let vacuumed_at = self.vacuums.lock().get(&report.id).map(|vacuums| vacuums.ended_at);
-        let (size_bytes, garbage_bytes) = (report.logical_bytes(), report.garbage_bytes);
-        Candidate { volume: report.id, size_bytes, garbage_bytes, vacuumed_at }
+    /// How far the directory is from refusing new data, for lack of space or of slots.
+    pub(super) fn headroom(&self) -> Headroom {
+        let Some(max_volumes) = self.dir.max_volumes() else { return self.disk_headroom() };
+        let limit = self.volume_size_limit_bytes();
+        let in_slots = self.volumes().into_iter().filter(|volume| takes_slot(volume));
+        let used_bytes = in_slots.map(|volume| volume.report().size_bytes.min(limit)).sum();
+        let left_bytes = limit.saturating_mul(max_volumes.into()).saturating_sub(used_bytes);
+        self.disk_headroom().min(Headroom::of(left_bytes, limit))
+    }
+
+    fn disk_headroom(&self) -> Headroom {
+        let (available, reserve) = (self.dir.space().available_bytes(), self.dir.min_free_bytes());
+        Headroom::of(Work::Placement.usable_bytes(available, reserve), reserve)
+    }
+
+    fn volume_size_limit_bytes(&self) -> u64 {
+        self.store.shared().volume_size_limit_bytes.load(Ordering::Relaxed)
+    }
+
+    fn candidate(&self, volume: &Volume, headroom: Headroom) -> Candidate {
+        let (report, vacuums) = (volume.report(), self.vacuums.lock());
+        let last = vacuums.get(&report.id);
+        Candidate {
+            volume: report.id,
+            size_bytes: report.logical_bytes(),
+            garbage_bytes: report.garbage_bytes,
+            headroom,
+            fits: compacted_bytes(volume) <= self.dir.space().rewritable_bytes(),
+            vacuumed_at: last.map(|vacuumed| vacuumed.ended_at),
+            has_failed: last.is_some_and(|vacuumed| vacuumed.last.error.is_some()),
+        }
     }
 
     pub(super) fn vacuum(&self, volume: &Arc<Volume>) {
-        let report = volume.report();
         if let Some(stub) = stub_file(volume).as_deref().and_then(VolumeFile::stub) {
+            let size_bytes = volume.report().logical_bytes();
             let result = self.await_reencoding(volume, stub);
-            return self.note_vacuum(volume, &result, report.logical_bytes());
+            return self.note_vacuum(volume, &result, size_bytes);
         }
+        let _turn = loop {
+            match self.dir.space().vacuum_turn(MAX_REST) {
+                Some(turn) => break turn,
+                None if self.step(volume, 0, || Duration::ZERO) => {}
+                None => return,
+            }
+        };
+        let report = volume.report();
         // What lives is read again once it is copied.
         self.starts(report.size_bytes.saturating_add(report.live_bytes));
         let mut step_began = self.clock.boot();

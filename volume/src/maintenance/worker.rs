@@ -1,13 +1,14 @@
 //! One data directory's background work: a thread that does one job at a time.
 //!
-//! What an operator asked for goes first, even in the middle of routine work, which waits until it
-//! is done. Every pause of a job ends at once when the server stops. What a job does has a file of
-//! its own; another kind of job is an arm in [`Worker::perform`].
+//! What an operator asked for goes first, even in the middle of a routine scrub, and so does a vacuum
+//! where space is short. Nothing interrupts a vacuum, which holds a claim on the disk's space. Every
+//! pause of a job ends at once when the server stops. What a job does has a file of its own; another
+//! kind of job is an arm in [`Worker::perform`].
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use dulse_shared::{
-    clock::Clock,
+    clock::{BootTime, Clock},
     id::VolumeId,
     wire::{JobKind, JobPhase, JobProgress},
 };
@@ -21,9 +22,9 @@ use super::{
 };
 use crate::{disk::DataDir, engine::volume::Volume, store::Store};
 
-/// How often routine work is looked for, and where the disk is short of room.
+/// How often routine work is looked for, and where space is short.
 const TICK: Duration = Duration::from_secs(30);
-const TICK_WHEN_SHORT: Duration = Duration::from_secs(5);
+const TICK_WHEN_SHORT: Duration = Duration::from_secs(2);
 
 /// What is done to which volume.
 pub(super) type Job = (JobKind, VolumeId);
@@ -39,6 +40,8 @@ pub(super) struct Worker {
     pub(super) file: Mutex<ScrubFile>,
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
+    /// When the next volume may be vacuumed for little garbage.
+    pub(super) next_trickle_at: Mutex<BootTime>,
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -48,6 +51,8 @@ struct State {
     asked: VecDeque<Job>,
     /// What is being done. The last is under way; those before wait for it.
     running: Vec<JobProgress>,
+    /// When a scrub looks next whether a vacuum is urgent.
+    next_look_at: BootTime,
     is_stopping: bool,
 }
 
@@ -68,6 +73,7 @@ impl Worker {
             file: Mutex::default(),
             vacuum_metrics,
             vacuums: Mutex::default(),
+            next_trickle_at: Mutex::default(),
             state: Mutex::default(),
             wake: Condvar::new(),
         }
@@ -128,7 +134,7 @@ impl Worker {
                 self.begin(&mut self.state.lock(), job, false);
                 self.perform(job);
             } else {
-                self.sleep(if self.dir.is_short() { TICK_WHEN_SHORT } else { TICK });
+                self.sleep();
             }
         }
     }
@@ -137,7 +143,7 @@ impl Worker {
     /// until the start is long over.
     fn due(&self, is_quiet: bool) -> Option<Job> {
         match is_quiet {
-            true => self.due_vacuum().filter(|_| self.dir.is_short()),
+            true => self.due_vacuum().filter(|_| self.headroom().is_short()),
             false => self.due_vacuum().or_else(|| self.due_scrub()),
         }
     }
@@ -180,7 +186,7 @@ impl Worker {
         }
     }
 
-    /// A step of a job, of so many bytes: first comes what was asked for, then a pause. `false` if the
+    /// A step of a job, of so many bytes: first comes what is more urgent, then a pause. `false` if the
     /// job must end.
     pub(super) fn step(
         &self,
@@ -188,11 +194,8 @@ impl Worker {
         bytes: u64,
         pause: impl FnOnce() -> Duration,
     ) -> bool {
-        let is_asked_for = || self.state.lock().running.last().is_some_and(|at| at.is_asked_for);
-        while !is_asked_for()
-            && let Some(asked) = self.take_asked()
-        {
-            self.perform(asked);
+        if self.state.lock().running.last().is_some_and(|at| at.kind == JobKind::Scrub) {
+            self.give_way();
         }
         let is_there = self.store.volume(volume.id()).is_some_and(|now| Arc::ptr_eq(&now, volume));
         let goes_on = is_there && self.pause(pause());
@@ -200,6 +203,27 @@ impl Worker {
             running.done_bytes = running.total_bytes.min(running.done_bytes + bytes);
         }
         goes_on
+    }
+
+    /// Does what must not wait for the scrub under way.
+    fn give_way(&self) {
+        let is_asked_for = || self.state.lock().running.last().is_some_and(|at| at.is_asked_for);
+        while !is_asked_for()
+            && let Some(asked) = self.take_asked()
+        {
+            self.perform(asked);
+        }
+        if self.clock.boot() < self.state.lock().next_look_at {
+            return;
+        }
+        while !self.state.lock().is_stopping
+            && self.headroom().is_short()
+            && let Some(job) = self.due_vacuum()
+        {
+            self.begin(&mut self.state.lock(), job, false);
+            self.perform(job);
+        }
+        self.state.lock().next_look_at = self.clock.boot().plus(TICK_WHEN_SHORT);
     }
 
     /// Waits; `false` if the server stops.
@@ -210,9 +234,14 @@ impl Worker {
     }
 
     /// Sleeps until there is something to do.
-    fn sleep(&self, limit: Duration) {
+    fn sleep(&self) {
         let is_idle = |state: &mut State| state.asked.is_empty() && !state.is_stopping;
-        self.wake.wait_while_for(&mut self.state.lock(), is_idle, limit);
+        for _ in 0..TICK.as_secs() / TICK_WHEN_SHORT.as_secs() {
+            let slept = self.wake.wait_while_for(&mut self.state.lock(), is_idle, TICK_WHEN_SHORT);
+            if !slept.timed_out() || self.headroom().is_short() {
+                return;
+            }
+        }
     }
 }
 

@@ -12,7 +12,8 @@ use std::{
 };
 
 use dulse_shared::{
-    clock::{BootTime, Clock},
+    capacity::Work,
+    clock::Clock,
     wire::{DiskType, Epoch, ShardId, ShardReport},
 };
 use parking_lot::{Mutex, RwLock};
@@ -21,9 +22,12 @@ use super::{
     ShardFile,
     shard_file::{parse_shard_name, shard_name},
 };
-use crate::disk::{DataDir, OpenMode, VolumeFile, replace_file, staged_path, write_all_at};
+use crate::disk::{
+    Claim, DataDir, OpenMode, Trash, VolumeFile, replace_file, staged_path, write_all_at,
+};
 
-/// A discarded shard stays readable this long, for the downloads and backups that began with it.
+/// A discarded shard stays readable this long, for the downloads and backups that began with it, unless its space
+/// is needed.
 const READABLE_AFTER_DISCARD: Duration = Duration::from_secs(600);
 /// Bytes that are left to the page cache at most: a sync of many would hold up those of writers.
 const UNSYNCED_BYTES: u64 = 32 << 20;
@@ -33,7 +37,6 @@ pub(crate) struct ShardStore {
     dirs: Vec<Arc<DataDir>>,
     clock: Clock,
     shards: RwLock<BTreeMap<ShardId, Stored>>,
-    discarded: Mutex<BTreeMap<ShardId, (BootTime, Arc<ShardFile>)>>,
     /// Shards that are being written.
     writing: Mutex<BTreeSet<ShardId>>,
     /// Held while a shard is installed or discarded.
@@ -63,15 +66,8 @@ impl ShardStore {
                 }
             }
         }
-        let (discarded, writing, changing) = Default::default();
-        Self {
-            dirs: dirs.to_vec(),
-            clock,
-            shards: RwLock::new(shards),
-            discarded,
-            writing,
-            changing,
-        }
+        let (writing, changing) = Default::default();
+        Self { dirs: dirs.to_vec(), clock, shards: RwLock::new(shards), writing, changing }
     }
 
     /// A shard that this server holds.
@@ -83,14 +79,14 @@ impl ShardStore {
 
     /// The same, or one that it has just discarded.
     pub(crate) fn readable(&self, id: ShardId) -> Option<Arc<ShardFile>> {
-        self.held(id).or_else(|| self.discarded.lock().get(&id).map(|(_, file)| file.clone()))
+        self.held(id)
+            .or_else(|| self.dirs.iter().find_map(|dir| dir.space().trash().open_shard(id)))
     }
 
     pub(crate) fn reports(&self) -> Vec<ShardReport> {
-        let is_recent = |at: BootTime| self.clock.since(at) < READABLE_AFTER_DISCARD;
-        // Their open files keep the space that emptying the trash is to free.
-        let is_short = self.dirs.iter().any(|dir| dir.is_low());
-        self.discarded.lock().retain(|_, (at, _)| is_recent(*at) && !is_short);
+        for dir in &self.dirs {
+            dir.space().trash().close_shards(|at| self.clock.since(at) >= READABLE_AFTER_DISCARD);
+        }
         let shards = self.shards.read();
         let usable = shards.values().filter(|stored| stored.dir.failure().is_none());
         usable.map(|stored| stored.file.report()).collect()
@@ -114,19 +110,51 @@ impl ShardStore {
         disk: &DiskType,
         bytes: u64,
     ) -> io::Result<NewShard> {
-        let present = self.shards.read().get(&id).map(|stored| stored.dir.clone());
-        let usable = |dir: &Arc<DataDir>| dir.failure().is_none();
-        let suited = self.dirs.iter().filter(|dir| usable(dir) && dir.disk() == disk);
-        let dir =
-            present.filter(usable).or_else(|| suited.max_by_key(|dir| dir.free_bytes()).cloned());
-        let dir = dir.filter(|dir| dir.has_room_for(bytes)).ok_or_else(|| no_space(id))?;
+        let (dir, space) = self.claim_space(id, disk, bytes).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot store {}: {error}", shard_name(id)))
+        })?;
         if !self.writing.lock().insert(id) {
             return Err(io::Error::other(format!("{} is already being written", shard_name(id))));
         }
-        let claim = Claim { store: self.clone(), dir, id };
-        let file = claim.dir.files().open(&claim.staged(), OpenMode::WriteOrCreate)?;
+        let staging = Staging { store: self.clone(), dir, id };
+        let file = staging.dir.files().open(&staging.staged(), OpenMode::WriteOrCreate)?;
         file.truncate(0)?;
-        Ok(NewShard { claim, file, len: 0, synced: 0 })
+        Ok(NewShard { staging, space, file, len: 0, synced: 0 })
+    }
+
+    /// A shard that succeeds one of the same volume may use the reserve of that one's disk, which gets the space back.
+    fn claim_space(
+        &self,
+        id: ShardId,
+        disk: &DiskType,
+        bytes: u64,
+    ) -> io::Result<(Arc<DataDir>, Claim)> {
+        let is_usable = |dir: &&Arc<DataDir>| dir.failure().is_none();
+        let (same, predecessor) = {
+            let shards = self.shards.read();
+            let of_volume = shards.iter().filter(|(other, _)| other.volume == id.volume);
+            let predecessor = of_volume.map(|(_, stored)| &stored.dir).find(is_usable).cloned();
+            (shards.get(&id).map(|stored| &stored.dir).filter(is_usable).cloned(), predecessor)
+        };
+        let claim = |dir: Arc<DataDir>, work| {
+            io::Result::Ok((dir.clone(), dir.space().claim(work, bytes)?))
+        };
+        // Its file is replaced by a rename.
+        if let Some(dir) = same {
+            return claim(dir, Work::Reclaim);
+        }
+        let suited = self.dirs.iter().filter(|dir| is_usable(dir) && dir.disk() == disk);
+        let largest = suited.max_by_key(|dir| {
+            Work::Placement.usable_bytes(dir.space().available_bytes(), dir.min_free_bytes())
+        });
+        let place = || {
+            let no_dir = || io::Error::other("no usable data directory has its disk type");
+            claim(largest.ok_or_else(no_dir)?.clone(), Work::Placement)
+        };
+        match predecessor {
+            Some(dir) => claim(dir, Work::Reclaim).or_else(|error| place().map_err(|_| error)),
+            None => place(),
+        }
     }
 
     /// Moves a shard to the trash, unless it was assigned in or after the epoch of that decision.
@@ -138,10 +166,11 @@ impl ShardStore {
         else {
             return Ok(());
         };
+        let (name, now_ns) = (shard_name(id), self.clock.wall_ns());
+        dir.space().trash().keep_open(Trash::name_of_shard(&name, now_ns), self.clock.boot(), file);
         // First, because a move that fails may still have happened.
         self.shards.write().remove(&id);
-        self.discarded.lock().insert(id, (self.clock.boot(), file));
-        dir.trash().take_shard(&shard_name(id), self.clock.wall_ns())?;
+        dir.space().move_to_trash(|trash| trash.take_shard(&name, now_ns))?;
         tracing::info!("moved {} to the trash: it is no longer needed", shard_name(id));
         Ok(())
     }
@@ -172,26 +201,21 @@ fn path_of(dir: &DataDir, id: ShardId) -> PathBuf {
     dir.path().join(shard_name(id))
 }
 
-fn no_space(id: ShardId) -> io::Error {
-    let message = format!("no data directory has enough free space for {}", shard_name(id));
-    io::Error::new(io::ErrorKind::StorageFull, message)
-}
-
 /// The right to write one shard. Dropping it removes a file that was not installed.
 #[derive(Debug)]
-struct Claim {
+struct Staging {
     store: Arc<ShardStore>,
     dir: Arc<DataDir>,
     id: ShardId,
 }
 
-impl Claim {
+impl Staging {
     fn staged(&self) -> PathBuf {
         staged_path(&path_of(&self.dir, self.id))
     }
 }
 
-impl Drop for Claim {
+impl Drop for Staging {
     fn drop(&mut self) {
         // One that stays is removed by the next start, or written over.
         drop(self.dir.files().remove(&self.staged()));
@@ -202,7 +226,8 @@ impl Drop for Claim {
 /// A shard that is being written.
 #[derive(Debug)]
 pub(crate) struct NewShard {
-    claim: Claim,
+    staging: Staging,
+    space: Claim,
     file: Arc<dyn VolumeFile>,
     len: u64,
     synced: u64,
@@ -211,9 +236,7 @@ pub(crate) struct NewShard {
 impl NewShard {
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let end = self.len + bytes.len() as u64;
-        if !self.claim.dir.try_take_room(bytes.len() as u64) {
-            return Err(no_space(self.claim.id));
-        }
+        self.space.consume(bytes.len() as u64)?;
         write_all_at(&*self.file, &mut [IoSlice::new(bytes)], self.len)?;
         self.file.begin_writeback(self.len..end);
         self.len = end;
@@ -226,7 +249,7 @@ impl NewShard {
 
     /// Syncs the file, verifies it from the disk and gives it its name.
     pub(crate) fn install(self) -> io::Result<()> {
-        let Claim { store, dir, id } = &self.claim;
+        let Staging { store, dir, id } = &self.staging;
         self.file.sync_data()?;
         let new = ShardFile::open(self.file.clone(), *id)?;
         if new.verify_all(&mut |_| {})? != new.trailer.lost_pages {
@@ -241,7 +264,7 @@ impl NewShard {
                 return Err(io::Error::other("the shard was assigned again in a later epoch"));
             }
         }
-        replace_file(&**dir.files(), &self.claim.staged(), &path_of(dir, *id))?;
+        replace_file(&**dir.files(), &self.staging.staged(), &path_of(dir, *id))?;
         store.shards.write().insert(*id, Stored { dir: dir.clone(), file: Arc::new(new) });
         Ok(())
     }

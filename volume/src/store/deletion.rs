@@ -13,12 +13,8 @@ use dulse_shared::{
 
 use super::Store;
 use crate::{
-    disk::DataDir,
-    engine::{
-        expiry::give_up,
-        log::close,
-        volume::{Shared, Volume},
-    },
+    disk::{DataDir, Trash},
+    engine::{expiry::give_up, log::close, volume::Volume},
 };
 
 /// Volumes that end, and volumes that go to the trash, at one heartbeat: each takes some syncs, and
@@ -85,28 +81,12 @@ impl Store {
     /// Removes what has been in the trash long enough, by a clock that may be believed, or what its
     /// disk cannot do without.
     pub fn purge_trash(&self) {
-        let Shared { clock, clock_trust, .. } = self.shared();
-        let believed = clock_trust.secs_to_delete_by();
+        let believed = self.shared().clock_trust.secs_to_delete_by();
         // At the beginning of time nothing is old.
         let now_ns = believed.map_or(0, |secs| secs.saturating_mul(1_000_000_000));
         for dir in self.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
-            let mut is_low = || {
-                dir.measure(clock);
-                dir.failure().is_none() && dir.is_low()
-            };
-            match dir.trash().purge(now_ns, &mut is_low) {
-                Ok(removed) if removed.is_empty() => {}
-                Ok(removed) => {
-                    let path = dir.path().display();
-                    tracing::info!(
-                        "permanently deleted from the trash of {path}: {}",
-                        removed.join(", ")
-                    );
-                }
-                Err(error) => {
-                    tracing::warn!("cannot empty the trash of {}: {error}", dir.path().display());
-                }
-            }
+            dir.space().clear_reserve();
+            dir.space().purge_expired(now_ns);
         }
     }
 }
@@ -130,7 +110,7 @@ fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
 /// Finishes moves to the trash that were interrupted. At a start this comes before anything is
 /// opened.
 pub(super) fn finish_moves(dir: &DataDir) {
-    match dir.trash().finish_moves() {
+    match dir.space().move_to_trash(Trash::finish_moves) {
         Ok(volumes) => {
             for name in volumes {
                 tracing::info!(

@@ -1,4 +1,7 @@
 //! The feature level that this server enforces. It is stored in every data directory and never decreases.
+//!
+//! The cluster's coding default is stored beside it. That never goes from on to off either, so masters that have lost
+//! it cannot erase it before `dulse cluster recover` has read it.
 
 use std::sync::{
     Arc,
@@ -6,6 +9,7 @@ use std::sync::{
 };
 
 use dulse_shared::wire::FeatureLevel;
+use parking_lot::Mutex;
 
 use crate::disk::{DataDir, DataDirError};
 
@@ -15,13 +19,15 @@ pub(crate) struct StoredLevel {
     dirs: Vec<Arc<DataDir>>,
     level: AtomicU32,
     is_confirmed: AtomicBool,
+    codes_by_default: Mutex<Option<bool>>,
 }
 
 impl StoredLevel {
     pub(super) fn of(dirs: &[Arc<DataDir>]) -> Self {
         let stored = dirs.iter().map(|dir| dir.identity().version);
         let level = stored.fold(FeatureLevel::INITIAL.0, u32::max).into();
-        Self { dirs: dirs.to_vec(), level, is_confirmed: false.into() }
+        let codes_by_default = dirs.iter().filter_map(|dir| dir.codes_by_default()).max().into();
+        Self { dirs: dirs.to_vec(), level, is_confirmed: false.into(), codes_by_default }
     }
 
     pub(crate) fn active(&self) -> FeatureLevel {
@@ -35,6 +41,20 @@ impl StoredLevel {
 
     pub(crate) fn confirm(&self) {
         self.is_confirmed.store(true, Ordering::SeqCst);
+    }
+
+    /// The cluster's coding default, if a master has reported it.
+    pub(crate) fn codes_by_default(&self) -> Option<bool> {
+        *self.codes_by_default.lock()
+    }
+
+    /// Blocks on the disks. A failure is not retried before the next start.
+    pub(crate) fn store_coding_default(&self, codes_by_default: bool) -> Vec<DataDirError> {
+        let stored = self.dirs.iter().map(|dir| dir.store_coding_default(codes_by_default));
+        let errors = stored.filter_map(Result::err).collect();
+        let mut known = self.codes_by_default.lock();
+        *known = known.max(Some(codes_by_default));
+        errors
     }
 
     /// Stores `level` and enforces it, even where storing fails. Blocks on the disks.

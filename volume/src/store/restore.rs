@@ -5,11 +5,11 @@
 
 use std::{io, sync::Arc};
 
-use dulse_shared::wire::VolumeUpload;
+use dulse_shared::{capacity::Work, wire::VolumeUpload};
 
 use super::{Store, StoreError};
 use crate::{
-    disk::{DataDir, OpenMode, VolumeFile, VolumeName, replace_file, staged_path},
+    disk::{Claim, DataDir, OpenMode, VolumeFile, VolumeName, replace_file, staged_path},
     engine::open::remove_leftovers,
 };
 
@@ -18,6 +18,7 @@ pub(crate) struct IncomingVolume {
     store: Store,
     dir: Arc<DataDir>,
     name: VolumeName,
+    claim: Arc<Claim>,
     is_finished: bool,
 }
 
@@ -29,18 +30,25 @@ impl IncomingVolume {
         let id = name.id;
         let _changing = store.0.changing.lock();
         let bytes = upload.files.iter().fold(0, |sum, file| file.bytes.saturating_add(sum));
-        let dir = store.roomiest_dir(&upload.config).filter(|dir| dir.has_room_for(bytes));
-        let dir = dir.ok_or(StoreError::NoRoom(id))?.clone();
+        let dir = store.roomiest_dir(&upload.config).ok_or(StoreError::NoRoom(id))?.clone();
         for path in [name.dat(dir.path()), name.idx(dir.path()), name.sidecar(dir.path())] {
             if dir.files().is_there(&path).map_err(|error| StoreError::of(id, &error))? {
                 return Err(StoreError::Exists(id));
             }
         }
         let is_known = store.open_volume(id).is_some() || store.0.unserved.lock().has(id);
-        if is_known || !store.0.replaced.lock().insert(id) {
+        if is_known || store.0.replaced.lock().contains(&id) {
             return Err(StoreError::Exists(id));
         }
-        Ok(Self { store: store.clone(), dir, name, is_finished: false })
+        let claim =
+            dir.space().claim(Work::Placement, bytes).map_err(|_| StoreError::NoRoom(id))?;
+        store.0.replaced.lock().insert(id);
+        Ok(Self { store: store.clone(), dir, name, claim: Arc::new(claim), is_finished: false })
+    }
+
+    /// The space for its files.
+    pub(crate) fn claim(&self) -> &Arc<Claim> {
+        &self.claim
     }
 
     /// Creates the empty files, in the order of [`VolumeUpload::files`].

@@ -1,13 +1,13 @@
 //! The only place where anything in the trash is removed for good.
 //!
-//! A deleted volume stays a day, in case it was a mistake, and what is evidence of something that went
-//! wrong stays a month. While the disk is short of room deleted volumes go before their time, the
-//! oldest first, and when all are gone evidence of more than a day, the oldest first. What has another
-//! name than we give is somebody else's and stays.
+//! A deleted volume or shard stays a day, in case it was a mistake, and evidence of something that went
+//! wrong stays a month. When the disk needs the space they go earlier: shards, then deleted volumes, and
+//! last evidence of more than a day, each the oldest first. A file with another name than we give is
+//! somebody else's and stays.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeMap, io, time::Duration};
 
-use super::{KeptName, Trash, deleted_volume};
+use super::{KeptName, SHARD, TORN, Trash};
 
 /// Kept of a deleted volume at least this long, while there is room.
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
@@ -16,26 +16,51 @@ const KEEP_EVIDENCE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The same, at least, on a disk that is short of room: it may be what lies there.
 const KEEP_EVIDENCE_WITHOUT_ROOM: Duration = Duration::from_secs(24 * 3600);
 
+/// What is purged together: a shard, the files of one deleted volume, or a torn tail. Entries are ordered as they
+/// are purged.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Entry {
+    pub(super) kind: EntryKind,
+    since_ns: u64,
+    pub(super) names: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum EntryKind {
+    Shard,
+    Volume,
+    Evidence,
+}
+
 impl Trash {
     /// Removes what has been here long enough at `now_ns`, and while `is_low` says that the disk is
     /// short of room the oldest of what may go before; the names of what was removed.
     pub fn purge(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> io::Result<Vec<String>> {
+        self.remove(self.entries()?.into_iter().filter(|entry| entry.is_due(now_ns, is_low)))
+    }
+
+    pub(super) fn entries(&self) -> io::Result<Vec<Entry>> {
         let names = self.names()?;
-        let mut entries: Vec<(KeptName<'_>, &String)> =
-            names.iter().filter_map(|name| Some((KeptName::parse(name)?, name))).collect();
-        entries.sort_unstable_by_key(|(kept, name)| (!is_of_volume(*kept), *kept, *name));
+        let mut grouped: BTreeMap<_, Vec<String>> = BTreeMap::new();
+        for name in &names {
+            let Some(KeptName { since_ns, what, kind }) = KeptName::parse(name) else { continue };
+            let kind = match kind {
+                SHARD => EntryKind::Shard,
+                TORN => EntryKind::Evidence,
+                _ => EntryKind::Volume,
+            };
+            grouped.entry((kind, since_ns, what)).or_default().push(name.clone());
+        }
+        let entry = |((kind, since_ns, _), names)| Entry { kind, since_ns, names };
+        Ok(grouped.into_iter().map(entry).collect())
+    }
+
+    /// Removes the entries, durably; the names of their files.
+    pub(super) fn remove(&self, entries: impl Iterator<Item = Entry>) -> io::Result<Vec<String>> {
         let mut removed = Vec::new();
-        // The files of one deletion are neighbours, and go together.
-        for together in entries.chunk_by(|(a, _), (b, _)| is_one_deletion(*a, *b)) {
-            let [(first, _), ..] = together else { continue };
-            let may_go = is_old(*first, now_ns) || may_make_room(*first, now_ns) && is_low();
-            if !may_go {
-                continue;
-            }
-            for (_, name) in together {
-                self.disk.remove(&self.path.join(name))?;
-                removed.push((*name).clone());
-            }
+        for name in entries.flat_map(|entry| entry.names) {
+            self.disk.remove(&self.path.join(&name))?;
+            removed.push(name);
         }
         if !removed.is_empty() {
             self.disk.sync_dir(&self.path)?;
@@ -44,26 +69,17 @@ impl Trash {
     }
 }
 
-fn is_one_deletion(a: KeptName<'_>, b: KeptName<'_>) -> bool {
-    (a.since_ns, a.what) == (b.since_ns, b.what) && is_of_volume(a) && is_of_volume(b)
-}
-
-fn is_of_volume(kept: KeptName<'_>) -> bool {
-    deleted_volume::is_file_of_one(kept.kind)
-}
-
-/// What came at a time that is still to come is new: the clock was wrong then or is now.
-fn is_old(kept: KeptName<'_>, now_ns: u64) -> bool {
-    age(kept, now_ns) >= if is_of_volume(kept) { KEEP_VOLUME } else { KEEP_EVIDENCE }
-}
-
-/// Whether it goes before its time if the disk needs the room.
-fn may_make_room(kept: KeptName<'_>, now_ns: u64) -> bool {
-    is_of_volume(kept) || age(kept, now_ns) >= KEEP_EVIDENCE_WITHOUT_ROOM
-}
-
-fn age(kept: KeptName<'_>, now_ns: u64) -> Duration {
-    Duration::from_nanos(now_ns.saturating_sub(kept.since_ns))
+impl Entry {
+    /// What came at a time that is still to come is new: the clock was wrong then or is now.
+    pub(super) fn is_due(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> bool {
+        let age = Duration::from_nanos(now_ns.saturating_sub(self.since_ns));
+        match self.kind {
+            EntryKind::Shard | EntryKind::Volume => age >= KEEP_VOLUME || is_low(),
+            EntryKind::Evidence => {
+                age >= KEEP_EVIDENCE || (age >= KEEP_EVIDENCE_WITHOUT_ROOM && is_low())
+            }
+        }
+    }
 }
 
 #[cfg(test)]

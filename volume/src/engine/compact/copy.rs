@@ -15,7 +15,7 @@ use dulse_shared::id::LogIndex;
 
 use super::{run::CompactionError, swap::remove_marker};
 use crate::{
-    disk::{CACHED_AS_ONE_BYTES, OpenMode, VolumeFile, read_exact_at, write_all_at},
+    disk::{CACHED_AS_ONE_BYTES, Claim, OpenMode, VolumeFile, read_exact_at, write_all_at},
     engine::{
         counters::Counters,
         log::{
@@ -41,6 +41,7 @@ const EXPIRED_AT_ONCE: usize = 1024;
 #[derive(Debug)]
 pub(super) struct Copy<'a> {
     pub(super) volume: &'a Arc<Volume>,
+    pub(super) claim: &'a Claim,
     source: Source,
     pub(super) dat: Arc<dyn VolumeFile>,
     pub(super) idx: IndexFile,
@@ -90,7 +91,7 @@ struct RoundSum {
 
 impl<'a> Copy<'a> {
     /// Empty files beside the old ones.
-    pub(super) fn begin(volume: &'a Arc<Volume>) -> io::Result<Self> {
+    pub(super) fn begin(volume: &'a Arc<Volume>, claim: &'a Claim) -> io::Result<Self> {
         let (source, copied_to, index, is_sequencer) = {
             // Between two batches, so that the log's end and its index are of one moment.
             let log = volume.log();
@@ -118,6 +119,7 @@ impl<'a> Copy<'a> {
         write_all_at(&*new, &mut [IoSlice::new(&start)], 0)?;
         Ok(Self {
             volume,
+            claim,
             source,
             dat: new,
             idx,
@@ -308,10 +310,19 @@ impl<'a> Copy<'a> {
             }
         }
         self.write(&mut buffer)?;
-        self.idx.append(rows.into_iter())
+        self.append_rows(rows.into_iter())
+    }
+
+    pub(super) fn append_rows(
+        &mut self,
+        rows: impl ExactSizeIterator<Item = IndexRow>,
+    ) -> io::Result<()> {
+        self.claim.consume((rows.len() * self.volume.width.row_len()) as u64)?;
+        self.idx.append(rows)
     }
 
     pub(super) fn write(&mut self, buffer: &mut Vec<u8>) -> io::Result<()> {
+        self.claim.consume(buffer.len() as u64)?;
         write_all_at(&*self.dat, &mut [IoSlice::new(buffer)], self.len)?;
         self.len += buffer.len() as u64;
         buffer.clear();

@@ -12,5 +12,5 @@ mod swap;
 mod switch;
 
 pub use run::{Compacted, CompactionError};
-pub(crate) use run::{Output, convert};
+pub(crate) use run::{Output, compacted_bytes, convert};
 pub use swap::finish_swap;

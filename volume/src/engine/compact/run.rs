@@ -6,12 +6,14 @@
 use std::{io, sync::Arc, time::Duration};
 
 use dulse_shared::{
+    capacity::Work,
     id::NeedleKey,
     wire::{Condition, Conversion, VolumeConfig},
 };
 
 use super::copy::Copy;
 use crate::{
+    disk::{Claim, NoSpace},
     engine::{
         base::{base_of, may_switch},
         log::WriteError,
@@ -25,9 +27,6 @@ const LAST_ROUND_BYTES: u64 = 1 << 20;
 /// Rounds after the first: each is shorter than the one before, unless writes come faster than they
 /// can be copied.
 const MAX_ROUNDS: u32 = 16;
-/// Room beyond the live bytes, or as much again as these take: what is written meanwhile, and the index. What is
-/// kept free of uploads is there for this too: a full disk gets room by nothing else.
-const SPARE_BYTES: u64 = 16 << 20;
 
 /// What a compaction did.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -53,11 +52,11 @@ pub enum CompactionError {
     Refused(#[from] Refusal),
     /// It would not fit beside the old file.
     #[error(
-        "the vacuum needs {needed} bytes of free space, but the disk has {free}: free disk space \
-         or add a disk"
+        "the vacuum needs {needed} bytes of free space, but {free} are available to it: free disk \
+         space or add a disk"
     )]
     NoRoom {
-        /// For the copy and some more.
+        /// For the live needles and their index.
         needed: u64,
         free: u64,
     },
@@ -87,6 +86,12 @@ pub enum CompactionError {
     /// The disk says no.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl From<NoSpace> for CompactionError {
+    fn from(error: NoSpace) -> Self {
+        Self::Io(error.into())
+    }
 }
 
 impl Volume {
@@ -152,8 +157,9 @@ fn rewrite(
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
-    can_be_compacted(volume, output)?;
-    let compacted = copy_and_swap(volume, output, pace);
+    output.check(volume, &volume.config())?;
+    let claim = claim_space(volume, output)?;
+    let compacted = copy_and_swap(volume, output, &claim, pace);
     match &compacted {
         Err(_) => give_up(volume),
         Ok(_) => {
@@ -169,27 +175,36 @@ fn rewrite(
     compacted
 }
 
-fn can_be_compacted(volume: &Volume, output: Output<'_>) -> Result<(), CompactionError> {
-    output.check(volume, &volume.config())?;
-    volume.dir.measure(volume.clock());
-    let kept_bytes = match output {
-        Output::Compacted | Output::Decoded => volume.published().counters.live_bytes,
-        Output::Stub(base) => base.descriptor.rows * (ROW_BYTES + volume.width.row_len()) as u64,
-    };
-    let needed = kept_bytes.saturating_add(kept_bytes.min(SPARE_BYTES));
-    match volume.dir.free_bytes() {
-        free if free >= needed => Ok(()),
-        free => Err(CompactionError::NoRoom { needed, free }),
+/// The size of the files that a compaction would write now.
+pub(crate) fn compacted_bytes(volume: &Volume) -> u64 {
+    let counters = volume.published().counters;
+    let framing = volume.superblock.first_needle_offset().as_bytes();
+    framing + counters.live_bytes + counters.live_needles * volume.width.row_len() as u64
+}
+
+/// What is written to the volume meanwhile is not known yet, and exceeds the claim.
+fn claim_space(volume: &Volume, output: Output<'_>) -> Result<Claim, CompactionError> {
+    let space = volume.dir.space();
+    match output {
+        Output::Compacted => space.claim_for_rewrite(compacted_bytes(volume)).map_err(|error| {
+            CompactionError::NoRoom { needed: error.needed_bytes, free: error.usable_bytes }
+        }),
+        Output::Decoded => Ok(space.claim(Work::Placement, compacted_bytes(volume))?),
+        Output::Stub(base) => {
+            let bytes_per_row = (ROW_BYTES + volume.width.row_len()) as u64;
+            Ok(space.claim_for_rewrite(base.descriptor.rows.saturating_mul(bytes_per_row))?)
+        }
     }
 }
 
 fn copy_and_swap(
     volume: &Arc<Volume>,
     output: Output<'_>,
+    claim: &Claim,
     pace: &mut dyn FnMut(u64) -> bool,
 ) -> Result<Compacted, CompactionError> {
     let before_bytes = volume.published().end;
-    let mut copy = Copy::begin(volume)?;
+    let mut copy = Copy::begin(volume, claim)?;
     match output {
         Output::Compacted | Output::Decoded => copy.copy_live(pace)?,
         Output::Stub(base) => copy.take_base(base)?,

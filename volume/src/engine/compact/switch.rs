@@ -26,6 +26,7 @@ impl Copy<'_> {
         }
         check_is_not_newer(self.volume, descriptor)?;
         self.dat = Stub::create(self.dat.clone(), self.superblock, base)?;
+        self.claim.consume(descriptor.rows_bytes())?;
         self.len = descriptor.records_end;
         let (dat, ts) = (self.dat.clone(), self.volume.log().last_ts);
         let stub = dat.stub().ok_or(CompactionError::Differs)?;
@@ -50,7 +51,7 @@ impl Copy<'_> {
             }
             self.enter(row.index_row());
         }
-        self.idx.append(rows.drain(..).map(|row| row.index_row()))?;
+        self.append_rows(rows.drain(..).map(|row| row.index_row()))?;
         self.write(&mut tombstones)
     }
 
@@ -68,10 +69,10 @@ impl Copy<'_> {
             self.enter(row);
             rows.push(row);
             if rows.len() == ROWS_AT_ONCE {
-                self.idx.append(rows.drain(..))?;
+                self.append_rows(rows.drain(..))?;
             }
         }
-        Ok(self.idx.append(rows.into_iter())?)
+        Ok(self.append_rows(rows.into_iter())?)
     }
 
     fn enter(&mut self, IndexRow { key, offset, size }: IndexRow) {

@@ -86,6 +86,9 @@ fn adopt_config(
     if config.epoch < log.config.epoch || (config.epoch == log.config.epoch && is_recent) {
         return Ok(log.replica.report());
     }
+    if config.epoch > log.config.epoch {
+        log.repair_claim = None;
+    }
     let was_foreign = volume.is_foreign();
     let before = std::mem::replace(&mut log.config, config.clone().into());
     (log.cluster, log.configured_at) = (cluster, Some(now));

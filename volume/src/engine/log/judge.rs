@@ -128,6 +128,9 @@ impl Batch {
 fn take_room(volume: &Volume, condition: Condition, write: &Write) -> Result<(), WriteError> {
     match write {
         Write::Put(_) if !condition.takes_begun_uploads() => Err(volume.refusal(condition).into()),
+        Write::Put(_) if volume.are_uploads_paused() => {
+            Err(volume.refusal(Condition::NoRoom).into())
+        }
         Write::Put(needle) if volume.dir.try_take_room(needle.record_len()?) => Ok(()),
         Write::Put(_) => Err(volume.refusal(Condition::NoRoom).into()),
         Write::Delete { .. } | Write::Expire { .. } if condition.takes_deletes() => {

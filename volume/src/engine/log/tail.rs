@@ -43,7 +43,10 @@ impl Log {
             }
             Brought::Copied(records) => {
                 let end = self.end + records.len();
-                volume.dir.take_room(records.len());
+                match &self.repair_claim {
+                    Some(claim) => claim.consume(records.len()).map_err(|_| Failure::NoRoom)?,
+                    None => volume.dir.take_room(records.len()),
+                }
                 self.lay(volume, &[records], end)?;
                 let count = self.replica.log().end.0 - first.0;
                 let found = self.read_back(volume, end, count);

@@ -15,7 +15,7 @@ use super::{
     queue::{Client, Outcome},
     sidecar::{Checkpoint, FileFacts, LogStart},
 };
-use crate::replica::Replica;
+use crate::{disk::Claim, replica::Replica};
 
 #[derive(Debug)]
 pub(in crate::engine) struct Log {
@@ -55,4 +55,6 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) mended: u64,
     /// What will hold once a compaction's files have taken the place of these.
     pub(in crate::engine) next: Option<FileFacts>,
+    /// The space for the log that a new replica is sent in this epoch.
+    pub(in crate::engine) repair_claim: Option<Claim>,
 }

@@ -212,6 +212,7 @@ impl Opener {
                 has_expired,
                 mended: 0,
                 next: None,
+                repair_claim: None,
             }),
             published: RwLock::new(Published {
                 dat: files.dat.clone(),
@@ -231,6 +232,7 @@ impl Opener {
             verified: VerifiedLately::default(),
             scrubbed: ScrubBook::default(),
             arrived_bytes: AtomicU64::new(0),
+            uploads_paused_until: Mutex::default(),
         };
         if has_expired {
             volume.obstacle.set(Condition::Expired, None);

@@ -390,11 +390,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_upload_needs_room_for_two_copies_above_the_second_mark() {
+    async fn a_large_upload_needs_room_for_two_copies_above_three_quarters_of_the_reserve() {
         let (disk, dir) = test_dir();
         let budget = UploadBudget::new(SPOOL_BYTES);
-        // The second mark is a quarter of the first, which is 4 MiB.
-        disk.limit_free_bytes(9 << 20);
+        // The reserve is 4 MiB.
+        disk.limit_free_bytes(11 << 20);
         dir.measure(&dulse_shared::clock::Clock::System);
         assert!(budget.admit(Some(4 << 20), &dir).is_ok());
         let refused = budget.admit(Some((4 << 20) + 1), &dir).unwrap_err();

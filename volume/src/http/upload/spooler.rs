@@ -15,7 +15,7 @@ use dulse_shared::wire::{Code, Problem};
 use tokio::task::JoinHandle;
 
 use crate::{
-    disk::{DataDir, VolumeFile, write_all_at},
+    disk::{DataDir, DirSpace, VolumeFile, write_all_at},
     format::append_crc,
     needle_data::{NeedleData, Spool},
     reader::on_blocking_pool,
@@ -30,6 +30,7 @@ const PIECE_BYTES: usize = 512 << 10;
 pub(super) struct Spooler {
     file: Arc<dyn VolumeFile>,
     dir: PathBuf,
+    space: Arc<DirSpace>,
     pending: Vec<Bytes>,
     pending_bytes: usize,
     /// Bytes that are in the file or on their way into it.
@@ -47,6 +48,7 @@ impl Spooler {
         Ok(Self {
             file: made.map_err(|error| problem(&error, dir.path().to_owned()))?,
             dir: dir.path().to_owned(),
+            space: dir.space().clone(),
             pending: Vec::new(),
             pending_bytes: 0,
             handed_over: 0,
@@ -83,7 +85,10 @@ impl Spooler {
         let piece = std::mem::take(&mut self.pending);
         let (file, offset, mut checksum) = (self.file.clone(), self.handed_over, self.checksum);
         self.handed_over += std::mem::take(&mut self.pending_bytes) as u64;
+        let (space, len) = (self.space.clone(), self.handed_over);
         self.writing = Some(tokio::task::spawn_blocking(move || {
+            // The upload was admitted as a whole, perhaps on the strength of trash.
+            space.clear_for(len);
             for chunk in &piece {
                 checksum = append_crc(checksum, chunk);
             }

@@ -4,13 +4,13 @@ use std::{io, sync::Arc};
 
 use dulse_shared::{
     clock::Clock,
-    id::ClusterId,
-    wire::{DiskType, Epoch},
+    id::{ClusterId, VolumeId},
+    wire::{DiskType, Epoch, ShardId},
 };
 
 use super::memory::{FIRST, encode};
 use crate::{
-    config::{DirConfig, DirLimits},
+    config::{DirConfig, DirLimits, MinFreeSpace},
     disk::{
         DataDir, Disk, open_data_dirs,
         simulated::{Fault, Operation, SimulatedDisk},
@@ -96,4 +96,42 @@ fn only_a_decision_after_its_latest_assignment_discards_a_shard() {
     store.discard(FIRST(), Epoch(6)).unwrap();
     assert!(store.held(FIRST()).is_none() && store.readable(FIRST()).is_some());
     assert!(disk.paths().iter().any(|path| path.starts_with("/data/trash")));
+}
+
+/// A store with one shard, on a disk with a reserve of 400,000 bytes.
+fn store_with_reserve(disk: &SimulatedDisk) -> Arc<ShardStore> {
+    let files: Arc<dyn Disk> = Arc::new(disk.clone());
+    let limits = DirLimits { max_volumes: None, min_free_space: MinFreeSpace::Bytes(400_000) };
+    let dirs = open_data_dirs(&files, &[DirConfig::at("/data").with_limits(limits)]).unwrap();
+    let dirs: Vec<_> = dirs.into_iter().map(Arc::new).collect();
+    let store = Arc::new(ShardStore::open(&dirs, Clock::manual(1)));
+    store_shard(&store, 60_000, 1).unwrap();
+    store
+}
+
+#[test]
+fn only_the_successor_of_a_shard_may_use_the_reserve() {
+    let disk = SimulatedDisk::new(1);
+    let store = store_with_reserve(&disk);
+    disk.limit_free_bytes(410_000);
+    let create = |id, bytes| store.create(id, &DiskType::default(), bytes).map(drop);
+    let successor = ShardId { generation: 2.into(), number: 1, ..FIRST() };
+    let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
+    for (id, most) in [(successor, 310_000), (other, 10_000)] {
+        create(id, most).unwrap();
+        assert_eq!(create(id, most + 1).unwrap_err().kind(), io::ErrorKind::StorageFull);
+    }
+}
+
+#[test]
+fn a_discarded_shard_is_closed_when_its_space_is_needed() {
+    let disk = SimulatedDisk::new(1);
+    let store = store_with_reserve(&disk);
+    store.discard(FIRST(), Epoch(2)).unwrap();
+    disk.limit_free_bytes(400_000);
+    assert!(store.reports().is_empty() && store.readable(FIRST()).is_some());
+    let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
+    store.create(other, &DiskType::default(), 30_000).unwrap();
+    assert!(store.readable(FIRST()).is_none());
+    assert!(disk.room("/data".as_ref()).unwrap().free_bytes >= 430_000);
 }

@@ -1,0 +1,61 @@
+//! Stops uploads to a volume when the disk of any replica is exhausted, and not only the primary's.
+//!
+//! A replica must store whatever its primary has ordered. Without a word to the primary, uploads to fids that were
+//! assigned earlier could fill its reserve, and leave no space for a vacuum.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use axum::{Json, extract::State};
+use dulse_shared::{id::VolumeId, wire::Condition};
+use futures_util::future::join_all;
+
+use super::send::Links;
+use crate::store::Store;
+
+pub(super) const ROUTE: &str = "/replica/exhausted";
+
+/// Between two looks at the disks.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// A primary that takes longer is told again.
+const LIMIT: Duration = Duration::from_secs(1);
+/// How long a primary refuses uploads after it was told: longer than a round in which another one is unreachable.
+const PAUSE: Duration = Duration::from_secs(2);
+
+/// Tells the primaries of the volumes on exhausted disks, for as long as those stay exhausted.
+pub(crate) async fn warn_primaries(links: Links) {
+    loop {
+        let by_primary = exhausted_by_primary(&links.store);
+        let posts = by_primary
+            .iter()
+            .map(|(address, ids)| links.peers.post::<_, ()>(address, ROUTE, ids, LIMIT));
+        // Earlier releases lack the route, and the masters report a server that is unreachable.
+        drop(join_all(posts).await);
+        tokio::select! {
+            () = tokio::time::sleep(INTERVAL) => {}
+            () = links.tasks.stopped() => return,
+        }
+    }
+}
+
+/// The volumes that refuse uploads here only for lack of space, by the cluster address of their primaries.
+fn exhausted_by_primary(store: &Store) -> BTreeMap<String, Vec<VolumeId>> {
+    let mut by_primary: BTreeMap<String, Vec<VolumeId>> = BTreeMap::new();
+    if !store.data_dirs().iter().any(|dir| dir.is_exhausted() && dir.failure().is_none()) {
+        return by_primary;
+    }
+    for volume in store.volumes().iter().filter(|volume| volume.condition() == Condition::NoRoom) {
+        if let Some(primary) = store.neighbours().sequencer(volume) {
+            by_primary.entry(primary.cluster_url).or_default().push(volume.id());
+        }
+    }
+    by_primary
+}
+
+pub(super) async fn pause_uploads(
+    State(links): State<Links>,
+    Json(ids): Json<Vec<VolumeId>>,
+) -> Json<()> {
+    let volumes = ids.into_iter().filter_map(|id| links.store.volume(id));
+    volumes.for_each(|volume| volume.pause_uploads(PAUSE));
+    Json(())
+}

@@ -1,0 +1,262 @@
+//! Which writes a data directory admits: the capacity model of [`dulse_shared::capacity`], applied.
+//!
+//! Work is admitted by the *available* space. Trash counts as available, so whoever is admitted purges what is in
+//! its way before it writes; a refusal purges nothing. All methods that admit or count may block on the disk.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_shared::capacity::Work;
+use parking_lot::{Mutex, MutexGuard};
+
+use super::{
+    file::{Disk, Room},
+    room::{Counts, DiskRoom, FileSystems},
+    trash::{Trash, TrashLedger, purge_oldest},
+};
+use crate::config::MinFreeSpace;
+
+/// A data directory's view of its file system's space.
+#[derive(Debug)]
+pub(crate) struct DirSpace {
+    files: Arc<dyn Disk>,
+    path: PathBuf,
+    device: u64,
+    reserve: MinFreeSpace,
+    room: Arc<DiskRoom>,
+    trash: Arc<TrashLedger>,
+}
+
+/// Work that does not fit.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "not enough free space in {dir}: {needed_bytes} bytes are needed, but {usable_bytes} are \
+     available above the reserve: free disk space or add a disk"
+)]
+pub(crate) struct NoSpace {
+    dir: PathBuf,
+    pub(crate) needed_bytes: u64,
+    pub(crate) usable_bytes: u64,
+}
+
+impl From<NoSpace> for io::Error {
+    fn from(error: NoSpace) -> Self {
+        Self::new(io::ErrorKind::StorageFull, error)
+    }
+}
+
+impl DirSpace {
+    /// Measures the directory's file system, and counts its trash.
+    pub(super) fn open(
+        files: &Arc<dyn Disk>,
+        path: &Path,
+        reserve: MinFreeSpace,
+        file_systems: &FileSystems,
+    ) -> io::Result<Self> {
+        let device = files.room(path)?.device;
+        let room = file_systems.of_device(device);
+        let space = Self { device, room, ..Self::unusable(files, path, reserve) };
+        space.room.add_trash(&space.trash);
+        space.trash.recount();
+        space.measure()?;
+        Ok(space)
+    }
+
+    /// That of a directory which cannot be opened.
+    pub(super) fn unusable(files: &Arc<dyn Disk>, path: &Path, reserve: MinFreeSpace) -> Self {
+        let trash = Arc::new(TrashLedger::new(Trash::of(files.clone(), path)));
+        let (files, path) = (files.clone(), path.to_owned());
+        Self { files, path, device: 0, reserve, room: Arc::default(), trash }
+    }
+
+    pub(super) fn device(&self) -> u64 {
+        self.device
+    }
+
+    pub(super) fn counts(&self) -> Counts {
+        *self.room.counts()
+    }
+
+    pub(super) fn measure(&self) -> io::Result<Room> {
+        self.room.measure(self.device, || self.files.room(&self.path))
+    }
+
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.reserve.bytes(self.counts().measured.total_bytes)
+    }
+
+    /// Free space plus purgeable trash, minus the claims of running jobs.
+    pub(crate) fn available_bytes(&self) -> u64 {
+        self.counts().available_bytes()
+    }
+
+    /// Whether `work` could write `bytes` now. It never blocks.
+    pub(crate) fn admits(&self, work: Work, bytes: u64) -> bool {
+        let counts = self.counts();
+        let must_leave = work.must_leave(self.reserve.bytes(counts.measured.total_bytes));
+        counts.available_bytes() >= must_leave.saturating_add(bytes)
+    }
+
+    /// The largest claim that [`Self::claim_for_rewrite`] would get now.
+    pub(crate) fn rewritable_bytes(&self) -> u64 {
+        self.available_bytes().saturating_sub(self.rewrite_must_leave())
+    }
+
+    /// Purges the trash that keeps `bytes` from fitting above the floor.
+    pub(crate) fn clear_for(&self, bytes: u64) {
+        self.purge_until_free(bytes.saturating_add(self.must_leave(Work::Reclaim)));
+    }
+
+    /// Counts `bytes` that are about to be written and cannot be refused.
+    pub(crate) fn take(&self, bytes: u64) {
+        self.clear_for(bytes);
+        self.room.counts().taken_bytes += bytes;
+    }
+
+    /// Counts `bytes` that are about to be written, if `work` may write them.
+    pub(crate) fn try_take(&self, work: Work, bytes: u64) -> Result<(), NoSpace> {
+        self.admit(bytes, self.must_leave(work))?.taken_bytes += bytes;
+        Ok(())
+    }
+
+    /// Sets `bytes` aside for a job.
+    pub(crate) fn claim(self: &Arc<Self>, work: Work, bytes: u64) -> Result<Claim, NoSpace> {
+        self.refresh();
+        self.claim_leaving(bytes, self.must_leave(work))
+    }
+
+    /// The same for a vacuum, or a switch to a stub. Both return more than they take as soon as they end, so near and
+    /// below the floor they may still use half of what is left.
+    pub(crate) fn claim_for_rewrite(self: &Arc<Self>, bytes: u64) -> Result<Claim, NoSpace> {
+        self.refresh();
+        self.claim_leaving(bytes, self.rewrite_must_leave())
+    }
+
+    /// The turn to vacuum on this file system, unless another vacuum keeps it for longer than `limit`.
+    pub(crate) fn vacuum_turn(&self, limit: Duration) -> Option<MutexGuard<'_, ()>> {
+        self.room.vacuuming.try_lock_for(limit)
+    }
+
+    pub(crate) fn trash(&self) -> &TrashLedger {
+        &self.trash
+    }
+
+    /// Makes a change to the trash, whose new contents count as available afterwards.
+    pub(crate) fn move_to_trash<T>(&self, action: impl FnOnce(&Trash) -> T) -> T {
+        let result = self.trash.move_in(action);
+        self.room.sum_trash();
+        result
+    }
+
+    /// Whether trash occupies the reserve. It never blocks.
+    pub(crate) fn has_trash_in_reserve(&self) -> bool {
+        self.counts().trash_in_the_way(self.reserve_bytes()) > 0
+    }
+
+    /// Purges the trash that occupies the reserve, so that writes rarely have to wait for a purge, and the masters
+    /// and other programs on the disk find their space.
+    pub(crate) fn clear_reserve(&self) {
+        self.purge_until_free(self.reserve_bytes());
+    }
+
+    /// Purges what has expired at `now_ns`, and torn tails if nothing else restores the reserve.
+    pub(crate) fn purge_expired(&self, now_ns: u64) {
+        let _purging = self.room.purging.lock();
+        self.trash.recount();
+        self.trash.purge_expired(now_ns, &mut || {
+            self.refresh();
+            !self.admits(Work::Placement, 0)
+        });
+        self.refresh();
+    }
+
+    fn must_leave(&self, work: Work) -> u64 {
+        work.must_leave(self.reserve_bytes())
+    }
+
+    fn rewrite_must_leave(&self) -> u64 {
+        self.must_leave(Work::Reclaim).min(self.available_bytes() / 2)
+    }
+
+    /// The last measurement stands if this one fails. [`super::DataDir::measure`] reports the failure.
+    fn refresh(&self) {
+        drop(self.measure());
+    }
+
+    fn claim_leaving(self: &Arc<Self>, bytes: u64, must_leave: u64) -> Result<Claim, NoSpace> {
+        self.admit(bytes, must_leave)?.claimed_bytes += bytes;
+        let overrun_must_leave = must_leave.min(self.must_leave(Work::Reclaim)) / 2;
+        Ok(Claim { space: self.clone(), left_bytes: Mutex::new(bytes), overrun_must_leave })
+    }
+
+    /// The locked counts, if `bytes` more leave `must_leave` available.
+    fn admit(&self, bytes: u64, must_leave: u64) -> Result<MutexGuard<'_, Counts>, NoSpace> {
+        let wanted = bytes.saturating_add(must_leave);
+        if self.available_bytes() >= wanted {
+            self.purge_until_free(wanted);
+        }
+        // A purge may have failed, and others may have been admitted meanwhile.
+        let counts = self.room.counts();
+        if counts.available_bytes() >= wanted {
+            return Ok(counts);
+        }
+        let usable_bytes = counts.available_bytes().saturating_sub(must_leave);
+        Err(NoSpace { dir: self.path.clone(), needed_bytes: bytes, usable_bytes })
+    }
+
+    /// Purges trash of this file system until `bytes` are free beside the claims, or none is left.
+    fn purge_until_free(&self, bytes: u64) {
+        if self.counts().trash_in_the_way(bytes) == 0 {
+            return;
+        }
+        let _purging = self.room.purging.lock();
+        self.refresh();
+        // By sizes, and not by measuring after each file: some file systems free blocks with a delay.
+        let missing_bytes = self.counts().trash_in_the_way(bytes);
+        if missing_bytes > 0 {
+            purge_oldest(&self.room.trashes(), missing_bytes);
+            self.refresh();
+        }
+    }
+}
+
+/// Space that is set aside for one job. Dropping it returns what the job has not written.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    space: Arc<DirSpace>,
+    left_bytes: Mutex<u64>,
+    /// Sizes are estimates, and a job that is nearly done should not fail for a few bytes. It may exceed its claim
+    /// down to half the floor.
+    overrun_must_leave: u64,
+}
+
+impl Claim {
+    /// Counts `bytes` that the job is about to write.
+    pub(crate) fn consume(&self, bytes: u64) -> Result<(), NoSpace> {
+        // Other programs may have taken free space since the claim was made.
+        self.space.purge_until_free(self.overrun_must_leave);
+        let mut left_bytes = self.left_bytes.lock();
+        let covered = bytes.min(*left_bytes);
+        let mut counts = match bytes - covered {
+            0 => self.space.room.counts(),
+            overrun => self.space.admit(overrun, self.overrun_must_leave)?,
+        };
+        counts.claimed_bytes -= covered;
+        counts.taken_bytes += bytes;
+        *left_bytes -= covered;
+        Ok(())
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.space.room.counts().claimed_bytes -= *self.left_bytes.get_mut();
+    }
+}

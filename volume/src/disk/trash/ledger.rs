@@ -1,0 +1,162 @@
+//! How much of an open data directory's trash can be purged on demand, and that purge.
+//!
+//! Only what a purge would free is counted: deleted volumes and shards, unless the directory has failed or the last
+//! purge did.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use dulse_shared::{clock::BootTime, wire::ShardId};
+use parking_lot::Mutex;
+
+use super::{
+    Trash,
+    purge::{Entry, EntryKind},
+};
+use crate::{disk::OpenMode, shards::ShardFile};
+
+#[derive(Debug)]
+pub(crate) struct TrashLedger {
+    trash: Trash,
+    /// Held while files move in, and while a purge lists them. A volume file that was purged in the middle of its
+    /// move would leave its sidecar behind, which then looks like a lost volume.
+    moving: Mutex<()>,
+    /// The size of each purgeable file. Files in the trash do not change.
+    sizes: Mutex<BTreeMap<String, u64>>,
+    purgeable_bytes: AtomicU64,
+    is_abandoned: AtomicBool,
+    /// Discarded shards that are still read, by their names in the trash. A purge closes them, or it would free
+    /// nothing.
+    open_shards: Mutex<BTreeMap<String, (BootTime, Arc<ShardFile>)>>,
+}
+
+impl TrashLedger {
+    pub(in crate::disk) fn new(trash: Trash) -> Self {
+        let (moving, sizes, purgeable_bytes, is_abandoned, open_shards) = Default::default();
+        Self { trash, moving, sizes, purgeable_bytes, is_abandoned, open_shards }
+    }
+
+    pub(in crate::disk) fn purgeable_bytes(&self) -> u64 {
+        if self.is_abandoned() { 0 } else { self.purgeable_bytes.load(Ordering::Relaxed) }
+    }
+
+    /// Its directory has failed, and is not touched any more.
+    pub(in crate::disk) fn abandon(&self) {
+        self.is_abandoned.store(true, Ordering::Relaxed);
+    }
+
+    fn is_abandoned(&self) -> bool {
+        self.is_abandoned.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::disk) fn move_in<T>(&self, action: impl FnOnce(&Trash) -> T) -> T {
+        let moving = self.moving.lock();
+        let result = action(&self.trash);
+        drop(moving);
+        self.recount();
+        result
+    }
+
+    /// Keeps a shard readable that goes to the trash under this name.
+    pub(crate) fn keep_open(&self, name: String, since: BootTime, file: Arc<ShardFile>) {
+        self.open_shards.lock().insert(name, (since, file));
+    }
+
+    pub(crate) fn open_shard(&self, id: ShardId) -> Option<Arc<ShardFile>> {
+        let shards = self.open_shards.lock();
+        shards.values().map(|(_, file)| file).rfind(|file| file.id == id).cloned()
+    }
+
+    /// Closes the shards that `is_over` by the time of their discard.
+    pub(crate) fn close_shards(&self, is_over: impl Fn(BootTime) -> bool) {
+        self.open_shards.lock().retain(|_, (since, _)| !is_over(*since));
+    }
+
+    /// Counts the purgeable files anew. One that cannot be examined counts as empty until the next time.
+    pub(in crate::disk) fn recount(&self) {
+        let mut sizes = self.sizes.lock();
+        let entries = self.entries().into_iter().filter(|entry| entry.kind != EntryKind::Evidence);
+        let size_of = |name: &str| {
+            let file = self.trash.disk.open(&self.trash.path.join(name), OpenMode::Read);
+            file.and_then(|file| file.len()).ok()
+        };
+        let sized = |name: String| {
+            let size = sizes.get(&name).copied().or_else(|| size_of(&name))?;
+            Some((name, size))
+        };
+        *sizes = entries.flat_map(|entry| entry.names).filter_map(sized).collect();
+        let sum = sizes.values().copied().fold(0, u64::saturating_add);
+        self.purgeable_bytes.store(sum, Ordering::Relaxed);
+    }
+
+    pub(in crate::disk) fn purge_expired(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) {
+        let entries = self.entries().into_iter();
+        self.remove(entries.filter(|entry| entry.is_due(now_ns, is_low)));
+    }
+
+    fn entries(&self) -> Vec<Entry> {
+        if self.is_abandoned() {
+            return Vec::new();
+        }
+        let _moving = self.moving.lock();
+        self.trash.entries().unwrap_or_else(|error| {
+            tracing::warn!("cannot list the trash of {}: {error}", self.trash.dir.display());
+            Vec::new()
+        })
+    }
+
+    fn size_of(&self, entry: &Entry) -> u64 {
+        let sizes = self.sizes.lock();
+        entry.names.iter().filter_map(|name| sizes.get(name)).sum()
+    }
+
+    fn remove(&self, entries: impl Iterator<Item = Entry>) {
+        let close = |entry: &Entry| {
+            self.open_shards.lock().retain(|name, _| !entry.names.contains(name));
+        };
+        let removed: io::Result<Vec<String>> = self.trash.remove(entries.inspect(close));
+        let path = self.trash.dir.display();
+        match removed {
+            Ok(removed) => {
+                self.recount();
+                if !removed.is_empty() {
+                    let names = removed.join(", ");
+                    tracing::info!("permanently deleted from the trash of {path}: {names}");
+                }
+            }
+            Err(error) => {
+                self.purgeable_bytes.store(0, Ordering::Relaxed);
+                tracing::warn!("cannot empty the trash of {path}: {error}");
+            }
+        }
+    }
+}
+
+/// Purges at least `bytes` from the trash of one file system, if there are so many: shards first, because their data
+/// is still in the cluster, and then deleted volumes, each the oldest first.
+pub(in crate::disk) fn purge_oldest(trashes: &[Arc<TrashLedger>], bytes: u64) {
+    let mut entries: Vec<(Entry, usize)> = Vec::new();
+    for (number, trash) in trashes.iter().enumerate() {
+        let purgeable = trash.entries().into_iter().filter(|e| e.kind != EntryKind::Evidence);
+        entries.extend(purgeable.map(|entry| (entry, number)));
+    }
+    entries.sort_unstable();
+    let mut chosen = vec![Vec::new(); trashes.len()];
+    let mut missing_bytes = bytes;
+    for (entry, number) in entries {
+        if missing_bytes == 0 {
+            break;
+        }
+        missing_bytes = missing_bytes.saturating_sub(trashes[number].size_of(&entry));
+        chosen[number].push(entry);
+    }
+    for (trash, entries) in trashes.iter().zip(chosen) {
+        trash.remove(entries.into_iter());
+    }
+}
