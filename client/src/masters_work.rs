@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerError},
-    wire::{ChangeMasters, Code, MasterReport, MasterRole, Masters, RecoveryReport, StartRecovery},
+    wire::{
+        ChangeMasters, Code, MasterReport, MasterRole, Masters, RecoveryOutcome, RecoveryReport,
+        StartRecovery,
+    },
 };
 
 use serde::{Serialize, de::DeserializeOwned};
@@ -53,6 +56,13 @@ impl Client {
     /// Has masters that lost what they agreed on take it over from volume servers, or only say what that
     /// is. It can be repeated: what they know already is left as it is.
     pub async fn recover(&self, asked: &StartRecovery) -> Result<RecoveryReport, ClientError> {
+        Ok(self.recover_with_notices(asked).await?.report)
+    }
+
+    pub(crate) async fn recover_with_notices(
+        &self,
+        asked: &StartRecovery,
+    ) -> Result<RecoveryOutcome, ClientError> {
         self.post_to_the_leader("/admin/recover", asked, RECOVERY_LIMIT).await
     }
 

@@ -14,8 +14,8 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
     },
     wire::{
-        AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveryReport, ServerLevels,
-        StartRecovery, VolumeConfig,
+        AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveryOutcome, RecoveryReport,
+        ServerLevels, StartRecovery, VolumeConfig, WithSettings,
     },
 };
 use futures_util::future::{try_join, try_join_all};
@@ -24,7 +24,7 @@ use crate::{
     assign::Assigner,
     cluster::{Cluster, rollback::mark_outdated, upgrade::restore_level},
     cluster_state::{Command, Outcome},
-    plan::recovery::{RecoveryPlan, plan_recovery},
+    plan::recovery::{CodingDefault, RecoveryPlan, plan_recovery},
 };
 
 /// A volume server reads a file for each of its volumes.
@@ -40,19 +40,23 @@ pub(crate) async fn recover(
     assigner: &Assigner,
     peers: &PeerClient,
     asked: &StartRecovery,
-) -> Result<RecoveryReport, Problem> {
+) -> Result<RecoveryOutcome, Problem> {
     if !asked.dry_run && !cluster.log.is_elected() {
         return Err(cluster.log.not_leading(cluster.log.leadership().leader));
     }
-    let (plan, level) = plan(cluster, peers, &asked.from).await?;
+    let (plan, level, coding) = plan(cluster, peers, &asked.from).await?;
+    let notices = Vec::from_iter(coding.notice().map(str::to_owned));
     if asked.dry_run {
-        return Ok(plan.report);
+        return Ok(RecoveryOutcome::new(plan.report, notices));
     }
     // First, so that the recovered cluster is never at a lower level.
     restore_level(cluster, peers, level).await?;
     // Foreign volumes could take the numbers of those that are recovered.
     let _admissions = cluster.admissions.write().await;
     propose(cluster, Command::RecoverCluster(plan.recovery)).await?;
+    if coding == CodingDefault::Restored {
+        propose(cluster, Command::CodeByDefault).await?;
+    }
     // What this master has in hand may be old ids, if it was of another cluster until now.
     let granted = cluster.log.read(|state| state.next_key);
     assigner.keys.keep_above(granted.saturating_sub(1));
@@ -74,8 +78,9 @@ pub(crate) async fn recover(
     let absent = absent(cluster, &plan.report);
     let (next_key, next_volume_id) = cluster.log.read(|s| (s.next_key, s.next_volume_id));
     let report = RecoveryReport { restored, absent, next_key, next_volume_id, ..plan.report };
-    tell(&report);
-    Ok(report)
+    let outcome = RecoveryOutcome::new(report, notices);
+    tell(&outcome);
+    Ok(outcome)
 }
 
 /// Volume servers of the cluster that were not asked: those that hold what was found, and those that
@@ -91,7 +96,7 @@ fn absent(cluster: &Cluster, report: &RecoveryReport) -> Vec<AbsentServer> {
     })
 }
 
-fn tell(report: &RecoveryReport) {
+fn tell(RecoveryOutcome { report, notices, .. }: &RecoveryOutcome) {
     let RecoveryReport { cluster, restored, servers, next_key, next_volume_id, .. } = report;
     tracing::warn!(
         "recovered {restored} volumes of cluster {cluster} from {} volume servers; the next \
@@ -101,26 +106,40 @@ fn tell(report: &RecoveryReport) {
     for what in &report.left_out {
         tracing::warn!("a volume was not recovered: {what}");
     }
+    for notice in notices {
+        tracing::warn!("{notice}");
+    }
 }
 
-/// What to take over, and the feature level to go on with.
+/// What to take over, and the feature level and the coding default to go on with.
 async fn plan(
     cluster: &Cluster,
     peers: &PeerClient,
     from: &[String],
-) -> Result<(RecoveryPlan, FeatureLevel), Problem> {
+) -> Result<(RecoveryPlan, FeatureLevel, CodingDefault), Problem> {
     let held = try_join_all(from.iter().map(|address| held_by(peers, address))).await?;
-    let (held, levels): (Vec<HeldVolumes>, Vec<ServerLevels>) = held.into_iter().unzip();
-    let level = levels.iter().map(|levels| levels.active).fold(cluster.feature_level(), Ord::max);
+    let (held, levels): (Vec<_>, Vec<_>) = held.into_iter().unzip();
+    let lost_level = levels.iter().map(|levels| levels.active).max().unwrap_or_default();
+    let level = lost_level.max(cluster.feature_level());
     level.admit("this master", FeatureLevel::HIGHEST)?;
     for (address, levels) in from.iter().zip(levels) {
         level.admit(format_args!("volume server {address}"), levels.supported)?;
     }
-    let held: Vec<_> = from.iter().cloned().zip(held).collect();
-    Ok((cluster.log.read(|state| plan_recovery(state, &held))?, level))
+    let stored: Vec<Option<bool>> = held.iter().map(|held| held.codes_by_default).collect();
+    let held: Vec<_> =
+        from.iter().cloned().zip(held.into_iter().map(|held| held.message)).collect();
+    cluster.log.read(|state| {
+        let plan = plan_recovery(state, &held)?;
+        let coding =
+            CodingDefault::plan(state, plan.recovery.cluster, lost_level, stored.into_iter());
+        Ok((plan, level, coding))
+    })
 }
 
-async fn held_by(peers: &PeerClient, given: &str) -> Result<(HeldVolumes, ServerLevels), Problem> {
+async fn held_by(
+    peers: &PeerClient,
+    given: &str,
+) -> Result<(WithSettings<HeldVolumes>, ServerLevels), Problem> {
     let parsed = given.parse::<ServerAddress>();
     let address = parsed
         .map_err(|error| Problem::new(Code::BadRequest, format!("invalid --from: {error}")))?;

@@ -13,11 +13,15 @@ pub async fn recover(
     asked: &StartRecovery,
     json: bool,
 ) -> Result<Outcome, ClientError> {
-    let report = client.recover(asked).await?;
+    let outcome = client.recover_with_notices(asked).await?;
+    let report = &outcome.report;
     if json {
-        say::json(&report)?;
+        say::json(&outcome)?;
     } else {
-        say::data(render(&report, asked.dry_run).trim())?;
+        say::data(render(report, asked.dry_run).trim())?;
+    }
+    for notice in &outcome.notices {
+        eprintln!("notice: {notice}");
     }
     for what in &report.left_out {
         eprintln!("not recovered: {what}");

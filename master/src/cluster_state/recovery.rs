@@ -7,7 +7,10 @@
 
 use std::sync::Arc;
 
-use dulse_shared::{id::ClusterId, wire::VolumeConfig};
+use dulse_shared::{
+    id::ClusterId,
+    wire::{FeatureLevel, VolumeConfig},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Outcome, Refusal};
@@ -41,6 +44,8 @@ impl ClusterState {
                 return Err(Refusal::OtherCluster { ours });
             }
             self.cluster = Some(cluster);
+            // It was the default of the cluster that is given up. Earlier releases keep it.
+            self.codes_by_default &= self.feature_level < FeatureLevel::CONVERGENCE;
         }
         self.next_key = self.next_key.max(next_key);
         self.next_volume_id = later_id(self.next_volume_id, next_volume_id);

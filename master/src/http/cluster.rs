@@ -14,10 +14,11 @@ use dulse_shared::{
     wire::{
         CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
         CopiesChanged, FeatureLevel, FinalizedUpgrade, Heartbeat, HeartbeatAnswer, Masters,
-        Problem, RecoveryReport, ServerLevels, StartRecovery, Warning, Watch, WatchAnswer,
-        WithLevel, WithPosition,
+        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Warning, Watch, WatchAnswer,
+        WithLevel, WithPosition, WithSettings,
     },
 };
+use serde::Deserialize;
 
 use super::{
     lookup,
@@ -128,18 +129,33 @@ async fn change_coding(
 async fn recover(
     State(state): State<HttpState>,
     body: Result<Json<StartRecovery>, JsonRejection>,
-) -> Result<Json<RecoveryReport>, Problem> {
+) -> Result<Json<RecoveryOutcome>, Problem> {
     let asked = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
     recovery::recover(cluster, assigner, peers, &asked).await.map(Json)
 }
 
+/// The device numbers of a volume server's directories, separated by commas. Earlier releases send none.
+#[derive(Deserialize)]
+struct FileSystems {
+    file_systems: String,
+}
+
+impl FileSystems {
+    fn devices(&self) -> Option<Vec<u64>> {
+        self.file_systems.split(',').map(|device| device.parse().ok()).collect()
+    }
+}
+
+type HeartbeatResponse = WithSettings<WithPosition<WithLevel<HeartbeatAnswer>>>;
+
 async fn heartbeat(
     State(state): State<HttpState>,
     headers: HeaderMap,
     seen: Result<Query<CatalogPosition>, QueryRejection>,
+    file_systems: Result<Query<FileSystems>, QueryRejection>,
     body: Result<Json<Heartbeat>, JsonRejection>,
-) -> Result<Json<WithPosition<WithLevel<HeartbeatAnswer>>>, Problem> {
+) -> Result<Json<HeartbeatResponse>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
         let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
@@ -156,10 +172,15 @@ async fn heartbeat(
     let (server, has_position) = (heartbeat.server, seen.is_ok());
     let tenure = rollback::examine(&state.cluster, seen.ok().map(|seen| seen.0)).await;
     let message = state.cluster.heartbeat(heartbeat).await?;
-    let message = WithLevel { message, feature_level: state.cluster.feature_level() };
+    let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
+    state.cluster.update_topology(|topology, _| ((), topology.note_file_systems(server, devices)));
+    let (feature_level, codes_by_default) =
+        state.cluster.log.read(|state| (state.feature_level, state.codes_by_default));
+    let codes_by_default = (feature_level >= FeatureLevel::CONVERGENCE).then_some(codes_by_default);
+    let message = WithLevel { message, feature_level };
     let catalog_position = tenure
         .and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, has_position));
-    Ok(Json(WithPosition { message, catalog_position }))
+    Ok(Json(WithSettings::new(WithPosition { message, catalog_position }, codes_by_default)))
 }
 
 async fn watch(

@@ -12,7 +12,8 @@ use std::{
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{
-        AbsentServer, Code, HeldVolumes, Problem, RecoveredServer, RecoveryReport, VolumeConfig,
+        AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveredServer, RecoveryReport,
+        VolumeConfig,
     },
 };
 
@@ -73,6 +74,47 @@ pub(crate) fn plan_recovery(
         left_out,
     };
     Ok(RecoveryPlan { recovery, volumes, report })
+}
+
+/// What becomes of the default of `--erasure-coding`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum CodingDefault {
+    /// The masters have it, or it is off.
+    Settled,
+    /// It was on, and the masters do not know that.
+    Restored,
+    /// No server has stored it. It is off afterwards, because coding that nobody asked for would move all data.
+    Unknown,
+}
+
+impl CodingDefault {
+    /// From what the servers of `cluster` have `stored`, and the highest feature level that they have reached.
+    pub(crate) fn plan(
+        state: &ClusterState,
+        cluster: ClusterId,
+        level: FeatureLevel,
+        stored: impl Iterator<Item = Option<bool>>,
+    ) -> Self {
+        let is_on = state.cluster == Some(cluster) && state.codes_by_default;
+        match stored.flatten().max() {
+            _ if is_on || level < FeatureLevel::ERASURE_CODING => Self::Settled,
+            Some(true) => Self::Restored,
+            Some(false) => Self::Settled,
+            None => Self::Unknown,
+        }
+    }
+
+    pub(crate) fn notice(self) -> Option<&'static str> {
+        match self {
+            Self::Settled => None,
+            Self::Restored => Some("the default of --erasure-coding is auto, as it was before"),
+            Self::Unknown => Some(
+                "no volume server has stored the default of --erasure-coding, so it is off: if \
+                 full volumes were coded automatically, start the masters with --erasure-coding \
+                 auto",
+            ),
+        }
+    }
 }
 
 /// What masters with this state make of a volume that somebody holds.
@@ -342,6 +384,46 @@ mod tests {
         assert_eq!((ids(&plan), plan.report.known), (Vec::new(), 0));
         assert!(plan.report.left_out[0].contains("volume 1: the cluster has a different"));
         assert!(plan.report.left_out[1].contains("volume 2: the masters have an older"));
+    }
+
+    #[test]
+    fn the_coding_default_is_restored_if_any_server_has_it_and_is_never_lost_silently() {
+        use CodingDefault::{Restored, Settled, Unknown};
+        let founded = |cluster| ClusterState {
+            cluster: Some(cluster),
+            codes_by_default: true,
+            ..ClusterState::default()
+        };
+        let (empty, other, same) = (ClusterState::default(), founded(9.into()), founded(cluster()));
+        for (state, level, stored, expected) in [
+            (&empty, 3, [None, Some(true)], Restored),
+            (&empty, 3, [Some(false), Some(true)], Restored),
+            (&other, 3, [Some(true), None], Restored),
+            (&empty, 3, [Some(false), None], Settled),
+            (&empty, 2, [None, None], Unknown),
+            (&empty, 1, [None, None], Settled),
+            (&same, 2, [None, None], Settled),
+        ] {
+            let level = FeatureLevel(level);
+            let planned = CodingDefault::plan(state, cluster(), level, stored.into_iter());
+            assert_eq!(planned, expected, "{stored:?} at level {level}");
+        }
+    }
+
+    #[test]
+    fn masters_that_founded_a_cluster_of_their_own_give_up_its_coding_default() {
+        let mut state = ClusterState {
+            cluster: Some(9.into()),
+            codes_by_default: true,
+            feature_level: FeatureLevel::CONVERGENCE,
+            ..ClusterState::default()
+        };
+        let recovery = Command::RecoverCluster(plan(&[holds(1, Vec::new())]).recovery);
+        state.apply(&recovery);
+        assert!(!state.codes_by_default);
+        state.apply(&Command::CodeByDefault);
+        state.apply(&recovery);
+        assert!(state.codes_by_default, "a repeated recovery changes nothing");
     }
 
     #[test]
