@@ -197,8 +197,9 @@ pub(crate) struct StoreArgs {
         action = clap::ArgAction::Set
     )]
     pub(crate) large_volumes: bool,
-    /// Free space below which a disk accepts no new data, such as 10GB or 5%: one value for every
-    /// directory, or one per directory [default: auto, by disk size].
+    /// Space that a disk reserves for deletes and vacuums, such as 10GB or 5%; it should hold two
+    /// volumes. One value for every directory, or one per directory [default: auto, 2% of the disk,
+    /// at most 60GB].
     #[arg(
         long,
         value_name = "SIZE|PERCENT%[,...]",
