@@ -32,6 +32,7 @@ use crate::{
 };
 
 const LIMIT: Duration = Duration::from_secs(30);
+const HIGHEST: u32 = 3;
 const SOME_ID: &str = "00000000000000000000000000000007";
 
 /// A cluster port on loopback that stands for a server of another version.
@@ -127,7 +128,7 @@ fn pair_at(levels: [u32; 2]) -> [Server; 2] {
 #[test]
 fn a_new_cluster_starts_at_the_highest_level_and_refuses_older_servers() {
     let server = Server::builder().role(Role::Master).start();
-    assert!(finalize(&server).unwrap().contains("already at feature level 2"));
+    assert!(finalize(&server).unwrap().contains(&format!("already at feature level {HIGHEST}")));
     let refusal = MockServer::start(Router::new()).heartbeat(&server).error(403, "forbidden");
     assert!(refusal.contains("supports only level 1"), "{refusal}");
     // What an older master asks first in a recovery.
@@ -140,7 +141,7 @@ fn a_new_cluster_starts_at_the_highest_level_and_refuses_older_servers() {
 fn a_lone_server_raises_the_level_by_itself() {
     let mut alone = [Server::builder().start()];
     recover_from(&mut alone, &[1]);
-    assert_eq!(level(&alone[0]), 2);
+    assert_eq!(level(&alone[0]), HIGHEST);
 }
 
 #[test]
@@ -161,7 +162,7 @@ fn finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
     assert_eq!(get(&object).text(), "object");
     get(&format!("{}/col/delete?collection=s3", server.master_url())).error(403, "forbidden");
 
-    assert!(finalize(&server).unwrap().contains("from 1 to 2"));
+    assert!(finalize(&server).unwrap().contains(&format!("from 1 to {HIGHEST}")));
     get(&object).error(403, "forbidden");
     send(Method::PUT, &unwritten, &[], b"squatter".to_vec()).error(403, "forbidden");
     assert_eq!(get(&plain).text(), "plain");
@@ -174,7 +175,7 @@ fn finalizing_protects_the_needles_of_older_gateways_and_keeps_plain_files() {
 fn finalizing_is_refused_while_a_server_is_unreachable_or_old() {
     let addresses = Addresses::choose();
     let mut servers = ready((0..3).map(|n| addresses.both(n, &[])).collect());
-    assert_eq!(level(&servers[0]), 2);
+    assert_eq!(level(&servers[0]), HIGHEST);
     recover_from(&mut servers, &[1, 1, 1]);
     let refused_for = |server: &Server, reason: &str| {
         finalize(server).unwrap_err().contains(reason).then_some(())
@@ -195,21 +196,22 @@ fn finalizing_is_refused_while_a_server_is_unreachable_or_old() {
     let forget = || command(&addresses.peers, &["cluster", "forget", &old.address]).ok();
     eventually("the old server is forgotten", LIMIT, forget);
     finalize(&servers[0]).unwrap();
-    servers.iter().for_each(|server| assert_eq!(level(server), 2));
+    servers.iter().for_each(|server| assert_eq!(level(server), HIGHEST));
 }
 
 #[test]
 fn a_volume_server_refuses_a_level_above_its_own() {
     let answer = Json(json!({
         "cluster": SOME_ID, "is_leader": true, "acknowledged": 0, "configs": [], "refused": [],
-        "volume_size_limit_bytes": 1 << 30, "feature_level": 3,
+        "volume_size_limit_bytes": 1 << 30, "feature_level": HIGHEST + 1,
     }));
     let master = MockServer::start(Router::new().route("/heartbeat", routing::post(answer)));
     let port = master.address.rsplit(':').next().unwrap();
     let flag = format!("--master={}.{port}", master.address);
     let output = Server::builder().role(Role::Volume).flag(flag).run_to_exit();
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && stderr.contains("at feature level 3"), "{stderr}");
+    let reason = format!("at feature level {}", HIGHEST + 1);
+    assert!(!output.status.success() && stderr.contains(&reason), "{stderr}");
 }
 
 #[test]
