@@ -1,10 +1,13 @@
 //! Requests for a volume that the asked server has not.
 
+use std::time::Duration;
+
 use reqwest::Method;
 
 use crate::{
-    harness::Server,
-    http::{get, send},
+    harness::{Server, eventually},
+    http::{attempt, get, send},
+    masters::Addresses,
     needles::Needles,
 };
 
@@ -30,4 +33,15 @@ fn any_volume_server_answers_for_all_or_says_who_does() {
     assert_eq!(send(Method::DELETE, &redirect, &[], Vec::new()).status, 202);
     assert_eq!(get(&proxy).status, 404);
     get(&format!("{}/4711,01637037d6", others[0].volume_url())).error(404, "volume_not_found");
+}
+
+#[test]
+fn a_master_that_has_not_joined_reports_no_volume_as_absent() {
+    let addresses = Addresses::choose();
+    let _waiting_for_its_peers = addresses.master(1);
+    for path in ["1,01637037d6", "dir/lookup?volumeId=1"] {
+        let url = format!("{}/{path}", addresses.url(1));
+        let lookup = || attempt(Method::GET, &url, &[], Vec::new()).ok();
+        eventually("the master listens", Duration::from_secs(30), lookup).error(503, "not_ready");
+    }
 }

@@ -177,10 +177,12 @@ fn available<'a>(
     layouts: &'a Layouts,
     id: VolumeId,
 ) -> Result<&'a PlacedVolume, Problem> {
-    let volume = layouts.volumes.get(&id).ok_or_else(|| {
+    let Some(volume) = layouts.volumes.get(&id) else {
+        // A master that has not joined yet knows no volume, and must not report it as absent.
+        cluster.cluster_id()?;
         let message = format!("volume {id} does not exist in this cluster");
-        Problem::new(Code::VolumeNotFound, message)
-    })?;
+        return Err(Problem::new(Code::VolumeNotFound, message));
+    };
     if volume.holders.is_empty() {
         return Err(unavailable(cluster, id));
     }
