@@ -1,10 +1,15 @@
 //! The documents, held to what they print: every shell block is run, in order, against the built
 //! program, and every flag is described.
 //!
-//! The built program is first on `PATH`, and free ports stand for the default ones.
+//! Here free ports stand for the default ones. [`machines`] runs the README without any change, in
+//! network namespaces.
+
+mod machines;
 
 use std::{
     collections::BTreeSet,
+    fs,
+    os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::Command,
 };
@@ -14,68 +19,126 @@ use crate::{
     process::program,
 };
 
-/// Blocks that would run this test again, or build the program a second time.
-const LEFT_OUT: [&str; 2] = ["cargo test --workspace", "cargo install"];
-/// Blocks that keep running.
-const SERVERS: [&str; 2] = ["dulse server", "dulse volume --"];
+/// How a reader runs the program without installing it.
+const CARGO_RUN: &str = "cargo run --release -- ";
+/// Stands for cargo, which would build the program a second time.
+const CARGO_STUB: &str = r#"#!/bin/sh
+[ "$1 $2 $3" = "run --release --" ] || { echo "unexpected: cargo $*" >&2; exit 1; }
+shift 3
+exec "$(dirname "$0")/../built" "$@"
+"#;
+/// Hides a `dulse` that the developer has installed.
+const NOT_INSTALLED_STUB: &str = "#!/bin/sh\necho 'dulse: not found' >&2\nexit 127\n";
+const FIRST_SCREEN_LINES: usize = 45;
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The contents of the fenced blocks marked `sh`.
-fn shell_blocks(document: &str) -> Vec<String> {
-    let text = std::fs::read_to_string(root().join(document)).unwrap();
-    let parts = text.split("\n```sh\n").skip(1);
-    parts.map(|part| part.split("\n```\n").next().unwrap().to_owned()).collect()
+fn document(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap()
 }
 
-/// A place with a README.md to upload, and what the document has started there.
-struct Reader {
-    scratch: tempfile::TempDir,
-    servers: Vec<Server>,
+/// The README up to its second heading.
+fn first_screen() -> String {
+    document("README.md").split("\n## ").next().unwrap().to_owned()
 }
 
-impl Reader {
-    fn follow(document: &str) {
-        let scratch = tempfile::tempdir().unwrap();
-        std::fs::copy(root().join("README.md"), scratch.path().join("README.md")).unwrap();
-        std::os::unix::fs::symlink(program(), scratch.path().join("dulse")).unwrap();
-        let mut reader = Self { scratch, servers: Vec::new() };
-        let blocks = shell_blocks(document);
-        assert!(blocks.len() >= 4, "{document} has lost its blocks");
-        for block in blocks {
-            if LEFT_OUT.iter().any(|left_out| block.starts_with(left_out)) {
-                continue;
-            }
-            if block.contains("\naws ") && !has_aws() {
-                eprintln!("left out, because there is no aws: {block}");
-                continue;
-            }
-            if SERVERS.iter().any(|server| block.starts_with(server)) {
-                reader.start(block.trim_start_matches("dulse "));
-            } else {
-                reader.run_script(&block);
-            }
+/// The contents of the fenced blocks marked `sh`, without those that cannot run here.
+fn shell_blocks(text: &str) -> Vec<String> {
+    let can_run = |block: &String| {
+        if block.contains("\naws ") && !has_aws() {
+            eprintln!("left out, because there is no aws: {block}");
+            return false;
         }
+        // `.ci/run` runs this one.
+        block != "cargo test --workspace"
+    };
+    let parts = text.split("\n```sh\n").skip(1);
+    let blocks = parts.map(|part| part.split("\n```\n").next().unwrap().to_owned());
+    let blocks: Vec<String> = blocks.filter(can_run).collect();
+    assert!(!blocks.is_empty(), "no shell block in: {text}");
+    blocks
+}
+
+/// The program's arguments, if the block starts a server and therefore keeps running.
+fn server_arguments(block: &str) -> Option<String> {
+    let arguments = block.strip_prefix(CARGO_RUN).or_else(|| block.strip_prefix("dulse "))?;
+    let is_server = arguments.starts_with("server") || arguments.starts_with("volume --");
+    let arguments = is_server.then(|| arguments.replace("\\\n", ""))?;
+    assert!(!arguments.contains('\n'), "a server needs its own block: {block}");
+    Some(arguments)
+}
+
+/// A reader's fresh clone: a README.md to upload, and `cargo run`.
+struct Checkout {
+    scratch: tempfile::TempDir,
+}
+
+impl Checkout {
+    fn new() -> Self {
+        let checkout = Self { scratch: tempfile::tempdir().unwrap() };
+        fs::copy(root().join("README.md"), checkout.path("README.md")).unwrap();
+        symlink(program(), checkout.path("built")).unwrap();
+        fs::create_dir(checkout.path("bin")).unwrap();
+        for (name, script) in [("bin/cargo", CARGO_STUB), ("bin/dulse", NOT_INSTALLED_STUB)] {
+            fs::write(checkout.path(name), script).unwrap();
+            fs::set_permissions(checkout.path(name), fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        checkout
+    }
+
+    /// What `cargo install` does.
+    fn install(&self) {
+        fs::remove_file(self.path("bin/dulse")).unwrap();
+        symlink(program(), self.path("bin/dulse")).unwrap();
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.scratch.path().join(name)
     }
 
-    /// A server command, which has a block of its own.
+    /// Runs `script` here with `shell`, and returns what it printed.
+    fn run_script(&self, mut shell: Command, script: &str) -> String {
+        shell.args(["-euc", script]).current_dir(&self.scratch);
+        let path = std::env::var("PATH").unwrap();
+        shell.env("PATH", format!("{}:{path}", self.path("bin").display()));
+        shell.env("AWS_EC2_METADATA_DISABLED", "true").env("no_proxy", "*");
+        let output = run(&mut shell);
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{script}\n{stdout}\n{stderr}");
+        stdout
+    }
+}
+
+/// What a document has started in a checkout.
+struct Reader {
+    servers: Vec<Server>,
+    checkout: Checkout,
+}
+
+impl Reader {
+    fn follow(text: &str, checkout: Checkout) -> Self {
+        let mut reader = Self { servers: Vec::new(), checkout };
+        for block in shell_blocks(text) {
+            match server_arguments(&block) {
+                Some(arguments) => reader.start(&arguments),
+                None => reader.run_script(&block),
+            }
+        }
+        reader
+    }
+
     fn start(&mut self, arguments: &str) {
-        assert_eq!(arguments.lines().count(), 1, "one command a block: {arguments}");
         let mut words = arguments.split_whitespace();
         let server = match words.next() {
             Some("server") => Server::builder(),
-            Some("volume") => self.first().volume_server(),
-            other => panic!("{other:?} does not go on running"),
+            _ => self.first().volume_server(),
         };
         let words: Vec<&str> = words.collect();
         let server = self.with_flags(server.no_dir(), &words);
-        let data_home = self.path("data-home");
+        let data_home = self.checkout.path("data-home");
         let server = server.env("XDG_DATA_HOME", data_home.to_str().unwrap());
         self.servers.push(server.start());
     }
@@ -90,7 +153,7 @@ impl Reader {
                     assert!(value.parse::<u16>().is_ok());
                     server
                 }
-                "--dir" => server.flag(format!("--dir={}", self.path(value).display())),
+                "--dir" => server.flag(format!("--dir={}", self.checkout.path(value).display())),
                 other => server.flag(format!("{other}={value}")),
             };
         }
@@ -108,18 +171,11 @@ impl Reader {
             .replace("127.0.0.1:9333", &address(server.master_url()))
             .replace("127.0.0.1:8080", &address(server.volume_url()));
         let mut shell = Command::new("sh");
-        shell.args(["-euc", &script]).current_dir(&self.scratch);
-        let path = std::env::var("PATH").unwrap();
-        shell.env("PATH", format!("{}:{path}", self.scratch.path().display()));
-        shell.env("AWS_EC2_METADATA_DISABLED", "true");
         shell.env("DULSE_MASTER", server.master_address());
-        let output = run(&mut shell);
-        assert!(
-            output.status.success(),
-            "{script}\n{}\n{}",
-            String::from_utf8_lossy(&output.stdout),
-            String::from_utf8_lossy(&output.stderr)
-        );
+        // If `dulse s3 env` printed nothing, `aws` would use the developer's own account.
+        shell.env("AWS_ENDPOINT_URL", server.s3_url());
+        shell.env("AWS_ACCESS_KEY_ID", "unknown").env("AWS_SECRET_ACCESS_KEY", "unknown");
+        self.checkout.run_script(shell, &script);
     }
 }
 
@@ -131,13 +187,33 @@ fn has_aws() -> bool {
 }
 
 #[test]
-fn the_readme_works_as_printed() {
-    Reader::follow("README.md");
+fn the_first_screen_shows_the_fid_api_before_s3() {
+    let screen = first_screen();
+    assert!(screen.lines().count() <= FIRST_SCREEN_LINES);
+    let mut rest = screen.as_str();
+    for part in [
+        "cargo run --release -- server",
+        ":9333/submit",
+        "fileUrl",
+        "cargo run --release -- volume",
+        ":9333/ui",
+        "aws s3 cp",
+        "```sh\ncargo test --workspace\n```",
+    ] {
+        rest = rest.split_once(part).unwrap_or_else(|| panic!("{part} is missing or too early")).1;
+    }
+}
+
+#[test]
+fn the_first_screen_works_without_an_installation() {
+    assert_eq!(Reader::follow(&first_screen(), Checkout::new()).servers.len(), 2);
 }
 
 #[test]
 fn the_quick_start_works_as_printed() {
-    Reader::follow("docs/quick-start.md");
+    let checkout = Checkout::new();
+    checkout.install();
+    assert_eq!(Reader::follow(&document("docs/quick-start.md"), checkout).servers.len(), 2);
 }
 
 /// The default ports are what the documents say, though tests use others.
@@ -145,7 +221,7 @@ fn the_quick_start_works_as_printed() {
 fn the_default_ports_are_those_of_the_documents() {
     // Help text may wrap at any space.
     let help = help_of("server").split_whitespace().collect::<Vec<_>>().join(" ");
-    let readme = std::fs::read_to_string(root().join("README.md")).unwrap();
+    let readme = document("README.md");
     for port in ["9333", "8080"] {
         assert!(help.contains(&format!("[default: {port}]")), "{help}");
         assert!(readme.contains(port));
@@ -167,7 +243,7 @@ fn flags_in(text: &str) -> BTreeSet<&str> {
 
 #[test]
 fn the_configuration_page_has_every_flag_under_its_roles_and_no_other() {
-    let page = std::fs::read_to_string(root().join("docs/configuration.md")).unwrap();
+    let page = document("docs/configuration.md");
     for (column, role) in ["server", "master", "volume", "s3"].into_iter().enumerate() {
         let help = help_of(role);
         let options = help.split("Options:").nth(1).unwrap();
