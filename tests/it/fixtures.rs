@@ -19,6 +19,8 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(60);
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-');
+/// Written by builds without erasure coding.
+const BEFORE_CODING: [&str; 3] = ["9d282af.tar.gz", "dfcfa25.tar.gz", "level-2.tar.gz"];
 
 #[derive(Deserialize)]
 struct Expected {
@@ -95,7 +97,9 @@ fn open(archive: &Path) {
         .start();
     expected.verify(&server);
     let coding = get(&format!("{}/cluster/erasure-coding", server.master_url())).json();
-    assert_eq!(coding["policy"], "off", "an upgraded cluster codes nothing until it is asked to");
+    let policy =
+        if BEFORE_CODING.iter().any(|name| archive.ends_with(name)) { "off" } else { "auto" };
+    assert_eq!(coding["policy"], policy, "an upgrade turns erasure coding neither on nor off");
 
     let fid = submit(&server.master_url(), "new file");
     assert_eq!(expected.files.insert(fid, Some("new file".to_owned())), None, "a fid is reused");

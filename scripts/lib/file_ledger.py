@@ -1,0 +1,262 @@
+"""Files that are uploaded once, by fid or through S3, with a record of every acknowledged upload and delete.
+
+Any number of threads may use one ledger. Each read is checked against it.
+"""
+
+import enum
+import hashlib
+import http.client
+import json
+import random
+import threading
+import time
+import urllib.parse
+import uuid
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Protocol, Self, TypeVar
+
+import http_requests
+from process import ScriptError
+from s3_client import S3
+from servers import request
+
+T = TypeVar("T")
+REQUEST_LIMIT_S = 30
+# Longer than an election followed by the default repair delay, on a busy machine.
+RETRY_LIMIT_S = 45
+THREADS = 4
+LOAD_FILE_BYTES = 1000
+
+
+class RequestFailed(ScriptError):
+    """A request was refused or got no response. It may work later."""
+
+
+class Violation(Exception):
+    """A response contradicts what was acknowledged. It is no ScriptError, so that nothing retries it."""
+
+
+class Api(Protocol):
+    """Each method raises RequestFailed unless it gets a definite result."""
+
+    label: str
+
+    def upload(self, body: bytes) -> str:
+        """Returns the file's name."""
+
+    def read(self, name: str) -> bytes | None:
+        """None if there is no such file."""
+
+    def delete(self, name: str) -> None: ...
+
+
+class FidApi:
+    """Uploads to `/submit`. Reads and deletes go to the volume server to which a master redirects."""
+
+    def __init__(self, masters: Callable[[], Sequence[str]], query: str = "") -> None:
+        self.masters, self.query = masters, query
+        self.label = "fid"
+
+    def upload(self, body: bytes) -> str:
+        form = http_requests.form(f"/submit?{self.query}", http_requests.file("file.bin", body))
+        _, _, response = self._send(self._master(), "POST", form.path, (201,), form.body, form.headers)
+        return str(json.loads(response)["fid"])
+
+    def read(self, name: str) -> bytes | None:
+        if (server := self._locate(name)) is None:
+            return None
+        status, _, body = self._send(server, "GET", f"/{name}", (200, 404))
+        if status == 404 and b"volume_not_found" in body:
+            raise RequestFailed(f"GET {name}: the volume has left {server}")
+        return body if status == 200 else None
+
+    def delete(self, name: str) -> None:
+        if (server := self._locate(name)) is None:
+            return
+        status, _, body = self._send(server, "DELETE", f"/{name}", (202, 404))
+        if status == 404 and b"volume_not_found" in body:
+            raise RequestFailed(f"DELETE {name}: the volume has left {server}")
+
+    def _master(self) -> str:
+        if not (masters := self.masters()):
+            raise RequestFailed("no master is running")
+        return random.choice(masters)
+
+    def _locate(self, fid: str) -> str | None:
+        status, location, _ = self._send(self._master(), "GET", f"/{fid}", (307, 404))
+        return urllib.parse.urlsplit(location).netloc if status == 307 else None
+
+    @staticmethod
+    def _send(
+        address: str, method: str, path: str, expected: Sequence[int], body: object = None, headers: object = None
+    ) -> tuple[int, str, bytes]:
+        """The status, Location and body of the response."""
+        try:
+            status, returned, text = request(address, method, path, body, headers, REQUEST_LIMIT_S)
+        except (OSError, http.client.HTTPException) as error:
+            raise RequestFailed(f"{method} {address}{path}: {error!r}") from None
+        if status not in expected:
+            raise RequestFailed(f"{method} {address}{path}: {status} {text[:400].decode(errors='replace')}")
+        return status, returned.get("Location", ""), text
+
+
+class S3Api:
+    """Objects with unique keys in one bucket."""
+
+    def __init__(self, gateways: Callable[[], Sequence[S3]], bucket: str) -> None:
+        self.gateways, self.bucket = gateways, bucket
+        self.label = "S3"
+
+    def create_bucket(self) -> None:
+        retry(lambda: self._send("PUT", self.bucket, (200, 409)))
+
+    def upload(self, body: bytes) -> str:
+        name = f"{self.bucket}/{uuid.uuid4().hex}"
+        self._send("PUT", name, (200,), body)
+        return name
+
+    def read(self, name: str) -> bytes | None:
+        status, body = self._send("GET", name, (200, 404))
+        return body if status == 200 else None
+
+    def delete(self, name: str) -> None:
+        self._send("DELETE", name, (204,))
+
+    def _send(self, method: str, path: str, expected: Sequence[int], body: bytes = b"") -> tuple[int, bytes]:
+        if not (gateways := self.gateways()):
+            raise RequestFailed("no gateway is running")
+        gateway = random.choice(gateways)
+        try:
+            status, _, text = gateway.call(method, path, body, timeout=REQUEST_LIMIT_S)
+        except OSError as error:
+            raise RequestFailed(f"S3 {method} {gateway.address}/{path}: {error!r}") from None
+        if status not in expected:
+            cause = text[:400].decode(errors="replace")
+            raise RequestFailed(f"S3 {method} {gateway.address}/{path}: {status} {cause}")
+        return status, text
+
+
+def retry(action: Callable[[], T]) -> T:
+    """Repeats a request as a patient client does."""
+    deadline = time.monotonic() + RETRY_LIMIT_S
+    while True:
+        try:
+            return action()
+        except RequestFailed as error:
+            if time.monotonic() > deadline:
+                raise ScriptError(f"a request kept failing for {RETRY_LIMIT_S} s: {error}") from None
+            time.sleep(0.2)
+
+
+class State(enum.Enum):
+    STORED = enum.auto()
+    # A delete was sent and not acknowledged, so either result of a read is right.
+    DELETING = enum.auto()
+    DELETED = enum.auto()
+
+
+@dataclass
+class File:
+    api: Api
+    name: str
+    size_bytes: int
+    digest: bytes
+    state: State = State.STORED
+
+
+class Ledger:
+    def __init__(self) -> None:
+        self.files: list[File] = []
+
+    def stored(self) -> list[File]:
+        return [file for file in self.files.copy() if file.state is State.STORED]
+
+    def stored_bytes(self) -> int:
+        return sum(file.size_bytes for file in self.stored())
+
+    def upload(self, api: Api, size_bytes: int) -> File:
+        body = random.randbytes(size_bytes)
+        file = File(api, api.upload(body), size_bytes, hashlib.sha256(body).digest())
+        self.files.append(file)
+        return file
+
+    def read(self, file: File) -> None:
+        was_deleted = file.state is State.DELETED
+        body = file.api.read(file.name)
+        if body is None and file.state is State.STORED:
+            raise Violation(f"{file.name} is lost: its upload was acknowledged, and a read returns 404")
+        if body is not None and was_deleted:
+            raise Violation(f"{file.name} is back: its delete was acknowledged, and a read returns it")
+        if body is not None and hashlib.sha256(body).digest() != file.digest:
+            raise Violation(f"{file.name} has changed: a read returns {len(body)} other bytes")
+
+    def delete(self, file: File) -> None:
+        if file.state is State.STORED:
+            file.state = State.DELETING
+        file.api.delete(file.name)
+        file.state = State.DELETED
+
+    def read_all(self) -> int:
+        """Reads every file, the deleted ones too. Returns their number."""
+        files = self.files.copy()
+        _with_retries(self.read, files)
+        return len(files)
+
+    def delete_all(self, files: Iterable[File]) -> None:
+        _with_retries(self.delete, files)
+
+
+def _with_retries(action: Callable[[File], None], files: Iterable[File]) -> None:
+    pool = ThreadPoolExecutor(THREADS)
+    try:
+        list(pool.map(lambda file: retry(lambda: action(file)), files))
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+class BackgroundLoad:
+    """While the context is open, one client for each API uploads small files, reads any, and deletes its own."""
+
+    def __init__(self, ledger: Ledger, apis: Sequence[Api], pause_s: float) -> None:
+        self.ledger, self.apis, self.pause_s = ledger, apis, pause_s
+        self.succeeded: list[str] = []
+        self.failed: list[str] = []
+        self.stopping = threading.Event()
+        self.pool = ThreadPoolExecutor(len(apis))
+        self.clients: list[Future[None]] = []
+
+    def __enter__(self) -> Self:
+        self.clients = [self.pool.submit(self._run, api) for api in self.apis]
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stopping.set()
+        self.pool.shutdown()
+        self.check()
+
+    def check(self) -> None:
+        """Raises the violation that has stopped a client, if any."""
+        for client in self.clients:
+            if client.done():
+                client.result()
+
+    def summary(self) -> str:
+        counts = ", ".join(f"{self.succeeded.count(kind)} {kind}s" for kind in ("upload", "read", "delete"))
+        return f"{counts}; {len(self.failed)} requests failed"
+
+    def _run(self, api: Api) -> None:
+        own: list[File] = []
+        while not self.stopping.wait(self.pause_s):
+            kind = random.choice(("upload", "upload", "read", "read", "delete")) if own else "upload"
+            try:
+                if kind == "upload":
+                    own.append(self.ledger.upload(api, LOAD_FILE_BYTES))
+                elif kind == "read":
+                    self.ledger.read(random.choice(self.ledger.files))
+                else:
+                    self.ledger.delete(own.pop(random.randrange(len(own))))
+                self.succeeded.append(kind)
+            except RequestFailed as error:
+                self.failed.append(str(error))
