@@ -41,6 +41,8 @@ fn without_settings(mut command: Command) -> Command {
         command.env_remove(name);
     }
     command.env_remove("RUST_LOG");
+    // Nothing can be created below it, so no server records its mount points in the developer's home.
+    command.env("XDG_STATE_HOME", "/dev/null");
     command
 }
 
