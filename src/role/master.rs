@@ -13,6 +13,7 @@ use super::{
     FidApiArgs,
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
+    mounts,
     ready::ReadyText,
     volume::MAX_NEEDLE_BYTES,
 };
@@ -32,6 +33,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
         cluster_port: cluster_port(args.cluster_port, args.port, "master")?,
     };
     let listening = listening::among(&args.cluster.peers, args.port, &args.listen)?;
+    mounts::await_disks(std::slice::from_ref(&dir));
     let config = master_config(dir, ports, &listening, &args.cluster);
     let options = master_options(&args.cluster, args.fid_api);
     lifetime::run(listening.tls.clone(), async |tasks| {

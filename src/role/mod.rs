@@ -6,6 +6,7 @@ mod fid_api;
 mod lifetime;
 mod listening;
 mod master;
+mod mounts;
 mod raft_args;
 mod ready;
 mod server;

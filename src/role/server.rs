@@ -18,6 +18,7 @@ use super::{
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
     master::{MasterPorts, master_config, master_options, start_master},
+    mounts,
     ready::{ReadyText, reachable_host},
     volume::{MAX_NEEDLE_BYTES, VolumePlace, start_volume, volume_config, with_limits},
 };
@@ -39,6 +40,7 @@ pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
     if dirs.is_empty() {
         dirs.push(default_dir()?);
     }
+    mounts::await_disks(&dirs);
     for dir in dirs.iter().filter(|dir| dir.join(".minio.sys").exists()) {
         tracing::warn!(
             "{} contains MinIO data, which is not imported: copy the objects with an S3 client",

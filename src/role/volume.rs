@@ -17,6 +17,7 @@ use super::{
     fid_api::FidApiArgs,
     lifetime::{self, Running},
     listening::{self, cluster_port, default_dir},
+    mounts,
     ready::ReadyText,
 };
 use crate::{
@@ -40,6 +41,7 @@ pub(crate) fn run_volume(args: VolumeArgs) -> Result<(), Exit> {
     let listening = listening::from_args(&args.listen)?;
     // Only a restore uses it, but an invalid one is refused in any case.
     args.catalog.database()?;
+    mounts::await_disks(&place.dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
     let config = volume_config(place, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, args.fid_api, (&args.listen, &args.catalog), &listening, tasks).await

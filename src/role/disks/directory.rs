@@ -19,11 +19,10 @@ use dulse_volume::{
 };
 
 use super::roster::{ROSTER_FILE, Roster};
+use crate::role::mounts::{self, REPLACEMENT_FILE};
 
 /// A master's directory on its disk.
 pub(super) const MASTER_DIR: &str = "master";
-/// Created by an operator: this directory is a replacement, although it shares its file system.
-const REPLACEMENT_FILE: &str = "replacement";
 const PROBE_FILE: &str = "disks.probe";
 
 /// What a directory says about itself.
@@ -59,8 +58,12 @@ pub(super) fn initialize(dir: &Path) -> Result<Contents, String> {
     opened.first().map(contents).ok_or_else(|| format!("cannot open {}", dir.display()))
 }
 
-/// Takes a directory that has lost its identity for a new disk, if it is one. No role may run on it.
-pub(super) fn adopt(dir: &Path, all: &[PathBuf]) -> Result<Contents, String> {
+/// Takes a directory without an identity for a new disk, if it is one. No role may run on it.
+pub(super) fn adopt(
+    dir: &Path,
+    all: &[PathBuf],
+    last_mount_point: Option<&Path>,
+) -> Result<Contents, String> {
     let names = list(dir).map_err(|error| format!("cannot list it: {error}"))?;
     if names.iter().any(|name| name == IDENTITY_FILE) {
         return Err("it has just been mounted".to_owned());
@@ -71,20 +74,31 @@ pub(super) fn adopt(dir: &Path, all: &[PathBuf]) -> Result<Contents, String> {
              refilled"
         ));
     }
-    let is_declared = names.iter().any(|name| name == REPLACEMENT_FILE);
-    if let Some(other) = shares_file_system(dir, all).filter(|_| !is_declared) {
-        return Err(format!(
-            "it is empty and on the same file system as {}; mount the disk or its replacement, or \
-             create the file {} to use the directory as it is",
-            other.display(),
-            dir.join(REPLACEMENT_FILE).display()
-        ));
-    }
+    check_own_file_system(dir, all)?;
+    mounts::check(dir, last_mount_point)?;
     for name in names {
         fs::remove_file(dir.join(&name))
             .map_err(|error| format!("cannot remove {name}: {error}"))?;
     }
     initialize(dir)
+}
+
+/// Refuses an empty directory that looks like a mount point without its disk.
+pub(super) fn check_own_file_system(dir: &Path, all: &[PathBuf]) -> Result<(), String> {
+    let is_empty = list(dir).is_ok_and(|names| names.iter().all(|name| holds_no_data(name)));
+    match shares_file_system(dir, all) {
+        Some(other) if is_empty && !dir.join(REPLACEMENT_FILE).exists() => Err(format!(
+            "it is empty and on the same file system as {}; {}",
+            other.display(),
+            mounts::remedy(dir)
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The file system that holds `path`, or would hold it.
+pub(super) fn device_of(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
 }
 
 fn list(dir: &Path) -> io::Result<Vec<String>> {
@@ -109,7 +123,7 @@ fn holds_no_data(name: &str) -> bool {
 /// Another of the directories, or one above it, on the file system of `dir`. The root is always among those.
 fn shares_file_system<'a>(dir: &Path, all: &'a [PathBuf]) -> Option<&'a Path> {
     let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
-    let own = dir.ancestors().find_map(device);
+    let own = device_of(dir);
     let others = all.iter().filter(|other| *other != dir).flat_map(|other| other.ancestors());
     others.filter(|path| device(path) == own).last()
 }

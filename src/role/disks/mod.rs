@@ -4,7 +4,7 @@
 //! roles start and fail independently. The usual ports belong to the process, and lead to those that run.
 //!
 //! - [`survey`], [`ports`]: what is checked before anything starts.
-//! - [`roster`], [`state`]: which disk is which, and where the masters belong. Pure.
+//! - [`roster`], [`ownership`], [`state`]: which disk is which, and where the masters belong. Pure.
 //! - [`directory`], [`watch`]: whether a disk works, and when an empty one is a replacement.
 //! - [`keepers`]: the life of a role.
 //! - [`routing`]: which role gets a request.
@@ -13,6 +13,7 @@
 mod directory;
 mod keepers;
 mod machine;
+mod ownership;
 mod ports;
 mod roster;
 mod routing;

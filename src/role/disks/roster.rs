@@ -1,20 +1,28 @@
 //! `disks.json`: the disks of a server, and which of them hold its masters. Pure.
 //!
-//! Every disk has a copy, and the highest generation counts. It tells a missing mount from a new directory,
-//! and a master's current directory from one that it has left.
+//! Every disk has a copy, and among those of one owner the highest generation counts. It tells a missing mount
+//! from a new directory, and a master's current directory from one that it has left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use dulse_shared::id::ServerId;
 use serde::{Deserialize, Serialize};
 
 pub(super) const ROSTER_FILE: &str = "disks.json";
-const VERSION: u32 = 1;
+/// Without an owner and mount points. Written until the cluster's upgrade is finalized.
+const FIRST_VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// A disk is known by the id of its volume server, wherever it is mounted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Roster {
     version: u32,
+    /// A random id of the server that these disks belong to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    owner: Option<ServerId>,
     pub(super) generation: u64,
     /// The disk that was last seen at each directory.
     disks: BTreeMap<String, ServerId>,
@@ -22,6 +30,9 @@ pub(super) struct Roster {
     masters: Vec<ServerId>,
     /// Disks whose place another one took, until the cluster has forgotten them and refilled that one.
     replaced: BTreeSet<ServerId>,
+    /// Where the disk of each directory was last mounted.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    mount_points: BTreeMap<String, String>,
 }
 
 #[derive(Deserialize)]
@@ -31,8 +42,38 @@ struct Header {
 
 impl Roster {
     pub(super) fn new(masters: Vec<ServerId>) -> Self {
-        let (disks, replaced) = Default::default();
-        Self { version: VERSION, generation: 0, disks, masters, replaced }
+        let (owner, disks, replaced, mount_points) = Default::default();
+        let version = FIRST_VERSION;
+        Self { version, owner, generation: 0, disks, masters, replaced, mount_points }
+    }
+
+    /// Changes to the present format, unless it has an owner already.
+    pub(super) fn upgrade(&mut self, owner: ServerId) {
+        if self.owner.is_none() {
+            (self.version, self.owner) = (VERSION, Some(owner));
+            self.generation += 1;
+        }
+    }
+
+    /// Without owner ids, each must list a master's disk of the other. Any common disk would not do: a server
+    /// lists the disks that it took over from another.
+    pub(super) fn has_same_owner(&self, other: &Self) -> bool {
+        let knows_master = |one: &Self, other: &Self| other.masters.iter().any(|id| one.lists(*id));
+        match self.owner.zip(other.owner) {
+            Some((own, others)) => own == others,
+            None => knows_master(self, other) && knows_master(other, self),
+        }
+    }
+
+    /// Takes over a newer copy of the same owner, from a disk that was away at the start.
+    pub(super) fn catch_up(&mut self, stored: &Self) {
+        if stored.generation > self.generation
+            && stored.masters.len() == self.masters.len()
+            && stored.has_same_owner(self)
+        {
+            let owner = std::mem::replace(self, stored.clone()).owner;
+            owner.into_iter().for_each(|owner| self.upgrade(owner));
+        }
     }
 
     /// `None` for a damaged file, which another disk's copy replaces.
@@ -48,6 +89,20 @@ impl Roster {
 
     pub(super) fn knows(&self, dir: &str) -> bool {
         self.disks.contains_key(dir)
+    }
+
+    pub(super) fn disks(&self) -> impl Iterator<Item = ServerId> {
+        self.disks.values().copied()
+    }
+
+    pub(super) fn lists(&self, disk: ServerId) -> bool {
+        self.disks().any(|id| id == disk)
+            || self.masters.contains(&disk)
+            || self.replaced.contains(&disk)
+    }
+
+    pub(super) fn mount_point(&self, dir: &str) -> Option<&Path> {
+        self.mount_points.get(dir).map(Path::new)
     }
 
     pub(super) fn masters(&self) -> &[ServerId] {
@@ -68,10 +123,18 @@ impl Roster {
         }
     }
 
+    pub(super) fn note_mount_point(&mut self, dir: &str, mount_point: String) {
+        if self.version > FIRST_VERSION && self.mount_points.get(dir) != Some(&mount_point) {
+            self.mount_points.insert(dir.to_owned(), mount_point);
+            self.generation += 1;
+        }
+    }
+
     /// Drops the directories that the server is no longer started with.
     pub(super) fn keep_only(&mut self, dirs: &[String]) {
         let before = self.disks.len();
         self.disks.retain(|dir, _| dirs.contains(dir));
+        self.mount_points.retain(|dir, _| dirs.contains(dir));
         self.generation += u64::from(self.disks.len() != before);
     }
 
@@ -108,13 +171,33 @@ mod tests {
     }
 
     #[test]
-    fn format_1_is_read_and_a_newer_one_refused() {
-        let stored = include_str!("../../../tests/fixtures/disks-format-1.json");
-        let mut expected = roster();
-        expected.note_disk("/b", 3.into());
-        assert_eq!(Roster::decode(stored.as_bytes()), Ok(Some(expected.clone())));
-        assert_eq!(serde_json::to_string_pretty(&expected).unwrap(), stored.trim_end());
-        assert!(Roster::decode(br#"{"version":2}"#).unwrap_err().contains("newer dulse"));
+    fn only_a_newer_copy_of_the_same_owner_is_taken_over() {
+        let (mut own, mut newer) = (roster(), roster());
+        own.upgrade(8.into());
+        newer.note_disk("/c", 3.into());
+        newer.note_disk("/d", 4.into());
+        let mut foreign = newer.clone();
+        foreign.upgrade(9.into());
+        own.catch_up(&foreign);
+        assert!(!own.knows("/c"));
+        own.catch_up(&newer);
+        assert!(own.knows("/c") && own.owner == Some(8.into()));
+    }
+
+    #[test]
+    fn formats_1_and_2_are_read_and_written_and_a_newer_one_refused() {
+        let assert_stored = |expected: &Roster, stored: &str| {
+            assert_eq!(Roster::decode(stored.as_bytes()), Ok(Some(expected.clone())));
+            assert_eq!(serde_json::to_string_pretty(expected).unwrap(), stored.trim_end());
+        };
+        let mut roster = roster();
+        roster.note_disk("/b", 3.into());
+        roster.note_mount_point("/a", "/a".to_owned());
+        assert_stored(&roster, include_str!("../../../tests/fixtures/disks-format-1.json"));
+        roster.upgrade(9.into());
+        roster.note_mount_point("/a", "/a".to_owned());
+        assert_stored(&roster, include_str!("../../../tests/fixtures/disks-format-2.json"));
+        assert!(Roster::decode(br#"{"version":3}"#).unwrap_err().contains("newer dulse"));
         assert_eq!(Roster::decode(b"{"), Ok(None));
     }
 }

@@ -1,7 +1,7 @@
 //! The directories at start: which disks they hold, and whether those are one server's.
 //!
 //! A combination that is refused is refused before anything is written. A known disk that cannot be read is
-//! no obstacle: the server starts without it.
+//! no obstacle, nor is a new one that is not mounted: the server starts without it.
 
 use std::{
     fs::File,
@@ -15,10 +15,11 @@ use dulse_volume::disk::DataDirError;
 
 use super::{
     directory::{self, Contents, MASTER_DIR},
+    ownership::{Claim, Rivals, own_roster},
     roster::{ROSTER_FILE, Roster},
     state::State,
 };
-use crate::exit::Exit;
+use crate::{exit::Exit, role::mounts};
 
 /// The directories that could be read.
 type Found<'a> = Vec<(&'a Path, Contents)>;
@@ -35,20 +36,29 @@ pub(super) fn survey(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
         }
     }
     refuse_mixture(&found)?;
-    let rosters = found.iter().filter_map(|(_, contents)| contents.roster.as_ref());
-    let stored = rosters.max_by_key(|roster| roster.generation).cloned();
+    let stored = stored_roster(&found)?;
     check_masters(stored.as_ref(), &found, masters)?;
     absent.retain(|(dir, _)| !stored.as_ref().is_some_and(|roster| roster.knows(&name_of(dir))));
     let failed = |dir: &Path, why| Exit::Failed(format!("cannot use {}: {why}", dir.display()));
     if let Some((dir, Some(why))) = absent.iter().find(|(_, why)| why.is_some()) {
         return Err(failed(dir, why.clone()));
     }
-    drop(locks);
+    let (mut added, mut unmounted) = (Vec::new(), Vec::new());
     for (dir, _) in absent {
+        match check_added(dir, dirs, &found) {
+            Ok(()) => added.push(dir),
+            Err(why) => unmounted.push(failed(dir, why)),
+        }
+    }
+    let is_first_start = stored.is_none();
+    if is_first_start && found.len() + added.len() < masters && !unmounted.is_empty() {
+        return Err(unmounted.remove(0));
+    }
+    drop(locks);
+    for dir in added {
         found.push((dir, directory::initialize(dir).map_err(Exit::Failed)?));
     }
     warn_of_shared_file_systems(&found);
-    let is_first_start = stored.is_none();
     let mut roster = stored.unwrap_or_else(|| Roster::new(first_masters(&found, masters)));
     roster.keep_only(&dirs.iter().map(|dir| name_of(dir)).collect::<Vec<_>>());
     for (dir, contents) in &found {
@@ -60,6 +70,36 @@ pub(super) fn survey(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
     }
     let cluster = found.iter().find_map(|(_, contents)| contents.identity.cluster);
     Ok(State::new(roster, cluster, dirs.len()))
+}
+
+fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
+    let claims = found.iter().map(|(dir, Contents { identity, roster, .. })| Claim {
+        dir,
+        disk: identity.server,
+        roster: roster.as_ref(),
+        has_master: has_master(dir),
+    });
+    match own_roster(&claims.collect::<Vec<_>>()) {
+        Ok(roster) => Ok(roster.cloned()),
+        Err(Rivals(one, other)) => Err(Exit::Usage(format!(
+            "data directories {} and {} come from different machines, and either may be this \
+             one's: in each directory from another machine, delete {ROSTER_FILE} and move \
+             `{MASTER_DIR}` away; its volumes are then used here",
+            one.display(),
+            other.display()
+        ))),
+    }
+}
+
+/// Refuses a new directory whose disk seems to be missing. A first start, or a trial with all directories on
+/// one file system, has nothing to compare it with.
+fn check_added(dir: &Path, all: &[PathBuf], found: &Found<'_>) -> Result<(), String> {
+    mounts::check(dir, None)?;
+    let device = directory::device_of(dir);
+    match found.iter().all(|(_, contents)| Some(contents.device) == device) {
+        true => Ok(()),
+        false => directory::check_own_file_system(dir, all),
+    }
 }
 
 /// How the roster spells a directory.
@@ -155,8 +195,14 @@ fn warn_of_shared_file_systems(found: &Found<'_>) {
         if let Some((other, _)) = earlier.find(|(_, other)| other.device == contents.device) {
             tracing::warn!(
                 "{} and {} are on the same file system, and its loss can destroy every replica: \
-                 give each --dir a disk of its own",
+                 give each --dir a disk of its own, and check that the disks are mounted",
                 other.display(),
+                dir.display()
+            );
+        } else if mounts::mount_point(dir).is_some_and(|at| at == Path::new("/")) {
+            tracing::warn!(
+                "{} is on the root file system: if it has a disk of its own, stop the server and \
+                 mount that disk",
                 dir.display()
             );
         }

@@ -2,18 +2,20 @@
 //!
 //! A disk is touched only by its own watch, one call at a time, so one that hangs delays no other.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
-use dulse_shared::{clock::Clock, net::tasks::Tasks};
+use dulse_shared::{clock::Clock, id::ServerId, net::tasks::Tasks, wire::FeatureLevel};
 use dulse_volume::disk::IDENTITY_FILE;
 use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
-    directory,
+    directory::{self, Contents},
     machine::Machine,
+    roster::Roster,
     state::{Condition, Mount},
     survey::name_of,
 };
+use crate::role::mounts;
 
 /// Between two looks, which the kernel answers from its cache.
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
@@ -48,37 +50,71 @@ pub(super) async fn watch(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
 /// Identifies the disk, and brings its copy of the roster up to date.
 fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, String> {
     let dir = &machine.dirs[disk];
-    let contents = match directory::read(dir)? {
-        Some(contents) => contents,
-        None if machine.state.lock().is_in_use(disk) => {
-            return Err(format!("its {IDENTITY_FILE} is gone"));
-        }
-        None => directory::adopt(dir, &machine.dirs).inspect(|_| {
-            tracing::info!("{} is a new, empty disk and replaces the former one", dir.display());
-        })?,
-    };
+    // Before the identity is read: a disk that is unmounted in between must not be recorded as moved.
+    let mount_point = mounts::mount_point(dir);
+    let contents = identify(machine, disk)?;
     let mut state = machine.state.lock();
     if let Some(theirs) = contents.identity.cluster
         && *state.cluster.get_or_insert(theirs) != theirs
     {
         return Err(format!("it belongs to another cluster ({theirs}); mount the right disk"));
     }
-    // This disk was away at the start, and the others had missed a change.
-    if let Some(stored) = &contents.roster
-        && stored.generation > state.roster.generation
-        && stored.masters().len() == state.roster.masters().len()
-    {
-        state.roster = stored.clone();
+    if let Some(stored) = &contents.roster {
+        state.roster.catch_up(stored);
+    }
+    if FeatureLevel(contents.identity.version) >= FeatureLevel::CONVERGENCE {
+        state.roster.upgrade(ServerId::random());
     }
     state.roster.note_disk(&name_of(dir), contents.identity.server);
-    let roster = state.roster.clone();
+    if let Some(mount_point) = mount_point {
+        state.roster.note_mount_point(&name_of(dir), name_of(&mount_point));
+    }
+    let (roster, was_working) = (state.roster.clone(), state.seat(disk).is_some());
     drop(state);
+    if !was_working {
+        mounts::record(dir);
+    }
     if contents.roster.as_ref() != Some(&roster) {
+        take_over_if_foreign(dir, &contents, &roster)?;
         unless_full(directory::store_roster(dir, &roster))?;
     } else if is_probed {
         unless_full(directory::probe(dir))?;
     }
     Ok(Mount { server: contents.identity.server, device: contents.device })
+}
+
+fn identify(machine: &Machine, disk: usize) -> Result<Contents, String> {
+    let dir = &machine.dirs[disk];
+    if let Some(contents) = directory::read(dir)? {
+        return Ok(contents);
+    }
+    let state = machine.state.lock();
+    if state.is_in_use(disk) {
+        return Err(format!("its {IDENTITY_FILE} is gone"));
+    }
+    let last_mount_point = state.roster.mount_point(&name_of(dir)).map(Path::to_owned);
+    drop(state);
+    let contents = directory::adopt(dir, &machine.dirs, last_mount_point.as_deref())?;
+    tracing::info!("{} is a new, empty disk", dir.display());
+    Ok(contents)
+}
+
+/// Makes sure that a disk from another machine does not bring that machine's master.
+fn take_over_if_foreign(dir: &Path, contents: &Contents, own: &Roster) -> Result<(), String> {
+    let Some(foreign) = contents.roster.as_ref().filter(|stored| !stored.has_same_owner(own))
+    else {
+        return Ok(());
+    };
+    tracing::warn!(
+        "{} comes from another machine: its volumes are served here, but not its master",
+        dir.display()
+    );
+    // It left this machine with a master, and has held the other machine's since.
+    if [own, foreign].iter().all(|roster| roster.masters().contains(&contents.identity.server)) {
+        directory::set_master_aside(dir, Clock::System.wall_secs())
+            .map_err(|error| format!("cannot rename `master`: {error}"))?;
+    }
+    Ok(())
 }
 
 /// A full disk still serves reads and deletes.

@@ -1,0 +1,100 @@
+//! Which of the rosters on a server's disks is its own. Pure.
+//!
+//! A disk from another machine brings that machine's roster, and perhaps its master. Following either would
+//! cost this machine its master, so a doubtful case is refused.
+
+use std::path::Path;
+
+use dulse_shared::id::ServerId;
+
+use super::roster::Roster;
+
+/// What a directory says about its owner.
+pub(super) struct Claim<'a> {
+    pub(super) dir: &'a Path,
+    pub(super) disk: ServerId,
+    pub(super) roster: Option<&'a Roster>,
+    pub(super) has_master: bool,
+}
+
+/// A directory of each of two owners, either of which may be this server.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Rivals<'a>(pub(super) &'a Path, pub(super) &'a Path);
+
+/// The newest roster of the owner that has the most directories. `None` if no directory has one.
+pub(super) fn own_roster<'a>(claims: &[Claim<'a>]) -> Result<Option<&'a Roster>, Rivals<'a>> {
+    let rosters = || claims.iter().filter_map(|claim| Some((claim.dir, claim.roster?)));
+    let disks_of = |roster: &Roster| -> Vec<ServerId> {
+        let agrees = |claim: &&Claim<'_>| claim.roster.is_some_and(|r| r.has_same_owner(roster));
+        claims.iter().filter(agrees).map(|claim| claim.disk).collect()
+    };
+    let best = rosters().max_by_key(|(_, roster)| (disks_of(roster).len(), roster.generation));
+    let Some((dir, own)) = best else { return Ok(None) };
+    // An owner whose disks are all here may be this machine, however many were added to them.
+    let is_rival = |claim: &&Claim<'_>| match claim.roster {
+        Some(other) if other.has_same_owner(own) => false,
+        Some(other) => {
+            let present = disks_of(other);
+            present.len() == disks_of(own).len() || other.disks().all(|id| present.contains(&id))
+        }
+        None => claim.has_master && !rosters().any(|(_, roster)| roster.lists(claim.disk)),
+    };
+    match claims.iter().find(is_rival) {
+        Some(rival) => Err(Rivals(dir, rival.dir)),
+        None => Ok(Some(own)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With its master on the first disk.
+    fn roster(disks: &[u128], owner: Option<u128>) -> Roster {
+        let mut roster = Roster::new(vec![disks[0].into()]);
+        for (index, disk) in disks.iter().enumerate() {
+            roster.note_disk(&format!("/disk{index}"), (*disk).into());
+        }
+        owner.into_iter().for_each(|owner| roster.upgrade(owner.into()));
+        roster
+    }
+
+    /// A disk without a roster is that of a server with one directory.
+    fn choose<'a>(disks: &[(u128, Option<&'a Roster>)]) -> Option<&'a Roster> {
+        let claim = |(disk, roster): &(u128, Option<&'a Roster>)| Claim {
+            dir: Path::new("/"),
+            disk: (*disk).into(),
+            roster: *roster,
+            has_master: true,
+        };
+        own_roster(&disks.iter().map(claim).collect::<Vec<_>>()).ok().flatten()
+    }
+
+    #[test]
+    fn a_foreign_roster_loses_whatever_its_generation_and_format() {
+        for owners in [(None, None), (Some(1), None), (None, Some(2)), (Some(1), Some(2))] {
+            // This server has already taken disks 11 and 12 of the other one.
+            let own = roster(&[1, 2, 11, 12], owners.0);
+            let mut foreign = roster(&[11, 12, 13], owners.1);
+            foreign.generation = 99;
+            let disks = [(13, Some(&foreign)), (1, Some(&own)), (11, Some(&own))];
+            assert_eq!(choose(&disks), Some(&own), "{owners:?}");
+        }
+    }
+
+    #[test]
+    fn the_newest_roster_of_one_owner_wins_although_only_one_disk_has_it() {
+        let (old, new) = (roster(&[1, 2], None), roster(&[1, 2, 3], Some(1)));
+        assert_eq!(choose(&[(1, Some(&old)), (3, Some(&new)), (2, Some(&old))]), Some(&new));
+        assert_eq!(choose(&[(1, None), (3, Some(&new))]), Some(&new), "a copy is damaged");
+    }
+
+    #[test]
+    fn a_tie_or_a_complete_minority_is_refused() {
+        let (small, large) = (roster(&[1, 2], Some(1)), roster(&[11, 12, 13, 14], Some(2)));
+        let (small, large) = (Some(&small), Some(&large));
+        assert_eq!(choose(&[(1, small), (11, large)]), None);
+        assert_eq!(choose(&[(1, small), (2, small), (11, large), (12, large), (13, large)]), None);
+        assert_eq!(choose(&[(1, None), (11, large), (12, large)]), None);
+    }
+}

@@ -1,0 +1,162 @@
+//! Where each data directory's disk is mounted, recorded in the user's state directory. Everything here blocks.
+//!
+//! A mount point without its disk looks like a new directory, and a server that initialized it would start a
+//! second cluster on the root file system. Only a record outside the disk can tell the two apart. The record
+//! is optional: without one, or without a place for it, a directory is taken for what it seems to be.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use dulse_shared::disk::{create_dir, parent};
+use dulse_volume::disk::{IDENTITY_FILE, RealDisk, durable_replace, read_small_file};
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+/// Created by an operator: this empty directory is to be used, although it seems to lack its disk.
+pub(super) const REPLACEMENT_FILE: &str = "replacement";
+/// One of these is in every directory that a volume server or a master has used.
+const MARKERS: [&str; 2] = [IDENTITY_FILE, "raft.redb"];
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// One file for each directory, so that processes need no lock.
+#[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Record {
+    dir: PathBuf,
+    mount_point: PathBuf,
+}
+
+/// Waits while no directory has data and one lacks its disk. Then records the mount points.
+///
+/// One directory with data is enough, because it lists the others.
+pub(super) fn await_disks(dirs: &[PathBuf]) {
+    let missing = || {
+        let missing = dirs.iter().find_map(|dir| Some((dir, check(dir, None).err()?)));
+        missing.filter(|_| !dirs.iter().any(|dir| is_initialized(dir)))
+    };
+    if let Some((dir, why)) = missing() {
+        tracing::error!("waiting for the disk of {}: {why}", dir.display());
+        while missing().is_some() {
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+    for dir in dirs.iter().filter(|dir| is_initialized(dir) || check(dir, None).is_ok()) {
+        record(dir);
+    }
+}
+
+fn is_initialized(dir: &Path) -> bool {
+    MARKERS.iter().any(|name| dir.join(name).exists())
+}
+
+/// Refuses a directory without data whose disk is not mounted. `known` is a mount point recorded elsewhere.
+pub(super) fn check(dir: &Path, known: Option<&Path>) -> Result<(), String> {
+    let recorded = record_path(dir).and_then(|path| load(&path)).map(|record| record.mount_point);
+    let mut expected = known.into_iter().chain(recorded.as_deref()).peekable();
+    if expected.peek().is_none() || dir.join(REPLACEMENT_FILE).exists() {
+        return Ok(());
+    }
+    let Some(present) = mount_point(dir) else { return Ok(()) };
+    match expected.find(|expected| *expected != present && expected.starts_with(&present)) {
+        Some(absent) => Err(format!(
+            "it holds no data, and nothing is mounted at {} as it was before; {}",
+            absent.display(),
+            remedy(dir)
+        )),
+        None => Ok(()),
+    }
+}
+
+/// What to do about a directory that seems to lack its disk.
+pub(super) fn remedy(dir: &Path) -> String {
+    format!(
+        "mount the disk or its replacement, or create the file {} to use the directory as it is",
+        dir.join(REPLACEMENT_FILE).display()
+    )
+}
+
+/// The top directory of the file system that holds `path`, or would hold it.
+pub(super) fn mount_point(path: &Path) -> Option<PathBuf> {
+    let path = std::path::absolute(path).ok()?;
+    let existing = path.ancestors().find_map(|path| path.canonicalize().ok())?;
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    let own = device(&existing)?;
+    existing.ancestors().take_while(|path| device(path) == Some(own)).last().map(Path::to_owned)
+}
+
+/// Records where a directory's disk is mounted now. A failure is only logged.
+pub(super) fn record(dir: &Path) {
+    let (Some(path), Some(mount_point)) = (record_path(dir), mount_point(dir)) else { return };
+    let record = Record { dir: absolute(dir), mount_point };
+    let updated = match (load(&path), is_worth_recording(&record, &path)) {
+        (Some(stored), true) if stored == record => Ok(()),
+        (_, true) => store(&path, &record),
+        (Some(_), false) => fs::remove_file(&path),
+        (None, false) => Ok(()),
+    };
+    if let Err(error) = updated {
+        tracing::warn!(
+            "cannot record the mount point of {} in {}: {error}; start this server only after its \
+             disks are mounted, or set XDG_STATE_HOME to a writable directory",
+            dir.display(),
+            parent(&path).display()
+        );
+    }
+}
+
+/// A record that would vanish with the mount is useless, and those of temporary directories would pile up.
+fn is_worth_recording(record: &Record, path: &Path) -> bool {
+    let is_under_mount =
+        |path: &Path| mount_point(path).is_some_and(|found| found.starts_with(&record.mount_point));
+    !is_under_mount(path) && !is_under_mount(&std::env::temp_dir())
+}
+
+fn absolute(dir: &Path) -> PathBuf {
+    std::path::absolute(dir).as_deref().unwrap_or(dir).components().collect()
+}
+
+fn record_path(dir: &Path) -> Option<PathBuf> {
+    // The XDG specification has relative paths ignored.
+    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|at| at.is_absolute());
+    let home = || variable("HOME").map(|home| home.join(".local/state"));
+    let hash = digest(&SHA256, absolute(dir).as_os_str().as_encoded_bytes());
+    let name: String = hash.as_ref()[..16].iter().map(|byte| format!("{byte:02x}")).collect();
+    Some(variable("XDG_STATE_HOME").or_else(home)?.join(format!("dulse/mounts/{name}.json")))
+}
+
+/// `None` also for a damaged record, which the next one replaces.
+fn load(path: &Path) -> Option<Record> {
+    serde_json::from_slice(&read_small_file(&RealDisk, path).ok()??).ok()
+}
+
+fn store(path: &Path, record: &Record) -> io::Result<()> {
+    create_dir(parent(path))?;
+    durable_replace(&RealDisk, path, &serde_json::to_vec_pretty(record)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_record_is_read() {
+        let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/disks-mount.json");
+        let expected = Record { dir: "/disk1/dulse".into(), mount_point: "/disk1".into() };
+        assert_eq!(load(&fixture), Some(expected));
+    }
+
+    #[test]
+    fn a_directory_is_refused_only_while_its_mount_is_absent_and_nobody_declared_it() {
+        let scratch = tempfile::tempdir().unwrap();
+        let disk = scratch.path().canonicalize().unwrap();
+        let dir = disk.join("data");
+        assert_eq!(check(&dir, mount_point(&dir).as_deref()), Ok(()), "it was only deleted");
+        assert!(check(&dir, Some(&disk)).unwrap_err().contains("nothing is mounted at"));
+        fs::create_dir(&dir).unwrap();
+        fs::write(dir.join(REPLACEMENT_FILE), "").unwrap();
+        assert_eq!(check(&dir, Some(&disk)), Ok(()));
+    }
+}
