@@ -15,7 +15,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Has the masters change copies, volumes or servers, and prints what became of that.
 pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Outcome, ClientError> {
-    let mut told = 0;
+    let mut told = String::new();
     loop {
         let CopiesChanged { done, left, is_asked } = client.change_copies(change).await?;
         if is_asked {
@@ -27,9 +27,9 @@ pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Out
             say::data(&done)?;
             return Ok(Outcome::Done);
         }
-        if left != told {
+        if done != told {
             eprintln!("{done}");
-            told = left;
+            told = done;
         }
         tokio::time::sleep(PAUSE).await;
     }
