@@ -31,6 +31,7 @@ use crate::{
     cluster_log::ClusterLog,
     cluster_state::ClusterState,
     coding::CodingBoard,
+    colocation::ColocationBoard,
     event_board::EventBoard,
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -55,6 +56,7 @@ pub(crate) struct Cluster {
     pub(crate) events: EventBoard,
     pub(crate) leases: Leases,
     pub(crate) coding: CodingBoard,
+    pub(crate) colocations: ColocationBoard,
     /// Held by whoever admits foreign volumes, and alone by whoever has none admitted.
     pub(crate) admissions: RwLock<()>,
     /// Held by who decides, for an operator, which copy of a volume is the good one.
@@ -86,6 +88,7 @@ impl Cluster {
             events: EventBoard::default(),
             leases: Leases::default(),
             coding: CodingBoard::default(),
+            colocations: ColocationBoard::default(),
             clock,
             admissions: RwLock::default(),
             decisions: tokio::sync::Mutex::default(),

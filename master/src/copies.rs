@@ -52,7 +52,7 @@ pub(crate) async fn change(
             return moves::balance(cluster, *is_dry_run).await;
         }
         ChangeCopies::Drain { server, stays } => {
-            return removal::drain(cluster, server, *stays).await;
+            return removal::drain(cluster, peers, server, *stays).await;
         }
         ChangeCopies::Forget { server, is_sure } => {
             return removal::forget(cluster, server, *is_sure).await;

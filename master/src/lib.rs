@@ -7,6 +7,7 @@ mod cluster;
 mod cluster_log;
 pub mod cluster_state;
 mod coding;
+mod colocation;
 mod config;
 mod contradiction;
 mod copies;
@@ -45,6 +46,7 @@ mod volume_layout;
 mod watch;
 
 pub use catalog::CatalogService;
+pub use colocation::Colocation;
 pub use config::{MasterConfig, MasterOptions, VolumesBeside};
 pub use error::MasterStartError;
 pub use placement::check_copies;

@@ -3,22 +3,25 @@
 //! Files of deleted volumes stay in the trash of their servers for a day. Nothing is deleted before the
 //! operator has heard what it holds and said that it is meant.
 
-use std::time::Duration;
+mod obstacle;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     id::{Collection, ServerId},
-    wire::{Code, CopiesChanged, Incarnation, Member, Problem, VolumeConfig, VolumeState},
+    net::peer::PeerClient,
+    wire::{Code, CopiesChanged, Incarnation, Member, Problem, VolumeConfig},
 };
 
+use self::obstacle::obstacles;
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Deletion},
     coding::{coding_status, needs_narrower_code},
+    colocation::{Departure, departure},
     copies::{find_server, servers_at},
-    copy_rooms::CopyRooms,
     health::named,
     placement::{is_forgotten, takes_volumes},
-    plan::replication::Room,
     topology::{Topology, VolumeServer},
 };
 
@@ -54,57 +57,59 @@ impl Doomed {
     }
 }
 
-/// Has a server's volumes moved to others, or no more; how many are left there.
+/// Has a server's volumes, and a master on its disk, moved elsewhere, or no more; how many are left there.
 pub(crate) async fn drain(
     cluster: &Cluster,
+    peers: &PeerClient,
     address: &str,
     stays: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let (server, is_so, left, homeless) = cluster.look(|state, topology| {
+    let (server, is_leaving) = cluster.look(|state, topology| {
         let server = find_server(topology, address)?.id;
-        let held: Vec<&VolumeConfig> =
-            state.configs().filter(|config| config.has_member(server)).collect();
-        if !stays {
-            check_others(state, topology, server, address, &held)?;
-        }
-        let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
-        let has_no_room =
-            |config: &&&VolumeConfig| rooms.find(config, None, |_| false) == Room::Nowhere;
         let is_leaving = state.leaving.contains(&server);
-        // Before that its own copies stand in the way.
-        let is_copied = |c: &&&VolumeConfig| matches!(c.state, VolumeState::Repairing { .. });
-        let waiting = held.iter().filter(|config| is_leaving && !is_copied(config));
-        let homeless = waiting.filter(has_no_room).count();
-        let is_there =
-            |config: &&VolumeConfig| config.has_member(server) || config.has_shard_on(server);
-        Ok::<_, Problem>((
-            server,
-            is_leaving != stays,
-            state.configs().filter(is_there).count(),
-            homeless,
-        ))
+        if !stays && !is_leaving {
+            check_others(state, topology, server, address)?;
+        }
+        Ok::<_, Problem>((server, is_leaving))
     })?;
-    if !is_so {
+    if is_leaving == stays {
         cluster.log.propose(Command::DrainServer { server, is_leaving: !stays }).await?;
         cluster.refresh();
     }
-    Ok(match (stays, left) {
-        (true, _) => said(format!("drain cancelled: {address} accepts new volumes again")),
-        (false, 0) => said(format!("{address} is drained and can be shut down")),
-        (false, left) => {
-            let mut done = format!("draining {address}: {left} volume(s) remaining");
-            if homeless > 0 {
-                done += &format!(
-                    "; no other server has capacity for {homeless} of them: add a volume server"
-                );
-            }
-            if is_narrowing(cluster, server) {
-                done += "; too few failure domains remain for the present erasure code, so volumes get a \
-                         narrower one or are decoded";
-            }
-            CopiesChanged { left, ..said(done) }
+    if stays {
+        return Ok(said(format!("drain cancelled: {address} accepts new volumes again")));
+    }
+    let (left, obstacles) = cluster.look(|state, topology| {
+        let is_there =
+            |config: &&VolumeConfig| config.has_member(server) || config.has_shard_on(server);
+        (state.configs().filter(is_there).count(), obstacles(state, topology, server))
+    });
+    if left == 0 {
+        return Ok(conclude(address, departure(cluster, peers, server).await?));
+    }
+    let mut done = format!("draining {address}: {left} volume(s) remaining");
+    for obstacle in obstacles {
+        done += &format!("; {obstacle}");
+    }
+    if is_narrowing(cluster, server) {
+        done += "; too few failure domains remain for the present erasure code, so volumes get a \
+                 narrower one or are decoded";
+    }
+    Ok(CopiesChanged { left, ..said(done) })
+}
+
+/// The state of a drain that has moved all volumes.
+fn conclude(address: &str, departure: Departure) -> CopiesChanged {
+    match departure {
+        Departure::Unaffected => said(format!("{address} is drained and can be shut down")),
+        Departure::Moving(master) => {
+            let done = format!("draining {address}: master {master} is moving to another disk");
+            CopiesChanged { left: 1, ..said(done) }
         }
-    })
+        Departure::Remains(why) | Departure::Blocked(why) => {
+            said(format!("{address} has no volumes left, but {why}"))
+        }
+    }
 }
 
 fn is_narrowing(cluster: &Cluster, server: ServerId) -> bool {
@@ -120,19 +125,28 @@ fn check_others(
     topology: &Topology,
     server: ServerId,
     address: &str,
-    held: &[&VolumeConfig],
 ) -> Result<(), Problem> {
+    let held = state.configs().filter(|config| config.has_member(server));
     let is_other = |other: &&VolumeServer| other.id != server && takes_volumes(state, other);
     let others = topology.alive().filter(is_other).count();
-    let copies = held.iter().map(|config| config.placement.copies()).max().unwrap_or(0);
-    if others < copies {
-        let message = format!(
-            "cannot drain {address}: {copies} replicas need {copies} volume servers, but only \
-             {others} would remain; add one first"
-        );
-        return Err(Problem::new(Code::Conflict, message));
+    let copies = held.map(|config| config.placement.copies()).max().unwrap_or(0);
+    if others >= copies {
+        return Ok(());
     }
-    Ok(())
+    let mut message = format!(
+        "cannot drain {address}: {copies} replicas need {copies} volume servers, but only {others} \
+         would remain; add one first"
+    );
+    let unused = topology.servers().filter(|other| other.id != server && !is_other(other));
+    match unused.filter(|other| !is_forgotten(state, topology, other.id)).min_by_key(|s| s.is_alive)
+    {
+        Some(other) if state.leaving.contains(&other.id) => {
+            message += &format!(", or cancel the drain of {}", other.url);
+        }
+        Some(other) => message += &format!(", or bring {} back", other.url),
+        None => {}
+    }
+    Err(Problem::new(Code::Conflict, message))
 }
 
 /// A server that is gone, and its last run. One that no heartbeat came from since this master was started, or
@@ -147,8 +161,11 @@ fn find_gone(
     if let Some(known) = runs.filter(|holder| Some(holder.server) == id).max_by_key(|h| h.run) {
         return Ok((known.server, known.run));
     }
-    if let Some(holder) = id.filter(|id| state.configs().any(|config| config.has_shard_on(*id))) {
-        return Ok((holder, Incarnation::default()));
+    let is_named = |id: &ServerId| {
+        state.leaving.contains(id) || state.configs().any(|config| config.has_shard_on(*id))
+    };
+    if let Some(server) = id.filter(is_named) {
+        return Ok((server, Incarnation::default()));
     }
     // Another one may have come up at its address.
     let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.heard);
@@ -160,6 +177,35 @@ fn find_gone(
         return Err(Problem::new(Code::Conflict, message));
     }
     Ok((server.id, server.incarnation))
+}
+
+/// Handles an address from which no server has reported since this master started. Only ids are replicated, so
+/// it may be that of any stopped server. If all of those were drained, nothing is left to do.
+fn forget_unknown(
+    state: &ClusterState,
+    topology: &Topology,
+    address: &str,
+    mut unknown: Problem,
+) -> Result<CopiesChanged, Problem> {
+    let is_unheard = |id: &ServerId| topology.server(*id).is_none();
+    let holders = state.configs().flat_map(VolumeConfig::holders);
+    let holders = holders.filter(|holder| !state.has_forgotten(holder.server, holder.run));
+    let mut holders: BTreeSet<_> = holders.map(|holder| holder.server).filter(is_unheard).collect();
+    let has_shards = |id: &&ServerId| state.configs().any(|config| config.has_shard_on(**id));
+    holders.extend(state.leaving.iter().filter(|id| is_unheard(id)).filter(has_shards));
+    if !holders.is_empty() {
+        let ids: Vec<String> = holders.iter().map(ToString::to_string).collect();
+        unknown.message += &format!(
+            "; name a server that stopped before this master started by its id: {}",
+            ids.join(", ")
+        );
+    } else if state.leaving.iter().any(is_unheard) {
+        return Ok(said(format!(
+            "{address} is not in the cluster: the drained servers left it when they stopped, and no \
+             volumes were lost"
+        )));
+    }
+    Err(unknown)
 }
 
 /// An operator who has just stopped a server may be faster than the news of it.
@@ -181,6 +227,14 @@ pub(crate) async fn forget(
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
     await_exit(cluster, address).await;
+    let unknown = cluster.look(|state, topology| {
+        let problem = find_gone(state, topology, address).err()?;
+        (problem.code == Code::BadRequest)
+            .then(|| forget_unknown(state, topology, address, problem))
+    });
+    if let Some(outcome) = unknown {
+        return outcome;
+    }
     let (server, run, lost, has_shards) = cluster.look(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
         let is_gone = |holder: Member| {

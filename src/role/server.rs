@@ -1,15 +1,18 @@
 //! `dulse server`: a master and a volume server that knows it over loopback.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
-use dulse_master::{Master, MasterConfig, VolumesBeside};
+use dulse_master::{Colocation, Master, MasterConfig, VolumesBeside};
 use dulse_shared::{
     net::{address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks},
     wire::DiskType,
 };
 use dulse_volume::{
     config::{DirConfig, check_volume_size_limit},
-    disk::cluster_of,
+    disk::{cluster_of, identity_of},
     server::VolumeServer,
 };
 
@@ -126,12 +129,22 @@ async fn start(plan: Plan, tasks: &Tasks) -> Result<Running, Exit> {
     let restore = restore.begin(&plan.args.listen, &reachable, &plan.args.s3.catalog).await?;
     let volume = volume_config(place, &plan.listening, plan.args.store.clone());
     let volume = start_volume(volume, plan.args.fid_api, &metrics, tasks).await?;
+    report_colocation(&master, &plan.dir, &plan.listening)?;
     volume.ready().await;
     master.finalize_upgrade_if_alone().await;
     restore.finish().await?;
     let s3 = start_s3(plan.s3, (&master, &volume), &plan.listening, &metrics, tasks).await?;
     announce(&master, &volume, &plan.listening, s3, &plan.args);
     Ok(Running { master: Some(master), volume: Some(volume), disks: None })
+}
+
+/// Lets a drain of the volume server in `dir` say that the master would stop with it.
+fn report_colocation(master: &Master, dir: &Path, listening: &Listening) -> Result<(), Exit> {
+    let identity = identity_of(dir).map_err(|error| Exit::Failed(error.to_string()))?;
+    let address = address_of(master, listening.advertise.clone()).to_string();
+    let colocation = Colocation::SameProcess { master: address };
+    master.report_colocations(identity.map(|own| (own.server, colocation)).into_iter().collect());
+    Ok(())
 }
 
 /// The master of this process where its cluster port is, the others where they are.

@@ -27,7 +27,9 @@ use super::{
 use crate::{
     assign::Assignment,
     cluster::{rollback, upgrade},
-    coding, copies,
+    coding,
+    colocation::{self, COLOCATIONS, Colocations, MOVE_MASTER},
+    copies,
     leader::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     recovery,
 };
@@ -43,6 +45,8 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
     Router::new()
         .route(ASSIGN, post(assign))
         .route(GROW, post(grow))
+        .route(MOVE_MASTER, post(move_master))
+        .route(COLOCATIONS, get(colocations))
         .route("/admin/recover", post(recover))
         .route("/admin/masters", get(masters).post(change_masters))
         .route("/admin/copies", post(change_copies))
@@ -76,6 +80,19 @@ async fn grow(
     let call = parsed(body, "growth")?;
     state.cluster.log.require_leadership()?;
     leader::grow(&state.assigner, &call).await.map(Json)
+}
+
+async fn move_master(
+    State(state): State<HttpState>,
+    body: Result<Json<String>, JsonRejection>,
+) -> Result<Json<()>, Problem> {
+    colocation::permit_move(&state.cluster, &parsed(body, "master move")?).await.map(Json)
+}
+
+async fn colocations(State(state): State<HttpState>) -> Result<Json<Colocations>, Problem> {
+    // A master that has just started may not have been told yet.
+    state.cluster.cluster_id()?;
+    Ok(Json(state.cluster.colocations.own.lock().clone()))
 }
 
 async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {

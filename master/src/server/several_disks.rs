@@ -1,15 +1,19 @@
 //! What a process with several disks needs of its masters, which start and fail while it keeps running.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Router;
 use dulse_shared::{
-    id::Collection,
+    id::{Collection, ServerId},
     net::address::ServerAddress,
-    wire::{MasterReport, MasterRole, Problem},
+    wire::{Code, MasterReport, MasterRole, Problem},
 };
 
 use super::Master;
+use crate::{
+    colocation::{Colocation, MOVE_MASTER, REQUEST_LIMIT},
+    leader::not_answered,
+};
 
 impl Master {
     /// What the public port serves, for a process that serves it on another port too.
@@ -37,6 +41,36 @@ impl Master {
     /// Lets another master lead, without waiting for anything else.
     pub async fn hand_over(&self) {
         self.raft.leave().await;
+    }
+
+    /// Replaces what this master says about the volume servers of its process when one is drained.
+    pub fn report_colocations(&self, colocations: BTreeMap<ServerId, Colocation>) {
+        *self.http.cluster.colocations.own.lock() = colocations;
+    }
+
+    /// The volume servers that are drained, or being drained.
+    pub fn drained_servers(&self) -> BTreeSet<ServerId> {
+        self.raft.applied.read(|state| state.leaving.clone())
+    }
+
+    /// Asks the leader whether `master` may stop and rejoin from an empty directory. Ask again every second
+    /// until it has. A master that has just started empty finds the leader among `peers`.
+    pub async fn request_move(
+        &self,
+        master: &ServerAddress,
+        peers: &[ServerAddress],
+    ) -> Result<(), Problem> {
+        let (leader, master) = (self.raft.status.leadership().leader, master.to_string());
+        let mut answer = Err(self.http.cluster.log.not_leading(None));
+        for peer in leader.iter().chain(peers) {
+            let address = peer.cluster();
+            let asked = self.http.peers.post(&address, MOVE_MASTER, &master, REQUEST_LIMIT).await;
+            answer = asked.map_err(|error| not_answered(peer, error));
+            if !matches!(&answer, Err(problem) if problem.code == Code::NoLeader) {
+                break;
+            }
+        }
+        answer
     }
 
     /// Adds the missing masters of `all`, if this one leads a cluster that has no others.

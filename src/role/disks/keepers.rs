@@ -18,6 +18,7 @@ use tokio::{
 
 use super::{
     directory::{self, MASTER_DIR},
+    evacuation,
     machine::{Machine, TICK},
     routing::LiveVolume,
     state::{Seat, State},
@@ -160,7 +161,12 @@ async fn keep_master(machine: Arc<Machine>, index: usize, keeper: Tasks) {
         let run = Run::new(&machine, seat, &keeper);
         let end = run_master(&run, index, &mut joining_on).await;
         let failure = run.conclude("master", end);
-        machine.state.lock().disks[seat.disk].master_failure.clone_from(&failure);
+        {
+            let mut state = machine.state.lock();
+            let is_refused = failure.is_some() && state.departing == Some(index);
+            state.disks[seat.disk].has_refused_master |= is_refused;
+            state.disks[seat.disk].master_failure.clone_from(&failure);
+        }
         run.rest(failure.is_some(), &mut restart_pause).await;
         machine.state.lock().disks[seat.disk].master_failure = None;
     }
@@ -186,13 +192,17 @@ async fn run_master(run: &Run<'_>, index: usize, joining_on: &mut Option<Seat>) 
         Ok(master) => Arc::new(master),
         Err(end) => return end,
     };
+    evacuation::inform(machine, &master);
     machine.live.set_master(index, Some(master.clone()));
     let settle = async {
         if !is_home && !settle(run, index, &master).await {
             return End::Displaced;
         }
         *joining_on = None;
-        std::future::pending().await
+        while machine.state.lock().departing != Some(index) {
+            sleep(TICK).await;
+        }
+        End::Displaced
     };
     let end = tokio::select! {
         end = run.interrupted() => end,
@@ -205,18 +215,24 @@ async fn run_master(run: &Run<'_>, index: usize, joining_on: &mut Option<Seat>) 
     end
 }
 
-/// Makes a spare disk the master's own once it has a vote. `false` if its former disk returns before.
+/// Makes a spare disk the master's own once it has a vote. `false` if it has to return to its former disk.
 async fn settle(run: &Run<'_>, index: usize, master: &Master) -> bool {
     let (clock, mut returned) = (Clock::System, None);
     while !master.is_voter() {
-        let home = run.machine.state.lock().home_of(index);
+        let home = {
+            let state = run.machine.state.lock();
+            state.home_of(index).filter(|_| state.departing != Some(index))
+        };
         returned = home.and(returned.or(Some(clock.boot())));
         if returned.is_some_and(|at| clock.since(at) >= RETURN_DELAY) && !master.is_ready() {
             return false;
         }
         sleep(TICK).await;
     }
-    run.machine.state.lock().roster.move_master(index, run.seat.mount.server);
+    let mut state = run.machine.state.lock();
+    state.roster.move_master(index, run.seat.mount.server);
+    state.end_departure(index);
+    drop(state);
     let (port, dir) = (master.public_address().port(), run.machine.dirs[run.seat.disk].display());
     tracing::info!("the master on port {port} has moved to {dir}");
     true

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use dulse_master::{MasterConfig, MasterOptions};
-use dulse_shared::net::metrics::Metrics;
+use dulse_shared::net::{address::ServerAddress, metrics::Metrics};
 use dulse_volume::VolumeServerConfig;
 use parking_lot::Mutex;
 
@@ -31,6 +31,15 @@ pub(super) struct Machine {
 }
 
 impl Machine {
+    pub(super) fn master_address(&self, master: usize) -> ServerAddress {
+        let MasterConfig { listening, port, cluster_port, .. } = &self.masters[master];
+        ServerAddress {
+            host: listening.advertise.clone(),
+            port: *port,
+            cluster_port: *cluster_port,
+        }
+    }
+
     /// Why a disk, or a role on it, does not work.
     pub(super) fn failure(&self, disk: usize) -> Option<String> {
         let state = self.state.lock();

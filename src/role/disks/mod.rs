@@ -7,10 +7,12 @@
 //! - [`roster`], [`ownership`], [`state`]: which disk is which, and where the masters belong. Pure.
 //! - [`directory`], [`watch`]: whether a disk works, and when an empty one is a replacement.
 //! - [`keepers`]: the life of a role.
+//! - [`evacuation`]: how a master leaves a drained disk.
 //! - [`routing`]: which role gets a request.
 //! - [`upkeep`]: what an operator would otherwise do.
 
 mod directory;
+mod evacuation;
 mod keepers;
 mod machine;
 mod ownership;

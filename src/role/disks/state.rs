@@ -1,7 +1,9 @@
 //! What the process knows of its disks, and on which of them each master runs. Pure.
 //!
-//! A master whose disk is gone starts empty on a spare one, and rejoins like any master that lost its
+//! A master whose disk is gone or drained starts empty on a spare one, and rejoins like any master that lost its
 //! directory. The roster follows only once it has a vote, so a disk that returns before then still counts.
+
+use std::collections::BTreeSet;
 
 use dulse_shared::id::{ClusterId, ServerId};
 
@@ -29,6 +31,10 @@ pub(super) struct DiskState {
     pub(super) volume_failure: Option<String>,
     pub(super) master_failure: Option<String>,
     pub(super) has_volume_server: bool,
+    /// The masters' disks according to its copy of the roster.
+    pub(super) stored_masters: Vec<ServerId>,
+    /// A master that left a drained disk failed on this one.
+    pub(super) has_refused_master: bool,
     /// The master that runs on it, or is about to.
     master: Option<usize>,
 }
@@ -47,11 +53,16 @@ pub(super) struct State {
     pub(super) cluster: Option<ClusterId>,
     /// In the order of `--dir`.
     pub(super) disks: Vec<DiskState>,
+    /// The cluster's servers that are drained, or being drained.
+    pub(super) drained: BTreeSet<ServerId>,
+    /// The master that has the leader's permission to leave its drained disk.
+    pub(super) departing: Option<usize>,
 }
 
 impl State {
     pub(super) fn new(roster: Roster, cluster: Option<ClusterId>, disks: usize) -> Self {
-        Self { roster, cluster, disks: vec![DiskState::default(); disks] }
+        let disks = vec![DiskState::default(); disks];
+        Self { roster, cluster, disks, drained: BTreeSet::new(), departing: None }
     }
 
     /// `None` unless the disk works.
@@ -90,20 +101,67 @@ impl State {
         seat
     }
 
-    /// Reserves a disk for a master: its own, or else one that no other master has.
+    /// Reserves a disk for a master: its own unless it is departing, or else a spare one.
     pub(super) fn seat_master(&mut self, master: usize) -> Option<Seat> {
         for disk in self.disks.iter_mut().filter(|disk| disk.master == Some(master)) {
             disk.master = None;
         }
-        let is_free = |seat: &Seat| self.disks[seat.disk].master.is_none();
-        let is_spare =
-            |seat: &Seat| self.is_examined() && !self.roster.masters().contains(&seat.mount.server);
-        let seat = match self.home_of(master) {
-            Some(home) => Some(home).filter(is_free),
-            None => self.seats().filter(is_free).find(is_spare),
-        }?;
+        let target = self.target().filter(|_| self.departing == Some(master));
+        if target.is_none() {
+            self.end_departure(master);
+        }
+        let seat = target.or_else(|| match self.home_of(master) {
+            Some(home) => Some(home).filter(|home| self.disks[home.disk].master.is_none()),
+            None => self.target().or_else(|| self.spares().next()),
+        })?;
         self.disks[seat.disk].master = Some(master);
         Some(seat)
+    }
+
+    pub(super) fn end_departure(&mut self, master: usize) {
+        self.departing.take_if(|departing| *departing == master);
+    }
+
+    /// The working disks that no master has.
+    fn spares(&self) -> impl Iterator<Item = Seat> {
+        self.seats().filter(|seat| {
+            self.is_examined()
+                && self.disks[seat.disk].master.is_none()
+                && !self.roster.masters().contains(&seat.mount.server)
+        })
+    }
+
+    /// A spare disk on which a master can stay.
+    fn target(&self) -> Option<Seat> {
+        self.spares().find(|seat| {
+            !self.drained.contains(&seat.mount.server) && !self.disks[seat.disk].has_refused_master
+        })
+    }
+
+    /// A master on a drained disk, if there is a disk for it.
+    pub(super) fn master_to_move(&self) -> Option<usize> {
+        let is_drained = |seat: Seat| self.drained.contains(&seat.mount.server);
+        self.target()?;
+        (0..self.roster.masters().len())
+            .find(|master| self.home_of(*master).is_some_and(is_drained))
+    }
+
+    /// The master that runs on a disk, or that a restart would look for there.
+    pub(super) fn master_needing(&self, disk: ServerId) -> Option<usize> {
+        let masters = self.roster.masters();
+        let is_recorded = |master: &usize| {
+            let stored = |home: Seat| self.disks[home.disk].stored_masters.get(*master);
+            masters[*master] == disk || self.home_of(*master).and_then(stored) == Some(&disk)
+        };
+        let seat = self.seats().find(|seat| seat.mount.server == disk);
+        (0..masters.len()).find(is_recorded).or_else(|| self.disks[seat?.disk].master)
+    }
+
+    /// Whether a master that needs `disk` has another one, or can get one.
+    pub(super) fn can_leave(&self, master: usize, disk: ServerId) -> bool {
+        let has_other =
+            |seat: Seat| seat.mount.server != disk && self.disks[seat.disk].master == Some(master);
+        self.target().is_some() || self.seats().any(has_other)
     }
 }
 
@@ -126,5 +184,34 @@ mod tests {
         assert_eq!([0, 1, 2].map(|master| seated(&mut state, master)), [Some(3), None, Some(2)]);
         state.disks[1].condition = working(1);
         assert_eq!([0, 1].map(|master| seated(&mut state, master)), [Some(1), Some(3)]);
+    }
+
+    #[test]
+    fn a_drained_disk_is_needed_until_the_new_one_has_stored_the_move() {
+        let mut state = State::new(Roster::new(vec![1.into()]), None, 3);
+        for (disk, server) in state.disks.iter_mut().zip(1..) {
+            (disk.condition, disk.stored_masters) = (working(server), vec![1.into()]);
+        }
+        state.drained = [1, 2].map(Into::into).into();
+        let seated = |state: &mut State| state.seat_master(0).map(|seat| seat.disk);
+        assert_eq!((seated(&mut state), state.master_to_move()), (Some(0), Some(0)));
+        state.departing = Some(0);
+        assert_eq!(seated(&mut state), Some(2), "the other spare disk is drained too");
+        assert!(state.can_leave(0, 1.into()));
+        state.roster.move_master(0, 3.into());
+        assert_eq!(state.master_needing(1.into()), Some(0));
+        state.disks[2].stored_masters = vec![3.into()];
+        assert_eq!(state.master_needing(1.into()), None);
+        assert!(!state.can_leave(0, 3.into()));
+    }
+
+    #[test]
+    fn a_master_returns_to_its_drained_disk_if_no_other_takes_it() {
+        let mut state = State::new(Roster::new(vec![1.into()]), None, 2);
+        (state.disks[0].condition, state.disks[1].condition) = (working(1), working(2));
+        (state.drained, state.departing) = ([1.into()].into(), Some(0));
+        state.disks[1].has_refused_master = true;
+        assert_eq!(state.seat_master(0).map(|seat| seat.disk), Some(0));
+        assert_eq!((state.departing, state.master_to_move()), (None, None));
     }
 }

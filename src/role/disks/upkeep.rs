@@ -11,16 +11,21 @@ use dulse_shared::{
     wire::{ChangeCopies, Code, Warning},
 };
 
-use super::machine::{Machine, TICK};
+use super::{
+    evacuation,
+    machine::{Machine, TICK},
+};
 
 /// Between two rounds, each of which asks the leader if there is work.
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
+const EVACUATION_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     let (shared, inner) = (machine.clone(), tasks.clone());
     tasks.spawn("disk findings", async move {
         while inner.pause(TICK).await {
             report_failures(&shared);
+            evacuation::exchange(&shared);
         }
     });
     let (machine, inner) = (machine.clone(), tasks.clone());
@@ -34,8 +39,16 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
         };
+        // Beside the rounds, because a refill can take hours.
+        let evacuations = async {
+            loop {
+                evacuation::evacuate(&machine).await;
+                tokio::time::sleep(EVACUATION_PAUSE).await;
+            }
+        };
         tokio::select! {
             () = rounds => {}
+            () = evacuations => {}
             () = inner.stopped() => {}
         }
     });

@@ -74,12 +74,17 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     if !was_working {
         mounts::record(dir);
     }
+    let mut written = Ok(());
     if contents.roster.as_ref() != Some(&roster) {
         take_over_if_foreign(dir, &contents, &roster)?;
-        unless_full(directory::store_roster(dir, &roster))?;
+        written = directory::store_roster(dir, &roster);
     } else if is_probed {
         unless_full(directory::probe(dir))?;
     }
+    if written.is_ok() {
+        machine.state.lock().disks[disk].stored_masters = roster.masters().to_vec();
+    }
+    unless_full(written)?;
     Ok(Mount { server: contents.identity.server, device: contents.device })
 }
 
@@ -127,7 +132,10 @@ fn unless_full(written: io::Result<()>) -> Result<(), String> {
 
 fn note(machine: &Machine, disk: usize, found: Result<Mount, String>) {
     let now = found.map_or_else(Condition::Failed, Condition::Working);
-    let before = std::mem::replace(&mut machine.state.lock().disks[disk].condition, now.clone());
+    let mut state = machine.state.lock();
+    let before = std::mem::replace(&mut state.disks[disk].condition, now.clone());
+    state.disks[disk].has_refused_master &= before == now;
+    drop(state);
     let dir = machine.dirs[disk].display();
     match (&before, &now) {
         _ if before == now => {}
