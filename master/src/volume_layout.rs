@@ -89,7 +89,7 @@ impl Standing {
             Self::Writable => "accepts new needles",
             Self::Closed => "is imported: readable, but excluded from new assignments",
             Self::Creating => "is being created",
-            Self::Stopping => "is on a server that is shutting down",
+            Self::Stopping => "is on a server that is shutting down, or whose disk has stalled",
             Self::Behind => {
                 "is waiting for a server to apply the latest configuration: check the volume \
                  server's log if this persists"

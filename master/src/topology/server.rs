@@ -116,7 +116,7 @@ impl VolumeServer {
 
     /// Takes in a report whose number and base were found to fit.
     pub(super) fn apply(&mut self, heartbeat: Heartbeat, now: BootTime) -> Change {
-        let about_server = self.describe(&heartbeat);
+        let (was_stalled, about_server) = (self.is_stalled(), self.describe(&heartbeat));
         let Heartbeat {
             seq, since, dirs, volumes, gone, foreign, unserved, warnings, traffic, ..
         } = heartbeat;
@@ -126,6 +126,8 @@ impl VolumeServer {
         self.foreign = foreign;
         self.unserved = bounded(unserved);
         self.warnings = warnings;
+        let about_stall =
+            if was_stalled == self.is_stalled() { Change::None } else { Change::Layout };
         self.traffic = traffic;
         self.seq = seq;
         let about_volumes = if since == 0 {
@@ -133,7 +135,7 @@ impl VolumeServer {
         } else {
             self.update_volumes(volumes, &gone).max(self.forget_unmentioned(now))
         };
-        about_server.max(about_foreign).max(about_room).max(about_volumes)
+        about_server.max(about_stall).max(about_foreign).max(about_room).max(about_volumes)
     }
 
     /// Name, addresses and place.
@@ -252,7 +254,12 @@ impl VolumeServer {
 
     /// Whether new volumes and writes may be sent there.
     pub(crate) fn takes_writes(&self) -> bool {
-        self.is_alive && !self.stopping
+        self.is_alive && !self.stopping && !self.is_stalled()
+    }
+
+    /// Whether its disk does not respond, although it has not been given up.
+    fn is_stalled(&self) -> bool {
+        self.warnings.iter().any(|warning| warning.code == "DISK_STALLED")
     }
 
     /// Volumes it may hold, over all directories.

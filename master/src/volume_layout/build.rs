@@ -132,7 +132,7 @@ impl<'a> MemberView<'a> {
                 false => Standing::NotThere,
             };
         };
-        let by_server = if server.stopping { Standing::Stopping } else { Standing::Writable };
+        let by_server = if server.takes_writes() { Standing::Writable } else { Standing::Stopping };
         let is_current = report.epoch == config.epoch;
         let by_epoch = if is_current { Standing::Writable } else { Standing::Behind };
         by_server.max(by_epoch).max(standing_by_itself(report, limit_bytes))
