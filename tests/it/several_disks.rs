@@ -20,7 +20,7 @@ use crate::{
     s3_client::Caller,
 };
 
-const LIMIT: Duration = Duration::from_secs(90);
+pub const LIMIT: Duration = Duration::from_secs(90);
 /// A port of the process, and those of its disks after it.
 const BLOCK_PORTS: u16 = 8;
 
@@ -56,6 +56,16 @@ impl Disks {
         self.scratch.path().join(format!("disk{disk}"))
     }
 
+    /// The volume server of the first `--dir` has position 1.
+    pub fn address(&self, position: u16) -> String {
+        format!("127.0.0.1:{}", self.ports[2].1 + position)
+    }
+
+    /// As in `--peers`.
+    pub fn master_address(&self) -> String {
+        format!("127.0.0.1:{}.{}", self.ports[0].1, self.ports[1].1)
+    }
+
     /// A server on these of the directories.
     pub fn server(&self, disks: &[usize]) -> ServerBuilder {
         let builder = Server::builder().no_dir().flag("--repair-delay=1s");
@@ -83,11 +93,11 @@ impl Disks {
     }
 }
 
-fn health(server: &Server) -> Value {
+pub fn health(server: &Server) -> Value {
     serde_json::from_str(&get(&format!("{}/cluster/health", server.master_url())).text()).unwrap()
 }
 
-fn await_finding(server: &Server, code: &str) -> String {
+pub fn await_finding(server: &Server, code: &str) -> String {
     eventually(code, LIMIT, || {
         let health = health(server);
         let finding = health["findings"].as_array()?.iter().find(|found| found["code"] == code)?;
@@ -96,7 +106,7 @@ fn await_finding(server: &Server, code: &str) -> String {
 }
 
 /// Waits for three masters, `disks` volume servers, and no finding.
-fn await_whole(server: &Server, disks: usize) {
+pub fn await_whole(server: &Server, disks: usize) {
     eventually("the cluster is whole", LIMIT, || {
         let health = health(server);
         let alive = health["servers"].as_array()?.iter().filter(|found| found["state"] == "alive");
@@ -105,25 +115,25 @@ fn await_whole(server: &Server, disks: usize) {
     });
 }
 
-fn admin(server: &Server, words: &[&str]) -> Output {
+pub fn admin(server: &Server, words: &[&str]) -> Output {
     run(dulse().args(words).args(["--master", &server.master_address()]))
 }
 
 /// Objects and plain files, each with its number as its content.
-struct Stored {
-    s3: Caller,
+pub struct Stored {
+    pub s3: Caller,
     fids: Vec<String>,
 }
 
 impl Stored {
-    fn on(server: &Server) -> Self {
+    pub fn on(server: &Server) -> Self {
         let mut stored = Self { s3: Caller::of(server), fids: Vec::new() };
         stored.s3.put("/bucket", Vec::new());
         stored.add(server);
         stored
     }
 
-    fn add(&mut self, server: &Server) {
+    pub fn add(&mut self, server: &Server) {
         for number in self.fids.len()..self.fids.len() + 8 {
             let (target, body) = (format!("/bucket/{number}"), number.to_string());
             let put = || self.s3.send(reqwest::Method::PUT, &target, &[], body.clone().into());
@@ -134,7 +144,7 @@ impl Stored {
     }
 
     #[track_caller]
-    fn assert_kept(&self, server: &Server) {
+    pub fn assert_kept(&self, server: &Server) {
         for (number, fid) in self.fids.iter().enumerate() {
             let object =
                 || Some(self.s3.get(&format!("/bucket/{number}"))).filter(|a| a.status < 500);
@@ -147,7 +157,7 @@ impl Stored {
 }
 
 #[track_caller]
-fn assert_refused(builder: ServerBuilder, reason: &str) {
+pub fn assert_refused(builder: ServerBuilder, reason: &str) {
     let output = builder.run_to_exit();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && stderr.contains(reason), "{stderr}");

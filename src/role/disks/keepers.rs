@@ -207,12 +207,25 @@ async fn run_master(run: &Run<'_>, index: usize, joining_on: &mut Option<Seat>) 
     let end = tokio::select! {
         end = run.interrupted() => end,
         end = settle => end,
+        end = step_aside_while_stalled(run, index, &master) => end,
     };
     machine.live.set_master(index, None);
     // While its port still answers.
     drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
     run.close(&end, master.stop()).await;
     end
+}
+
+/// Keeps requests and the leadership away from a master whose disk has stalled. Never resolves.
+async fn step_aside_while_stalled(run: &Run<'_>, index: usize, master: &Master) -> End {
+    loop {
+        let is_avoided = run.machine.state.lock().is_avoided(run.seat.disk);
+        run.machine.live.set_master_avoided(index, is_avoided);
+        if is_avoided && master.is_leader() {
+            drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
+        }
+        sleep(TICK).await;
+    }
 }
 
 /// Makes a spare disk the master's own once it has a vote. `false` if it has to return to its former disk.

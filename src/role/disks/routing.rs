@@ -4,7 +4,7 @@
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -13,6 +13,7 @@ use axum::{
     Router,
     body::Body,
     extract::Request,
+    http::Method,
     response::{IntoResponse, Response},
     routing::any,
 };
@@ -41,6 +42,8 @@ const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 /// The roles that run.
 pub(super) struct LiveRoles {
     masters: RwLock<Vec<Option<Arc<Master>>>>,
+    /// Whether each master's disk has stalled.
+    avoided_masters: Vec<AtomicBool>,
     volumes: RwLock<Vec<Option<Arc<LiveVolume>>>>,
     s3_port: OnceLock<u16>,
 }
@@ -49,6 +52,8 @@ pub(super) struct LiveVolume {
     pub(super) server: Arc<VolumeServer>,
     /// A leader has acknowledged it.
     pub(super) is_ready: bool,
+    /// Its disk has stalled.
+    is_avoided: AtomicBool,
     public: PublicPort,
     gateway: PublicPort,
 }
@@ -56,7 +61,15 @@ pub(super) struct LiveVolume {
 impl LiveVolume {
     pub(super) fn of(server: &Arc<VolumeServer>, is_ready: bool) -> Option<Self> {
         let (public, gateway) = (server.public_routes()?, server.door()?);
-        Some(Self { server: server.clone(), is_ready, public, gateway })
+        Some(Self { server: server.clone(), is_ready, is_avoided: false.into(), public, gateway })
+    }
+
+    pub(super) fn set_avoided(&self, is_avoided: bool) {
+        self.is_avoided.store(is_avoided, Ordering::Relaxed);
+    }
+
+    fn is_avoided(&self) -> bool {
+        self.is_avoided.load(Ordering::Relaxed)
     }
 
     fn port(&self, caller: Caller) -> &PublicPort {
@@ -69,8 +82,9 @@ impl LiveVolume {
 
 impl LiveRoles {
     pub(super) fn new(masters: usize, disks: usize) -> Self {
+        let avoided_masters = (0..masters).map(|_| AtomicBool::new(false)).collect();
         let (masters, volumes) = (vec![None; masters].into(), vec![None; disks].into());
-        Self { masters, volumes, s3_port: OnceLock::new() }
+        Self { masters, avoided_masters, volumes, s3_port: OnceLock::new() }
     }
 
     pub(super) fn set_master(&self, index: usize, master: Option<Arc<Master>>) {
@@ -78,6 +92,10 @@ impl LiveRoles {
         if let Some(port) = self.s3_port.get() {
             self.note_s3(*port);
         }
+    }
+
+    pub(super) fn set_master_avoided(&self, index: usize, is_avoided: bool) {
+        self.avoided_masters[index].store(is_avoided, Ordering::Relaxed);
     }
 
     /// Tells the masters' pages where S3 is answered, now and whenever one starts.
@@ -96,18 +114,28 @@ impl LiveRoles {
 
     /// The leader, or else one that knows it, or else any.
     pub(super) fn master(&self) -> Option<Arc<Master>> {
+        self.ready_master().or_else(|| self.masters.read().iter().flatten().next().cloned())
+    }
+
+    /// The leader, or else one that knows it. A master on a stalled disk cannot learn of a new leader.
+    fn ready_master(&self) -> Option<Arc<Master>> {
         let masters = self.masters.read();
-        let running = || masters.iter().flatten();
-        let leader = running().find(|master| master.is_leader());
-        let informed = || running().find(|master| master.is_ready());
-        leader.or_else(informed).or_else(|| running().next()).cloned()
+        let usable = || {
+            let all = masters.iter().zip(&self.avoided_masters);
+            all.filter_map(|(master, is_avoided)| {
+                master.as_ref().filter(|_| !is_avoided.load(Ordering::Relaxed))
+            })
+        };
+        let leader = usable().find(|master| master.is_leader());
+        leader.or_else(|| usable().find(|master| master.is_ready())).cloned()
     }
 
     pub(super) fn volume(&self, disk: usize) -> Option<Arc<LiveVolume>> {
         self.volumes.read()[disk].clone()
     }
 
-    /// The servers that have a volume, its primary first. Without any, one that can look it up.
+    /// The servers that have a volume, its primary first and stalled ones last. Without any, one that can look
+    /// it up.
     fn servers_for(&self, volume: Option<VolumeId>) -> Vec<Arc<LiveVolume>> {
         let volumes = self.volumes.read();
         let running = || volumes.iter().flatten();
@@ -116,9 +144,10 @@ impl LiveRoles {
         let held = running().map(|live| (holding(live), live));
         let mut held: Vec<_> = held.filter(|(holding, _)| *holding != Holding::None).collect();
         if held.is_empty() {
-            return running().min_by_key(|live| !live.is_ready).cloned().into_iter().collect();
+            let best = running().min_by_key(|live| (live.is_avoided(), !live.is_ready));
+            return best.cloned().into_iter().collect();
         }
-        held.sort_by_key(|(holding, _)| *holding);
+        held.sort_by_key(|(holding, live)| (live.is_avoided(), *holding));
         held.into_iter().map(|(_, live)| live.clone()).collect()
     }
 }
@@ -160,6 +189,12 @@ pub(super) struct VolumeFront(pub(super) Arc<LiveRoles>, pub(super) Caller);
 impl Answer for VolumeFront {
     async fn answer(&self, request: Request) -> Response {
         let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
+        // The S3 gateway holds fids that were assigned before the stall, and takes others if refused.
+        let is_upload = matches!(*request.method(), Method::PUT | Method::POST);
+        if is_upload && servers.iter().any(|server| server.is_avoided()) {
+            let message = "a disk of this volume does not respond: request a new fid";
+            return Problem::new(Code::VolumeUnavailable, message).into_response();
+        }
         if !request.method().is_safe() {
             servers.truncate(1);
         }
@@ -189,7 +224,9 @@ impl LocalVolumes for LocalDisks {
     /// The running disks in turn, so that each batch of small objects goes to another.
     fn url(&self) -> &str {
         let next = || self.turn.fetch_add(1, Ordering::Relaxed) % self.urls.len();
-        let is_ready = |disk: &usize| self.live.volume(*disk).is_some_and(|live| live.is_ready);
+        let is_ready = |disk: &usize| {
+            self.live.volume(*disk).is_some_and(|live| live.is_ready && !live.is_avoided())
+        };
         let disk = std::iter::repeat_with(next).take(self.urls.len()).find(is_ready);
         &self.urls[disk.unwrap_or(0)]
     }
@@ -211,7 +248,7 @@ pub(super) struct AnyMaster {
 
 impl AnyMaster {
     fn local(&self) -> Option<Arc<Master>> {
-        self.live.master().filter(|master| master.is_ready())
+        self.live.ready_master().filter(|master| master.is_ready())
     }
 
     fn catalog(&self) -> Arc<dyn Catalog> {

@@ -27,6 +27,8 @@ pub(super) enum Condition {
 #[derive(Clone, Debug, Default)]
 pub(super) struct DiskState {
     pub(super) condition: Condition,
+    /// It responds slowly or not at all, but has not failed yet.
+    pub(super) is_stalled: bool,
     /// Why its volume server ended, until the next one runs.
     pub(super) volume_failure: Option<String>,
     pub(super) master_failure: Option<String>,
@@ -79,6 +81,13 @@ impl State {
 
     pub(super) fn is_examined(&self) -> bool {
         self.disks.iter().all(|disk| disk.condition != Condition::Unexamined)
+    }
+
+    /// Whether requests should go elsewhere. If most disks stall they are overloaded, and slow uploads are
+    /// better than none.
+    pub(super) fn is_avoided(&self, disk: usize) -> bool {
+        let stalled = self.seats().filter(|seat| self.disks[seat.disk].is_stalled);
+        self.disks[disk].is_stalled && stalled.count() * 2 <= self.seats().count()
     }
 
     /// The disk that has a master's state, if it works.
@@ -134,7 +143,10 @@ impl State {
     /// A spare disk on which a master can stay.
     fn target(&self) -> Option<Seat> {
         self.spares().find(|seat| {
-            !self.drained.contains(&seat.mount.server) && !self.disks[seat.disk].has_refused_master
+            let disk = &self.disks[seat.disk];
+            !(self.drained.contains(&seat.mount.server)
+                || disk.has_refused_master
+                || disk.is_stalled)
         })
     }
 
@@ -203,6 +215,16 @@ mod tests {
         state.disks[2].stored_masters = vec![3.into()];
         assert_eq!(state.master_needing(1.into()), None);
         assert!(!state.can_leave(0, 3.into()));
+    }
+
+    #[test]
+    fn a_stalled_disk_is_avoided_unless_most_are() {
+        let mut state = State::new(Roster::new(vec![1.into()]), None, 3);
+        state.disks.iter_mut().zip(1..).for_each(|(disk, id)| disk.condition = working(id));
+        state.disks[0].is_stalled = true;
+        assert!(state.is_avoided(0) && !state.is_avoided(1));
+        state.disks[1].is_stalled = true;
+        assert!(!state.is_avoided(0));
     }
 
     #[test]

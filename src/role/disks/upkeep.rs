@@ -2,7 +2,7 @@
 //!
 //! It uses the operator's own commands, and never the forms of them that give up data.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 use dulse_client::{Client, ClientError};
 use dulse_shared::{
@@ -54,13 +54,29 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     });
 }
 
-/// One volume server speaks for the failed disks, so that the masters of every machine hear of them.
+/// One volume server speaks for the failed disks, so that the masters of every machine hear of them. That of a
+/// stalled disk speaks for itself, and then gets no uploads.
 fn report_failures(machine: &Machine) {
     let warning = |sentence| Warning { code: "DISK_FAILED".to_owned(), sentence };
-    let mut warnings: Vec<_> = machine.failures().into_iter().map(warning).collect();
-    for live in (0..machine.dirs.len()).filter_map(|disk| machine.live.volume(disk)) {
-        live.server.report_for_process(std::mem::take(&mut warnings));
+    let mut failures: Vec<_> = machine.failures().into_iter().map(warning).collect();
+    for (disk, dir) in machine.dirs.iter().enumerate() {
+        let Some(live) = machine.live.volume(disk) else { continue };
+        let is_avoided = machine.state.lock().is_avoided(disk);
+        live.set_avoided(is_avoided);
+        live.server.report_for_process(match is_avoided {
+            true => vec![stall_warning(dir)],
+            false => std::mem::take(&mut failures),
+        });
     }
+}
+
+fn stall_warning(dir: &Path) -> Warning {
+    let sentence = format!(
+        "disk {} does not respond, and gets no uploads until it does: see the kernel log, and \
+         replace the disk if this recurs",
+        dir.display()
+    );
+    Warning { code: "DISK_STALLED".to_owned(), sentence }
 }
 
 /// A server that had one directory has one master at first.

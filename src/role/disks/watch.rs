@@ -19,8 +19,10 @@ use crate::role::mounts;
 
 /// Between two looks, which the kernel answers from its cache.
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
-/// Between two test writes. Each costs a sync, and a busy disk shows its failure without one.
-const PROBE_PAUSE: Duration = Duration::from_secs(5);
+/// Between two test writes, each of which costs a sync.
+const PROBE_PAUSE: Duration = Duration::from_secs(2);
+/// A disk that takes longer is avoided. With the pause, that is known before a write to it times out.
+const STALL_LIMIT: Duration = Duration::from_secs(3);
 /// A disk that takes longer has failed. Linux gives a SCSI command as long.
 const HANG_LIMIT: Duration = Duration::from_secs(30);
 
@@ -30,16 +32,24 @@ pub(super) async fn watch(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
         let is_probed = probed.is_none_or(|at| clock.since(at) >= PROBE_PAUSE);
         let shared = machine.clone();
         let mut look = spawn_blocking(move || examine(&shared, disk, is_probed));
+        let (began, mut has_stalled) = (clock.boot(), false);
         let found = loop {
             tokio::select! {
                 () = tasks.stopped() => return,
-                found = timeout(HANG_LIMIT, &mut look) => match found {
-                    Ok(found) => break found.unwrap_or_else(|error| Err(error.to_string())),
-                    Err(_) => note(&machine, disk, Err(format!("it has not responded for {HANG_LIMIT:?}"))),
+                found = timeout(STALL_LIMIT, &mut look) => if let Ok(found) = found {
+                    break found.unwrap_or_else(|error| Err(error.to_string()));
                 }
             }
+            has_stalled = true;
+            note_stall(&machine, disk, true);
+            if clock.since(began) >= HANG_LIMIT {
+                note(&machine, disk, Err(format!("it has not responded for {HANG_LIMIT:?}")));
+            }
         };
-        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| found.is_ok());
+        // Only a test write in time ends a stall.
+        let is_sound = found.is_ok() && !has_stalled;
+        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| is_sound);
+        note_stall(&machine, disk, has_stalled);
         note(&machine, disk, found);
         if !tasks.pause(LOOK_PAUSE).await {
             return;
@@ -128,6 +138,16 @@ fn unless_full(written: io::Result<()>) -> Result<(), String> {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Ok(()),
         _ => Err(format!("cannot write to it: {error}")),
     })
+}
+
+fn note_stall(machine: &Machine, disk: usize, is_stalled: bool) {
+    let before = std::mem::replace(&mut machine.state.lock().disks[disk].is_stalled, is_stalled);
+    let dir = machine.dirs[disk].display();
+    match (before, is_stalled) {
+        (false, true) => tracing::warn!("disk {dir} has not responded for {STALL_LIMIT:?}"),
+        (true, false) => tracing::info!("disk {dir} responds again"),
+        _ => {}
+    }
 }
 
 fn note(machine: &Machine, disk: usize, found: Result<Mount, String>) {
