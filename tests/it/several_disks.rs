@@ -66,6 +66,11 @@ impl Disks {
         format!("127.0.0.1:{}.{}", self.ports[0].1, self.ports[1].1)
     }
 
+    /// Of one of the three masters of a machine without `--peers`, from 1.
+    pub fn own_master_address(&self, position: u16) -> String {
+        format!("127.0.0.1:{}.{}", self.ports[0].1 + position, self.ports[1].1 + position)
+    }
+
     /// A server on these of the directories.
     pub fn server(&self, disks: &[usize]) -> ServerBuilder {
         let builder = Server::builder().no_dir().flag("--repair-delay=1s");
@@ -286,4 +291,72 @@ fn directories_that_cannot_be_one_server_are_refused_untouched() {
     assert_refused(disks.server(&[1, 2, 3]), "different clusters");
     assert_refused(disks.server(&[1, 5, 6, 3]), "run `dulse volume`");
     assert!(!disks.dir(3).exists() && !disks.dir(1).join("disks.json").exists());
+}
+
+/// What a command that succeeds prints last.
+#[track_caller]
+fn told(server: &Server, words: &[&str]) -> String {
+    let output = admin(server, words);
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn three_disks_are_exchanged_by_draining_them_and_their_masters_follow() {
+    let disks = Disks::choose();
+    let mut server = disks.server(&[1, 2, 3]).start();
+    let stored = Stored::on(&server);
+    let drained = told(&server, &["cluster", "drain", &disks.address(3)]);
+    assert!(drained.contains("remains on its disk, because no other disk is free"), "{drained}");
+    assert!(server.terminate().success());
+
+    let mut server = disks.server(&[1, 2, 3, 4, 5, 6]).start();
+    for disk in 1..=3 {
+        let drained = told(&server, &["cluster", "drain", &disks.address(disk)]);
+        assert!(drained.contains("can be shut down"), "{drained}");
+    }
+    server.kill9();
+
+    let server = disks.server(&[4, 5, 6]).start();
+    await_whole(&server, 3);
+    stored.assert_kept(&server);
+    assert!(!server.stderr().contains("has moved to"), "every master was on a new disk");
+}
+
+#[test]
+fn a_drain_moves_the_one_master_of_a_machine_or_names_the_command_that_removes_it() {
+    let machines = [(); 3].map(|()| Disks::choose());
+    let peers = format!("--peers={}", machines.each_ref().map(Disks::master_address).join(","));
+    let dirs: [&[usize]; 3] = [&[1, 2], &[1], &[1]];
+    let mut servers = [0, 1, 2].map(|n| machines[n].server(dirs[n]).flag(&peers).spawn());
+    servers.iter_mut().for_each(|server| server.await_ready());
+    let stored = Stored::on(&servers[0]);
+
+    let drained = told(&servers[1], &["cluster", "drain", &machines[0].address(1)]);
+    assert!(drained.contains("can be shut down"), "{drained}");
+    assert!(machines[0].dir(2).join("master").is_dir());
+
+    let (leaving, master) = (machines[2].address(0), machines[2].master_address());
+    let drained = told(&servers[1], &["cluster", "drain", &leaving]);
+    assert!(drained.contains(&format!("`dulse cluster masters remove {master}`")), "{drained}");
+    assert!(!drained.contains("can be shut down"), "{drained}");
+    told(&servers[1], &["cluster", "masters", "remove", &master]);
+    assert!(told(&servers[1], &["cluster", "drain", &leaving]).contains("can be shut down"));
+    assert!(servers[2].terminate().success());
+    assert!(told(&servers[1], &["cluster", "forget", &leaving]).contains("no volumes were lost"));
+    stored.assert_kept(&servers[0]);
+}
+
+#[test]
+fn a_drained_disk_can_be_forgotten_after_the_restart_that_removed_it() {
+    let disks = Disks::choose();
+    let mut server = disks.server(&[1, 2, 3, 4]).start();
+    let stored = Stored::on(&server);
+    let forget = ["cluster", "forget", &disks.address(4)];
+    told(&server, &["cluster", "drain", &disks.address(4)]);
+    assert!(server.terminate().success());
+    let server = disks.server(&[1, 2, 3]).start();
+    await_whole(&server, 3);
+    assert!(told(&server, &forget).contains("no volumes were lost"));
+    stored.assert_kept(&server);
 }

@@ -1,0 +1,85 @@
+//! A disk that stops responding without an error.
+
+use std::{
+    io::Read,
+    path::Path,
+    process::{Child, Command, Stdio},
+};
+
+use super::mount::Mount;
+use crate::{
+    harness::{Server, eventually},
+    http::get,
+    masters::try_submit,
+    several_disks::{Disks, LIMIT, Stored, admin, await_whole, health},
+};
+
+/// Thaws when its input closes, or by its timer, so also if the test is killed.
+const FREEZE: &str = r#"trap '' INT; fsfreeze -f "$0" && echo && timeout 60 cat; fsfreeze -u "$0""#;
+
+/// Every write to the file system blocks until this is dropped.
+struct Frozen(Child);
+
+impl Frozen {
+    fn at(mount_point: &Path) -> Self {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", FREEZE]).arg(mount_point).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut frozen = Self(shell.spawn().unwrap());
+        frozen.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        frozen
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        self.0.wait().unwrap();
+    }
+}
+
+fn leader(server: &Server) -> Option<String> {
+    let health = health(server);
+    let leader = health["masters"].as_array()?.iter().find(|master| master["role"] == "leader")?;
+    Some(leader["address"].as_str()?.to_owned())
+}
+
+/// Whether the volume of a new fid has a replica on this server. `None` if the masters cannot say.
+fn assigns_to(server: &Server, address: &str) -> Option<bool> {
+    let ask = |path: &str| Some(get(&(server.master_url() + path))).filter(|a| a.status == 200);
+    let fid = ask("/dir/assign")?.json()["fid"].as_str()?.to_owned();
+    Some(ask(&format!("/dir/lookup?volumeId={fid}"))?.text().contains(address))
+}
+
+#[test]
+fn uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_given_up() {
+    let disks = Disks::choose();
+    let Some(_mount) = Mount::ext4(&disks.dir(1)) else { return };
+    let server = disks.server(&[1, 2, 3]).start();
+    let mut stored = Stored::on(&server);
+    let first = disks.own_master_address(1);
+    eventually("the first disk's master leads", LIMIT, || {
+        let transfer = ["cluster", "masters", "transfer", "--to", &first];
+        admin(&server, &transfer).status.success().then_some(())
+    });
+    let hanging = disks.address(1);
+    assert_eq!(get(&format!("{}/vol/grow?count=6", server.master_url())).status, 200);
+    eventually("it gets uploads", LIMIT, || assigns_to(&server, &hanging)?.then_some(()));
+
+    let frozen = Frozen::at(&disks.dir(1));
+    eventually("another master leads", LIMIT, || leader(&server).filter(|at| *at != first));
+    eventually("no fid is on the disk", LIMIT, || {
+        (0..50).all(|_| assigns_to(&server, &hanging) == Some(false)).then_some(())
+    });
+    for number in 0..12 {
+        try_submit(&server.master_url(), "while it hangs").unwrap();
+        // Small and large objects take their fids from different batches.
+        let bytes = if number % 2 == 0 { 10 } else { 2 << 20 };
+        stored.s3.put(&format!("/bucket/hanging-{number}"), vec![1; bytes]);
+    }
+    assert_ne!(health(&server)["verdict"], "healthy");
+    assert!(!server.stderr().contains("out of service"), "uploads waited until it was given up");
+
+    drop(frozen);
+    await_whole(&server, 3);
+    stored.add(&server);
+    stored.assert_kept(&server);
+}

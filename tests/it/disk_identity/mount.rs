@@ -1,0 +1,84 @@
+//! Real file systems for tests, which need root. Without it a test says so and passes, unless
+//! `DULSE_RIG=require` makes that an error.
+
+use std::{
+    fs::{self, File},
+    io::Write,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+use crate::several_disks::Disks;
+
+/// Of a sparse ext4 image.
+const IMAGE_BYTES: u64 = 1 << 30;
+
+/// A file system that keeps its files while it is detached from its mount point.
+pub struct Mount {
+    dir: PathBuf,
+    /// Where it stays mounted.
+    source: PathBuf,
+}
+
+impl Mount {
+    /// A file system in memory.
+    pub fn new(dir: &Path) -> Option<Self> {
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", "size=1g", "dulse-test"]);
+        Self::with(dir, mount)
+    }
+
+    /// At the first `count` directories.
+    pub fn several(disks: &Disks, count: usize) -> Option<Vec<Self>> {
+        (1..=count).map(|disk| Self::new(&disks.dir(disk))).collect()
+    }
+
+    /// An ext4 on a loop device, which can be frozen.
+    pub fn ext4(dir: &Path) -> Option<Self> {
+        let image = dir.with_extension("image");
+        File::create(&image).unwrap().set_len(IMAGE_BYTES).unwrap();
+        // If this fails, so does the mount.
+        succeeds(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image));
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "ext4", "-o", "loop"]).arg(image);
+        Self::with(dir, mount)
+    }
+
+    fn with(dir: &Path, mut mount: Command) -> Option<Self> {
+        let source = dir.with_extension("source");
+        [dir, &source].into_iter().for_each(|dir| fs::create_dir_all(dir).unwrap());
+        if !succeeds(mount.arg(&source)) {
+            assert!(std::env::var("DULSE_RIG").as_deref() != Ok("require"), "{mount:?} failed");
+            let test = std::thread::current().name().unwrap_or_default().to_owned();
+            // Past the test runner, which hides the output of a test that passes.
+            writeln!(std::io::stderr(), "\n{test} was NOT run: it needs root, to mount").unwrap();
+            return None;
+        }
+        let mount = Self { dir: dir.to_owned(), source };
+        mount.attach();
+        Some(mount)
+    }
+
+    pub fn attach(&self) {
+        assert!(succeeds(Command::new("mount").arg("--bind").arg(&self.source).arg(&self.dir)));
+    }
+
+    pub fn detach(&self) {
+        assert!(unmount(&self.dir));
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        unmount(&self.dir);
+        unmount(&self.source);
+    }
+}
+
+fn unmount(dir: &Path) -> bool {
+    succeeds(Command::new("umount").arg("--lazy").arg(dir))
+}
+
+fn succeeds(command: &mut Command) -> bool {
+    command.stdout(Stdio::null()).stderr(Stdio::null()).status().is_ok_and(|ended| ended.success())
+}
