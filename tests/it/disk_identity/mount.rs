@@ -51,7 +51,8 @@ impl Mount {
             assert!(std::env::var("DULSE_RIG").as_deref() != Ok("require"), "{mount:?} failed");
             let test = std::thread::current().name().unwrap_or_default().to_owned();
             // Past the test runner, which hides the output of a test that passes.
-            writeln!(std::io::stderr(), "\n{test} was NOT run: it needs root, to mount").unwrap();
+            let notice = format!("\n{test} was NOT run: it needs root, to mount\n");
+            std::io::stderr().write_all(notice.as_bytes()).unwrap();
             return None;
         }
         let mount = Self { dir: dir.to_owned(), source };
