@@ -63,6 +63,12 @@ pub(crate) trait ClusterLog: Send + Sync {
         Vec::new()
     }
 
+    /// Every member and every address in `--peers`, and whether a master responds there now. Takes about a
+    /// second at most.
+    fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
+        std::future::ready(Vec::new()).boxed()
+    }
+
     /// Changes who the masters are. Only the leader can.
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>>;
 
@@ -123,6 +129,10 @@ impl ClusterLog for Raft {
 
     fn masters(&self) -> Vec<MasterReport> {
         self.status.masters()
+    }
+
+    fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
+        Self::reachable_masters(self).boxed()
     }
 
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {

@@ -130,6 +130,11 @@ impl Raft {
         Ok(())
     }
 
+    /// Every member and listed master, and whether it responds now.
+    pub(crate) async fn reachable_masters(&self) -> Vec<(String, bool)> {
+        self.peers.probe_all().await
+    }
+
     /// The threads on which the node runs, and its port should.
     pub(crate) fn runtime(&self) -> &Handle {
         self.runtime.handle()

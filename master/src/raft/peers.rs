@@ -1,6 +1,10 @@
 //! The other masters: where they are, and what they say of themselves.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use dulse_shared::{
     net::{
@@ -23,6 +27,8 @@ use super::{
 
 /// An answer that takes longer is none.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// A status page waits for the probes.
+const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
 /// How a node finds the others.
 pub(super) struct Peers {
@@ -83,6 +89,26 @@ impl Peers {
             self.learn(said);
         }
         answers
+    }
+
+    /// Every member and given master, this one included and sorted by address, and whether it responds.
+    pub(super) async fn probe_all(&self) -> Vec<(String, bool)> {
+        let here = &self.status.address;
+        let members = self.status.others().into_iter().map(|(_, address)| address);
+        let all = members.chain(self.given.iter().cloned()).chain([here.clone()]);
+        let all: BTreeMap<String, ServerAddress> =
+            all.map(|address| (address.to_string(), address)).collect();
+        let probes = all.into_iter().map(|(text, address)| async move {
+            (text, address == *here || self.responds(&address).await)
+        });
+        join_all(probes).await
+    }
+
+    /// Does not involve the other master's Raft core, which may be waiting for its disk.
+    async fn responds(&self, address: &ServerAddress) -> bool {
+        let address = address.cluster();
+        let levels = tokio::time::timeout(PROBE_LIMIT, fetch_levels(&self.client, &address)).await;
+        matches!(levels, Ok(Ok(_)))
     }
 
     /// The highest feature level that all members support. An unreachable one counts as the oldest.
