@@ -25,6 +25,7 @@ use super::{
     proposals::Proposals,
     retention::Retention,
     runtime::RaftRuntime,
+    sole_voter::SoleVoterGuard,
     state_machine::{Applied, StateMachine},
     status::Status,
     storage_thread::Storage,
@@ -80,6 +81,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         metrics: core.metrics(),
         heard_leader: Mutex::default(),
     });
+    let sole_voter = SoleVoterGuard::new(given.iter().any(|peer| *peer != status.address));
     let peers = Arc::new(Peers { given, client, core: core.clone(), status: status.clone() });
     let node = Node {
         proposals: Proposals::new(core.clone()),
@@ -88,6 +90,8 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         applied,
         catalog,
         naming,
+        joining: Default::default(),
+        sole_voter,
         peers,
         core,
         path,

@@ -1,5 +1,5 @@
 //! Discovery of the other masters: a new master asks its peers until a cluster is founded or takes it
-//! in; a member asks them now and then, so that one that moved is found again.
+//! in; a member asks them now and then, so that one that moved is found again, and new ones are added.
 //!
 //! What to do is decided in [`super::founding`]; here it is asked and done.
 
@@ -15,7 +15,9 @@ use super::{
     format::Version,
     founding::{Answers, Step, next_step},
     hello::{Introduction, JOIN, JoinRequest, Joined, MasterState},
+    joining,
     node::Raft,
+    sole_voter,
 };
 
 /// Being taken in may need a snapshot.
@@ -24,8 +26,9 @@ const JOIN_LIMIT: Duration = Duration::from_secs(45);
 const LEARNER_LIMIT: Duration = Duration::from_secs(4);
 /// Between two rounds of a new master.
 const NEW_PAUSE: Duration = Duration::from_millis(200);
-/// Between two rounds of a member that knows no leader: one that moved may be what is missing.
-const LOST_PAUSE: Duration = Duration::from_millis(500);
+/// Between two rounds of a member that expects more masters, or knows no leader: one that moved may be
+/// what is missing.
+const SHORT_PAUSE: Duration = Duration::from_millis(500);
 /// Between two rounds of a member otherwise.
 const PAUSE: Duration = Duration::from_secs(5);
 
@@ -56,6 +59,7 @@ impl Discovery {
                     me.node
                 );
             }
+            sole_voter::check_answers(&self.raft, &answers).await;
             let pause = match &me.state {
                 MasterState::New => self.step(&me, &answers).await,
                 MasterState::Member { .. } => self.ask_as_member(&me, &answers).await,
@@ -101,7 +105,7 @@ impl Discovery {
     async fn ask_as_member(&mut self, me: &Introduction, answers: &Answers) -> Duration {
         let expelled = is_expelled(me, answers).then(|| {
             "this master was removed from its cluster: stop it; to add it again, start it with an \
-             empty directory"
+             empty directory and run `dulse cluster masters add`"
                 .to_owned()
         });
         if let Some(why) = &expelled {
@@ -111,9 +115,10 @@ impl Discovery {
         self.ask_for_vote(me).await;
         if self.raft.status.confirmed_term().is_some() {
             self.update_members(me, answers).await;
-            return PAUSE;
         }
-        if self.raft.status.leadership().leader.is_some() { PAUSE } else { LOST_PAUSE }
+        let expects_masters = joining::advance(&self.raft, me, answers).await;
+        let has_leader = self.raft.status.leadership().leader.is_some();
+        if has_leader && !expects_masters { PAUSE } else { SHORT_PAUSE }
     }
 
     /// A learner is one for as long as it takes to get the log. If it still is one later, the

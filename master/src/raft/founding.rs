@@ -127,8 +127,9 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
     if members.values().all(|peer| *peer != me.address) {
         let here = &me.address.address;
         return Step::Mend(format!(
-            "the cluster of {ask} has no master at {here}: to add this one, run `dulse cluster \
-             masters add {here} --master {ask}`"
+            "the cluster of {ask} has no master at {here} yet. It is added automatically once all \
+             masters run with the same --peers (see `dulse status --master {ask}`), or by `dulse \
+             cluster masters add {here} --master {ask}`"
         ));
     }
     match leader {
@@ -147,14 +148,15 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
     }
 }
 
-fn list(peers: &[Peer]) -> String {
+/// As `--peers` takes them.
+pub(super) fn list(peers: &[Peer]) -> String {
     let addresses: Vec<String> = peers.iter().map(|peer| peer.address.to_string()).collect();
     addresses.join(",")
 }
 
 #[cfg(test)]
 mod tests {
-    use dulse_shared::id::ClusterId;
+    use dulse_shared::{id::ClusterId, wire::FeatureLevel};
 
     use super::*;
     use crate::raft::format::Version;
@@ -170,6 +172,9 @@ mod tests {
             address: peer(name),
             peers: ["a", "b", "c"].map(peer).to_vec(),
             state,
+            supported: FeatureLevel::HIGHEST,
+            membership_index: None,
+            is_learner: false,
         }
     }
 

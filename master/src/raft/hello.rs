@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use dulse_shared::id::ClusterId;
+use dulse_shared::{id::ClusterId, wire::FeatureLevel};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -28,6 +28,15 @@ pub(super) struct Introduction {
     /// The masters it was told to found a cluster with, itself included; sorted.
     pub(super) peers: Vec<Peer>,
     pub(super) state: MasterState,
+    /// The highest level of its build. Builds below level 3 omit it.
+    #[serde(default)]
+    pub(super) supported: FeatureLevel,
+    /// The log index of the last membership that it applied. Builds below level 3 omit it.
+    #[serde(default)]
+    pub(super) membership_index: Option<u64>,
+    /// Whether its own log has it as a learner. Builds below level 3 omit it.
+    #[serde(default)]
+    pub(super) is_learner: bool,
 }
 
 /// Whether a master is in a cluster.

@@ -3,11 +3,15 @@
 //!
 //! A master that comes in is a learner first, so that it has the log before its vote counts.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use dulse_shared::{
     net::{address::ServerAddress, feature_level::fetch_levels},
-    wire::{Code, Problem},
+    wire::{Code, FeatureLevel, Problem},
 };
 use openraft::{
     ChangeMembers,
@@ -19,38 +23,45 @@ use super::{
     error::ProposeError,
     hello::MasterState,
     peers::Peers,
+    proposals::Proposals,
     status::Status,
     type_config::{Core, Membership, NodeId, Peer, TypeConfig},
 };
+use crate::desired_state::DesiredChange;
 
 /// How long a request waits for a learner to catch up. One that needs longer asks for its vote itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);
 /// A change that is not agreed on by then lacks a quorum.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
+/// How long a change waits for another one, such as a step of automatic joining.
+const TURN_LIMIT: Duration = Duration::from_secs(3);
 
 /// The masters, as their leader changes them.
 pub(crate) struct Members {
     /// Held while the masters change.
     change: Mutex<()>,
     core: Core,
+    proposals: Proposals,
     status: Arc<Status>,
     peers: Arc<Peers>,
 }
 
 impl Members {
     pub(super) fn new(core: Core, status: Arc<Status>, peers: Arc<Peers>) -> Self {
-        Self { change: Mutex::default(), core, status, peers }
+        let proposals = Proposals::new(core.clone());
+        Self { change: Mutex::default(), core, proposals, status, peers }
     }
 
     /// Takes in the new master at `address`. One that is a master already may be asked for once more,
     /// because the answer was lost.
     pub(crate) async fn add(&self, address: &ServerAddress) -> Result<(), Problem> {
-        let _change = self.begin_change()?;
+        let _change = self.begin_change().await?;
         if voter_at(&self.status.membership(), address).is_some() {
-            return Ok(());
+            return self.clear_removal(address).await;
         }
         let node = self.new_master_at(address).await?;
         self.require_quorum(&[node], &[])?;
+        self.clear_removal(address).await?;
         self.teach(node, address).await?;
         let voters = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
         self.change(voters).await?;
@@ -61,7 +72,7 @@ impl Members {
     /// Takes the master at `address` out. If that is this one, another one leads afterwards, which
     /// has to be asked.
     pub(crate) async fn remove(&self, address: &ServerAddress) -> Result<(), Problem> {
-        let _change = self.begin_change()?;
+        let _change = self.begin_change().await?;
         let membership = self.status.membership();
         let learner = || membership.nodes().find(|(_, peer)| peer.address == *address);
         let node = voter_at(&membership, address).or_else(|| learner().map(|(node, _)| *node));
@@ -77,6 +88,8 @@ impl Members {
             return Err(self.not_leading().into());
         }
         self.require_quorum(&[], &[node])?;
+        // First, or a new leader could add it again from `--peers`.
+        self.record(DesiredChange::RemoveMaster { address: address.to_string() }).await?;
         let nodes = BTreeSet::from([node]);
         let is_voter = membership.voter_ids().any(|voter| voter == node);
         self.change(match is_voter {
@@ -90,7 +103,7 @@ impl Members {
 
     /// Makes the master at `address` lead, or any other one.
     pub(crate) async fn transfer_to(&self, address: Option<&ServerAddress>) -> Result<(), Problem> {
-        let _change = self.begin_change()?;
+        let _change = self.begin_change().await?;
         let membership = self.status.membership();
         let node = |address| {
             voter_at(&membership, address).ok_or_else(|| not_a_member(&membership, address))
@@ -113,33 +126,90 @@ impl Members {
         node: NodeId,
         address: &ServerAddress,
     ) -> Result<(), Problem> {
-        let _change = self.begin_change()?;
+        let _change = self.begin_change().await?;
         let membership = self.status.membership();
         let old = voter_at(&membership, address);
         if old == Some(node) {
             return Ok(());
         }
-        // A learner alone is one whose addition nobody ended.
-        if old.is_none() && !membership.learner_ids().any(|learner| learner == node) {
-            return Err(not_a_member(&membership, address));
-        }
+        let Some(old) = old else {
+            // A learner alone is one whose addition nobody ended.
+            if !membership.learner_ids().any(|learner| learner == node) {
+                return Err(not_a_member(&membership, address));
+            }
+            let message = "new masters get their votes together, and one is still catching up";
+            let is_promoted = self.promote().await?;
+            return is_promoted.then_some(()).ok_or_else(|| Problem::new(Code::NotReady, message));
+        };
         let found = self.new_master_at(address).await?;
         if found != node {
             return Err(another_there(address));
         }
-        let old: Vec<NodeId> = old.into_iter().collect();
-        self.require_quorum(&[node], &old)?;
+        self.require_quorum(&[node], &[old])?;
         self.teach(node, address).await?;
         self.change(ChangeMembers::Batch(vec![
             ChangeMembers::AddVoterIds(BTreeSet::from([node])),
-            ChangeMembers::RemoveVoters(old.iter().copied().collect()),
+            ChangeMembers::RemoveVoters(BTreeSet::from([old])),
         ]))
         .await?;
-        if let Some(old) = old.first() {
-            tracing::warn!(
-                "the master at {address} rejoined with an empty data directory: node {node} \
-                 replaces node {old} and has received the cluster state"
-            );
+        tracing::warn!(
+            "the master at {address} rejoined with an empty data directory: node {node} replaces \
+             node {old} and has received the cluster state"
+        );
+        Ok(())
+    }
+
+    /// Makes exactly these the learners. It is one change, so that none is ever promoted without the others.
+    pub(super) async fn set_learners(&self, new: &BTreeMap<NodeId, Peer>) -> Result<(), Problem> {
+        let decided_on = self.status.membership();
+        let _change = self.begin_change().await?;
+        if self.status.membership() != decided_on {
+            return Err(busy());
+        }
+        let stale = decided_on.learner_ids().filter(|learner| !new.contains_key(learner));
+        self.change(ChangeMembers::Batch(vec![
+            ChangeMembers::RemoveNodes(stale.collect()),
+            ChangeMembers::AddNodes(new.clone()),
+        ]))
+        .await
+    }
+
+    /// Gives all learners their votes in one change, if all have caught up. Returns whether it did.
+    pub(super) async fn promote_learners(&self) -> Result<bool, Problem> {
+        let _change = self.begin_change().await?;
+        self.promote().await
+    }
+
+    async fn promote(&self) -> Result<bool, Problem> {
+        let membership = self.status.membership();
+        // One at a voter's address takes that voter's place instead.
+        let (learners, addresses): (Vec<NodeId>, Vec<String>) = membership
+            .learner_ids()
+            .filter_map(|node| Some((node, &membership.get_node(&node)?.address)))
+            .filter(|(_, address)| voter_at(&membership, address).is_none())
+            .map(|(node, address)| (node, address.to_string()))
+            .unzip();
+        if learners.is_empty() || !learners.iter().all(|node| self.status.has_caught_up(*node)) {
+            return Ok(false);
+        }
+        self.require_quorum(&learners, &[])?;
+        self.change(ChangeMembers::AddVoterIds(learners.into_iter().collect())).await?;
+        tracing::info!("added masters to the cluster: {}", addresses.join(", "));
+        Ok(true)
+    }
+
+    async fn clear_removal(&self, address: &ServerAddress) -> Result<(), Problem> {
+        let address = address.to_string();
+        if !self.status.applied.desired().removed_masters.contains(&address) {
+            return Ok(());
+        }
+        self.record(DesiredChange::AdmitMaster { address }).await
+    }
+
+    /// Below the level at which masters join automatically, there is nothing to record.
+    async fn record(&self, change: DesiredChange) -> Result<(), Problem> {
+        if self.status.applied.feature_level() >= FeatureLevel::CONVERGENCE {
+            self.proposals.propose(change).await?;
         }
         Ok(())
     }
@@ -150,7 +220,7 @@ impl Members {
         node: NodeId,
         address: &ServerAddress,
     ) -> Result<(), Problem> {
-        let _change = self.begin_change()?;
+        let _change = self.begin_change().await?;
         let peer = Peer { address: address.clone() };
         self.change(ChangeMembers::SetNodes([(node, peer)].into())).await?;
         tracing::info!("master {node} moved to {address}");
@@ -159,7 +229,7 @@ impl Members {
 
     /// Ends a change that a leader left half done.
     pub(super) async fn finish_change(&self) -> Result<(), Problem> {
-        let _change = self.begin_change()?;
+        let _change = self.begin_change().await?;
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
@@ -194,9 +264,10 @@ impl Members {
         others.max_by_key(|voter| self.status.replicated(*voter))
     }
 
-    /// Held while the masters change: a second change waits for its turn by being refused.
-    fn begin_change(&self) -> Result<MutexGuard<'_, ()>, Problem> {
-        let change = self.change.try_lock().map_err(|_| busy())?;
+    /// Held while the masters change: a second change waits briefly, and is then refused.
+    async fn begin_change(&self) -> Result<MutexGuard<'_, ()>, Problem> {
+        let change =
+            tokio::time::timeout(TURN_LIMIT, self.change.lock()).await.map_err(|_| busy())?;
         if self.status.confirmed_term().is_none() {
             return Err(self.not_leading().into());
         }

@@ -4,6 +4,7 @@
 //! directory, and what lies on disk is in formats of our own ([`format`]), each with a version.
 
 mod address_book;
+mod admission;
 mod bootstrap;
 mod database;
 mod database_file;
@@ -12,6 +13,7 @@ mod error;
 mod format;
 mod founding;
 mod hello;
+mod joining;
 mod log_store;
 mod maintenance;
 mod membership;
@@ -27,6 +29,7 @@ mod retention;
 mod routes;
 mod rpc;
 mod runtime;
+mod sole_voter;
 mod state_machine;
 mod status;
 mod storage_thread;

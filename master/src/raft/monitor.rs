@@ -7,7 +7,7 @@ use dulse_shared::net::{address::ServerAddress, peer::PeerError};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{node::Raft, rpc, type_config::NodeId};
+use super::{joining, node::Raft, rpc, type_config::NodeId};
 use crate::health::{Finding, Verdict};
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -92,12 +92,12 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
 }
 
 impl Raft {
-    /// What is wrong with this master's catalog and, on the leader, with its followers.
+    /// What is wrong with this master's catalog, with the number of voters and, on the leader, with its followers.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
         let own =
             self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
-        own.into_iter().chain(follower_findings(self)).collect()
+        own.into_iter().chain(joining::finding(self)).chain(follower_findings(self)).collect()
     }
 }
 

@@ -13,6 +13,7 @@ use super::{
     bootstrap,
     discovery::Discovery,
     error::{ProposeError, RaftStartError},
+    joining::Joining,
     maintenance,
     membership::Members,
     metrics::Counters,
@@ -24,6 +25,7 @@ use super::{
     retention::Retention,
     routes,
     runtime::RaftRuntime,
+    sole_voter::SoleVoterGuard,
     state_machine::Applied,
     status::Status,
     storage_thread::Storage,
@@ -74,6 +76,8 @@ pub(crate) struct Node {
     pub(crate) members: Members,
     /// Says when a new cluster gets its name.
     pub(crate) naming: Naming,
+    pub(super) joining: Joining,
+    pub(super) sole_voter: SoleVoterGuard,
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
     pub(super) path: PathBuf,
@@ -180,6 +184,7 @@ impl Raft {
             tokio::select! {
                 () = inner.stopped() => {}
                 () = raft.stopping.cancelled() => {}
+                reason = raft.sole_voter.outdated() => inner.fail(reason),
                 reason = Discovery::new(raft.clone()).run() => raft.end(&inner, reason),
             }
         });
@@ -265,7 +270,7 @@ impl Raft {
     /// cluster, as far as this one knows.
     pub(crate) fn obstacle(&self) -> Option<String> {
         if self.applied.is_named() || self.storage.lacked_room() {
-            return self.full_disk();
+            return self.full_disk().or_else(|| self.sole_voter.obstacle());
         }
         let noted = self.obstacle.lock().clone();
         noted.or_else(|| self.naming.lost_cluster())

@@ -32,7 +32,7 @@ const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
 /// How a node finds the others.
 pub(super) struct Peers {
-    /// `--peers`: the masters to found a cluster with, this one included.
+    /// `--peers`: the masters that the cluster should have, this one included.
     pub(super) given: Vec<ServerAddress>,
     pub(super) client: PeerClient,
     pub(super) core: Core,
@@ -56,11 +56,25 @@ impl Peers {
         } else {
             MasterState::New
         };
+        Ok(Introduction {
+            version: Version,
+            node: self.status.id,
+            address: Peer { address: self.status.address.clone() },
+            peers: self.listed(),
+            state,
+            supported: FeatureLevel::HIGHEST,
+            membership_index: self.status.applied.membership().log_id().map(|log_id| log_id.index),
+            is_learner: self.status.membership().learner_ids().any(|node| node == self.status.id),
+        })
+    }
+
+    /// `--peers`, in the order in which lists are compared.
+    pub(super) fn listed(&self) -> Vec<Peer> {
         let peers = self.given.iter().map(|address| Peer { address: address.clone() });
         let mut peers: Vec<Peer> = peers.collect();
         peers.sort_by_key(|peer| peer.address.to_string());
-        let address = Peer { address: self.status.address.clone() };
-        Ok(Introduction { version: Version, node: self.status.id, address, peers, state })
+        peers.dedup();
+        peers
     }
 
     /// Asks whoever is at `address` who it is, telling it who asks.

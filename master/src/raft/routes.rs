@@ -30,10 +30,12 @@ use serde::{Deserialize, de::DeserializeOwned};
 use super::{
     format::{FormatError, Version, decode},
     hello::{HELLO, Introduction, JOIN, JoinRequest, Joined},
+    joining,
     monitor::CatalogReport,
     node::Raft,
     resync,
     rpc::{self, Addressed, SnapshotRequest},
+    sole_voter,
     type_config::{NodeId, TypeConfig, Vote},
 };
 use crate::desired_state::ReplicatedState;
@@ -77,12 +79,12 @@ async fn refuse_outdated(
     Ok(next.run(request).await)
 }
 
-/// The request in `body`, if it is for this node.
+/// The request in `body`, if it is for this node and this node takes requests.
 fn request<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem> {
     let addressed: Addressed<T> = decode("the request", body).map_err(unreadable)?;
     let id = raft.status.id;
     if addressed.to == id {
-        return Ok(addressed.request);
+        return require_participation(raft).map(|()| addressed.request);
     }
     let message = format!(
         "this master is node {id}, but the Raft request is addressed to node {} (from {}): a \
@@ -90,6 +92,14 @@ fn request<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem>
         addressed.to, addressed.from
     );
     Err(Problem::new(Code::OtherCluster, message))
+}
+
+fn require_participation(raft: &Raft) -> Result<(), Problem> {
+    if raft.status.is_sole_voter() {
+        let message = "this master is the only voter of its cluster, and follows no other";
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    Ok(())
 }
 
 /// Terms rise by one an election. After the highest there is none: nobody could lead ever again.
@@ -191,6 +201,8 @@ async fn transfer_leader(
 async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introduction>, Problem> {
     let other: Introduction = decode("a discovery request", &body).map_err(unreadable)?;
     raft.peers.learn(&other);
+    joining::hear(&raft, &other);
+    sole_voter::check_introduction(&raft, &other).await;
     Ok(Json(raft.peers.introduction().await?))
 }
 

@@ -78,6 +78,11 @@ impl Applied {
         self.read(|state| state.feature_level)
     }
 
+    /// The last membership that is committed and applied.
+    pub(super) fn membership(&self) -> StoredMembership {
+        self.inner.read().membership.clone()
+    }
+
     /// Whether the cluster has a name.
     pub(super) fn is_named(&self) -> bool {
         self.is_named.load(Ordering::Acquire)

@@ -90,6 +90,11 @@ impl Status {
         metrics.state == ServerState::Leader && nodes.nth(1).is_none()
     }
 
+    /// Whether this node is the only voter. There may be learners.
+    pub(super) fn is_sole_voter(&self) -> bool {
+        self.metrics.borrow_watched().membership_config.membership().voter_ids().eq([self.id])
+    }
+
     /// A leader sent something.
     pub(super) fn hear_leader(&self) {
         let mut heard = self.heard_leader.lock();
@@ -187,6 +192,12 @@ impl Status {
     /// The last entry that a follower has, if this node leads.
     pub(super) fn replicated(&self, node: NodeId) -> Option<u64> {
         replicated(&self.metrics.borrow_watched(), node)
+    }
+
+    /// Whether a follower responds and has the log up to the current membership, if this node leads.
+    pub(super) fn has_caught_up(&self, node: NodeId) -> bool {
+        let membership = *self.metrics.borrow_watched().membership_config.log_id();
+        self.was_heard(node) && self.replicated(node) >= membership.map(|log_id| log_id.index)
     }
 
     /// All masters, as this one knows them; the leader knows how far each is.

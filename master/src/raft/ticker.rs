@@ -41,7 +41,9 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
         } else if let Some(heard) = heard.filter(|heard| *heard > since + CLOCK_SLACK) {
             (since, wait, attempts) = (heard, patience(raft, 0), 0);
         } else if now >= since + wait {
-            raft.core.trigger().elect(true).await?;
+            if raft.sole_voter.allows_election() {
+                raft.core.trigger().elect(true).await?;
+            }
             attempts = attempts.saturating_add(1);
             (since, wait) = (now, patience(raft, attempts));
         }

@@ -2,6 +2,7 @@
 //! real disk and on one that loses power; the formats byte by byte; one node over restarts; three
 //! nodes over the loopback network.
 
+mod admission;
 mod cluster;
 mod discovery;
 mod golden;

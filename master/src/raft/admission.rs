@@ -1,0 +1,268 @@
+//! Decides whether the masters that `--peers` lists may be added to a running cluster. Pure.
+//!
+//! They are added only if all of them respond with the same list, that list includes every member, and each
+//! is a member, or empty and never removed. So no two clusters are merged and no removal is undone. They are
+//! added together and only to an odd count, because two voters are less available than one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
+
+use dulse_shared::{id::ClusterId, wire::FeatureLevel};
+
+use super::{
+    founding::{Answers, list},
+    hello::{Introduction, MasterState},
+    type_config::{Membership, NodeId, Peer},
+};
+
+/// The cluster as one of its members knows it.
+pub(super) struct Current {
+    pub(super) cluster: Option<ClusterId>,
+    pub(super) level: FeatureLevel,
+    pub(super) membership: Membership,
+    /// The addresses that an operator removed.
+    pub(super) removed: BTreeSet<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Plan {
+    /// The voters are what the flags ask for.
+    Complete,
+    /// The flags are not taken as a request for more masters.
+    Undecided,
+    /// Make exactly these the learners.
+    AddLearners(BTreeMap<NodeId, Peer>),
+    /// Give all learners their votes once they have the log.
+    Promote,
+    Blocked(Obstacle),
+}
+
+/// Why listed masters cannot be added. Its text includes the remedy.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Obstacle {
+    Unreachable(String),
+    OtherList {
+        master: String,
+        theirs: String,
+        ours: String,
+    },
+    OtherAddress {
+        master: String,
+        advertised: String,
+    },
+    OtherCluster(String),
+    /// It has this cluster's state, but is not a member.
+    FormerMember(String),
+    Removed(String),
+    /// A voter lost its directory and has not been replaced yet.
+    Rejoining(String),
+    UnlistedMember(String),
+    EvenCount(usize),
+    OldVersion(String),
+    NotFinalized,
+}
+
+/// The listed masters that should have a vote and do not. A list that is no longer than `voters` asks for
+/// nothing: it is merely older than a replacement or a move.
+pub(super) fn missing(
+    listed: &[Peer],
+    voters: &BTreeSet<String>,
+    removed: &BTreeSet<String>,
+) -> Vec<String> {
+    if voters.len() >= listed.len() {
+        return Vec::new();
+    }
+    let listed = listed.iter().map(|peer| peer.address.to_string());
+    listed.filter(|address| !voters.contains(address) && !removed.contains(address)).collect()
+}
+
+/// The next step, as the member that says `me` sees it after the others said `answers`.
+pub(super) fn plan(me: &Introduction, current: &Current, answers: &Answers) -> Plan {
+    let voters: BTreeSet<NodeId> = current.membership.voter_ids().collect();
+    if voters.len() >= me.peers.len() {
+        return Plan::Complete;
+    }
+    let listed: Vec<Listed> = me.peers.iter().map(|peer| Listed::of(peer, me, answers)).collect();
+    // The flags are being changed by a rolling restart, which waits for health after each master.
+    let disagrees = |said: &Introduction| voters.contains(&said.node) && said.peers != me.peers;
+    if answers.values().flatten().any(disagrees) {
+        return Plan::Undecided;
+    }
+    let absent: Vec<&Listed> = listed.iter().filter(|one| !one.is_voter(current)).collect();
+    if !absent.iter().any(|one| one.is_empty()) {
+        if absent.iter().all(|one| current.removed.contains(&one.address)) {
+            return Plan::Complete;
+        }
+        // Removals are not recorded yet, so these may have been removed.
+        if current.level < FeatureLevel::CONVERGENCE && voters.len() > 1 {
+            return Plan::Undecided;
+        }
+    }
+    if let Some(obstacle) = find_obstacle(me, current, &listed) {
+        return Plan::Blocked(obstacle);
+    }
+    let said = listed.iter().filter_map(|one| one.said);
+    let newcomers: BTreeMap<NodeId, Peer> = said
+        .filter(|said| !voters.contains(&said.node))
+        .map(|said| (said.node, said.address.clone()))
+        .collect();
+    let learners: BTreeSet<NodeId> = current.membership.learner_ids().collect();
+    if learners.iter().eq(newcomers.keys()) { Plan::Promote } else { Plan::AddLearners(newcomers) }
+}
+
+fn find_obstacle(me: &Introduction, current: &Current, listed: &[Listed]) -> Option<Obstacle> {
+    let is_listed = |node: &NodeId, peer: &Peer| {
+        me.peers.contains(peer) || listed.iter().any(|one| one.node() == Some(*node))
+    };
+    if let Some((_, peer)) = current.membership.nodes().find(|(node, peer)| !is_listed(node, peer))
+    {
+        return Some(Obstacle::UnlistedMember(peer.address.to_string()));
+    }
+    if listed.len().is_multiple_of(2) {
+        return Some(Obstacle::EvenCount(listed.len()));
+    }
+    let not_finalized = current.level < FeatureLevel::CONVERGENCE;
+    let of_one = listed.iter().find_map(|one| one.obstacle(me, current));
+    of_one.or(not_finalized.then_some(Obstacle::NotFinalized))
+}
+
+/// One entry of `--peers`, and what the master there said.
+struct Listed<'a> {
+    peer: &'a Peer,
+    address: String,
+    said: Option<&'a Introduction>,
+}
+
+impl<'a> Listed<'a> {
+    fn of(peer: &'a Peer, me: &'a Introduction, answers: &'a Answers) -> Self {
+        let address = peer.address.to_string();
+        let said = match *peer == me.address {
+            true => Some(me),
+            false => answers.get(&address).and_then(Option::as_ref),
+        };
+        Self { peer, address, said }
+    }
+
+    fn node(&self) -> Option<NodeId> {
+        self.said.map(|said| said.node)
+    }
+
+    /// By its node, since it may have moved, or by its address, since it may be down.
+    fn is_voter(&self, current: &Current) -> bool {
+        let membership = &current.membership;
+        let is_here = |voter| membership.get_node(&voter) == Some(self.peer);
+        membership.voter_ids().any(|voter| self.node() == Some(voter) || is_here(voter))
+    }
+
+    fn is_empty(&self) -> bool {
+        self.said.is_some_and(|said| said.state == MasterState::New)
+    }
+
+    fn obstacle(&self, me: &Introduction, current: &Current) -> Option<Obstacle> {
+        let (master, is_voter) = (self.address.clone(), self.is_voter(current));
+        if !is_voter && current.removed.contains(&master) {
+            return Some(Obstacle::Removed(master));
+        }
+        let Some(said) = self.said else {
+            return Some(Obstacle::Unreachable(master));
+        };
+        if said.address != *self.peer {
+            let advertised = said.address.address.to_string();
+            return Some(Obstacle::OtherAddress { master, advertised });
+        }
+        if let MasterState::Member { cluster, .. } = &said.state
+            && current.membership.get_node(&said.node).is_none()
+            && !was_being_added(said, current)
+        {
+            return Some(match *cluster == current.cluster {
+                true => Obstacle::FormerMember(master),
+                false => Obstacle::OtherCluster(master),
+            });
+        }
+        if said.peers != me.peers {
+            let (theirs, ours) = (list(&said.peers), list(&me.peers));
+            return Some(Obstacle::OtherList { master, theirs, ours });
+        }
+        if is_voter && !current.membership.voter_ids().any(|voter| voter == said.node) {
+            return Some(Obstacle::Rejoining(master));
+        }
+        let needed = current.level.max(FeatureLevel::CONVERGENCE);
+        (said.supported < needed).then_some(Obstacle::OldVersion(master))
+    }
+}
+
+/// Whether a leader of this cluster made it a learner, and was replaced before that was committed.
+fn was_being_added(said: &Introduction, current: &Current) -> bool {
+    let MasterState::Member { members, .. } = &said.state else {
+        return false;
+    };
+    said.is_learner && current.membership.voter_ids().any(|voter| members.contains_key(&voter))
+}
+
+const OR_UNLIST: &str = "or remove it from --peers on every master and restart them one at a time";
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable(master) => write!(
+                f,
+                "{master} is unreachable: start it with the same --peers and cluster secret, \
+                 {OR_UNLIST}"
+            ),
+            Self::OtherList { master, theirs, ours } if theirs.is_empty() => {
+                write!(f, "{master} was started without --peers: restart it with --peers {ours}")
+            }
+            Self::OtherList { master, theirs, ours } => write!(
+                f,
+                "{master} was started with another list, --peers {theirs}: restart it with \
+                 --peers {ours}"
+            ),
+            Self::OtherAddress { master, advertised } => write!(
+                f,
+                "the master at {master} advertises itself as {advertised}: list each master once \
+                 in --peers, by the address that it advertises"
+            ),
+            Self::OtherCluster(master) => write!(
+                f,
+                "{master} has the state of another cluster, and clusters cannot be merged: restart \
+                 it with an empty directory, {OR_UNLIST}"
+            ),
+            Self::FormerMember(master) => write!(
+                f,
+                "{master} has state from an earlier membership in this cluster: restart it with \
+                 an empty master directory, {OR_UNLIST}"
+            ),
+            Self::Removed(master) => write!(
+                f,
+                "{master} was removed from the cluster: start it with an empty master directory \
+                 and run `dulse cluster masters add {master}`, or stop it, remove it from --peers \
+                 on every master and restart them one at a time"
+            ),
+            Self::Rejoining(master) => {
+                write!(f, "{master} lost its directory and is rejoining: wait for its vote")
+            }
+            Self::UnlistedMember(master) => write!(
+                f,
+                "the list omits the master {master}: add it to --peers on every master, or run \
+                 `dulse cluster masters remove {master}`"
+            ),
+            Self::EvenCount(count) => write!(
+                f,
+                "{count} is an even count, which tolerates no more failures than {}: list an odd \
+                 number of masters in --peers, or add them with `dulse cluster masters add \
+                 HOST:PORT`",
+                count.saturating_sub(1)
+            ),
+            Self::OldVersion(master) => {
+                write!(f, "{master} runs an older version of dulse: upgrade it")
+            }
+            Self::NotFinalized => write!(
+                f,
+                "the upgrade is not finalized: run `dulse cluster finalize-upgrade`, or add each \
+                 with `dulse cluster masters add HOST:PORT`"
+            ),
+        }
+    }
+}

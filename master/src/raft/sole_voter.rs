@@ -1,0 +1,157 @@
+//! Keeps a master that starts on an old copy of its directory, from when it was the only voter, from
+//! leading a second cluster beside the one that has since grown.
+//!
+//! Such a copy cannot be told from a single master that has just been given `--peers`, so both ask their
+//! peers first. They lead unless a quorum of those might be running out of reach, and stop as soon as any
+//! master shows a later membership. A sole voter also accepts no Raft request: had it led on a copy, its log
+//! would have other entries under the same terms and indexes.
+
+use std::{
+    io,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_shared::{net::address::ServerAddress, wire::FeatureLevel};
+use futures_util::future::join_all;
+use tokio::{net::TcpStream, time::timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    founding::Answers,
+    hello::{Introduction, MasterState},
+    node::Raft,
+};
+
+/// A host that runs refuses a connection within one round trip.
+const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
+
+pub(super) struct SoleVoterGuard {
+    has_checked_peers: AtomicBool,
+    /// Why this master does not lead yet.
+    obstacle: parking_lot::Mutex<Option<String>>,
+    /// Why it must stop.
+    outdated: OnceLock<String>,
+    found_outdated: CancellationToken,
+}
+
+impl SoleVoterGuard {
+    pub(super) fn new(has_other_peers: bool) -> Self {
+        Self {
+            has_checked_peers: AtomicBool::new(!has_other_peers),
+            obstacle: parking_lot::Mutex::default(),
+            outdated: OnceLock::new(),
+            found_outdated: CancellationToken::new(),
+        }
+    }
+
+    /// Whether this master may call an election.
+    pub(super) fn allows_election(&self) -> bool {
+        self.has_checked_peers.load(Ordering::Acquire) && self.outdated.get().is_none()
+    }
+
+    pub(super) fn obstacle(&self) -> Option<String> {
+        self.obstacle.lock().clone()
+    }
+
+    /// Resolves with the reason once this master's directory has turned out to be an old copy.
+    pub(super) async fn outdated(&self) -> String {
+        self.found_outdated.cancelled().await;
+        self.outdated.get().cloned().unwrap_or_default()
+    }
+}
+
+/// Checks one round of answers, and calls the first election once they allow it.
+pub(super) async fn check_answers(raft: &Raft, answers: &Answers) {
+    let guard = &raft.sole_voter;
+    for said in answers.values().flatten() {
+        check_introduction(raft, said).await;
+    }
+    if guard.has_checked_peers.load(Ordering::Acquire) {
+        return;
+    }
+    let is_sole_voter = sole_voter_since(raft).await.is_some();
+    let obstacle = if is_sole_voter { hidden_quorum(raft, answers).await } else { None };
+    if let Some(why) = &obstacle {
+        tracing::warn!("{why}");
+    }
+    guard.has_checked_peers.store(obstacle.is_none(), Ordering::Release);
+    *guard.obstacle.lock() = obstacle;
+    if is_sole_voter && guard.allows_election() {
+        // It fails only with the node, which the watch reports.
+        let _ = raft.core.trigger().elect(false).await;
+    }
+}
+
+/// Stops this master if it is the sole voter, and `other` has applied a later membership of its cluster.
+/// Nothing is committed without a sole voter, so it must have lost that entry.
+pub(super) async fn check_introduction(raft: &Raft, other: &Introduction) {
+    let MasterState::Member { cluster, members, leader } = &other.state else {
+        return;
+    };
+    // A recovered cluster keeps its ID, so the ID alone does not show that the log is the same.
+    let is_rival = leader.is_some()
+        && *cluster == raft.applied.read(|state| state.cluster)
+        && raft.peers.given.contains(&other.address.address);
+    if !is_rival && !members.contains_key(&raft.status.id) {
+        return;
+    }
+    if sole_voter_since(raft).await.is_some_and(|index| Some(index) < other.membership_index) {
+        let guard = &raft.sole_voter;
+        guard.outdated.get_or_init(|| {
+            format!(
+                "{} is an outdated copy: it records this master as the only one, but {} shows that \
+                 the cluster has grown since. Move this master's directory away and start it with \
+                 --peers listing all masters: it then rejoins them",
+                raft.path.display(),
+                other.address.address
+            )
+        });
+        guard.found_outdated.cancel();
+    }
+}
+
+/// The log index of the membership, if it has this master as the only voter. Asks the core, because its
+/// metrics may be older than the answer that they are compared with.
+async fn sole_voter_since(raft: &Raft) -> Option<u64> {
+    let id = raft.status.id;
+    let since = raft.core.with_raft_state(move |state| {
+        let effective = state.membership_state.effective();
+        let index = effective.log_id().map(|log_id| log_id.index);
+        index.filter(|_| effective.membership().voter_ids().eq([id]))
+    });
+    since.await.ok().flatten()
+}
+
+/// Says so if the peers that neither respond nor are known to be down could be a quorum.
+async fn hidden_quorum(raft: &Raft, answers: &Answers) -> Option<String> {
+    // Removals are not recorded yet, so the silent peers may have been removed long ago.
+    if raft.applied.feature_level() < FeatureLevel::CONVERGENCE {
+        return None;
+    }
+    let desired = raft.applied.desired();
+    let unanswered = raft.peers.given.iter().filter(|peer| {
+        let address = peer.to_string();
+        answers.get(&address).is_some_and(Option::is_none)
+            && !desired.removed_masters.contains(&address)
+    });
+    let probes = unanswered.map(async |peer| (!is_down(peer).await).then(|| peer.to_string()));
+    let silent: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
+    (silent.len() > raft.peers.given.len() / 2).then(|| {
+        format!(
+            "waiting for {}: this master is the only voter, and must first rule out that they \
+             have become a cluster without it; start them with the same cluster secret, or \
+             restart this master without --peers if they never joined",
+            silent.join(" and ")
+        )
+    })
+}
+
+/// Whether the host is reachable and no master runs there.
+async fn is_down(peer: &ServerAddress) -> bool {
+    let connected = timeout(REFUSAL_LIMIT, TcpStream::connect(peer.cluster())).await;
+    matches!(connected, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+}
