@@ -17,6 +17,7 @@ mod error;
 mod event_board;
 mod events;
 mod executor;
+mod full_disk;
 mod gauges;
 mod graphs;
 mod health;

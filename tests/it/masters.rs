@@ -13,7 +13,7 @@ use reqwest::Method;
 use serde_json::Value;
 
 use crate::{
-    harness::{Role, Server, dulse, eventually, free_port, run},
+    harness::{Role, Server, ServerBuilder, dulse, eventually, free_port, run},
     http::{attempt, get, get_by_way_of, send},
 };
 
@@ -55,19 +55,22 @@ impl Addresses {
 
     /// The n-th of three processes that are both, not waited for.
     pub fn both(&self, n: usize, flags: &[&str]) -> Server {
+        flags.iter().fold(self.both_builder(n), |server, flag| server.flag(*flag)).spawn()
+    }
+
+    pub fn both_builder(&self, n: usize) -> ServerBuilder {
         let (port, cluster_port) = self.ports[n];
-        let server = Server::builder()
+        Server::builder()
             .port("master-port", port)
             .port("master-cluster-port", cluster_port)
-            .flag(format!("--peers={}", self.peers));
-        flags.iter().fold(server, |server, flag| server.flag(*flag)).spawn()
+            .flag(format!("--peers={}", self.peers))
     }
 
     pub fn volume_server(&self) -> Server {
         Server::builder().role(Role::Volume).flag(format!("--master={}", self.peers)).start()
     }
 
-    fn leader(&self, among: &[usize]) -> usize {
+    pub fn leader(&self, among: &[usize]) -> usize {
         eventually("a leader", LIMIT, || {
             let leads = |n: &&usize| {
                 let status =

@@ -13,6 +13,9 @@ use std::{
 
 use crc32c::crc32c;
 use parking_lot::RwLock;
+use redb::backends::FileBackend;
+
+use crate::full_disk::{Retries, RetryingFile};
 
 const PAGE_BYTES: usize = 4096;
 /// A flush writes up to hundreds of megabytes. Synced at once, they would stall every other sync on the disk.
@@ -21,6 +24,8 @@ const MAX_UNSYNCED_BYTES: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct CheckedFile {
     file: File,
+    /// The same file, for everything that changes it.
+    writer: RetryingFile<FileBackend>,
     /// By page number. `None` if the page was unreadable, or written in part as redb's header is.
     checksums: RwLock<Vec<Option<u32>>>,
     unsynced_bytes: AtomicUsize,
@@ -28,7 +33,7 @@ pub(super) struct CheckedFile {
 
 impl CheckedFile {
     /// Opens or creates the file, locks it, and reads all of it.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, retries: Retries) -> io::Result<Self> {
         let file =
             File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         file.try_lock()?;
@@ -37,7 +42,14 @@ impl CheckedFile {
             .step_by(PAGE_BYTES)
             .map(|offset| file.read_exact_at(&mut page, offset).ok().map(|()| crc32c(&page)))
             .collect();
-        Ok(Self { file, checksums: RwLock::new(checksums), unsynced_bytes: AtomicUsize::new(0) })
+        let writer = FileBackend::new(file.try_clone()?).map_err(io::Error::other)?;
+        let writer = RetryingFile::new(writer, retries);
+        Ok(Self {
+            file,
+            writer,
+            checksums: RwLock::new(checksums),
+            unsynced_bytes: AtomicUsize::new(0),
+        })
     }
 }
 
@@ -61,16 +73,16 @@ impl redb::StorageBackend for CheckedFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.checksums.write().truncate((len / PAGE_BYTES as u64) as usize);
-        self.file.set_len(len)
+        self.writer.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.unsynced_bytes.store(0, Ordering::Relaxed);
-        self.file.sync_data()
+        self.writer.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(data, offset)?;
+        self.writer.write(offset, data)?;
         for (number, checksum) in pages(offset, data) {
             let mut checksums = self.checksums.write();
             if checksums.len() <= number {

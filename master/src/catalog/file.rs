@@ -21,6 +21,7 @@ use super::{
     corruption::{corrupt, failed, guarded},
     shadow::Shadow,
 };
+use crate::full_disk::Retries;
 
 /// Pages that are kept in memory; the kernel keeps more.
 const CACHE_BYTES: usize = 64 << 20;
@@ -104,6 +105,8 @@ pub(super) struct CatalogFile {
     /// Taken only on drop.
     database: Option<Database>,
     shadow: Option<Shadow>,
+    /// Off while the file is staged: it is then better deleted, which frees its space.
+    pub(super) retries: Retries,
 }
 
 impl CatalogFile {
@@ -120,10 +123,11 @@ impl CatalogFile {
     }
 
     pub(super) fn open_with_cache(path: &Path, bytes: usize) -> io::Result<Self> {
-        let file = CheckedFile::open(path).map_err(failed)?;
+        let retries = Retries::default();
+        let file = CheckedFile::open(path, retries.clone()).map_err(failed)?;
         let open =
             || redb::Builder::new().set_cache_size(bytes).create_with_backend(file).map_err(failed);
-        Ok(Self { database: Some(guarded(open)?), shadow: None })
+        Ok(Self { database: Some(guarded(open)?), shadow: None, retries })
     }
 
     /// Opens the file without locking or changing it. Nobody may write it during this call.
@@ -138,7 +142,7 @@ impl CatalogFile {
         let mut builder = redb::Builder::new();
         builder.set_cache_size(SHADOW_CACHE_BYTES);
         let database = guarded(|| builder.create_with_backend(backend).map_err(failed))?;
-        Ok(Self { database: Some(database), shadow: None })
+        Ok(Self { database: Some(database), shadow: None, retries: Retries::default() })
     }
 
     /// Verifies redb's own page checksums, which its reads ignore.

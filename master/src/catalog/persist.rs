@@ -20,25 +20,36 @@ use super::{
     state::State,
     view::View,
 };
+use crate::full_disk::FullDisk;
 
 impl Catalog {
-    /// Writes the unflushed rows durably. Returns the last log entry that the file includes.
+    /// A flush that fails on a full disk.
+    #[cfg(test)]
     pub(crate) fn flush(&self) -> io::Result<u64> {
+        self.flush_on(&FullDisk::default())
+    }
+
+    /// Writes the unflushed rows durably, and waits for space if the disk is full. Returns the last log entry
+    /// that the file includes.
+    pub(crate) fn flush_on(&self, full_disk: &FullDisk) -> io::Result<u64> {
         let _writing = self.0.writing.lock();
         let copy = |state: &State| (state.all_changed(), state.applied);
         self.read(copy, |(changed, applied), view| {
             if applied == view.header.applied {
                 return Ok(applied);
             }
-            if view.file.is_none() {
-                self.install(self.stage(applied, |writer| write_all(writer, &changed))?)?;
-            } else {
+            if let Some(file) = &view.file {
+                file.retries.enable(full_disk);
                 let mut view = view.clone();
                 if view.table.is_none() {
                     view.header.format = self.0.state.read().format;
                 }
                 let flushed = update(&view, applied, &changed)?;
                 self.0.state.write().advance(flushed);
+            } else {
+                let create =
+                    || self.install(self.stage(applied, |writer| write_all(writer, &changed))?);
+                full_disk.retry(create)?;
             }
             Ok(applied)
         })

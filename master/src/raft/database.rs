@@ -28,7 +28,10 @@ use super::{
     },
     type_config::{Entry, LogId, NodeId, SnapshotMeta, Vote},
 };
-use crate::desired_state::ReplicatedState;
+use crate::{
+    desired_state::ReplicatedState,
+    full_disk::{Retries, RetryingFile},
+};
 
 /// The database's name in the master's directory.
 pub(super) const DATABASE_FILE: &str = "raft.redb";
@@ -49,6 +52,7 @@ const SNAPSHOT: &str = "snapshot";
 pub(super) struct Database {
     path: PathBuf,
     redb: redb::Database,
+    pub(super) retries: Retries,
     node: NodeId,
     failed: bool,
     /// How far the stored snapshot is.
@@ -111,21 +115,6 @@ pub(super) enum DatabaseError {
     Failed,
 }
 
-impl DatabaseError {
-    /// See [`is_lack_of_room`].
-    pub(super) fn is_lack_of_room(&self) -> bool {
-        matches!(self, Self::Redb(redb::Error::Io(error)) if is_lack_of_room(error))
-    }
-}
-
-/// Whether the disk is full, or what the user or the process may write is used up.
-pub(super) fn is_lack_of_room(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
-    )
-}
-
 impl Database {
     /// Opens the database in `dir`, or makes directory and database. A new one gets a new node.
     pub(super) fn open(dir: &Path) -> Result<Self, RaftStartError> {
@@ -143,9 +132,10 @@ impl Database {
         file: impl StorageBackend,
         path: PathBuf,
     ) -> Result<Self, RaftStartError> {
+        let retries = Retries::default();
         let redb = redb::Builder::new()
             .set_cache_size(CACHE_BYTES)
-            .create_with_backend(file)
+            .create_with_backend(RetryingFile::new(file, retries.clone()))
             .map_err(|error| refused(&path, error))?;
         let not_ours = |reason: String| RaftStartError::NotOurs { path: path.clone(), reason };
         let node = match read_header(&redb).map_err(not_ours)? {
@@ -155,7 +145,7 @@ impl Database {
                 reason: error.to_string(),
             })?,
         };
-        Ok(Self { path, redb, node, failed: false, snapshot: None })
+        Ok(Self { path, redb, retries, node, failed: false, snapshot: None })
     }
 
     pub(super) fn path(&self) -> &Path {

@@ -1,5 +1,6 @@
 //! The leader's watch over its followers: which lag, which have a damaged catalog, which fail to receive
-//! one. Each condition is a health finding, and a log line when it begins.
+//! one, which have a full disk. Each condition is a health finding, and a log line when it begins. Without a
+//! leader every master watches, since full disks may be the reason.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -16,11 +17,13 @@ const STALL_ROUNDS: usize = 3;
 /// A master answers from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
 
-/// What a master reports about its catalog.
+/// What a master reports about its catalog and its disk.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(super) struct CatalogReport {
     pub(super) damage: Option<String>,
     pub(super) transfer_failure: Option<String>,
+    #[serde(default)]
+    pub(super) is_disk_full: bool,
 }
 
 /// What the last rounds found.
@@ -46,7 +49,9 @@ pub(super) async fn run(raft: &Raft) {
 }
 
 async fn observe(raft: &Raft) {
-    let reports = reports(raft).await;
+    // One with a full disk refuses the leader's heartbeats, so it is not heard.
+    let follows = raft.status.leader().is_some_and(|leader| leader != raft.status.id);
+    let reports = reports(raft, |_| !follows).await;
     let log_end = raft.status.log_bounds().last;
     let mut observations = raft.observations.lock();
     observations.reports = reports;
@@ -56,10 +61,10 @@ async fn observe(raft: &Raft) {
     }
 }
 
-/// The reports of the followers that respond to this leader. The others are `MASTER_GONE`.
-async fn reports(raft: &Raft) -> Vec<(NodeId, CatalogReport)> {
-    let heard = raft.status.others().into_iter().filter(|(node, _)| raft.status.was_heard(*node));
-    let asked = heard
+/// The reports of the selected other members, as far as they respond.
+async fn reports(raft: &Raft, is_asked: impl Fn(NodeId) -> bool) -> Vec<(NodeId, CatalogReport)> {
+    let selected = raft.status.others().into_iter().filter(|(node, _)| is_asked(*node));
+    let asked = selected
         .map(|(node, address)| async move { Some((node, ask(raft, node, &address).await.ok()?)) });
     join_all(asked).await.into_iter().flatten().collect()
 }
@@ -82,7 +87,7 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
     if raft.catalog.damage().is_none() {
         return;
     }
-    for (node, report) in reports(raft).await {
+    for (node, report) in reports(raft, |node| raft.status.was_heard(node)).await {
         let is_current = raft.status.replicated(node) >= Some(raft.catalog.applied());
         if report.damage.is_none() && is_current && raft.members.hand_over(Some(node)).await {
             tracing::warn!("transferred leadership because this master's catalog is damaged");
@@ -97,8 +102,28 @@ impl Raft {
         let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
         let own =
             self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
-        own.into_iter().chain(joining::finding(self)).chain(follower_findings(self)).collect()
+        // Without a leader, it is reported as the reason for that.
+        let full = self.status.leader().and_then(|_| full_disks(self));
+        let full = full.map(|message| Finding::new(Verdict::AtRisk, "MASTER_DISK_FULL", message));
+        let all = own.into_iter().chain(full).chain(joining::finding(self));
+        all.chain(follower_findings(self)).collect()
     }
+}
+
+/// Names the masters that are known to wait for disk space, if there are any.
+pub(super) fn full_disks(raft: &Raft) -> Option<String> {
+    let (status, observations) = (&raft.status, raft.observations.lock());
+    let others = observations.reports.iter().filter(|(_, report)| report.is_disk_full);
+    let others = others.filter_map(|(node, _)| status.address_of(*node));
+    let own = status.full_disk.is_full().then(|| status.address.clone());
+    let full: Vec<String> = own.into_iter().chain(others).map(|at| at.to_string()).collect();
+    (!full.is_empty()).then(|| {
+        format!(
+            "the disk is full on master {}, which cannot vote or store changes: free space there, \
+             and it resumes without a restart",
+            full.join(" and on master ")
+        )
+    })
 }
 
 fn follower_findings(raft: &Raft) -> Vec<Finding> {

@@ -104,7 +104,7 @@ impl Deref for Raft {
 impl Raft {
     /// Opens or makes the database and starts the node. By itself it leads the cluster before this
     /// returns, which takes milliseconds; with peers it has to find them first. A failure of the
-    /// node later on stops `tasks`, unless its disk is full: what was agreed on can still be read.
+    /// node later on stops `tasks`. A full disk is no failure: the node waits for space.
     pub(crate) async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
         let (is_lone, scrub_interval) = (config.peers.is_empty(), config.options.scrub_interval);
         let raft = bootstrap::open(config).await?;
@@ -112,6 +112,7 @@ impl Raft {
             raft.stop().await;
             return Err(error);
         }
+        raft.storage.full_disk.allow_waiting();
         raft.spawn_watch(tasks);
         raft.spawn_discovery(tasks);
         raft.spawn_maintenance(scrub_interval, tasks);
@@ -154,6 +155,7 @@ impl Raft {
     pub(crate) async fn stop(&self) {
         self.stopping.cancel();
         self.leave().await;
+        self.storage.full_disk.stop_waiting();
         if let Err(error) = self.core.shutdown().await {
             tracing::warn!("the Raft node did not shut down cleanly: {error}");
         }
@@ -172,7 +174,7 @@ impl Raft {
                 biased;
                 () = inner.stopped() => {}
                 () = raft.stopping.cancelled() => {}
-                reason = raft.watch() => raft.end(&inner, reason),
+                reason = raft.watch() => inner.fail(reason),
             }
         });
     }
@@ -185,7 +187,7 @@ impl Raft {
                 () = inner.stopped() => {}
                 () = raft.stopping.cancelled() => {}
                 reason = raft.sole_voter.outdated() => inner.fail(reason),
-                reason = Discovery::new(raft.clone()).run() => raft.end(&inner, reason),
+                reason = Discovery::new(raft.clone()).run() => inner.fail(reason),
             }
         });
     }
@@ -213,23 +215,6 @@ impl Raft {
                 _ = work => {}
             }
         });
-    }
-
-    fn end(&self, tasks: &Tasks, reason: String) {
-        match self.full_disk() {
-            Some(why) => tracing::error!("{why}"),
-            None => tasks.fail(reason),
-        }
-    }
-
-    fn full_disk(&self) -> Option<String> {
-        let path = self.path.display();
-        self.storage.lacked_room().then(|| {
-            format!(
-                "cannot write {path}: the disk is full; this master serves lookups but cannot \
-                 assign fids: free disk space and restart it"
-            )
-        })
     }
 
     /// Returns why the node has failed, once it has.
@@ -269,8 +254,13 @@ impl Raft {
     /// What keeps this master from taking part, or the masters from coming together or naming their
     /// cluster, as far as this one knows.
     pub(crate) fn obstacle(&self) -> Option<String> {
-        if self.applied.is_named() || self.storage.lacked_room() {
-            return self.full_disk().or_else(|| self.sole_voter.obstacle());
+        if self.status.leader().is_none()
+            && let Some(full) = monitor::full_disks(self)
+        {
+            return Some(full);
+        }
+        if self.applied.is_named() {
+            return self.sole_voter.obstacle();
         }
         let noted = self.obstacle.lock().clone();
         noted.or_else(|| self.naming.lost_cluster())

@@ -81,10 +81,15 @@ async fn refuse_outdated(
 
 /// The request in `body`, if it is for this node and this node takes requests.
 fn request<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem> {
+    let request = addressed_here(raft, body)?;
+    require_participation(raft).map(|()| request)
+}
+
+fn addressed_here<T: DeserializeOwned>(raft: &Raft, body: &Bytes) -> Result<T, Problem> {
     let addressed: Addressed<T> = decode("the request", body).map_err(unreadable)?;
     let id = raft.status.id;
     if addressed.to == id {
-        return require_participation(raft).map(|()| addressed.request);
+        return Ok(addressed.request);
     }
     let message = format!(
         "this master is node {id}, but the Raft request is addressed to node {} (from {}): a \
@@ -98,6 +103,10 @@ fn require_participation(raft: &Raft) -> Result<(), Problem> {
     if raft.status.is_sole_voter() {
         let message = "this master is the only voter of its cluster, and follows no other";
         return Err(Problem::new(Code::Conflict, message));
+    }
+    if raft.status.full_disk.is_full() {
+        // Not `NotReady`, for which a leader would keep its log and offer a snapshot again and again.
+        return Err(Problem::new(Code::Overloaded, "this master's disk is full"));
     }
     Ok(())
 }
@@ -117,8 +126,12 @@ async fn append(
     State(raft): State<Raft>,
     body: Bytes,
 ) -> Answer<AppendEntriesResponse<TypeConfig>> {
-    let entries: AppendEntriesRequest<TypeConfig> = request(&raft, &body)?;
+    let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
     check_term(&raft, &entries.vote)?;
+    if raft.status.full_disk.is_full() {
+        raft.status.hear_refused_leader(entries.vote.leader_id);
+    }
+    require_participation(&raft)?;
     let answer = raft.core.append_entries(entries).await.map_err(stopped)?;
     if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
         raft.status.hear_leader();
@@ -187,7 +200,8 @@ async fn catalog_report(
 ) -> Answer<CatalogReport> {
     target.check(&raft)?;
     let transfer_failure = raft.resync.failure.lock().clone();
-    Ok(Json(CatalogReport { damage: raft.catalog.damage(), transfer_failure }))
+    let is_disk_full = raft.status.full_disk.is_full();
+    Ok(Json(CatalogReport { damage: raft.catalog.damage(), transfer_failure, is_disk_full }))
 }
 
 async fn transfer_leader(

@@ -279,9 +279,10 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 
 /// Flushes the catalog. Returns the last entry in its file, or `None` if it is damaged.
 pub(super) async fn flush(catalog: &Catalog, storage: &Storage) -> io::Result<Option<u64>> {
-    match catalog.blocking(Catalog::flush).await {
+    let full_disk = storage.full_disk.clone();
+    match catalog.blocking(move |catalog| catalog.flush_on(&full_disk)).await {
         Err(error) if is_corrupt(&error) => Ok(None),
-        flushed => flushed.map(Some).inspect_err(|error| storage.note_failure(error)),
+        flushed => flushed.map(Some),
     }
 }
 

@@ -19,8 +19,9 @@ use super::{
     address_book::AddressBook,
     state_machine::Applied,
     timing::{MIN_ELECTION_TIMEOUT, Timing},
-    type_config::{Membership, Metrics, NodeId, Peer, TypeConfig},
+    type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
 };
+use crate::full_disk::FullDisk;
 
 /// Who leads, as far as this master knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -52,6 +53,9 @@ pub(crate) struct Status {
     pub(super) metrics: WatchReceiverOf<TypeConfig, Metrics>,
     /// When the leader was heard last.
     pub(super) heard_leader: Mutex<Option<BootTime>>,
+    pub(super) full_disk: FullDisk,
+    /// The last leader whose entries were refused because the disk is full. The core may not know of it.
+    pub(super) refused_leader: Mutex<Option<LeaderId>>,
 }
 
 impl Status {
@@ -60,7 +64,8 @@ impl Status {
             if leader == self.id { Some(self.address.clone()) } else { self.address_of(leader) }
         });
         let metrics = self.metrics.borrow_watched();
-        Leadership { is_leader: self.is_confirmed(&metrics), term: metrics.current_term, leader }
+        let term = self.newer_leader(&metrics).map_or(metrics.current_term, |leader| leader.term);
+        Leadership { is_leader: self.is_confirmed(&metrics), term, leader }
     }
 
     /// Where another master is to be reached.
@@ -72,10 +77,18 @@ impl Status {
     /// The node that leads. A leader that nobody confirms may have a successor.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let metrics = self.metrics.borrow_watched();
+        if let Some(leader) = self.newer_leader(&metrics) {
+            return self.heard_leader_lately().then_some(leader.voted_for);
+        }
         metrics.current_leader.filter(|node| match *node == self.id {
             true => self.is_confirmed(&metrics),
             false => self.heard_leader_lately(),
         })
+    }
+
+    /// A leader that the core missed because the disk was full.
+    fn newer_leader(&self, metrics: &Metrics) -> Option<LeaderId> {
+        self.refused_leader.lock().filter(|leader| leader.term >= metrics.current_term)
     }
 
     /// The last leader that is known, though it may lead no more.
@@ -97,8 +110,13 @@ impl Status {
 
     /// A leader sent something.
     pub(super) fn hear_leader(&self) {
-        let mut heard = self.heard_leader.lock();
-        *heard = Some(Clock::default().boot());
+        *self.heard_leader.lock() = Some(Clock::default().boot());
+    }
+
+    /// A leader sent something that this master cannot store. Requests can still be forwarded to it.
+    pub(super) fn hear_refused_leader(&self, leader: LeaderId) {
+        self.hear_leader();
+        *self.refused_leader.lock() = Some(leader);
     }
 
     /// Whether the last leader that is known can still be one: a master that was restarted, or is
@@ -157,6 +175,9 @@ impl Status {
 
     fn is_elected_by(&self, metrics: &Metrics) -> bool {
         if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
+            return false;
+        }
+        if self.full_disk.is_full() {
             return false;
         }
         let applied_term = metrics.last_applied.map(|log_id| *log_id.leader_id);

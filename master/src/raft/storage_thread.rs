@@ -4,26 +4,19 @@
 //! the order in which they were decided. What waits in the queue when a commit begins becomes
 //! one transaction and one flush; nothing is answered before that flush. The thread ends, and
 //! the file is let go, on [`Storage::close`] or when nobody can send any more. A write that fails
-//! ends the node; if only room was lacking, the master goes on answering from memory.
+//! ends the node, but one that lacks space waits for it ([`FullDisk`]).
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
-};
+use std::{io, thread};
 
 use openraft::storage::IOFlushed;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    database::{Change, Database, DatabaseError, is_lack_of_room},
+    database::{Change, Database, DatabaseError},
     format::SnapshotJson,
     type_config::{Entry, LogId, SnapshotMeta, TypeConfig, Vote},
 };
-use crate::desired_state::ReplicatedState;
+use crate::{desired_state::ReplicatedState, full_disk::FullDisk};
 
 /// Writes that may wait. Raft itself waits for most of its writes, so this is never near full;
 /// past it, appending waits too.
@@ -38,7 +31,8 @@ type Snapshot = (SnapshotMeta, ReplicatedState);
 #[derive(Clone)]
 pub(super) struct Storage {
     queue: mpsc::Sender<Request>,
-    lacked_room: Arc<AtomicBool>,
+    /// The catalog is on the same disk, and shares it.
+    pub(super) full_disk: FullDisk,
 }
 
 enum Request {
@@ -59,22 +53,13 @@ impl Storage {
     /// Hands `database` to a new thread.
     pub(super) fn spawn(database: Database) -> io::Result<Self> {
         let (queue, requests) = mpsc::channel(QUEUE);
-        let lacked_room = Arc::new(AtomicBool::new(false));
-        let worker = Worker::new(database, lacked_room.clone());
+        let full_disk = FullDisk::default();
+        database.retries.enable(&full_disk);
+        let worker = Worker::new(database);
         thread::Builder::new()
             .name("raft-storage".to_owned())
             .spawn(move || worker.run(requests))?;
-        Ok(Self { queue, lacked_room })
-    }
-
-    /// Whether a write failed because the disk is full: nothing is written before the next start.
-    pub(super) fn lacked_room(&self) -> bool {
-        self.lacked_room.load(Ordering::Acquire)
-    }
-
-    /// Another file on the same disk could not be written.
-    pub(super) fn note_failure(&self, error: &io::Error) {
-        self.lacked_room.fetch_or(is_lack_of_room(error), Ordering::Release);
+        Ok(Self { queue, full_disk })
     }
 
     /// Appends entries; `flushed` hears when they are durable.
@@ -145,7 +130,6 @@ fn stopped() -> io::Error {
 
 struct Worker {
     database: Database,
-    lacked_room: Arc<AtomicBool>,
     /// The latest committed position, not yet written.
     committed: Option<Change>,
     changes: Vec<Change>,
@@ -153,8 +137,8 @@ struct Worker {
 }
 
 impl Worker {
-    fn new(database: Database, lacked_room: Arc<AtomicBool>) -> Self {
-        Self { database, lacked_room, committed: None, changes: Vec::new(), done: Vec::new() }
+    fn new(database: Database) -> Self {
+        Self { database, committed: None, changes: Vec::new(), done: Vec::new() }
     }
 
     fn run(mut self, mut requests: mpsc::Receiver<Request>) {
@@ -203,8 +187,6 @@ impl Worker {
         let committed = self.database.commit(&self.changes);
         if let Err(error) = &committed {
             tracing::error!("cannot write {}: {error}", self.database.path().display());
-            // Before Raft hears of the failure, and ends.
-            self.lacked_room.fetch_or(error.is_lack_of_room(), Ordering::Release);
         }
         self.changes.clear();
         for done in self.done.drain(..) {
