@@ -6,6 +6,7 @@ mod admission;
 mod cluster;
 mod discovery;
 mod golden;
+mod partitions;
 mod power_cuts;
 mod reopen;
 mod single;
