@@ -1,8 +1,12 @@
-"""Upgrades three servers and a standalone gateway one by one under S3 load, then finalizes the upgrade.
+"""Upgrades a cluster one process at a time under fid and S3 load, then finalizes the upgrade.
 
-    scripts/check s3-upgrade OLD_BINARY [--objects 5500] [--writes 200]
+    scripts/check s3-upgrade OLD_BINARY [--objects 5500] [--writes 200] [--watch 30]
 
-Exit 1 if anything is lost or changed, or if the old binary is still admitted afterwards.
+The cluster has three servers, three volume servers and a standalone gateway. Its volumes invite moves: some have a
+single replica, some a narrower erasure code than six servers allow, and one server is empty.
+
+Exit 1 if anything is lost or changed, if a replica or shard moves, if a volume changes its replication or code, or if
+the old binary is still admitted afterwards.
 """
 
 import argparse
@@ -10,19 +14,108 @@ import hashlib
 import os
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
 
 import s3_bulk
+from file_ledger import BackgroundLoad, FidApi, Ledger, Violation, retry
 from process import ScriptError
 from s3_deployment import Deployment, Host, wait_until
 from s3_load import Load
 from s3_sample import Response, Sample, call
 from servers import get_json, say
+from volume_placement import Placement, placements
 
 # Short, so that the new collector runs beside old gateways and before the final check.
 GC_GRACE_S = 5
 NEW_FLAGS = (f"--s3-gc-grace={GC_GRACE_S}s",)
 # An old server that is admitted at all has joined by then.
 JOIN_S = 5
+VOLUME_PORT = 8080
+CODING_LEVEL = 2
+# Volumes with one replica in collections whose default is two, as a server that grew into a cluster has them.
+SINGLE_REPLICA_QUERIES = ("replication=000", "replication=000&collection=s3", "replication=000&collection=single")
+FILES_PER_QUERY, FILE_BYTES = 20, 20_000
+FID_PAUSE_S = 0.05
+
+
+class Placements:
+    """The placement that each volume had when it was first seen."""
+
+    def __init__(self, cluster: Deployment) -> None:
+        self.cluster = cluster
+        self.known: dict[int, Placement] = {}
+
+    def verify(self, when: str) -> None:
+        found = wait_until("the cluster is healthy", lambda: placements(self.cluster.leader().address))
+        for volume, placement in self.known.items():
+            if found.get(volume) != placement:
+                raise Violation(f"volume {volume} has changed {when}: from {placement} to {found.get(volume)}")
+        self.known = found
+
+    def watch(self, seconds: float, when: str) -> None:
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            time.sleep(1)
+            self.verify(when)
+
+    def summary(self) -> str:
+        coded = sum(placement.code is not None for placement in self.known.values())
+        single = sum(placement.replication == "000" for placement in self.known.values())
+        return f"none of {len(self.known)} volumes moved or changed ({coded} coded, {single} with one replica)"
+
+
+def masters(cluster: Deployment) -> list[str]:
+    return [server.address for server in cluster.servers]
+
+
+def wait_for_volume_server(cluster: Deployment, host: Host) -> None:
+    def has_joined() -> bool:
+        servers = get_json(cluster.leader().address, "/ui/status.json")["servers"]
+        return any(server["is_alive"] and server["url"] == f"{host.ip}:{VOLUME_PORT}" for server in servers)
+
+    wait_until(f"{host.label} has joined", has_joined)
+
+
+def add_volume_server(cluster: Deployment, label: str) -> Host:
+    host = cluster.add("volume", label)
+    host.run(cluster.binary)
+    wait_for_volume_server(cluster, host)
+    return host
+
+
+def store_files(cluster: Deployment, ledger: Ledger, *queries: str) -> None:
+    for query in queries:
+        api = FidApi(partial(masters, cluster), query)
+        for _ in range(FILES_PER_QUERY):
+            retry(partial(ledger.upload, api, FILE_BYTES))
+
+
+def encode_volumes(cluster: Deployment) -> None:
+    """Codes every volume that holds data, if the old binary can."""
+    view = get_json(cluster.leader().address, "/ui/status.json")
+    if view.get("feature_level", 1) < CODING_LEVEL:
+        say("the old binary has no erasure coding")
+        return
+    cluster.admin("volume", "encode", *(str(volume["id"]) for volume in view["volumes"] if volume["live_needles"]))
+
+
+@contextmanager
+def stopped(cluster: Deployment, host: Host) -> Iterator[None]:
+    """Announces the downtime as the manual says, and stops a host. The body starts it again."""
+    maintenance = ("cluster", "maintenance", f"{host.ip}:{VOLUME_PORT}")
+    has_volumes = host.arguments[0] != "s3"
+    if has_volumes:
+        wait_until("the maintenance begins", lambda: cluster.admin(*maintenance, "--for=10m"))
+    host.stop()
+    yield
+    if has_volumes:
+        wait_for_volume_server(cluster, host)
+    cluster.wait_until_whole()
+    if has_volumes:
+        # An open window could hold back a move that the check is to find.
+        wait_until("the maintenance ends", lambda: cluster.admin(*maintenance, "--for=0s"))
 
 
 def compare(cluster: Deployment, host: Host, sample: Sample, expected: list[Response]) -> None:
@@ -62,12 +155,11 @@ def require_servers_refused(cluster: Deployment, old: str) -> None:
     newcomer.kill9()
 
     server = cluster.servers[0]
-    server.stop()
-    server.run(old)
-    wait_until("the old binary refuses an upgraded directory", server.exit_code, 30)
-    say(f"downgrade refused: {server.log_tail(1).strip()}")
-    server.run(cluster.binary, *NEW_FLAGS)
-    cluster.wait_until_whole()
+    with stopped(cluster, server):
+        server.run(old)
+        wait_until("the old binary refuses an upgraded directory", server.exit_code, 30)
+        say(f"downgrade refused: {server.log_tail(1).strip()}")
+        server.run(cluster.binary, *NEW_FLAGS)
 
 
 def finish_sample(cluster: Deployment, sample: Sample) -> None:
@@ -83,40 +175,48 @@ def finish_sample(cluster: Deployment, sample: Sample) -> None:
             raise ScriptError(f"{upload.target} has the wrong content after its completion")
 
 
-def upgrade(cluster: Deployment, new: str, objects: int, writes: int) -> None:
-    old = cluster.binary
+def upgrade(cluster: Deployment, new: str, objects: int, writes: int, watch_s: float) -> None:
+    old, ledger, placed = cluster.binary, Ledger(), Placements(cluster)
     cluster.start()
+    volume_servers = [add_volume_server(cluster, label) for label in ("v1", "v2")]
     gateway, forgotten = cluster.add("s3", "gateway"), cluster.add("s3", "forgotten-gateway")
     for host in (gateway, forgotten):
         host.run(old)
         cluster.wait_for_s3(host)
+    store_files(cluster, ledger, "", "collection=photos")
     sample = Sample(cluster.s3(gateway))
     sample.write("old")
     sample.change("old")
     expected = sample.responses(cluster.s3(gateway))
+    encode_volumes(cluster)
+    store_files(cluster, ledger, "", *SINGLE_REPLICA_QUERIES)
     # One log entry for each object: 5,000 of them make the old binary take a snapshot.
     s3_bulk.store(cluster.s3(cluster.leader()), "bulk", objects, concurrency=1)
     listing = s3_bulk.verify(cluster.s3(gateway), "bulk", objects)
+    volume_servers.append(add_volume_server(cluster, "v3"))
+    placed.verify("before the upgrade")
 
     cluster.binary = new
-    hosts = [*cluster.servers, gateway]
-    with Load([cluster.s3(host) for host in hosts], "load") as load:
-        for host in hosts:
+    gateways = [*cluster.servers, gateway]
+    fid_load = BackgroundLoad(ledger, [FidApi(partial(masters, cluster))], FID_PAUSE_S)
+    with Load([cluster.s3(host) for host in gateways], "load") as load, fid_load:
+        for host in (*cluster.servers, *volume_servers, gateway):
             load.wait_for_writes(writes)
-            if host is cluster.servers[-1]:
+            if host in (cluster.servers[-1], volume_servers[-1]):
                 require_finalize_refused(cluster)
-            host.stop()
-            host.run(new, *NEW_FLAGS)
-            cluster.wait_until_whole()
+            with stopped(cluster, host):
+                host.run(new, *(NEW_FLAGS if host in gateways else ()))
             # Old and new masters both lead while versions are mixed.
             for leader in (cluster.servers[-1], cluster.servers[0]):
                 cluster.make_leader(leader)
                 load.wait_for_writes(writes)
-            compare(cluster, host, sample, expected)
+            compare(cluster, host if host in gateways else gateway, sample, expected)
+            placed.verify(f"with the upgrade of {host.label}")
             say(f"{host.label} upgraded")
         compare(cluster, forgotten, sample, expected)
         say(wait_until("the upgrade is finalized", lambda: cluster.admin("cluster", "finalize-upgrade")))
         load.wait_for_writes(writes)
+        placed.watch(watch_s, "after finalize-upgrade")
         require_gateway_refused(cluster, forgotten)
         require_servers_refused(cluster, old)
         load.wait_for_writes(writes)
@@ -127,6 +227,9 @@ def upgrade(cluster: Deployment, new: str, objects: int, writes: int) -> None:
         compare(cluster, gateway, sample, expected)
         s3_bulk.verify(cluster.s3(server), "bulk", objects, listing)
     load.verify()
+    say(f"files by fid: none of {ledger.read_all()} is lost; {fid_load.summary()}")
+    placed.verify("by the end")
+    say(placed.summary())
     finish_sample(cluster, sample)
     say(cluster.admin("s3", "check")[-500:])
     say(f"upgraded: {objects} objects and {len(expected)} sample responses are unchanged on every master")
@@ -137,13 +240,14 @@ def main() -> None:
     parser.add_argument("old", type=os.path.realpath, help="a binary of a lower feature level")
     parser.add_argument("--objects", type=int, default=5_500, help="stored first; the default forces a snapshot")
     parser.add_argument("--writes", type=int, default=200, help="acknowledged writes between two steps")
+    parser.add_argument("--watch", type=float, default=30, help="seconds to watch for moves after finalizing")
     options = parser.parse_args()
     with Deployment(options.old) as cluster:
-        upgrade(cluster, os.environ["DULSE"], options.objects, options.writes)
+        upgrade(cluster, os.environ["DULSE"], options.objects, options.writes, options.watch)
 
 
 if __name__ == "__main__":
     try:
         main()
-    except ScriptError as error:
+    except (ScriptError, Violation) as error:
         sys.exit(f"error: {error}")
