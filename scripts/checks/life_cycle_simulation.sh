@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Runs the masters' life-cycle simulation for many seeds. Exit 1 at a violation, with the seed that repeats it.
+#
+#   scripts/check life-cycle-simulation [SEEDS] [--debug]    # 50000 by default
+#
+# --debug reuses the tests' build instead of making a release build, and runs slower.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+seeds=50000
+profile=(--release)
+for argument in "$@"; do
+  if [ "$argument" = --debug ]; then
+    profile=()
+  elif [[ $argument =~ ^[1-9][0-9]*$ ]]; then
+    seeds=$argument
+  else
+    echo "error: expected a positive number of seeds or --debug, not '$argument'" >&2
+    exit 2
+  fi
+done
+name=simulation::life_cycle::runs::every_seed
+test=(cargo test --locked --quiet "${profile[@]}" --package dulse --package dulse-master --lib "$name")
+# cargo succeeds if no test has that name.
+listed=$("${test[@]}" -- --list)
+if [[ $listed != *"$name"* ]]; then
+  echo "error: there is no test $name" >&2
+  exit 1
+fi
+DULSE_LIFE_CYCLE_SEEDS=$seeds "${test[@]}" -- --nocapture || exit 1
