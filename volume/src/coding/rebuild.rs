@@ -25,8 +25,12 @@ pub(super) fn rebuild(
     let holders = order.generation.holders.as_slice().into();
     let base = BaseReader { descriptor: descriptor.clone(), holders, access };
     let total_bytes = descriptor.shard_pages() * PAGE_BYTES as u64;
-    let mut file =
-        service.shards.create(descriptor.shard_id(number.into()), &order.disk, total_bytes)?;
+    let mut file = service.shards.create(
+        descriptor.shard_id(number.into()),
+        &order.disk,
+        total_bytes,
+        None,
+    )?;
     let mut lost_pages = Vec::new();
     for stripe in descriptor.stripes() {
         progress.note(stripe.start * PAGE_BYTES as u64, total_bytes)?;

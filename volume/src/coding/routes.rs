@@ -21,6 +21,7 @@ use serde::Deserialize;
 
 use super::{CodingService, remote::read_local};
 use crate::{
+    engine::base::base_of,
     reader::on_blocking_pool,
     shards::{ShardFile, Trailer},
 };
@@ -180,9 +181,13 @@ async fn store(
     body: Body,
 ) -> Result<(), Problem> {
     let (shard, shards) = (query.shard(&service)?, service.shards.clone());
+    let replica = service.store.volume(shard.volume).filter(|volume| base_of(volume).is_none());
+    let replaces = replica.map(|volume| volume.dir().path().to_owned());
     let mut chunks = body.into_data_stream();
     let stored = async {
-        let mut file = on_blocking_pool(move || shards.create(shard, &disk, bytes)).await?;
+        let mut file =
+            on_blocking_pool(move || shards.create(shard, &disk, bytes, replaces.as_deref()))
+                .await?;
         while let Some(chunk) = tokio::time::timeout(SILENCE, chunks.next()).await? {
             let chunk = chunk.map_err(io::Error::other)?;
             file = on_blocking_pool(move || file.append(&chunk).map(|()| file)).await?;

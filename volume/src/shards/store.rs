@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, IoSlice},
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
@@ -103,14 +103,16 @@ impl ShardStore {
         Ok(())
     }
 
-    /// Begins to write a shard whose estimated size is `bytes`.
+    /// Begins to write a shard whose estimated size is `bytes`. `replaces` is the directory of a full replica that
+    /// will become a stub of it.
     pub(crate) fn create(
         self: &Arc<Self>,
         id: ShardId,
         disk: &DiskType,
         bytes: u64,
+        replaces: Option<&Path>,
     ) -> io::Result<NewShard> {
-        let (dir, space) = self.claim_space(id, disk, bytes).map_err(|error| {
+        let (dir, space) = self.claim_space(id, disk, bytes, replaces).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot store {}: {error}", shard_name(id)))
         })?;
         if !self.writing.lock().insert(id) {
@@ -122,18 +124,22 @@ impl ShardStore {
         Ok(NewShard { staging, space, file, len: 0, synced: 0 })
     }
 
-    /// A shard that succeeds one of the same volume may use the reserve of that one's disk, which gets the space back.
+    /// A shard that succeeds a shard or a replica of its volume may use the reserve of that disk, which gets the
+    /// space back.
     fn claim_space(
         &self,
         id: ShardId,
         disk: &DiskType,
         bytes: u64,
+        replaces: Option<&Path>,
     ) -> io::Result<(Arc<DataDir>, Claim)> {
         let is_usable = |dir: &&Arc<DataDir>| dir.failure().is_none();
         let (same, predecessor) = {
             let shards = self.shards.read();
             let of_volume = shards.iter().filter(|(other, _)| other.volume == id.volume);
-            let predecessor = of_volume.map(|(_, stored)| &stored.dir).find(is_usable).cloned();
+            let of_replica = self.dirs.iter().filter(|dir| Some(dir.path()) == replaces);
+            let predecessor =
+                of_volume.map(|(_, stored)| &stored.dir).chain(of_replica).find(is_usable).cloned();
             (shards.get(&id).map(|stored| &stored.dir).filter(is_usable).cloned(), predecessor)
         };
         let claim = |dir: Arc<DataDir>, work| {

@@ -40,7 +40,7 @@ fn store_shard(store: &Arc<ShardStore>, len: usize, epoch: u64) -> io::Result<()
         assigned_in: Epoch(epoch),
         lost_pages: Vec::new(),
     };
-    let mut file = store.create(FIRST(), &DiskType::default(), 0)?;
+    let mut file = store.create(FIRST(), &DiskType::default(), 0, None)?;
     shards[0].chunks(10_000).try_for_each(|piece| file.append(piece))?;
     file.append(&trailer.encode()?)?;
     file.install()
@@ -114,7 +114,7 @@ fn only_the_successor_of_a_shard_may_use_the_reserve() {
     let disk = SimulatedDisk::new(1);
     let store = store_with_reserve(&disk);
     disk.limit_free_bytes(410_000);
-    let create = |id, bytes| store.create(id, &DiskType::default(), bytes).map(drop);
+    let create = |id, bytes| store.create(id, &DiskType::default(), bytes, None).map(drop);
     let successor = ShardId { generation: 2.into(), number: 1, ..FIRST() };
     let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
     for (id, most) in [(successor, 310_000), (other, 10_000)] {
@@ -131,7 +131,7 @@ fn a_discarded_shard_is_closed_when_its_space_is_needed() {
     disk.limit_free_bytes(400_000);
     assert!(store.reports().is_empty() && store.readable(FIRST()).is_some());
     let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
-    store.create(other, &DiskType::default(), 30_000).unwrap();
+    store.create(other, &DiskType::default(), 30_000, None).unwrap();
     assert!(store.readable(FIRST()).is_none());
     assert!(disk.room("/data".as_ref()).unwrap().free_bytes >= 430_000);
 }
