@@ -49,6 +49,27 @@ pub(crate) struct HealthReport {
     pub(crate) s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) erasure_coding: Option<CodingStatus>,
+    /// What the verdict means. Older masters send neither this nor the tolerance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) summary: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tolerance: Option<Tolerance>,
+}
+
+/// The further losses that the cluster survives, and how many there are of each.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Tolerance {
+    #[serde(flatten)]
+    pub(crate) losses: Counts<Option<usize>>,
+    pub(crate) of: Counts<usize>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Counts<T> {
+    pub(crate) servers: T,
+    pub(crate) disks: T,
+    pub(crate) machines: T,
+    pub(crate) masters: usize,
 }
 
 /// One thing that is not as it should be.

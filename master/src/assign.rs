@@ -87,11 +87,16 @@ impl Assigner {
             );
             return Err(Problem::new(Code::BadRequest, message));
         }
+        if self.cluster.layouts().layouts.contains_key(&request.key) {
+            self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
+        }
         let (volume, place) =
             match self.pick_near(request, avoid).or_else(|| self.pick(request, avoid)) {
                 Some(picked) => picked,
                 None => {
-                    let anywhere = self.wait_for_writable(request, avoid).await?;
+                    let anywhere = self.wait_for_writable(request, avoid).await;
+                    let anywhere =
+                        anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
                     self.pick_near(request, avoid).unwrap_or(anywhere)
                 }
             };

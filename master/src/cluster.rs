@@ -32,6 +32,7 @@ use crate::{
     cluster_state::ClusterState,
     coding::CodingBoard,
     colocation::ColocationBoard,
+    convergence::ConvergenceBoard,
     event_board::EventBoard,
     leases::Leases,
     rebuild_budget::RebuildBudget,
@@ -57,6 +58,7 @@ pub(crate) struct Cluster {
     pub(crate) leases: Leases,
     pub(crate) coding: CodingBoard,
     pub(crate) colocations: ColocationBoard,
+    pub(crate) convergence: ConvergenceBoard,
     /// Held by whoever admits foreign volumes, and alone by whoever has none admitted.
     pub(crate) admissions: RwLock<()>,
     /// Held by who decides, for an operator, which copy of a volume is the good one.
@@ -89,6 +91,7 @@ impl Cluster {
             leases: Leases::default(),
             coding: CodingBoard::default(),
             colocations: ColocationBoard::default(),
+            convergence: ConvergenceBoard::default(),
             clock,
             admissions: RwLock::default(),
             decisions: tokio::sync::Mutex::default(),

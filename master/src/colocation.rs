@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::{cluster::Cluster, placement::host_of};
+use crate::{cluster::Cluster, topology::host_of};
 
 /// `GET` on a master's cluster port, answered by [`Colocations`].
 pub(crate) const COLOCATIONS: &str = "/admin/colocations";

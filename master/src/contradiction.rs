@@ -58,7 +58,7 @@ impl fmt::Display for Contradiction {
             Disagreement::NotAMember => write!(
                 f,
                 "{url} reports volume {volume}, which is assigned to other servers: this replica \
-                 is ignored"
+                 is ignored; stop that server and move the volume's files away"
             ),
             Disagreement::EpochAhead { reported, agreed } => write!(
                 f,
@@ -90,7 +90,9 @@ fn contradictions_of<'a>(
             // The answer to its heartbeat tells the server.
             None if state.deleted.contains(report.id) => return None,
             None => Disagreement::UnknownVolume,
-            Some(c) if !c.names(server.id) && !state.may_have_had(c, server.id) => {
+            Some(c)
+                if !c.names(server.id) && !may_be_former_replica(state, c, server.id, report) =>
+            {
                 Disagreement::NotAMember
             }
             Some(config) if report.epoch > config.epoch => {
@@ -101,6 +103,18 @@ fn contradictions_of<'a>(
         };
         Some(Contradiction { server: server.id, url: server.url.clone(), volume: report.id, what })
     })
+}
+
+/// Whether what a server reports, which is no member, can be a replica of this very volume. That includes the
+/// empty one of a move that was given up.
+pub(crate) fn may_be_former_replica(
+    state: &ClusterState,
+    config: &VolumeConfig,
+    server: ServerId,
+    report: &VolumeReport,
+) -> bool {
+    let was_move_target = report.was_never_written() && report.epoch > Epoch(1);
+    state.may_have_had(config, server) || (was_move_target && report.epoch <= config.epoch)
 }
 
 /// Whether the file that is reported can be the volume that was agreed on.

@@ -9,7 +9,7 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::{ClusterState, Move},
-    placement::{ServerRoom, place_copy, rooms},
+    placement::{ServerRoom, choose_server, place_copy, rooms},
     plan::replication::Room,
     topology::{Topology, VolumeServer},
 };
@@ -45,6 +45,28 @@ impl<'a> CopyRooms<'a> {
             }
         }
         Self { state, topology, by_disk: HashMap::new(), taking }
+    }
+
+    /// Takes the space for all the replicas that a volume would lack under `placement`. Whether they fit.
+    pub(crate) fn reserve_for(
+        &mut self,
+        config: &VolumeConfig,
+        placement: ReplicaPlacement,
+        bytes: u64,
+    ) -> bool {
+        let Self { state, topology, by_disk, .. } = self;
+        let find = || rooms(topology, state, &config.disk).unwrap_or_default();
+        let rooms = by_disk.entry(config.disk.clone()).or_insert_with(find);
+        let members = config.members.iter().filter_map(|member| topology.server(member.server));
+        let mut servers: Vec<&VolumeServer> = members.collect();
+        while servers.len() < placement.copies() {
+            let is_other =
+                |room: &ServerRoom| servers.iter().all(|server| server.id != room.server);
+            let placed = place_copy(placement, &servers, rooms, bytes, is_other);
+            let Some(server) = placed.and_then(|id| topology.server(id)) else { return false };
+            servers.push(server);
+        }
+        true
     }
 
     /// A server for another copy of a volume, of those that did not refuse it lately: the one that a copy is
@@ -97,7 +119,8 @@ impl<'a> CopyRooms<'a> {
 }
 
 /// The log of a coded volume has more replicas than its replication setting places. They may be anywhere in the
-/// data center, once they span as many racks as that setting asks for.
+/// data center, once they span as many racks as that setting asks for. Deletes depend on them, so they need no
+/// free slot and may use the reserve.
 fn place_stub(
     config: &VolumeConfig,
     others: &[&VolumeServer],
@@ -108,5 +131,8 @@ fn place_stub(
     let racks: BTreeSet<&str> = others.iter().map(|server| &*server.rack).collect();
     let needs_rack = racks.len() <= config.placement.other_racks().into();
     let fits = |room: &ServerRoom| can_take(room) && !(needs_rack && racks.contains(&*room.rack));
-    place_copy(ANY_RACKS, others, rooms, bytes, fits)
+    let room =
+        choose_server(ANY_RACKS, others, rooms, |room| room.reclaim_bytes > bytes && fits(room))?;
+    room.take_slot(bytes);
+    Some(room.server)
 }

@@ -184,3 +184,75 @@ impl fmt::Display for Proposal {
         fmt::Debug::fmt(self, f)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::Incarnation;
+
+    use super::*;
+    use crate::testing::{plain_layout, server};
+
+    fn default(placement: &str, is_implicit: bool) -> DefaultReplication {
+        DefaultReplication { placement: placement.parse().unwrap(), is_implicit }
+    }
+
+    fn create(state: &mut ReplicatedState, collection: &str) {
+        let (key, members) = (plain_layout(), vec![vec![(server(1), Incarnation(1))]]);
+        let collection = collection.parse().unwrap();
+        state.cluster.apply(&Command::CreateVolumes {
+            collection,
+            placement: key.placement,
+            ttl: key.ttl,
+            disk: key.disk,
+            members,
+        });
+    }
+
+    fn record(state: &mut ReplicatedState, default: DefaultReplication) {
+        state.apply(&DesiredChange::RecordReplication { default }.into());
+    }
+
+    /// The replicas that each volume has after it was asked to be raised.
+    fn raise_all(state: &mut ReplicatedState) -> Vec<usize> {
+        for id in state.cluster.volumes.keys().copied().collect::<Vec<_>>() {
+            state.apply(&DesiredChange::RaiseReplication { volume: id }.into());
+        }
+        state.cluster.configs().map(|config| config.placement.copies()).collect()
+    }
+
+    #[test]
+    fn only_the_volumes_of_an_implicit_default_follow_its_rise() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("000", true));
+        create(&mut state, "");
+        create(&mut state, "pinned");
+        let (collection, placement) = ("pinned".parse().unwrap(), ReplicaPlacement::default());
+        state.cluster.apply(&Command::PlaceCollection { collection, placement });
+        record(&mut state, default("001", true));
+        // Its upload asked for one replica.
+        create(&mut state, "");
+        assert_eq!(raise_all(&mut state), [2, 1, 1]);
+    }
+
+    #[test]
+    fn volumes_of_an_explicit_or_unrecorded_default_stay() {
+        for before in [Some(default("000", false)), None] {
+            let mut state = ReplicatedState::default();
+            before.into_iter().for_each(|before| record(&mut state, before));
+            create(&mut state, "");
+            record(&mut state, default("001", true));
+            assert_eq!(raise_all(&mut state), [1]);
+        }
+    }
+
+    #[test]
+    fn a_default_that_falls_again_raises_nothing() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("000", true));
+        create(&mut state, "");
+        record(&mut state, default("001", true));
+        record(&mut state, default("000", true));
+        assert_eq!(state.desired.outgrown, BTreeSet::new());
+        assert_eq!(raise_all(&mut state), [1]);
+    }
+}

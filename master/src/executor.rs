@@ -27,11 +27,12 @@ use tokio::sync::watch;
 use crate::{
     cluster::{Cluster, rollback},
     cluster_state::{Command, Outcome},
-    placement::{LocationWish, PlacementError, place_volumes, rooms},
+    placement::LocationWish,
     plan::{
         creation::{Creation, creations_of, plan_creations, plan_notes},
         expiry::plan_deletions,
         growth::volumes_to_grow,
+        new_volumes::Growth,
     },
     replicas::neighbours,
     volume_layout::LayoutKey,
@@ -247,42 +248,14 @@ impl Executor {
         wish: &LocationWish,
         count: impl Fn(usize) -> usize,
     ) -> Result<Command, Problem> {
-        let mut rooms = self
+        let growth = Growth { key, wish, failing: &self.failing_servers() };
+        Ok(self
             .cluster
-            .look(|state, topology| rooms(topology, state, &key.disk))
-            .map_err(unplaced)?;
-        let (failing, all) = (self.failing_servers(), rooms.len());
-        rooms.retain(|r| !failing.contains(&Member { server: r.server, run: r.incarnation }));
-        let passed_over = all - rooms.len();
-        if rooms.is_empty() {
-            let message = "no writable volumes: volume creation is failing on all volume servers; \
-                           see their logs";
-            return Err(Problem::new(Code::NoWritableVolume, message));
-        }
-        let servers = match wish.is_none() {
-            true => rooms.iter().filter(|room| room.free_slots > 0).count(),
-            false => 1,
-        };
-        let members = place_volumes(key.placement, wish, rooms, count(servers), &mut rand::rng());
-        let members = members.map_err(|error| {
-            let mut problem = unplaced(error);
-            if passed_over > 0 {
-                problem.message += &format!(
-                    "; volume creation is failing on {passed_over} of {all} servers: see their logs"
-                );
-            }
-            problem
-        })?;
-        Ok(Command::CreateVolumes {
-            collection: key.collection.clone(),
-            placement: key.placement,
-            ttl: key.ttl,
-            disk: key.disk.clone(),
-            members,
-        })
+            .look(|state, topology| growth.plan(state, topology, count, &mut rand::rng()))?)
     }
 
-    fn failing_servers(&self) -> HashSet<Member> {
+    /// The servers that recently failed to create a volume.
+    pub(crate) fn failing_servers(&self) -> HashSet<Member> {
         let now = self.cluster.clock.boot();
         let work = self.work.lock();
         let lately = work.failed.iter().filter(|(_, at)| now.since(**at) < FAILURE_PAUSE);
@@ -419,7 +392,9 @@ impl Executor {
         match self.cluster.log.propose(Command::DeleteVolumes { volumes }).await {
             Ok(Outcome::Deleted { ids }) => {
                 for id in ids {
-                    tracing::info!("volume {id} was deleted: all its needles have expired");
+                    tracing::info!(
+                        "volume {id} was deleted: all its needles have expired or were deleted"
+                    );
                 }
                 self.cluster.refresh();
             }
@@ -446,8 +421,4 @@ impl Executor {
     pub(crate) fn is_growing(&self) -> bool {
         !self.work.lock().growing.is_empty()
     }
-}
-
-fn unplaced(error: PlacementError) -> Problem {
-    Problem::new(Code::NoWritableVolume, error.to_string())
 }

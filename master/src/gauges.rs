@@ -14,14 +14,16 @@ use dulse_shared::{
 use parking_lot::Mutex;
 use prometheus_client::{
     collector::Collector,
-    encoding::DescriptorEncoder,
-    metrics::{family::Family, gauge::Gauge},
+    encoding::{DescriptorEncoder, EncodeMetric},
+    metrics::{
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+    },
 };
 
 use crate::{
-    cluster::{Cluster, s3_status},
-    coding,
-    health::judge,
+    cluster::Cluster,
+    health::Assessor,
     topology::Topology,
     volume_layout::{Layouts, Standing},
 };
@@ -36,15 +38,13 @@ pub(crate) struct Gauges {
     read_only: Count,
     full: Count,
     closed: Count,
-    unavailable: Count,
-    under_replicated: Count,
     free_slots: Count,
     writable_bytes: Count,
 }
 
 impl Gauges {
     /// Adds them to the process' metrics.
-    pub(crate) fn register(metrics: &Metrics, cluster: Arc<Cluster>) -> Self {
+    pub(crate) fn register(metrics: &Metrics, assessor: Arc<Assessor>) -> Self {
         let build: Family<[(&'static str, &'static str); 2], Count> = Family::default();
         let labels = [("role", "master"), ("version", env!("CARGO_PKG_VERSION"))];
         build.get_or_create(&labels).set(1);
@@ -56,7 +56,7 @@ impl Gauges {
             metrics.register(|registry| registry.register(name, help, gauge.clone()));
             gauge
         };
-        let findings = Findings { cluster, found: Mutex::default() };
+        let findings = Assessed { assessor, found: Mutex::default(), noticed: Mutex::default() };
         metrics.register(|registry| registry.register_collector(Box::new(findings)));
         Self {
             is_leader: gauge("raft_is_leader", "1 if this master is the leader"),
@@ -65,11 +65,7 @@ impl Gauges {
             read_only: gauge("volumes_read_only", "Volumes that are read-only for any reason"),
             full: gauge("volumes_full", "Volumes at the size limit"),
             closed: gauge("volumes_closed", "Imported volumes, which accept no new needles"),
-            unavailable: gauge("volumes_unavailable", "Volumes with no readable replica"),
-            under_replicated: gauge(
-                "volumes_under_replicated",
-                "Volumes with at least one missing replica",
-            ),
+
             free_slots: gauge("volume_slots_free", "Free volume slots"),
             writable_bytes: gauge(
                 "volumes_writable_bytes",
@@ -100,40 +96,71 @@ impl Gauges {
         }));
         self.free_slots.set(layouts.capacity.free_slots);
         self.writable_bytes.set(layouts.capacity.writable_bytes);
-        self.under_replicated.set(count(|s| s == Standing::MissingCopies));
-        self.unavailable.set(layouts.unreadable as u64);
     }
 }
 
-/// What is wrong, judged when somebody asks: that takes a look at every volume.
-struct Findings {
-    cluster: Arc<Cluster>,
+/// The metrics of the assessment. It is made for each scrape, because it looks at every volume.
+struct Assessed {
+    assessor: Arc<Assessor>,
     /// How often each code was found; one that is not found any more stays, with a zero.
     found: Mutex<BTreeMap<String, u64>>,
+    /// The same for notices.
+    noticed: Mutex<BTreeMap<String, u64>>,
 }
 
-impl fmt::Debug for Findings {
+impl fmt::Debug for Assessed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Findings")
+        f.write_str("Assessed")
     }
 }
 
-impl Collector for Findings {
+impl Collector for Assessed {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
-        let Self { cluster, found } = self;
-        let (why_leaderless, masters) = (cluster.log.why_leaderless(), cluster.log.masters());
-        let layouts = cluster.layouts();
-        let health = cluster
-            .look(|agreed, topology| judge(why_leaderless, &masters, agreed, topology, &layouts))
-            .with(cluster.log.findings())
-            .with(coding::findings(&coding::coding_status(cluster)))
-            .with(s3_status::findings(cluster, s3_status::read(cluster).as_ref()));
-        let mut found = found.lock();
-        found.values_mut().for_each(|count| *count = 0);
-        for finding in health.findings {
-            *found.entry(finding.code.into_owned()).or_default() += 1;
+        let assessment = self.assessor.latest();
+        let gauges = [
+            ("volumes_unavailable", "Volumes that cannot be read", assessment.unavailable_volumes),
+            (
+                "volumes_under_replicated",
+                "Readable volumes with at least one missing replica",
+                assessment.under_replicated_volumes,
+            ),
+            (
+                "tolerated_failures",
+                "Further failure domain losses that every volume survives",
+                assessment.erasure_coding.tolerated_failures.unwrap_or(0),
+            ),
+            (
+                "tolerated_master_failures",
+                "Further master losses that leave a quorum",
+                assessment.tolerance.masters,
+            ),
+        ];
+        for (name, help, value) in gauges {
+            let gauge = ConstGauge::new(value as i64);
+            gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
-        let help = "Active health findings, by code";
-        encode_family(&mut encoder, "health_findings", help, "code", found.clone())
+        let findings =
+            recount(&self.found, assessment.health.findings.iter().map(|finding| &*finding.code));
+        encode_family(
+            &mut encoder,
+            "health_findings",
+            "Active health findings, by code",
+            "code",
+            findings,
+        )?;
+        let notices = recount(&self.noticed, assessment.notices.iter().map(|notice| &*notice.code));
+        encode_family(&mut encoder, "health_notices", "Active notices, by code", "code", notices)
     }
+}
+
+fn recount<'a>(
+    counts: &Mutex<BTreeMap<String, u64>>,
+    codes: impl Iterator<Item = &'a str>,
+) -> BTreeMap<String, u64> {
+    let mut counts = counts.lock();
+    counts.values_mut().for_each(|count| *count = 0);
+    for code in codes {
+        *counts.entry(code.to_owned()).or_default() += 1;
+    }
+    counts.clone()
 }

@@ -1,21 +1,26 @@
-//! What all volume servers answered together, for the graphs.
+//! What all volume servers answered together, and the uploads that never reached one, for the graphs.
 
 use std::collections::HashMap;
 
 use dulse_shared::{history::Look, id::ServerId, traffic::Traffic};
 
-use crate::{cluster::Cluster, topology::Topology};
+use crate::{cluster::Cluster, health::Assessor, topology::Topology};
 
 /// Adds up what heartbeats tell.
 #[derive(Default)]
 pub(crate) struct ClusterTraffic {
     seen: HashMap<ServerId, Traffic>,
     total: Traffic,
+    /// The assignments that this master had refused at the last look.
+    refused_here: u64,
+    /// The same for the leader, with its term, while this master follows.
+    refused_by_leader: Option<(u64, u64)>,
 }
 
 impl ClusterTraffic {
     /// What is so now.
-    pub(crate) fn look(&mut self, cluster: &Cluster) -> Look {
+    pub(crate) fn look(&mut self, cluster: &Cluster, assessor: &Assessor) -> Look {
+        self.add_refusals(cluster, assessor);
         let free_bytes = cluster.layouts().capacity.free_disk_bytes;
         cluster.look(|_, topology| {
             let reports = topology.alive().flat_map(|server| server.volumes.values());
@@ -23,6 +28,25 @@ impl ClusterTraffic {
             let used_bytes = shard_bytes + reports.map(|report| report.size_bytes).sum::<u64>();
             Look { traffic: self.add_up(topology), used_bytes, free_bytes }
         })
+    }
+
+    /// A refused assignment is a failed write.
+    fn add_refusals(&mut self, cluster: &Cluster, assessor: &Assessor) {
+        let here = cluster.convergence.refused_assigns();
+        let mut refused = here - std::mem::replace(&mut self.refused_here, here);
+        let leadership = cluster.log.leadership();
+        let relayed = assessor
+            .last_relayed()
+            .filter(|relayed| relayed.is_from_leader && !leadership.is_leader);
+        let by_leader = relayed.map(|relayed| (leadership.term, relayed.refused_assigns));
+        if let (Some((then, before)), Some((now, after))) = (self.refused_by_leader, by_leader)
+            && then == now
+        {
+            refused += after.saturating_sub(before);
+        }
+        self.refused_by_leader = by_leader;
+        self.total.writes.count += refused;
+        self.total.writes.errors += refused;
     }
 
     fn add_up(&mut self, topology: &Topology) -> Traffic {

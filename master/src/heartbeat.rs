@@ -14,7 +14,7 @@ use futures_util::future::join_all;
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Outcome},
-    contradiction::is_same_kind,
+    contradiction::{is_same_kind, may_be_former_replica},
     key_range::MAX_JUMP,
     plan::admission::{Admission, plan_admission},
     replicas::has_sound_copy,
@@ -240,7 +240,7 @@ pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<
         let config = state.volume(report.id)?;
         let is_told = match config.has_member(server.id) {
             true => !config.is_shared(),
-            false => state.may_have_had(config, server.id),
+            false => may_be_former_replica(state, config, server.id, report),
         };
         (is_told && config.epoch > report.epoch).then(|| config.clone())
     });
@@ -266,7 +266,7 @@ fn surplus_copies(
             let mut members = config.members.iter().map(|member| member.server);
             config.state == VolumeState::Writable
                 && !config.has_member(server.id)
-                && state.may_have_had(config, server.id)
+                && may_be_former_replica(state, config, server.id, report)
                 && is_same_kind(config, report)
                 && report.epoch == config.epoch
                 && members.all(|member| {

@@ -10,6 +10,7 @@ mod coding;
 mod colocation;
 mod config;
 mod contradiction;
+mod convergence;
 mod copies;
 mod copy_rooms;
 mod desired_state;

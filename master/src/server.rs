@@ -31,10 +31,13 @@ use crate::{
     cluster::{Cluster, rollback, upgrade},
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
+    convergence::{self, Settings},
+    desired_state::DefaultReplication,
     error::MasterStartError,
     executor::Executor,
     gauges::Gauges,
     graphs::ClusterTraffic,
+    health::Assessor,
     http::{HttpState, Relay, Serving, cluster_routes, public_router},
     raft::{Raft, RaftConfig},
     replicas::Replicas,
@@ -134,6 +137,8 @@ impl Master {
         {
             tracing::warn!("cannot finalize the upgrade: {problem}");
         }
+        // Before the first upload, so that its volume is raised if the server gains peers.
+        convergence::record_default(&self.http.cluster, &self.http.peers).await;
     }
 
     /// Tells the page for files where this process answers S3.
@@ -195,6 +200,11 @@ fn serving(
 ) -> HttpState {
     let limit_bytes = config.volume_size_limit_bytes;
     let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
+    let default_replication = DefaultReplication {
+        placement: config.default_replication,
+        is_implicit: options.is_replication_implicit,
+    };
+    cluster.convergence.configure(Settings { default_replication, s3_only: options.s3_only });
     let replicas = Replicas::new(cluster.clone(), peers.clone(), config.repair_delay);
     tasks.spawn("replicas", replicas.run(tasks.clone()));
     cluster.coding.configure(options.into());
@@ -202,13 +212,16 @@ fn serving(
     let coordinator = Coordinator::new(cluster.clone(), peers.clone());
     tasks.spawn("erasure coding", coordinator.run(tasks.clone()));
     let executor = Arc::new(Executor::new(cluster.clone(), peers.clone(), tasks.clone()));
+    tasks.spawn("convergence", convergence::run(cluster.clone(), peers.clone(), tasks.clone()));
+    let assessor = Arc::new(Assessor::new(cluster.clone(), executor.clone(), peers.clone()));
+    tasks.spawn("assessment", assessor.clone().keep_relaying(tasks.clone()));
     Arc::new(Serving {
+        assessor,
         assigner: Arc::new(Assigner::new(cluster.clone(), executor)),
         relay: Relay::new(config.listening.tls.as_ref().map(|tls| &tls.authorities)),
         watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
         cluster,
         peers,
-        default_replication: config.default_replication,
         max_needle_bytes: config.max_needle_bytes,
         access: config.listening.access_with(options.s3_only),
         s3_only: options.s3_only,
@@ -223,7 +236,7 @@ fn serving(
 
 fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     let cluster = http.cluster.clone();
-    let gauges = Gauges::register(&http.metrics, cluster.clone());
+    let gauges = Gauges::register(&http.metrics, http.assessor.clone());
     let inner = tasks.clone();
     tasks.spawn("master tick", async move {
         while inner.pause(TICK).await {
@@ -233,7 +246,7 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     });
     let (http_too, inner, mut traffic) = (http.clone(), tasks.clone(), ClusterTraffic::default());
     tasks.spawn("history", async move {
-        let look = || traffic.look(&http_too.cluster);
+        let look = || traffic.look(&http_too.cluster, &http_too.assessor);
         http_too.history.keep(http_too.cluster.clock.clone(), inner, look).await;
     });
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());

@@ -179,8 +179,6 @@ pub(crate) struct Layouts {
     pub(crate) contradictions: Vec<Contradiction>,
     /// How many volumes stand how.
     standings: BTreeMap<Standing, usize>,
-    /// How many volumes nobody can read.
-    pub(crate) unreadable: usize,
     /// How many never had a needle.
     pub(crate) unused: usize,
     /// Copies that are being made.

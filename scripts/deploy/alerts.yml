@@ -8,14 +8,14 @@ groups:
         # so the finding does not tell.
         expr: >-
           absent(dulse_raft_is_leader == 1)
-          or max by (code) (dulse_health_findings{code=~"NO_VOLUME_SERVER|FULL"} and on (instance) (dulse_raft_is_leader == 1)) > 0
+          or max by (code) (dulse_health_findings{code=~"NO_VOLUME_SERVER|FULL|TOO_FEW_SERVERS|VOLUME_CREATION_FAILED"} and on (instance) (dulse_raft_is_leader == 1)) > 0
         for: 1m
         labels:
           severity: page
         annotations:
           summary: The cluster cannot accept writes
           description: >-
-            There is no leader, no volume server is connected, or all are full. Run `dulse status` for the cause.
+            There is no leader, too few volume servers are connected, or too many are full. Run `dulse status` for the cause.
             Start a majority of the masters, start the volume servers, or add one.
 
       - alert: DulseVolumesUnavailable

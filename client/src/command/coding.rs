@@ -178,14 +178,17 @@ pub async fn shards(
     Ok(Outcome::of(unknown.is_none()))
 }
 
-/// What `dulse status` says about coding and tolerance.
-pub(super) fn summary(status: &CodingStatus) -> String {
-    let CodingStatus { policy, failure_domains, saved_bytes, tolerated_master_failures, .. } =
-        status;
+pub(super) fn savings_line(status: &CodingStatus) -> String {
+    let CodingStatus { policy, saved_bytes, coded_volumes, .. } = status;
     let effect = if *saved_bytes < 0 { "more than replicas" } else { "saved" };
     let size = ByteSize(saved_bytes.unsigned_abs());
-    let mut text =
-        format!("coding    {policy}, {} volumes coded, {size} {effect}\n", status.coded_volumes);
+    format!("coding    {policy}, {coded_volumes} volumes coded, {size} {effect}\n")
+}
+
+/// What coding saves, and the tolerance in failure domains.
+pub(super) fn summary(status: &CodingStatus) -> String {
+    let CodingStatus { failure_domains, tolerated_master_failures, .. } = status;
+    let mut text = savings_line(status);
     if let Some(tolerated) = status.tolerated_failures {
         text += &format!(
             "tolerates losing {tolerated} of {failure_domains} failure domains (data), and \

@@ -7,7 +7,7 @@ use dulse_shared::{size::ByteSize, wire::S3Status};
 use super::{Outcome, coding, masters::add_masters, say, table::add_table};
 use crate::{
     client::Client,
-    cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer},
+    cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
     deprecated::status_json,
     error::ClientError,
 };
@@ -24,10 +24,27 @@ pub async fn status(client: &Client, json: bool) -> Result<Outcome, ClientError>
 }
 
 fn render(status: &HealthReport) -> String {
-    let HealthReport { health, feature_level, notices, s3, erasure_coding } = status;
+    let HealthReport {
+        health,
+        feature_level,
+        notices,
+        s3,
+        erasure_coding,
+        summary: meaning,
+        tolerance,
+    } = status;
     let mut text = format!("{}features  level {feature_level}\n", summary(health));
-    text.extend(erasure_coding.as_ref().map(coding::summary));
+    match tolerance {
+        Some(tolerance) => {
+            text.extend(erasure_coding.as_ref().map(coding::savings_line));
+            text += &tolerance_line(tolerance);
+        }
+        None => text.extend(erasure_coding.as_ref().map(coding::summary)),
+    }
     text.extend(s3.as_ref().map(s3_line));
+    text.extend(
+        meaning.iter().filter(|_| health.is_healthy()).map(|meaning| format!("{meaning}\n")),
+    );
     text.extend(health.findings.iter().map(finding_line));
     for notice in notices {
         // Writing into a String cannot fail.
@@ -56,6 +73,20 @@ pub(super) fn summary(health: &ClusterHealth) -> String {
 
 pub(super) fn finding_line(finding: &Finding) -> String {
     format!("{}: {}\n", finding.code, finding.sentence)
+}
+
+fn tolerance_line(Tolerance { losses, of }: &Tolerance) -> String {
+    let masters = format!("{} of {} masters (availability)", losses.masters, of.masters);
+    let (Some(servers), Some(disks), Some(machines)) =
+        (losses.servers, losses.disks, losses.machines)
+    else {
+        return format!("tolerates losing {masters}\n");
+    };
+    format!(
+        "tolerates losing {servers} of {} volume servers, {disks} of {} disks or {machines} of {} machines (data), \
+         and {masters}\n",
+        of.servers, of.disks, of.machines
+    )
 }
 
 fn s3_line(status: &S3Status) -> String {
@@ -128,6 +159,8 @@ mod tests {
             notices: Vec::new(),
             s3: None,
             erasure_coding: None,
+            summary: None,
+            tolerance: None,
         });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(

@@ -6,16 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
     id::ServerId,
-    wire::{CodingStage, CopiesChanged, DiskType, ShardId, VolumeConfig},
+    wire::{CodingStage, CopiesChanged, DiskType, ShardId, ShardReport, VolumeConfig},
 };
 
 use super::{
     begin::Picture,
-    board::Survey,
+    board::{CodingBoard, Survey},
+    repair::is_rebuilding,
     sites::{Sites, other_holders},
 };
 use crate::{
     cluster::Cluster,
+    cluster_state::ClusterState,
     plan::balance::{Load, MAX_MOVES, TOLERANCE, loads},
     removal::said,
 };
@@ -23,17 +25,7 @@ use crate::{
 /// Has shards moved; `None` if no move helps.
 pub(crate) fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> {
     let survey = cluster.coding.survey();
-    let under_way = {
-        let mut moves = cluster.coding.moves.lock();
-        let exists = |id: &ShardId| {
-            survey
-                .volumes
-                .get(&id.volume)
-                .is_some_and(|facts| facts.shards.iter().any(|(_, shard)| shard.id == *id))
-        };
-        moves.retain(|id, _| exists(id));
-        moves.len()
-    };
+    let under_way = moves_under_way(&cluster.coding);
     if under_way > 0 {
         let left = if is_dry_run { 0 } else { under_way };
         return Some(CopiesChanged { left, ..said(format!("moving {under_way} shards")) });
@@ -57,6 +49,67 @@ pub(crate) fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<Copi
     Some(CopiesChanged { left, ..said(lines) })
 }
 
+/// The planned moves of shards that still exist.
+fn moves_under_way(board: &CodingBoard) -> usize {
+    let survey = board.survey();
+    let exists = |id: &ShardId| {
+        let facts = survey.volumes.get(&id.volume);
+        facts.is_some_and(|facts| facts.shards.iter().any(|(_, shard)| shard.id == *id))
+    };
+    let mut moves = board.moves.lock();
+    moves.retain(|id, _| exists(id));
+    moves.len()
+}
+
+/// Whether a shard is being moved or rebuilt.
+pub(crate) fn has_shard_work(board: &CodingBoard) -> bool {
+    let survey = board.survey();
+    let mut jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
+    moves_under_way(board) > 0 || jobs.any(|(_, job)| is_rebuilding(job))
+}
+
+/// The shards on a server whose volumes are neither being converted nor degraded.
+pub(crate) fn movable_shards<'a>(
+    state: &'a ClusterState,
+    survey: &'a Survey,
+    server: ServerId,
+) -> impl Iterator<Item = (&'a VolumeConfig, &'a ShardReport)> {
+    let configs = survey.volumes.keys().filter_map(|id| state.volume(*id));
+    configs.filter_map(move |config| Some((config, movable_shard(survey, config, server)?)))
+}
+
+fn movable_shard<'a>(
+    survey: &'a Survey,
+    config: &'a VolumeConfig,
+    server: ServerId,
+) -> Option<&'a ShardReport> {
+    let view = survey.view(config);
+    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+    let generation = coding.active().filter(|generation| view.is_complete(generation))?;
+    view.shard(generation, generation.holders.iter().position(|holder| *holder == server)?)
+}
+
+/// The other servers that may have a shard, and have space for it.
+pub(crate) fn shard_targets(
+    picture: Picture<'_>,
+    config: &VolumeConfig,
+    shard: ShardId,
+    bytes: u64,
+) -> Vec<ServerId> {
+    let generation =
+        config.coding.as_deref().and_then(|coding| coding.generation(shard.generation));
+    let holder =
+        generation.and_then(|generation| generation.holders.get(usize::from(shard.number)));
+    let Some((generation, holder)) = generation.zip(holder) else { return Vec::new() };
+    let others = other_holders(picture.topology, generation, *holder);
+    let sites = Sites::of(picture.state, picture.topology, config);
+    let rooms = sites.candidates(&others, bytes).into_iter().filter(|room| {
+        let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
+        room.server != *holder && sites.survives_racks(generation.code, racks)
+    });
+    rooms.map(|room| room.server).collect()
+}
+
 /// At most one shard of each volume, from its fullest holder to the emptiest server that may have it.
 fn plan_shard_moves(picture: Picture<'_>, survey: &Survey) -> BTreeMap<ShardId, ServerId> {
     let Picture { state, topology } = picture;
@@ -78,23 +131,11 @@ fn move_one(
     config: &VolumeConfig,
     loads: &mut [Load],
 ) -> Option<(ShardId, ServerId)> {
-    let view = survey.view(config);
-    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
-    let generation = coding.active().filter(|generation| view.is_complete(generation))?;
     loads.sort_by(|one, other| one.fullness().total_cmp(&other.fullness()));
-    let from = loads.iter().rposition(|load| generation.holders.contains(&load.server))?;
-    let number = generation.holders.iter().position(|holder| *holder == loads[from].server)?;
-    let shard = view.shard(generation, number)?;
-    let others = other_holders(picture.topology, generation, loads[from].server);
-    let sites = Sites::of(picture.state, picture.topology, config);
-    let mut rooms = sites.candidates(&others, shard.size_bytes);
-    rooms.retain(|room| {
-        sites.survives_racks(
-            generation.code,
-            others.iter().map(|(_, rack)| *rack).chain([&*room.rack]),
-        )
-    });
-    let to = loads.iter().position(|load| rooms.iter().any(|room| room.server == load.server))?;
+    let from = loads.iter().rposition(|load| config.has_shard_on(load.server))?;
+    let shard = movable_shard(survey, config, loads[from].server)?;
+    let targets = shard_targets(picture, config, shard.id, shard.size_bytes);
+    let to = loads.iter().position(|load| targets.contains(&load.server))?;
     let (source, target) = (&loads[from], &loads[to]);
     let helps = source.fullness() - target.fullness() >= TOLERANCE
         && target.part(target.used_bytes + shard.size_bytes)

@@ -3,14 +3,16 @@
 use std::cmp::Reverse;
 
 use dulse_shared::{
+    capacity::Work,
     id::ServerId,
+    size::ByteSize,
     wire::{
-        Coding, Condition, ErasureCode, Generation, GenerationId, Member, VolumeConfig,
-        VolumeReport, VolumeState,
+        Coding, CodingStage, Condition, ErasureCode, Generation, GenerationId, Member,
+        VolumeConfig, VolumeReport, VolumeState,
     },
 };
 
-use super::sites::Sites;
+use super::sites::{Sites, base_bytes};
 use crate::{
     cluster_state::{ClusterState, Recoding, TWO_REPLICAS},
     copy_rooms::CopyRooms,
@@ -21,14 +23,14 @@ use crate::{
     topology::{Topology, VolumeServer},
 };
 
-/// What the row of a needle adds to a base.
-const BYTES_PER_ROW: u64 = 24;
+/// An upper bound for what a needle takes in a stub, with its index entry and a later tombstone.
+const STUB_BYTES_PER_NEEDLE: u64 = 128;
 
 /// The cluster as of one moment.
 #[derive(Clone, Copy)]
-pub(super) struct Picture<'a> {
-    pub(super) state: &'a ClusterState,
-    pub(super) topology: &'a Topology,
+pub(crate) struct Picture<'a> {
+    pub(crate) state: &'a ClusterState,
+    pub(crate) topology: &'a Topology,
 }
 
 impl Picture<'_> {
@@ -40,13 +42,13 @@ impl Picture<'_> {
     ) -> Result<Recoding, String> {
         check_kind(config)?;
         let report = self.check_members(config)?;
-        let base_bytes = report.live_bytes + report.live_needles * BYTES_PER_ROW;
+        let base_bytes = base_bytes(report.live_bytes, report.live_needles);
         let sites = Sites::of(self.state, self.topology, config);
         let (code, holders) = match code {
             Some(code) => (code, sites.place(code, base_bytes)?),
             None => sites.choose(base_bytes)?,
         };
-        self.check_room_for_log(config, code, &sites)?;
+        self.check_room_for_log(config, report, code, &sites)?;
         let encoder = self.encoder(config).ok_or("the volume has no replica")?;
         let generation = Generation { id: GenerationId::random(), code, encoder, holders };
         let coding = begin_encoding(config, generation).ok_or("the volume is being converted")?;
@@ -60,14 +62,31 @@ impl Picture<'_> {
             self.topology.reports_of(config).filter(|(at, _)| !recoding.dismissed.contains(&at.id));
         for (server, report) in staying {
             let needed = report.live_bytes.saturating_sub(report.size_bytes);
-            if server.largest_room_bytes(&config.disk) < needed {
+            let missing = needed.saturating_sub(server.usable_bytes(&config.disk, Work::Placement));
+            if missing > 0 {
                 return Err(format!(
-                    "{} needs {needed} bytes of free space for a full replica",
-                    server.url
+                    "{} needs {} more free space for a full replica",
+                    server.url,
+                    ByteSize(missing)
                 ));
             }
         }
         Ok(recoding)
+    }
+
+    /// Begins a narrower code, or replicas, for a volume with fewer domains than shards.
+    pub(super) fn narrow(
+        self,
+        config: &VolumeConfig,
+        coding: &Coding,
+        sites: &Sites,
+    ) -> Result<Recoding, String> {
+        let can_encode =
+            config.state == VolumeState::Writable && coding.stage == CodingStage::Coded;
+        match sites.widest_code() {
+            Some(_) if can_encode => self.encode(config, None),
+            _ => self.decode(config, coding),
+        }
     }
 
     /// The step to a coding state, without the members that it does not need.
@@ -97,7 +116,11 @@ impl Picture<'_> {
             left.sort_by_key(|server| {
                 let is_new_rack = kept.iter().all(|other| other.rack != server.rack);
                 let stays = !self.state.is_leaving(config.id, server.id);
-                (stays, is_new_rack == needs_rack, server.largest_room_bytes(&config.disk))
+                (
+                    stays,
+                    is_new_rack == needs_rack,
+                    server.usable_bytes(&config.disk, Work::Placement),
+                )
             });
             kept.extend(left.pop());
         }
@@ -124,14 +147,15 @@ impl Picture<'_> {
     fn check_room_for_log(
         self,
         config: &VolumeConfig,
+        report: &VolumeReport,
         code: ErasureCode,
         sites: &Sites,
     ) -> Result<(), String> {
-        let with_slot =
-            sites.rooms.iter().filter(|room| room.free_slots > 0 || config.has_member(room.server));
-        if with_slot.count() <= code.parity_shards() {
+        let stub_bytes = report.live_needles * STUB_BYTES_PER_NEEDLE;
+        let with_space = sites.rooms.iter().filter(|room| room.reclaim_bytes > stub_bytes);
+        if with_space.count() <= code.parity_shards() {
             return Err(format!(
-                "code {code} needs a free volume slot on {} servers: raise --max-volumes",
+                "code {code} needs space for a stub on {} servers: free disk space or add a volume server",
                 code.parity_shards() + 1
             ));
         }

@@ -28,6 +28,9 @@ use crate::{
 /// The longest pause between two attempts on a volume.
 const MAX_PAUSE: Duration = Duration::from_secs(20 * 60);
 
+/// The pause after an attempt that could not begin. It cost nothing, and space may be free any moment.
+const OBSTACLE_PAUSE: Duration = Duration::from_secs(3);
+
 /// The flags of this master.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CodingSettings {
@@ -71,7 +74,7 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    pub(super) fn new(
+    pub(crate) fn new(
         state: &ClusterState,
         runs: BTreeMap<ServerId, Incarnation>,
         reports: &[CodingReport],
@@ -112,6 +115,11 @@ impl Survey {
     pub(super) fn view<'a>(&'a self, config: &'a VolumeConfig) -> CodingView<'a> {
         let facts = self.volumes.get(&config.id).unwrap_or(&self.nothing);
         CodingView { config, runs: &self.runs, facts }
+    }
+
+    pub(crate) fn has_shard(&self, server: ServerId, id: ShardId) -> bool {
+        let mut shards = self.volumes.get(&id.volume).into_iter().flat_map(|facts| &facts.shards);
+        shards.any(|(at, shard)| (*at, shard.id) == (server, id))
     }
 
     pub(crate) fn shard_bytes_of(&self, volume: VolumeId) -> u64 {
@@ -171,6 +179,8 @@ pub(super) struct Failure {
     pub(super) error: String,
     /// Failures before this one, in a row.
     repeats: u32,
+    /// Whether work was done and lost.
+    had_begun: bool,
 }
 
 #[derive(Debug, Default)]
@@ -189,7 +199,7 @@ impl CodingBoard {
         self.settings.get_or_init(|| settings);
     }
 
-    pub(super) fn settings(&self) -> CodingSettings {
+    pub(crate) fn settings(&self) -> CodingSettings {
         self.settings.get().copied().unwrap_or_else(|| MasterOptions::default().into())
     }
 
@@ -197,23 +207,42 @@ impl CodingBoard {
         self.survey.lock().clone()
     }
 
-    pub(super) fn publish(&self, survey: Arc<Survey>) {
+    pub(crate) fn publish(&self, survey: Arc<Survey>) {
         *self.survey.lock() = survey;
+    }
+
+    /// Has a shard rebuilt on another server.
+    pub(crate) fn move_shard(&self, shard: ShardId, to: ServerId) {
+        self.moves.lock().insert(shard, to);
+        self.wake.notify_one();
     }
 
     /// Whether a volume may be tried again: `pause` after one failure, and twice as long after each further one.
     pub(super) fn has_rested(&self, volume: VolumeId, pause: Duration, now: BootTime) -> bool {
         self.failures.lock().get(&volume).is_none_or(|failure| {
-            now.since(failure.at)
-                >= pause.saturating_mul(1 << failure.repeats.min(16)).min(MAX_PAUSE)
+            let backoff = pause.saturating_mul(1 << failure.repeats.min(16)).min(MAX_PAUSE);
+            now.since(failure.at) >= if failure.had_begun { backoff } else { OBSTACLE_PAUSE }
         })
     }
 
-    /// Remembers a failure, and logs it unless it repeats the last one.
+    /// Remembers an attempt that began and failed.
     pub(super) fn note_failure(&self, volume: VolumeId, error: String, at: BootTime) {
+        self.note(volume, error, at, true);
+    }
+
+    /// Remembers why an attempt could not begin.
+    pub(super) fn note_obstacle(&self, volume: VolumeId, error: String, at: BootTime) {
+        self.note(volume, error, at, false);
+    }
+
+    /// Logs the error unless it repeats the last one.
+    fn note(&self, volume: VolumeId, error: String, at: BootTime, had_begun: bool) {
         let mut failures = self.failures.lock();
-        let repeats = failures.get(&volume).map_or(0, |before| before.repeats.saturating_add(1));
-        let before = failures.insert(volume, Failure { at, error: error.clone(), repeats });
+        let repeats = failures
+            .get(&volume)
+            .map_or(0, |before| before.repeats.saturating_add(before.had_begun.into()));
+        let before =
+            failures.insert(volume, Failure { at, error: error.clone(), repeats, had_begun });
         if before.is_none_or(|before| before.error != error) {
             tracing::warn!("erasure coding of volume {volume}: {error}");
         }

@@ -3,30 +3,21 @@
 //! A turn never waits for a job. All progress is in the cluster state or on the volume servers, so another
 //! leader continues where this one stops.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
-    id::{ClusterId, ServerId, VolumeId},
+    id::{ClusterId, ServerId},
     net::{peer::PeerClient, tasks::Tasks},
-    wire::{
-        Coding, CodingJobState, CodingOrder, CodingStage, CodingTask, DiscardShards, Epoch,
-        FeatureLevel, Generation, ShardId, VolumeConfig,
-    },
+    wire::{Coding, CodingJobState, CodingOrder, CodingStage, DiscardShards, FeatureLevel},
 };
 use futures_util::future::join_all;
 
 use super::{
-    begin::Picture,
     board::Survey,
+    planner::{CodingPlanner, Work},
     poll::Poller,
-    repair::{Repair, Repairs},
-    schedule::Schedule,
 };
-use crate::{
-    cluster::Cluster,
-    cluster_state::{Command, Recoding},
-    plan::coding::{CodingStep, plan_coding, plan_discards},
-};
+use crate::{cluster::Cluster, cluster_state::Command};
 
 /// Between two turns while volumes are converted or repaired, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -40,41 +31,20 @@ const TURNS_PER_IDLE_POLL: u32 = 30;
 const BUSY_TURNS: u32 = 300;
 /// An order only starts a job, and a discard renames a few files.
 const LIMIT: Duration = Duration::from_secs(5);
-/// Shards that one server discards in a turn.
-const MAX_DISCARDS: usize = 16;
-/// How long a failure is shown, unless it happens again.
-const FAILURES_SHOWN_FOR: Duration = Duration::from_secs(1_800);
 
 pub(crate) struct Coordinator {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     poller: Poller,
-    schedule: Schedule,
-    repairs: Repairs,
+    planner: CodingPlanner,
     turns_since_poll: u32,
     turns_since_change: u32,
 }
 
-/// What one turn does.
-#[derive(Default)]
-struct Work {
-    recodings: BTreeMap<VolumeId, Recoding>,
-    orders: Vec<(ServerId, CodingOrder)>,
-    discards: BTreeMap<ServerId, Vec<(ShardId, Epoch)>>,
-}
-
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient) -> Self {
-        let (poller, schedule, repairs) = Default::default();
-        Self {
-            cluster,
-            peers,
-            poller,
-            schedule,
-            repairs,
-            turns_since_poll: 0,
-            turns_since_change: 0,
-        }
+        let (poller, planner) = Default::default();
+        Self { cluster, peers, poller, planner, turns_since_poll: 0, turns_since_change: 0 }
     }
 
     pub(crate) async fn run(mut self, tasks: Tasks) {
@@ -110,14 +80,13 @@ impl Coordinator {
             self.turns_since_poll = 0;
         }
         if !cluster.log.leads() {
-            (self.schedule, self.repairs) = Default::default();
+            self.planner = CodingPlanner::default();
             cluster.coding.failures.lock().clear();
             cluster.coding.moves.lock().clear();
             return PAUSE;
         }
         let survey = cluster.coding.survey();
-        let work =
-            cluster.look(|state, topology| self.plan(Picture { state, topology }, &survey, id));
+        let work = self.planner.plan(&cluster, id);
         let has_changed = !work.recodings.is_empty() || !work.orders.is_empty();
         self.turns_since_change =
             if has_changed { 0 } else { self.turns_since_change.saturating_add(1) };
@@ -139,57 +108,16 @@ impl Coordinator {
             })
     }
 
-    fn plan(&mut self, picture: Picture<'_>, survey: &Survey, id: ClusterId) -> Work {
-        let (state, board, clock) = (picture.state, &self.cluster.coding, &self.cluster.clock);
-        let (mut work, now) = (Work::default(), clock.boot());
-        board.failures.lock().retain(|volume, failure| {
-            state.volumes.contains_key(volume) && now.since(failure.at) < FAILURES_SHOWN_FOR
-        });
-        for (volume, facts) in &survey.volumes {
-            let Some(config) = state.volume(*volume) else {
-                let shards = facts.shards.iter().filter(|_| state.deleted.contains(*volume));
-                shards.for_each(|(server, shard)| work.discard(*server, shard.id, Epoch(u64::MAX)));
-                continue;
-            };
-            let view = survey.view(config);
-            for (server, shard) in plan_discards(&view) {
-                work.discard(*server, shard.id, config.epoch);
-            }
-            match plan_coding(&view).filter(|_| !awaits_holder(config, survey)) {
-                Some(CodingStep::Order { server, task }) => {
-                    let pending = config.coding.as_deref().and_then(Coding::pending);
-                    work.orders.extend(
-                        pending.map(|pending| (server, order(id, config, pending.clone(), task))),
-                    );
-                }
-                Some(CodingStep::Advance(coding)) => {
-                    board.failures.lock().remove(volume);
-                    work.recode(picture.recoding(config, coding));
-                }
-                Some(CodingStep::Abandon { coding, reason }) => {
-                    board.note_failure(*volume, reason, now);
-                    work.recode(picture.recoding(config, coding));
-                }
-                None => {}
-            }
-        }
-        for (volume, repair) in self.repairs.plan(picture, survey, board, clock) {
-            match (repair, state.volume(volume)) {
-                (Repair::Recode(recoding), _) => work.recode(recoding),
-                (Repair::Rebuild { server, generation, task }, Some(config)) => {
-                    work.orders.push((server, order(id, config, generation, task)));
-                }
-                (Repair::Rebuild { .. }, None) => {}
-            }
-        }
-        if let Some(recoding) = self.schedule.next(picture, survey, board, clock) {
-            work.recode(recoding);
-        }
-        work
-    }
-
     async fn perform(&self, work: Work, id: ClusterId) {
-        let Work { recodings, orders, discards } = work;
+        let Work { wanted_codes, recodings, orders, discards } = work;
+        for change in wanted_codes {
+            if let Err(error) = self.cluster.log.propose_desired(change).await {
+                tracing::warn!(
+                    "cannot record the erasure code that a volume returns to, will retry: {error}"
+                );
+                return;
+            }
+        }
         let has_recodings = !recodings.is_empty();
         let recodings = recodings.into_values().map(async |recoding| {
             let (volume, stage) =
@@ -226,20 +154,6 @@ impl Coordinator {
     }
 }
 
-impl Work {
-    /// The first step of a volume wins. A second would be for the same epoch.
-    fn recode(&mut self, recoding: Recoding) {
-        self.recodings.entry(recoding.id).or_insert(recoding);
-    }
-
-    fn discard(&mut self, server: ServerId, shard: ShardId, decided_in: Epoch) {
-        let shards = self.discards.entry(server).or_default();
-        if shards.len() < MAX_DISCARDS {
-            shards.push((shard, decided_in));
-        }
-    }
-}
-
 /// What the running job that is nearest to its end has left.
 fn least_left_bytes(survey: &Survey) -> Option<u64> {
     let jobs = survey.volumes.values().flat_map(|facts| &facts.jobs);
@@ -250,20 +164,4 @@ fn least_left_bytes(survey: &Survey) -> Option<u64> {
         _ => None,
     });
     left.min()
-}
-
-/// Whether a holder of a pending generation is alive but missed the poll. Its shard is not lost for that.
-fn awaits_holder(config: &VolumeConfig, survey: &Survey) -> bool {
-    let pending = config.coding.as_deref().and_then(Coding::pending);
-    let mut holders = pending.iter().flat_map(|generation| &generation.holders);
-    holders.any(|holder| survey.runs.contains_key(holder) && !survey.responded.contains(holder))
-}
-
-fn order(
-    cluster: ClusterId,
-    config: &VolumeConfig,
-    generation: Generation,
-    task: CodingTask,
-) -> CodingOrder {
-    CodingOrder { cluster, volume: config.id, disk: config.disk.clone(), generation, task }
 }

@@ -43,11 +43,6 @@ impl Collector for CodingMetrics {
                 "Shards that are missing, unreachable or corrupt",
                 degraded as i64,
             ),
-            (
-                "tolerated_failures",
-                "Further failure domain losses that every volume survives",
-                status.tolerated_failures.unwrap_or(0) as i64,
-            ),
         ];
         for (name, help, value) in gauges {
             let gauge = ConstGauge::new(value);

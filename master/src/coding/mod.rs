@@ -1,10 +1,10 @@
 //! Erasure coding on a master. Every master polls the volume servers, and the leader acts on what they report.
 //! The safety decisions are in [`crate::plan::coding`].
 //!
-//! - `poll`, `board`: what is known. `status`, `metrics`: what is shown.
+//! - `poll`, `board`: what is known. `tolerance`, `status`, `metrics`: what is shown.
 //! - `sites`: codes and places for shards. `begin`: the first step of an encoding or decoding.
 //! - `schedule`, `repair`, `balance`: what is due. `operator`: what is asked for.
-//! - `coordinator`: the loop.
+//! - `planner`: one turn's decisions. `coordinator`: the loop.
 
 mod balance;
 mod begin;
@@ -12,16 +12,25 @@ mod board;
 mod coordinator;
 mod metrics;
 mod operator;
+mod planner;
 mod poll;
 mod repair;
 mod schedule;
 mod sites;
 mod status;
+mod tolerance;
 
-pub(crate) use balance::balance_shards;
-pub(crate) use board::CodingBoard;
+pub(crate) use balance::{balance_shards, has_shard_work, movable_shards, shard_targets};
+pub(crate) use begin::Picture;
+pub(crate) use board::{CodingBoard, Survey};
 pub(crate) use coordinator::Coordinator;
 pub(crate) use metrics::register_metrics;
 pub(crate) use operator::change_coding;
+#[cfg(test)]
+pub(crate) use planner::CodingPlanner;
+pub(crate) use planner::is_short_of;
+pub(crate) use repair::drain_obstacle;
+pub(crate) use schedule::is_complete;
 pub(crate) use sites::needs_narrower_code;
 pub(crate) use status::{coding_status, findings, notices};
+pub(crate) use tolerance::{DomainMap, Holdings, Scope};

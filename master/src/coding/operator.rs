@@ -14,6 +14,7 @@ use super::begin::Picture;
 use crate::{
     cluster::Cluster,
     cluster_state::{Command, Outcome, Recoding},
+    desired_state::DesiredChange,
 };
 
 /// The leader may begin other epochs of the volume meanwhile.
@@ -35,6 +36,13 @@ pub(crate) async fn change_coding(cluster: &Cluster, change: ChangeCoding) -> Re
         match plan(cluster, id, change)? {
             Ok(recoding) => {
                 cluster.coding.failures.lock().remove(&id);
+                // The operator's choice replaces the code that the volume was to return to.
+                if cluster.log.desired().wanted_codes.contains_key(&id) {
+                    cluster
+                        .log
+                        .propose_desired(DesiredChange::WantCode { volume: id, code: None })
+                        .await?;
+                }
                 let outcome = cluster.log.propose(Command::RecodeVolume(recoding)).await?;
                 if outcome == (Outcome::Changed { ids: vec![id] }) {
                     cluster.refresh();

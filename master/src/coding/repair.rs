@@ -17,6 +17,7 @@ use dulse_shared::{
 };
 
 use super::{
+    balance::shard_targets,
     begin::Picture,
     board::{CodingBoard, Survey},
     schedule::{has_capacity, is_complete},
@@ -109,6 +110,25 @@ pub(super) fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Op
     let numbers = 0..generation.code.total_shards();
     let present = numbers.filter(|number| view.shard(generation, *number).is_some()).count();
     present.checked_sub(generation.code.data_shards())
+}
+
+/// Why a draining server's shard can neither move nor be given up for a narrower code.
+pub(crate) fn drain_obstacle(
+    picture: Picture<'_>,
+    survey: &Survey,
+    config: &VolumeConfig,
+    server: ServerId,
+) -> Option<String> {
+    let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
+    let (generation, sites) =
+        (coding.active()?, Sites::of(picture.state, picture.topology, config));
+    if sites.domain_count() < generation.code.total_shards() {
+        return picture.narrow(config, coding, &sites).err();
+    }
+    let number = generation.holders.iter().position(|holder| *holder == server)?;
+    let shard = survey.view(config).shard(generation, number)?;
+    let targets = shard_targets(picture, config, shard.id, shard.size_bytes);
+    targets.is_empty().then(|| "no failure domain without a shard has space for one".to_owned())
 }
 
 pub(super) fn is_rebuilding(job: &CodingJob) -> bool {
@@ -215,7 +235,12 @@ impl Planner<'_> {
                 )
             })
         };
-        let mut rooms = sites.candidates(&others, shard_bytes);
+        let mut rooms = sites.ranked(&others);
+        // The new file replaces a corrupt one, so it may borrow from the reserve.
+        let replaces = |server| need == Need::Corrupt && server == holder;
+        rooms.retain(|room| {
+            shard_bytes <= if replaces(room.server) { room.reclaim_bytes } else { room.copy_bytes }
+        });
         rooms.retain(|room| {
             let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
             // A shard in the wrong rack is better than none.
@@ -265,16 +290,9 @@ impl Planner<'_> {
         if config.state != VolumeState::Writable && domains >= config.log_copies() {
             return None;
         }
-        let planned = match sites.choose(0) {
-            Ok(_)
-                if config.state == VolumeState::Writable && coding.stage == CodingStage::Coded =>
-            {
-                self.picture.encode(config, None)
-            }
-            _ => self.picture.decode(config, coding),
-        };
+        let planned = self.picture.narrow(config, coding, sites);
         self.may_narrow = planned.is_err();
-        planned.map_err(|error| self.board.note_failure(config.id, error, now)).ok()
+        planned.map_err(|error| self.board.note_obstacle(config.id, error, now)).ok()
     }
 }
 

@@ -1,12 +1,14 @@
-//! Which volumes are encoded without an operator: full ones, coded ones with garbage, and those whose code no
-//! longer matches their replication setting.
+//! Which volumes are encoded without an operator: coded ones with garbage, those whose code no longer matches
+//! their replication setting, full ones, and those that were forced to a narrower code.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
-    wire::{CodingStage, Condition, ErasurePolicy, Generation, VolumeConfig},
+    wire::{
+        CodingStage, Condition, ErasureCode, ErasurePolicy, Generation, VolumeConfig, VolumeState,
+    },
 };
 
 use super::{
@@ -15,7 +17,7 @@ use super::{
     repair::is_rebuilding,
     sites::Sites,
 };
-use crate::{cluster_state::Recoding, placement::is_forgotten};
+use crate::{cluster_state::Recoding, placement::is_forgotten, plan::expiry::is_emptied};
 
 /// How long a volume rests after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -35,6 +37,7 @@ impl Schedule {
         picture: Picture<'_>,
         survey: &Survey,
         board: &CodingBoard,
+        wanted: &BTreeMap<VolumeId, ErasureCode>,
         clock: &Clock,
     ) -> Option<Recoding> {
         let (settings, now) = (board.settings(), clock.boot());
@@ -57,11 +60,30 @@ impl Schedule {
             let pause = settings.erasure_after.clamp(Duration::from_secs(2), RETRY_PAUSE);
             (is_due && has_rested(config, pause)).then_some(config)
         });
-        let encodings =
-            due.filter_map(|config| Some((config.id, first_encoding(picture, settings, config)?)));
-        reencodings.chain(encodings).find_map(|(id, planned)| {
-            planned.map_err(|error| board.note_failure(id, error, now)).ok()
-        })
+        let widest = due.clone().filter_map(|config| {
+            let code = deserved_code(picture, settings.policy(picture.state), config)?;
+            Some((config.id, picture.encode(config, Some(code))))
+        });
+        // A conversion that is under way may be about to free the space for the widest code.
+        let may_narrow =
+            settings.policy(picture.state) == ErasurePolicy::Auto && !is_converting(picture);
+        let narrower =
+            due.filter(|_| may_narrow).filter_map(|config| picture.encode(config, None).ok());
+        let widenings = wanted.iter().filter(|_| may_begin).filter_map(|(id, code)| {
+            let config =
+                picture.state.volume(*id).filter(|config| has_rested(config, RETRY_PAUSE))?;
+            widening(picture, survey, config, *code)
+        });
+
+        let mut obstacles = Vec::new();
+        let next = reencodings
+            .chain(widest)
+            .find_map(|(id, planned)| planned.map_err(|error| obstacles.push((id, error))).ok())
+            .or_else(|| narrower.chain(widenings).next());
+        for (id, error) in obstacles {
+            board.note_obstacle(id, error, now);
+        }
+        next
     }
 
     fn note_full(&mut self, picture: Picture<'_>, settings: CodingSettings, now: BootTime) {
@@ -102,7 +124,7 @@ pub(super) fn has_capacity(picture: Picture<'_>) -> bool {
 }
 
 /// Whether no server has only just gone: the code would be chosen for too few domains.
-pub(super) fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: BootTime) -> bool {
+pub(crate) fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: BootTime) -> bool {
     let Picture { state, topology } = picture;
     topology.servers().all(|server| {
         server.is_alive
@@ -113,17 +135,45 @@ pub(super) fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: B
     })
 }
 
-/// `None` if `auto` leaves the volume replicated.
-fn first_encoding(
+fn is_converting(picture: Picture<'_>) -> bool {
+    let mut codings = picture.state.configs().filter_map(|config| {
+        config.coding.as_deref().filter(|_| config.members.len() >= config.placement.copies())
+    });
+    codings.any(|coding| coding.stage != CodingStage::Coded)
+}
+
+/// The code of a first encoding if space is no concern. `None` if the policy leaves the volume replicated.
+pub(super) fn deserved_code(
     picture: Picture<'_>,
-    settings: CodingSettings,
+    policy: ErasurePolicy,
     config: &VolumeConfig,
-) -> Option<Result<Recoding, String>> {
-    if let ErasurePolicy::Code(code) = settings.policy(picture.state) {
-        return Some(picture.encode(config, Some(code)));
+) -> Option<ErasureCode> {
+    match policy {
+        ErasurePolicy::Off => None,
+        ErasurePolicy::Code(code) => Some(code),
+        ErasurePolicy::Auto => Sites::of(picture.state, picture.topology, config).widest_code(),
     }
-    Sites::of(picture.state, picture.topology, config).choose(0).ok()?;
-    Some(picture.encode(config, None))
+}
+
+/// The return to the code that a volume was forced to give up, once that has domains and space again.
+fn widening(
+    picture: Picture<'_>,
+    survey: &Survey,
+    config: &VolumeConfig,
+    code: ErasureCode,
+) -> Option<Recoding> {
+    let is_due = match config.coding.as_deref() {
+        Some(coding) => {
+            let is_narrower = coding.active()?.code.total_shards() < code.total_shards();
+            is_narrower && coding.stage == CodingStage::Coded && survey.view(config).is_settled()
+        }
+        // One that a vacuum has made writable again takes uploads first.
+        None => picture
+            .topology
+            .reports_of(config)
+            .any(|(_, report)| report.condition == Condition::Full),
+    };
+    is_due.then(|| picture.encode(config, Some(code)).ok())?
 }
 
 /// A new generation for a coded volume, if it needs one.
@@ -134,7 +184,7 @@ fn reencoding(
 ) -> Option<Result<Recoding, String>> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
     let (active, view) = (coding.active()?, survey.view(config));
-    if !is_strong_enough(config, active) {
+    if !is_strong_enough(config, active.code) {
         return Some(picture.encode(config, None).or_else(|_| picture.decode(config, coding)));
     }
     let mut replicas = view.facts.replicas.values();
@@ -145,15 +195,24 @@ fn reencoding(
     if is_under_repair || (!wants_vacuum && survives_racks(picture, config, active)) {
         return None;
     }
-    Some(picture.encode(config, Some(active.code)).or_else(|error| match wants_vacuum {
-        true => Err(error),
-        false => picture.encode(config, None),
+    // The volume is about to be deleted, or is busy with the last step.
+    if is_emptied(picture.state, picture.topology, config) || config.state != VolumeState::Writable
+    {
+        return None;
+    }
+    Some(picture.encode(config, Some(active.code)).or_else(|error| {
+        // A vacuum gives up its code for a holder that is full, but waits for one that is unreachable.
+        let sites = Sites::of(picture.state, picture.topology, config);
+        match wants_vacuum && sites.place(active.code, 0).is_err() {
+            true => Err(error),
+            false => picture.encode(config, None).map_err(|_| error),
+        }
     }))
 }
 
 /// Whether the replication setting, which may have been raised, asks for no more than the code gives.
-fn is_strong_enough(config: &VolumeConfig, generation: &Generation) -> bool {
-    generation.code.parity_shards() + 1 >= config.placement.copies() && check_kind(config).is_ok()
+pub(super) fn is_strong_enough(config: &VolumeConfig, code: ErasureCode) -> bool {
+    code.parity_shards() + 1 >= config.placement.copies() && check_kind(config).is_ok()
 }
 
 fn survives_racks(picture: Picture<'_>, config: &VolumeConfig, generation: &Generation) -> bool {

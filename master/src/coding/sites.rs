@@ -10,32 +10,63 @@ use std::{
 
 use dulse_shared::{
     id::{ReplicaPlacement, ServerId},
-    wire::{ErasureCode, Generation, VolumeConfig},
+    size::ByteSize,
+    wire::{Coding, ErasureCode, Generation, VolumeConfig},
 };
 
 use crate::{
     cluster_state::ClusterState,
-    placement::{ServerRoom, host_of, is_forgotten, rooms},
-    topology::Topology,
+    placement::{ServerRoom, is_forgotten, rooms},
+    topology::{Topology, host_of},
 };
 
 /// What `auto` chooses, widest first, and from how many domains on. The wide codes leave a domain for repairs.
 const AUTO_CODES: [(usize, u8, u8); 5] = [(15, 10, 4), (10, 6, 3), (6, 4, 2), (5, 3, 2), (4, 2, 2)];
 
-/// Failure domains are machines, or volume servers if there is only one machine.
+/// What the row of a needle adds to a base.
+const BYTES_PER_ROW: u64 = 24;
+/// A header and a partial page for each of the most data shards.
+const PADDING_BYTES: u64 = 128 << 10;
+/// The fewest domains for an automatic code.
+const MIN_DOMAINS: usize = 4;
+
+/// Failure domains are machines, or else volume servers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Domains {
     are_machines: bool,
 }
 
 impl Domains {
-    /// Unreachable servers count: a cluster of two machines does not become one of disks when one is down.
+    /// Those of the cluster: machines, if there are several.
     pub(super) fn of(state: &ClusterState, topology: &Topology) -> Self {
-        let known = topology
-            .servers()
-            .filter(|server| !server.url.is_empty() && !is_forgotten(state, topology, server.id));
-        let machines: BTreeSet<&str> = known.map(|server| host_of(&server.url)).collect();
-        Self { are_machines: machines.len() > 1 }
+        Self { are_machines: machine_count(state, topology) > 1 }
+    }
+
+    /// Those of one volume. One that does not survive the loss of a machine as it is may use servers, so that
+    /// adding a machine stops neither its coding nor its repair.
+    fn of_volume(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> Self {
+        let urls = |servers: &mut dyn Iterator<Item = ServerId>| -> Vec<&str> {
+            servers.filter_map(|id| Some(&*topology.server(id)?.url)).collect()
+        };
+        let (machines, by_machine) = (machine_count(state, topology), Self { are_machines: true });
+        let shares_machine = match config.coding.as_deref().and_then(Coding::active) {
+            Some(generation) => {
+                let holders = urls(&mut generation.holders.iter().copied());
+                by_machine.count(holders.iter().copied())
+                    < holders.iter().collect::<BTreeSet<_>>().len()
+            }
+            None => {
+                let members = urls(&mut config.members.iter().map(|member| member.server));
+                machines < MIN_DOMAINS
+                    && members.len() > 1
+                    && by_machine.count(members.into_iter()) == 1
+            }
+        };
+        Self { are_machines: machines > 1 && !shares_machine }
+    }
+
+    pub(super) fn are_machines(self) -> bool {
+        self.are_machines
     }
 
     /// The domain of the server at this address.
@@ -48,12 +79,53 @@ impl Domains {
     }
 }
 
+/// Unreachable servers count: a cluster of two machines does not become one of disks when one is down.
+fn machine_count(state: &ClusterState, topology: &Topology) -> usize {
+    let known = topology
+        .servers()
+        .filter(|server| !server.url.is_empty() && !is_forgotten(state, topology, server.id));
+    known.map(|server| host_of(&server.url)).collect::<BTreeSet<_>>().len()
+}
+
+/// An upper bound for the size of the shards' data: the records, a row for each, page checksums and padding.
+pub(super) fn base_bytes(record_bytes: u64, needles: u64) -> u64 {
+    record_bytes + needles * BYTES_PER_ROW + record_bytes / 256 + PADDING_BYTES
+}
+
+/// Where a volume's data is now. Each of these servers gets its space back from a new generation.
+#[derive(Clone, Debug, Default)]
+struct Occupied {
+    servers: Vec<ServerId>,
+    bytes_each: u64,
+    are_shards: bool,
+}
+
+impl Occupied {
+    fn by(topology: &Topology, config: &VolumeConfig) -> Self {
+        let bytes = topology.last_report_of(config).map_or(0, |report| {
+            base_bytes(report.logical_bytes(), report.live_needles + report.garbage_needles)
+        });
+        match config.coding.as_deref().and_then(Coding::active) {
+            Some(Generation { holders, code, .. }) => Self {
+                servers: holders.clone(),
+                bytes_each: bytes.div_ceil(code.data_shards() as u64),
+                are_shards: true,
+            },
+            None => {
+                let servers = config.members.iter().map(|member| member.server).collect();
+                Self { servers, bytes_each: bytes, are_shards: false }
+            }
+        }
+    }
+}
+
 /// The servers that may hold shards of one volume.
 #[derive(Clone, Debug)]
 pub(super) struct Sites {
     pub(super) domains: Domains,
     placement: ReplicaPlacement,
     pub(super) rooms: Vec<ServerRoom>,
+    occupied: Occupied,
 }
 
 impl Sites {
@@ -62,33 +134,39 @@ impl Sites {
         let member = config.members.iter().find_map(|member| topology.server(member.server));
         let mut rooms = rooms(topology, state, &config.disk).unwrap_or_default();
         rooms.retain(|room| member.is_some_and(|member| member.data_center == room.data_center));
-        Self { domains: Domains::of(state, topology), placement: config.placement, rooms }
+        let (domains, occupied) =
+            (Domains::of_volume(state, topology, config), Occupied::by(topology, config));
+        Self { domains, placement: config.placement, rooms, occupied }
     }
 
     pub(super) fn domain_count(&self) -> usize {
         self.domains.count(self.rooms.iter().map(|room| &*room.url))
     }
 
-    /// The widest automatic code that fits, and its holders.
+    /// The automatic code if space were no concern.
+    pub(super) fn widest_code(&self) -> Option<ErasureCode> {
+        self.choose(0).ok().map(|(code, _)| code)
+    }
+
+    /// The widest automatic code that has domains and space, and its holders.
     pub(super) fn choose(&self, base_bytes: u64) -> Result<(ErasureCode, Vec<ServerId>), String> {
         let domains = self.domain_count();
         let suited = AUTO_CODES.iter().filter(|(least, ..)| *least <= domains);
         let mut error = format!(
-            "automatic erasure coding needs at least 4 failure domains (machines, or disks on a \
+            "automatic erasure coding needs at least {MIN_DOMAINS} failure domains (machines, or disks on a \
              single machine), but {domains} are available"
         );
         for code in suited.filter_map(|(_, data, parity)| ErasureCode::new(*data, *parity)) {
             match self.place(code, base_bytes) {
                 Ok(holders) => return Ok((code, holders)),
-                // Lack of space passes, while a narrower code would stay.
-                Err(reason) if self.place(code, 0).is_ok() => return Err(reason),
                 Err(reason) => error = reason,
             }
         }
         Err(error)
     }
 
-    /// The holder of each shard: spread over the racks, and then where most space is free.
+    /// The holder of each shard: spread over the racks, where the present shards are, and then where most
+    /// space is free.
     pub(super) fn place(
         &self,
         code: ErasureCode,
@@ -114,9 +192,11 @@ impl Sites {
         while chosen.len() < total {
             let others: Vec<(&str, &str)> =
                 chosen.iter().map(|room| (&*room.url, &*room.rack)).collect();
-            let Some(room) = self.candidates(&others, shard_bytes).into_iter().next() else {
+            let has_space = |room: &&ServerRoom| self.has_space_for_generation(room, shard_bytes);
+            let Some(room) = self.ranked(&others).into_iter().find(has_space) else {
                 return Err(format!(
-                    "fewer than {total} failure domains have space for a shard of {shard_bytes} bytes"
+                    "fewer than {total} failure domains have space for a shard of {}: free disk space or add a volume server",
+                    ByteSize(shard_bytes)
                 ));
             };
             chosen.push(room);
@@ -130,17 +210,35 @@ impl Sites {
         Ok(chosen.into_iter().map(|room| room.server).collect())
     }
 
-    /// The servers for one more shard, best first, beside the holders with these addresses and racks.
+    /// A server that gets back at least what it takes may borrow from its reserve. A full cluster could
+    /// otherwise neither vacuum nor encode.
+    fn has_space_for_generation(&self, room: &ServerRoom, shard_bytes: u64) -> bool {
+        let Occupied { servers, bytes_each, .. } = &self.occupied;
+        let may_borrow = servers.contains(&room.server) && shard_bytes <= *bytes_each;
+        shard_bytes <= if may_borrow { room.reclaim_bytes } else { room.copy_bytes }
+    }
+
+    /// The servers with space for one more shard, best first, beside the holders with these addresses and racks.
     pub(super) fn candidates(&self, others: &[(&str, &str)], shard_bytes: u64) -> Vec<&ServerRoom> {
+        let mut rooms = self.ranked(others);
+        rooms.retain(|room| room.copy_bytes >= shard_bytes);
+        rooms
+    }
+
+    /// The servers in domains without one of `others`, best first.
+    pub(super) fn ranked(&self, others: &[(&str, &str)]) -> Vec<&ServerRoom> {
         let is_free = |room: &&ServerRoom| {
             let domain = self.domains.name(&room.url);
-            room.copy_bytes >= shard_bytes
-                && others.iter().all(|(url, _)| self.domains.name(url) != domain)
+            others.iter().all(|(url, _)| self.domains.name(url) != domain)
         };
         let mut rooms: Vec<&ServerRoom> = self.rooms.iter().filter(is_free).collect();
-        let in_rack =
-            |room: &ServerRoom| others.iter().filter(|(_, rack)| *rack == room.rack).count();
-        rooms.sort_by_key(|room| (in_rack(room), Reverse(room.copy_bytes)));
+        rooms.sort_by_cached_key(|room| {
+            let in_rack = others.iter().filter(|(_, rack)| *rack == room.rack).count();
+            let on_machine = others.iter().filter(|(url, _)| host_of(url) == room.host()).count();
+            let has_shard =
+                self.occupied.are_shards && self.occupied.servers.contains(&room.server);
+            (in_rack, !has_shard, on_machine, Reverse(room.copy_bytes))
+        });
         rooms
     }
 
@@ -204,10 +302,16 @@ mod tests {
             free_slots: 1,
             free_bytes: 100,
             copy_bytes: 100,
+            reclaim_bytes: 150,
         };
         let rooms: Vec<ServerRoom> = (1..).zip(servers).map(room).collect();
         let are_machines = rooms.iter().any(|room| room.host() != rooms[0].host());
-        Sites { domains: Domains { are_machines }, placement: placement.parse().unwrap(), rooms }
+        Sites {
+            domains: Domains { are_machines },
+            placement: placement.parse().unwrap(),
+            rooms,
+            occupied: Occupied::default(),
+        }
     }
 
     fn auto(sites: &Sites) -> Option<String> {
@@ -245,10 +349,25 @@ mod tests {
     }
 
     #[test]
-    fn lack_of_space_postpones_coding_and_does_not_narrow_the_code() {
+    fn a_full_server_narrows_the_code_and_does_not_stop_coding() {
         let mut sites = sites("001", (0..6).map(|n| (n, 0)));
         sites.rooms[0].copy_bytes = 10;
-        assert!(sites.choose(44).unwrap_err().contains("space"));
         assert_eq!(sites.choose(40).unwrap().1.len(), 6);
+        let (code, holders) = sites.choose(44).unwrap();
+        assert_eq!(code.to_string(), "3+2");
+        assert!(!holders.contains(&server(1)));
+        assert!(sites.choose(4_000).unwrap_err().contains("space"));
+    }
+
+    #[test]
+    fn holders_borrow_from_the_reserve_only_what_they_get_back() {
+        let mut sites = sites("001", (0..7).map(|n| (n, 0)));
+        sites.rooms[..6].iter_mut().for_each(|room| room.copy_bytes = 0);
+        let (holders, code) = ((1..=6).map(server).collect::<Vec<_>>(), "4+2".parse().unwrap());
+        sites.occupied = Occupied { servers: holders.clone(), bytes_each: 50, are_shards: true };
+        assert_eq!(sites.place(code, 200).unwrap(), holders);
+        assert!(sites.place(code, 204).is_err());
+        sites.rooms[..2].iter_mut().for_each(|room| room.reclaim_bytes = 49);
+        assert!(sites.place(code, 200).is_err());
     }
 }

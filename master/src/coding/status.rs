@@ -4,40 +4,45 @@ use dulse_shared::{
     id::VolumeId,
     wire::{
         CodedVolume, Coding, CodingFailure, CodingJobState, CodingProgress, CodingStatus,
-        ErasurePolicy, FeatureLevel, Generation, MasterReport, MasterRole, ShardState, ShardStatus,
-        VolumeConfig, Warning,
+        ErasurePolicy, FeatureLevel, Generation, ShardState, ShardStatus, VolumeConfig, Warning,
     },
 };
 
-use super::{board::Survey, sites::Domains};
+use super::{
+    board::Survey,
+    sites::Domains,
+    tolerance::{DomainMap, Holdings, Scope},
+};
 use crate::{
     cluster::Cluster,
-    health::{Finding, MASTER_SILENCE_MS, Verdict, named},
+    health::{Finding, Verdict, named},
     plan::coding::CodingView,
-    replicas::has_sound_copy,
     topology::Topology,
 };
 
 /// Failures that one notice quotes.
 const MAX_QUOTED: usize = 3;
 
-/// The status as of this master's latest poll.
+/// The status as of this master's latest poll. The assessment adds what the masters tolerate.
 pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
-    let (survey, masters) = (cluster.coding.survey(), cluster.log.masters());
+    let survey = cluster.coding.survey();
     let mut status = cluster.look(|state, topology| {
-        let domains = Domains::of(state, topology);
+        let scope = if Domains::of(state, topology).are_machines() {
+            Scope::Machine
+        } else {
+            Scope::Server
+        };
+        let domains = DomainMap::new(topology, scope);
         let mut status = CodingStatus::new(cluster.coding.settings().policy(state));
-        let staying = topology.alive().filter(|server| !state.leaving.contains(&server.id));
-        status.failure_domains = domains.count(staying.map(|server| &*server.url));
+        let running = topology.alive().map(|server| server.id);
+        status.failure_domains = domains.count(running.filter(|id| !state.leaving.contains(id)));
         for config in state
             .configs()
             .filter(|config| config.coding.is_some() || !state.unmade.contains(&config.id))
         {
-            let sound = topology.reports_of(config).filter(|(at, _)| has_sound_copy(at, config.id));
-            let mut tolerated = domains.count(sound.map(|(at, _)| &*at.url)).checked_sub(1);
+            let tolerated = Holdings::of(config, topology, &survey).tolerates(&domains);
             if let Some(volume) = coded_volume(config, topology, &survey, tolerated) {
                 status.saved_bytes += saved_bytes(config, topology, &survey).unwrap_or(0);
-                tolerated = volume.tolerated_failures;
                 status.volumes.push(volume);
                 status.failures.extend(failed_job(&survey.view(config)));
             }
@@ -48,7 +53,6 @@ pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
         status
     });
     status.coded_volumes = status.volumes.len();
-    status.tolerated_master_failures = tolerated_master_failures(&masters);
     let failures = cluster.coding.failures.lock();
     let noted = failures
         .iter()
@@ -69,28 +73,17 @@ fn saved_bytes(config: &VolumeConfig, topology: &Topology, survey: &Survey) -> O
     Some(replicated_bytes.cast_signed() - coded_bytes.cast_signed())
 }
 
-/// `log_tolerates` further domain losses leave a member.
 fn coded_volume(
     config: &VolumeConfig,
     topology: &Topology,
     survey: &Survey,
-    log_tolerates: Option<usize>,
+    tolerated_failures: Option<usize>,
 ) -> Option<CodedVolume> {
     let (coding, view) = (config.coding.as_deref()?, survey.view(config));
     // A volume that the poll does not cover yet has no missing shards.
     let active = coding.active().filter(|_| survey.volumes.contains_key(&config.id));
     let shards = active
         .map_or_else(Vec::new, |generation| shard_states(&view, generation, topology, survey));
-    let is_there =
-        |shard: &&ShardStatus| matches!(shard.state, ShardState::Intact | ShardState::Corrupt);
-    let spare_shards = active.map(|generation| {
-        shards.iter().filter(is_there).count().checked_sub(generation.code.data_shards())
-    });
-    let members =
-        || config.members.iter().filter_map(|member| view.facts.replicas.get(&member.server));
-    let full_replicas = members().filter(|replica| replica.base.is_none()).count();
-    let data_tolerates =
-        spare_shards.map_or(log_tolerates, |spare| spare.max(full_replicas.checked_sub(1)));
     let replica_bytes: u64 = topology.reports_of(config).map(|(_, report)| report.size_bytes).sum();
     let running = view.facts.jobs.iter().find_map(|(_, job)| match job.state {
         CodingJobState::Running { done_bytes, total_bytes } => {
@@ -106,7 +99,7 @@ fn coded_volume(
         shards,
         log_replicas: topology.reports_of(config).count(),
         wanted_log_replicas: config.log_copies(),
-        tolerated_failures: log_tolerates.min(data_tolerates),
+        tolerated_failures,
         logical_bytes: topology.last_report_of(config).map_or(0, |report| report.logical_bytes()),
         stored_bytes: replica_bytes + survey.shard_bytes_of(config.id),
         progress: running,
@@ -145,17 +138,6 @@ fn failed_job(view: &CodingView<'_>) -> Option<CodingFailure> {
     })
 }
 
-/// Only the leader knows which masters are silent.
-fn tolerated_master_failures(masters: &[MasterReport]) -> usize {
-    let knows =
-        masters.iter().any(|master| master.is_this_one && master.role == MasterRole::Leader);
-    let voters = || masters.iter().filter(|master| master.role != MasterRole::Learner);
-    let is_there = |master: &&MasterReport| {
-        master.is_this_one || !knows || master.heard_ms.is_some_and(|ms| ms <= MASTER_SILENCE_MS)
-    };
-    voters().filter(is_there).count().saturating_sub(voters().count() / 2 + 1)
-}
-
 pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
     let is_degraded =
         |volume: &&CodedVolume| volume.shards.iter().any(|shard| shard.state != ShardState::Intact);
@@ -179,7 +161,7 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
     if let Some(least) = degraded.iter().filter_map(|volume| volume.tolerated_failures).min() {
         let sentence = format!(
             "shards of erasure-coded {} are missing or corrupt (further failures tolerated: {least}); \
-             they are rebuilt if a failure domain without a shard has space: see `dulse volume shards`",
+             restart their servers, or forget them and add a failure domain with free space; see `dulse volume shards`",
             names(&degraded)
         );
         findings.push(Finding::new(Verdict::AtRisk, "VOLUME_DEGRADED", sentence));

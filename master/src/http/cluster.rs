@@ -1,5 +1,7 @@
 //! The cluster port: heartbeats of volume servers, and the requests that they hold open.
 
+use std::sync::Arc;
+
 use axum::{
     Json, Router,
     extract::{
@@ -29,7 +31,10 @@ use crate::{
     cluster::{rollback, upgrade},
     coding,
     colocation::{self, COLOCATIONS, Colocations, MOVE_MASTER},
+    convergence::DEFAULT_REPLICATION_ROUTE,
     copies,
+    desired_state::DefaultReplication,
+    health::{ASSESSMENT_ROUTE, Assessment},
     leader::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     recovery,
 };
@@ -47,6 +52,8 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(GROW, post(grow))
         .route(MOVE_MASTER, post(move_master))
         .route(COLOCATIONS, get(colocations))
+        .route(ASSESSMENT_ROUTE, post(assessment))
+        .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
         .route("/admin/recover", post(recover))
         .route("/admin/masters", get(masters).post(change_masters))
         .route("/admin/copies", post(change_copies))
@@ -95,6 +102,15 @@ async fn colocations(State(state): State<HttpState>) -> Result<Json<Colocations>
     Ok(Json(state.cluster.colocations.own.lock().clone()))
 }
 
+/// For a master that does not lead.
+async fn assessment(State(state): State<HttpState>) -> Result<Json<Arc<Assessment>>, Problem> {
+    state.assessor.as_leader().map(Json)
+}
+
+async fn default_replication(State(state): State<HttpState>) -> Json<DefaultReplication> {
+    Json(state.cluster.convergence.settings().default_replication)
+}
+
 async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
     let active = state.cluster.feature_level();
     Json(ServerLevels { active, supported: FeatureLevel::HIGHEST })
@@ -140,7 +156,7 @@ async fn change_coding(
     if let Some(change) = asked {
         coding::change_coding(&state.cluster, change).await?;
     }
-    Ok(Json(coding::coding_status(&state.cluster)))
+    Ok(Json(state.coding_status().await))
 }
 
 async fn recover(

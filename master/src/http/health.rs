@@ -12,7 +12,6 @@ use super::{
     deprecated::fields::with_address, params::Params, render::json, state::HttpState,
     view::health_view,
 };
-use crate::coding::coding_status;
 
 #[derive(Serialize)]
 struct Health {
@@ -39,12 +38,12 @@ pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<R
     json(StatusCode::OK, &params, &Health { status: "ready" })
 }
 
-/// How the cluster is, in words and numbers, as this master sees it.
+/// How the cluster is, in words and numbers, as the leader assesses it.
 pub(super) async fn cluster_health(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let view = with_address(&state, health_view(&state));
+    let view = with_address(&state, health_view(&state).await);
     json(StatusCode::OK, &Params::from_query(uri.query()), &view)
 }
 
@@ -53,10 +52,14 @@ pub(super) async fn erasure_coding(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    json(StatusCode::OK, &Params::from_query(uri.query()), &coding_status(&state.cluster))
+    json(StatusCode::OK, &Params::from_query(uri.query()), &state.coding_status().await)
 }
 
 /// All metrics of the process.
 pub(super) async fn metrics(State(state): State<HttpState>) -> Response {
+    if !state.cluster.log.leads() {
+        // The collectors cannot wait for the leader.
+        state.assessor.current().await;
+    }
     state.metrics.response()
 }

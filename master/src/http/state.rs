@@ -16,13 +16,15 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
-    wire::{FeatureLevel, Problem},
+    wire::{Code, CodingStatus, FeatureLevel, Problem},
 };
 
 use super::relay::Relay;
 use crate::{
     assign::{AssignRequest, Assigner, Assignment},
     cluster::Cluster,
+    coding::coding_status,
+    health::Assessor,
     leader::assign_anywhere,
     watch::Watches,
 };
@@ -34,10 +36,9 @@ pub(crate) type HttpState = Arc<Serving>;
 pub(crate) struct Serving {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) assigner: Arc<Assigner>,
+    pub(crate) assessor: Arc<Assessor>,
     pub(crate) relay: Relay,
     pub(crate) peers: PeerClient,
-    /// The replica placement of an assign that names none.
-    pub(crate) default_replication: ReplicaPlacement,
     /// The largest needle, in bytes.
     pub(crate) max_needle_bytes: u64,
     /// What clients have to show volume servers for a needle.
@@ -77,7 +78,21 @@ impl Serving {
     /// How many copies new volumes of a collection have unless a request says so.
     pub(super) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
         let placement = self.cluster.layouts().placements.get(collection).copied();
-        placement.unwrap_or(self.default_replication)
+        placement.unwrap_or_else(|| self.default_replication())
+    }
+
+    /// The replica placement of an assign that names none.
+    pub(super) fn default_replication(&self) -> ReplicaPlacement {
+        self.cluster.convergence.settings().default_replication.placement
+    }
+
+    /// The coded volumes as this master sees them, with the totals of the assessment.
+    pub(super) async fn coding_status(&self) -> CodingStatus {
+        let mut status = self.assessor.current().await.erasure_coding.clone();
+        let own = coding_status(&self.cluster);
+        (status.coded_volumes, status.volumes, status.failures) =
+            (own.coded_volumes, own.volumes, own.failures);
+        status
     }
 
     /// Hands out fids in a volume that is not one of `avoid`, whichever master leads.
@@ -87,8 +102,13 @@ impl Serving {
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Result<Assignment, Problem> {
-        let mut assignment =
-            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await?;
+        let assigned =
+            assign_anywhere(&self.cluster, &self.assigner, &self.peers, request, avoid).await;
+        // The leader counts the refusals that it decides.
+        if assigned.as_ref().is_err_and(|problem| problem.code == Code::NoLeader) {
+            self.cluster.convergence.note_refusal();
+        }
+        let mut assignment = assigned?;
         // Below that level a public caller may be an older gateway.
         if caller == Caller::Public
             && request.key.collection.is_s3()

@@ -35,6 +35,7 @@ use crate::{
     cluster::Cluster,
     cluster_state::Command,
     executor::Executor,
+    health::Assessor,
     testing::{
         LIMIT, LoneLog, cluster, dir, foreign, heartbeat, plain_layout, report, report_of, server,
     },
@@ -183,10 +184,10 @@ impl Rig {
             s3_only: false,
             cluster: cluster.clone(),
             assigner,
+            assessor: Arc::new(Assessor::new(cluster.clone(), executor.clone(), peers.clone())),
             relay: Relay::new(None),
             watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
             peers,
-            default_replication: "000".parse().unwrap(),
             max_needle_bytes: MAX_NEEDLE_BYTES,
             tokens: TokenKeys::default(),
             access: String::new(),
@@ -358,9 +359,9 @@ async fn without_room_the_error_says_what_to_do_and_a_new_server_is_all_it_takes
     rig.join(0).await;
     let problem = rig.assign("").await.unwrap_err();
     assert_eq!(problem.code, Code::NoWritableVolume);
-    assert_eq!(
-        problem.message,
-        "no writable volumes: every volume server is full; add one or free disk space"
+    assert!(
+        problem.message.ends_with("raise --max-volumes there, or add a volume server"),
+        "{problem}"
     );
     let problem = rig.assign("?disk=ssd").await.unwrap_err();
     assert!(problem.message.contains("no volume server has a disk of type \"ssd\""), "{problem}");
@@ -435,7 +436,7 @@ async fn a_place_that_is_wished_for_gets_the_volumes_and_the_fids() {
     }
     let full = rig.assign("?dataCenter=dc2").await.unwrap_err();
     assert_eq!(full.code, Code::NoWritableVolume);
-    assert!(full.message.contains("every volume server with dataCenter=dc2 is full"), "{full}");
+    assert!(full.message.contains("the volume limit is reached on 127.0.0.1:8084"), "{full}");
     for unknown in ["?dataCenter=dc3", "?rack=r3", "?rack=r2&dataNode=127.0.0.1:8082"] {
         let problem = rig.assign(unknown).await.unwrap_err();
         assert_eq!(problem.code, Code::BadRequest, "{unknown}");
@@ -552,7 +553,7 @@ async fn a_server_that_could_not_make_a_volume_gets_others_once_it_is_restarted(
     rig.fake.failing_creations.store(1, Ordering::SeqCst);
     rig.assign("").await.unwrap_err();
     let refused = rig.assign("").await.unwrap_err();
-    assert!(refused.message.contains("creation is failing on all volume servers"), "{refused}");
+    assert!(refused.message.contains("creation is failing on 1 of 1 volume servers"), "{refused}");
     let restarted = Heartbeat { incarnation: Incarnation(2), ..rig.heartbeat(1, 20) };
     rig.beat(&restarted).await.unwrap();
     rig.assign("").await.unwrap();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::{
     extract::State,
-    http::{HeaderValue, StatusCode, Uri, header},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, uri::Authority},
     response::Response,
 };
 use dulse_shared::{
@@ -35,6 +35,8 @@ struct ClusterPage<'a> {
     view: StatusView,
     now: Sample,
     http: &'a PeerClient,
+    /// `host:port` by which the browser has reached this master.
+    here: String,
     /// Whether somebody without a key may store a file.
     is_open: bool,
 }
@@ -111,10 +113,19 @@ fn frame(tab: &'static str) -> Frame {
     Frame { cluster: String::new(), tab }
 }
 
-pub(super) async fn cluster(State(state): State<HttpState>) -> Result<Response, Problem> {
-    let (view, now) = (status_view(&state), state.history.now());
+pub(super) async fn cluster(
+    State(state): State<HttpState>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let (view, now) = (status_view(&state).await, state.history.now());
     let (http, is_open) = (&state.relay.http, state.is_open());
-    page(ClusterPage { frame: frame("Cluster"), view, now, http, is_open }.render())
+    let host =
+        headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
+    let own = view.masters.iter().find(|master| master.is_this_one);
+    let own =
+        own.and_then(|master| master.address.parse::<ServerAddress>().ok()).map(|own| own.public());
+    let here = host.map(|host| host.to_string()).or(own).unwrap_or_default();
+    page(ClusterPage { frame: frame("Cluster"), view, now, http, here, is_open }.render())
 }
 
 pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
@@ -168,6 +179,6 @@ pub(super) async fn status_json(
     uri: Uri,
 ) -> Result<Response, Problem> {
     let params = Params::from_query(uri.query());
-    let view = StatusView { volumes: all_volumes(&state), ..status_view(&state) };
+    let view = StatusView { volumes: all_volumes(&state), ..status_view(&state).await };
     json(StatusCode::OK, &params, &with_layouts(&state, view))
 }

@@ -15,11 +15,9 @@ use serde::Serialize;
 
 use super::{state::HttpState, status};
 use crate::{
-    cluster::{Cluster, s3_status, upgrade},
     cluster_state::ClusterState,
-    coding,
     event_board::NumberedEvent,
-    health::{Finding, Health, gravity, judge},
+    health::{Assessment, Health, Tolerance, gravity},
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
     topology::{Topology, VolumeServer},
@@ -82,6 +80,7 @@ pub(super) struct Information {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) s3: Option<S3Status>,
     pub(super) erasure_coding: CodingStatus,
+    pub(super) tolerance: Tolerance,
 }
 
 /// The sums over everything that is connected.
@@ -165,25 +164,22 @@ pub(super) struct VolumeView {
 }
 
 /// Looks at everything as of now, but for the volumes one by one.
-pub(super) fn status_view(state: &HttpState) -> StatusView {
-    let leadership = state.cluster.log.leadership();
-    let masters = state.cluster.log.masters();
-    let layouts = state.cluster.layouts();
-    let why_leaderless = state.cluster.log.why_leaderless();
-    let (information, findings) = information(&state.cluster);
+pub(super) async fn status_view(state: &HttpState) -> StatusView {
+    let assessment = state.assessor.current().await;
+    let (leadership, layouts) = (state.cluster.log.leadership(), state.cluster.layouts());
     state.cluster.look(|agreed, topology| StatusView {
         version: status::VERSION,
         cluster: agreed.cluster.map(|id| id.to_string()),
-        health: judge(why_leaderless, &masters, agreed, topology, &layouts).with(findings),
-        information,
+        health: assessment.health.clone(),
+        information: Information::of(&assessment, agreed),
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
-        masters,
+        masters: assessment.masters.clone(),
         dir: state.dir.display().to_string(),
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
-        default_replication: state.default_replication.to_string(),
-        capacity: sums(state, agreed, topology, &layouts),
+        default_replication: state.default_replication().to_string(),
+        capacity: sums(state, agreed, topology, &layouts, &assessment),
         servers: server_views(agreed, topology, &state.cluster.clock),
         volumes: Vec::new(),
         refused: refused(agreed, topology),
@@ -204,45 +200,37 @@ pub(super) fn event_views(state: &HttpState, most: usize) -> Vec<EventView> {
 }
 
 /// The same without volumes, for frequent polling.
-pub(super) fn health_view(state: &HttpState) -> HealthView {
-    // A server that just died must not look healthy for a moment.
+pub(super) async fn health_view(state: &HttpState) -> HealthView {
+    let assessment = state.assessor.current().await;
     state.cluster.catch_up();
     let leadership = state.cluster.log.leadership();
-    let layouts = state.cluster.layouts();
-    let why_leaderless = state.cluster.log.why_leaderless();
-    let (information, findings) = information(&state.cluster);
-    let masters = state.cluster.log.masters();
     let mut volumes = BTreeMap::new();
-    for volume in layouts.volumes.values() {
+    for volume in state.cluster.layouts().volumes.values() {
         *volumes.entry(volume.standing.word()).or_default() += 1;
     }
     state.cluster.look(|agreed, topology| HealthView {
-        health: judge(why_leaderless, &masters, agreed, topology, &layouts).with(findings),
-        information,
+        health: assessment.health.clone(),
+        information: Information::of(&assessment, agreed),
         cluster: agreed.cluster,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
-        masters,
+        masters: assessment.masters.clone(),
         servers: server_views(agreed, topology, &state.cluster.clock),
         volumes,
     })
 }
 
-/// With the findings that the topology alone does not give.
-fn information(cluster: &Cluster) -> (Information, Vec<Finding>) {
-    let (s3, mut erasure_coding) = (s3_status::read(cluster), coding::coding_status(cluster));
-    let findings = [
-        cluster.log.findings(),
-        s3_status::findings(cluster, s3.as_ref()),
-        coding::findings(&erasure_coding),
-    ];
-    let mut notices = coding::notices(cluster, &erasure_coding);
-    notices.extend(cluster.log.read(upgrade::notice));
-    erasure_coding.volumes.clear();
-    let information =
-        Information { feature_level: cluster.feature_level(), notices, s3, erasure_coding };
-    (information, findings.concat())
+impl Information {
+    fn of(assessment: &Assessment, agreed: &ClusterState) -> Self {
+        Self {
+            feature_level: agreed.feature_level,
+            notices: assessment.notices.clone(),
+            s3: assessment.s3.clone(),
+            erasure_coding: assessment.erasure_coding.clone(),
+            tolerance: assessment.tolerance,
+        }
+    }
 }
 
 /// Empty if nobody leads.
@@ -250,7 +238,13 @@ fn leader_address(leadership: &Leadership) -> String {
     leadership.leader.as_ref().map(|leader| leader.public()).unwrap_or_default()
 }
 
-fn sums(state: &HttpState, agreed: &ClusterState, topology: &Topology, layouts: &Layouts) -> Sums {
+fn sums(
+    state: &HttpState,
+    agreed: &ClusterState,
+    topology: &Topology,
+    layouts: &Layouts,
+    assessment: &Assessment,
+) -> Sums {
     let reports: Vec<&VolumeReport> =
         agreed.configs().filter_map(|config| topology.last_report_of(config)).collect();
     let sum = |of: fn(&VolumeReport) -> u64| reports.iter().copied().map(of).sum();
@@ -258,12 +252,12 @@ fn sums(state: &HttpState, agreed: &ClusterState, topology: &Topology, layouts: 
         servers: topology.alive().count(),
         volumes: layouts.volumes.len(),
         left: layouts.capacity,
-        usable_bytes: Capacity::usable_bytes(topology, state.default_replication),
+        usable_bytes: Capacity::usable_bytes(agreed, topology, state.default_replication()),
         live_needles: sum(|report| report.live_needles),
         live_bytes: sum(|report| report.live_bytes),
         garbage_bytes: sum(|report| report.garbage_bytes),
-        under_replicated: layouts.count(|standing| standing == Standing::MissingCopies),
-        unavailable: layouts.unreadable,
+        under_replicated: assessment.under_replicated_volumes,
+        unavailable: assessment.unavailable_volumes,
         repairs: layouts.repairs,
     }
 }
@@ -333,6 +327,10 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
     // A volume committed since the layouts were built stands as one that nobody has reported yet.
     let standing =
         layouts.volumes.get(&config.id).map_or(Standing::NotThere, |volume| volume.standing);
+    // A missing member makes a volume unavailable only if it is the last one.
+    let is_missed = matches!(standing, Standing::ServerGone | Standing::NotThere);
+    let effect =
+        if is_missed && topology.has_copy(config) { Standing::MissingCopies } else { standing };
     let report = topology.last_report_of(config);
     VolumeView {
         id: config.id.as_u32(),
@@ -344,8 +342,8 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
         ttl: config.ttl.to_string(),
         disk: config.disk.0.clone(),
         state: standing.word(),
-        reason: reason_in_words(standing, config, topology),
-        shade: match gravity(standing) {
+        reason: reason_in_words(effect, config, topology),
+        shade: match gravity(effect) {
             Some((verdict, _)) => verdict.shade(),
             None if standing == Standing::Writable => "good",
             None => "",

@@ -15,8 +15,8 @@ use dulse_shared::{
 };
 use rand::{Rng, RngExt};
 
-use super::{LocationWish, PlacementError, ServerRoom, room::host_of};
-use crate::topology::VolumeServer;
+use super::{LocationWish, PlacementError, ServerRoom};
+use crate::topology::{VolumeServer, host_of};
 
 /// The servers of one volume, the one of the first copy first.
 pub(crate) type Members = Vec<(ServerId, Incarnation)>;
@@ -80,6 +80,12 @@ pub(crate) fn place_volumes(
     if placed.is_empty() { Err(obstacle(placement, wish, rooms, rng)) } else { Ok(placed) }
 }
 
+/// Whether [`place_volumes`] would place a volume anywhere.
+pub(crate) fn can_place(placement: ReplicaPlacement, rooms: &[ServerRoom]) -> bool {
+    let sites = Sites::of(rooms);
+    sites.racks.keys().any(|rack| sites.suffice(placement, *rack))
+}
+
 /// Why no volume can be placed.
 fn obstacle(
     placement: ReplicaPlacement,
@@ -98,8 +104,7 @@ fn obstacle(
     }
 }
 
-/// The server for one more copy of a volume of so many bytes, beside `others`: the roomiest of those that
-/// the placement allows, on a machine of its own if there is one. Its slot is taken.
+/// The server for one more replica of this size, beside `others`. Its slot and its space are taken.
 pub(crate) fn place_copy(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
@@ -107,6 +112,20 @@ pub(crate) fn place_copy(
     bytes: u64,
     can_take: impl Fn(&ServerRoom) -> bool,
 ) -> Option<ServerId> {
+    let has_space = |room: &ServerRoom| room.free_slots > 0 && room.copy_bytes > bytes;
+    let room = choose_server(placement, others, rooms, |room| has_space(room) && can_take(room))?;
+    room.take_slot(bytes);
+    Some(room.server)
+}
+
+/// Of the servers that the placement allows beside `others`, the one with the most free space. A machine
+/// without a replica comes first.
+pub(crate) fn choose_server<'a>(
+    placement: ReplicaPlacement,
+    others: &[&VolumeServer],
+    rooms: &'a mut [ServerRoom],
+    can_take: impl Fn(&ServerRoom) -> bool,
+) -> Option<&'a mut ServerRoom> {
     let racks: Vec<RackName<'_>> =
         others.iter().map(|server| (&*server.data_center, &*server.rack)).collect();
     let fits = |room: &ServerRoom| {
@@ -123,12 +142,8 @@ pub(crate) fn place_copy(
         let mut machines = others.iter().map(|server| host_of(&server.url));
         machines.all(|machine| machine != room.host())
     };
-    let rooms = rooms.iter_mut().filter(|room| {
-        room.free_slots > 0 && room.copy_bytes > bytes && can_take(room) && fits(room)
-    });
-    let room = rooms.max_by_key(|room| (is_alone(room), room.free_bytes))?;
-    room.take_slot(bytes);
-    Some(room.server)
+    let rooms = rooms.iter_mut().filter(|room| can_take(room) && fits(room));
+    rooms.max_by_key(|room| (is_alone(room), room.free_bytes))
 }
 
 /// Whether copies in these racks break no rule of the placement, if most belong in `main`.

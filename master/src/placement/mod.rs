@@ -9,9 +9,9 @@ mod room;
 mod wish;
 
 pub use choice::check_copies;
-pub(crate) use choice::{place_copy, place_volumes};
+pub(crate) use choice::{can_place, choose_server, place_copy, place_volumes};
 pub(crate) use error::PlacementError;
-pub(crate) use room::{ServerRoom, host_of, is_forgotten, rooms, takes_volumes};
+pub(crate) use room::{MIN_VOLUME_SPACE_BYTES, ServerRoom, is_forgotten, rooms, takes_volumes};
 pub(crate) use wish::LocationWish;
 
 #[cfg(test)]

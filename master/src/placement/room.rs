@@ -6,6 +6,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use dulse_shared::{
+    capacity::Work,
     id::{ReplicaPlacement, ServerId, VolumeId},
     wire::{DirReport, DiskType, Incarnation},
 };
@@ -14,8 +15,11 @@ use super::{LocationWish, PlacementError};
 use crate::{
     cluster_state::ClusterState,
     plan::creation::reserves_slot,
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, host_of},
 };
+
+/// Without `--max-volumes`, a server has a free slot for as long as it has this much space for a new volume.
+pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
 
 /// A server that takes writes and has a disk of the kind that is asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -34,6 +38,8 @@ pub(crate) struct ServerRoom {
     pub(crate) free_bytes: u64,
     /// Bytes that one copy may have.
     pub(crate) copy_bytes: u64,
+    /// The same for stubs, and for shards that replace larger files. It includes most of the reserve.
+    pub(crate) reclaim_bytes: u64,
 }
 
 impl ServerRoom {
@@ -44,7 +50,7 @@ impl ServerRoom {
 
     /// Whether replicas in its rack must be on separate machines: they must where enough exist. Otherwise an
     /// outage or a full machine would leave volumes that depend on one machine for good.
-    pub(super) fn separates_machines(&self, placement: ReplicaPlacement) -> bool {
+    pub(crate) fn separates_machines(&self, placement: ReplicaPlacement) -> bool {
         self.rack_machines > usize::from(placement.same_rack())
     }
 
@@ -54,9 +60,10 @@ impl ServerRoom {
     }
 
     /// Promises a slot and so many bytes.
-    pub(super) fn take_slot(&mut self, bytes: u64) {
+    pub(crate) fn take_slot(&mut self, bytes: u64) {
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
         self.copy_bytes = self.copy_bytes.saturating_sub(bytes);
+        self.reclaim_bytes = self.reclaim_bytes.saturating_sub(bytes);
         self.free_slots = self.free_slots.saturating_sub(1);
     }
 }
@@ -72,11 +79,6 @@ pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: Se
         Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
         None => state.forgotten.contains_key(&server),
     }
-}
-
-/// The machine of a server at this address.
-pub(crate) fn host_of(url: &str) -> &str {
-    url.rsplit_once(':').map_or(url, |(host, _)| host)
 }
 
 /// The room of all servers with disks of this type; never an empty list.
@@ -105,7 +107,8 @@ pub(crate) fn rooms(
             rack_machines: machines.get(&rack).map_or(0, BTreeSet::len),
             free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
             free_bytes: server.free_bytes(disk),
-            copy_bytes: server.largest_room_bytes(disk),
+            copy_bytes: server.usable_bytes(disk, Work::Placement),
+            reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
         }
     };
     let rooms: Vec<ServerRoom> = suited.map(room).collect();

@@ -8,6 +8,7 @@ pub mod coding;
 pub(crate) mod creation;
 pub(crate) mod expiry;
 pub(crate) mod growth;
+pub(crate) mod new_volumes;
 pub(crate) mod recovery;
 pub mod replication;
 pub(crate) mod restore;

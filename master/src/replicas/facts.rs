@@ -1,6 +1,7 @@
 //! What the cluster state and the topology say about the replicas of one volume.
 
 use dulse_shared::{
+    capacity::Work,
     id::VolumeId,
     wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState},
 };
@@ -47,6 +48,26 @@ pub(crate) fn has_sound_copy(server: &VolumeServer, id: VolumeId) -> bool {
     server.volumes.get(&id).is_some_and(|report| {
         !matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
     })
+}
+
+/// Whether a server has the empty replica of a repair that did not begin, and still lacks the space for it. To
+/// resume that repair would only fail again.
+pub(super) fn cannot_resume(
+    server: &VolumeServer,
+    config: &VolumeConfig,
+    topology: &Topology,
+) -> bool {
+    let is_empty = server.volumes.get(&config.id).is_some_and(|report| report.was_never_written());
+    let work = if config.has_stubs() { Work::Reclaim } else { Work::Placement };
+    let lacks_space = || {
+        let mut written =
+            topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
+        written.any(|(_, report)| report.size_bytes >= server.usable_bytes(&config.disk, work))
+    };
+    is_empty
+        && !config.names(server.id)
+        && config.holders().all(|holder| holder.server != server.id)
+        && lacks_space()
 }
 
 /// The servers that have a copy of a volume, or are given one.
@@ -99,14 +120,15 @@ pub(super) fn is_awaited(
         })
 }
 
-/// Whether it lacks members only because erasure coding asks for more. Then no server is worth waiting for.
+/// Whether it lacks members only because its code or its replication was raised. Then no server is worth waiting for.
 pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> bool {
     let is_running = |holder: Member| {
         let replica = topology.live_report(holder.server, config.id);
         config.members.contains(&holder)
             && replica.is_some_and(|(at, _)| at.incarnation == holder.run)
     };
-    config.coding.is_some()
+    // A replicated volume that has lost a member is never writable with too few.
+    (config.coding.is_some() || config.state == VolumeState::Writable)
         && config.members.len() < config.log_copies()
         && config.holders().all(is_running)
 }

@@ -8,4 +8,4 @@ mod roster;
 mod server;
 
 pub(crate) use roster::{Received, Rejection, SILENCE_LIMIT, Topology};
-pub(crate) use server::{Change, Loss, VolumeServer};
+pub(crate) use server::{Change, Loss, VolumeServer, host_of, usable_bytes};

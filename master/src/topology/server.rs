@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
+    capacity::Work,
     clock::BootTime,
     id::{ServerId, VolumeId},
     traffic::Traffic,
@@ -262,6 +263,12 @@ impl VolumeServer {
         self.warnings.iter().any(|warning| warning.code == "DISK_STALLED")
     }
 
+    /// Whether the two are known to have a file system in common.
+    pub(crate) fn shares_disk_with(&self, other: &Self) -> bool {
+        host_of(&self.url) == host_of(&other.url)
+            && self.file_systems.iter().any(|device| other.file_systems.contains(device))
+    }
+
     /// Volumes it may hold, over all directories.
     pub(crate) fn max_volumes(&self) -> u64 {
         self.dirs.iter().map(|dir| u64::from(dir.max_volumes)).sum()
@@ -279,15 +286,29 @@ impl VolumeServer {
         self.roomy_dirs(Some(disk)).map(|dir| dir.free_bytes).sum()
     }
 
-    /// Bytes that one directory of this kind has room for.
-    pub(crate) fn largest_room_bytes(&self, disk: &DiskType) -> u64 {
-        let rooms = self.roomy_dirs(Some(disk));
-        rooms.map(|dir| dir.free_bytes.saturating_sub(dir.min_free_bytes)).max().unwrap_or(0)
+    /// The most that one directory of this kind may take for `work`.
+    pub(crate) fn usable_bytes(&self, disk: &DiskType, work: Work) -> u64 {
+        let dirs = self.dirs.iter().filter(|dir| dir.disk == *disk);
+        dirs.map(|dir| usable_bytes(dir, work)).max().unwrap_or(0)
     }
 
     fn roomy_dirs<'a>(&'a self, disk: Option<&'a DiskType>) -> impl Iterator<Item = &'a DirReport> {
         self.dirs.iter().filter(move |dir| !dir.is_low && disk.is_none_or(|disk| dir.disk == *disk))
     }
+}
+
+/// What `work` may take in a directory. Nothing in one that has failed.
+pub(crate) fn usable_bytes(dir: &DirReport, work: Work) -> u64 {
+    match work {
+        _ if dir.trouble.is_some() => 0,
+        Work::Placement if dir.is_low => 0,
+        _ => work.usable_bytes(dir.free_bytes, dir.min_free_bytes),
+    }
+}
+
+/// The machine of a server at this address.
+pub(crate) fn host_of(url: &str) -> &str {
+    url.rsplit_once(':').map_or(url, |(host, _)| host)
 }
 
 /// A server that says too much cannot fill the memory.

@@ -171,8 +171,6 @@ impl<'a> Builder<'a> {
         draft.needles += seen_needles.0;
         draft.needle_bytes += seen_needles.1;
         draft.writable.extend(roomy.filter(|_| standing == Standing::Writable));
-        let is_unreadable = placed.holders.is_empty() && standing != Standing::Creating;
-        self.built.unreadable += usize::from(is_unreadable);
         *self.built.standings.entry(standing).or_default() += 1;
         self.built.volumes.insert(config.id, placed);
     }

@@ -5,11 +5,15 @@
 
 use std::{collections::HashMap, hash::Hash};
 
-use dulse_shared::id::ReplicaPlacement;
+use dulse_shared::{capacity::Work, id::ReplicaPlacement};
 use serde::Serialize;
 
 use super::{LayoutKey, VolumeLayout};
-use crate::topology::{Topology, VolumeServer};
+use crate::{
+    cluster_state::ClusterState,
+    placement::takes_volumes,
+    topology::{Topology, VolumeServer, host_of, usable_bytes},
+};
 
 /// What is left, over everything that takes writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
@@ -18,8 +22,8 @@ pub(crate) struct Capacity {
     pub(crate) max_volumes: u64,
     /// Volumes that can still be created; never more than `max_volumes`.
     pub(crate) free_slots: u64,
-    /// Bytes on the disks of directories with room above the marks below which nothing is created,
-    /// each directory by itself: two on one file system count twice.
+    /// Bytes on the disks of directories with room above the marks below which nothing is created.
+    /// Directories on one file system count once.
     pub(crate) free_disk_bytes: u64,
     /// Bytes that still fit into the writable volumes.
     pub(crate) writable_bytes: u64,
@@ -36,9 +40,10 @@ impl Capacity {
         }
         for server in topology.alive().filter(|server| server.takes_writes()) {
             capacity.free_slots = capacity.free_slots.saturating_add(server.empty_slots(None));
-            let free = free_bytes(server);
-            capacity.free_disk_bytes = capacity.free_disk_bytes.saturating_add(free);
         }
+        let free = free_bytes(topology.alive().filter(|server| server.takes_writes()));
+        capacity.free_disk_bytes =
+            free.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
         for layout in layouts.values() {
             capacity.writable_bytes = capacity.writable_bytes.saturating_add(layout.room_bytes);
             capacity.writable_volumes += layout.writable.ids().len() as u64;
@@ -47,35 +52,62 @@ impl Capacity {
     }
 
     /// How much new data fits when every byte is replicated by `placement`.
-    pub(crate) fn usable_bytes(topology: &Topology, placement: ReplicaPlacement) -> u64 {
+    pub(crate) fn usable_bytes(
+        state: &ClusterState,
+        topology: &Topology,
+        placement: ReplicaPlacement,
+    ) -> u64 {
         let per_rack = u64::from(placement.same_rack()) + 1;
         let per_center = per_rack + u64::from(placement.other_racks());
         let replicas = per_center + u64::from(placement.other_data_centers());
-        let servers = free_by(topology, |server| server.id);
-        let racks = free_by(topology, |server| (&server.data_center, &server.rack));
-        let centers = free_by(topology, |server| &server.data_center);
-        usable(servers, 1, replicas)
+        let free = free_bytes(topology.alive().filter(|server| takes_volumes(state, server)));
+        let machines = free_by(&free, |server| host_of(&server.url));
+        // Replicas share a machine only where there are too few.
+        let separate = match machines.len() as u64 >= replicas {
+            true => machines,
+            false => free_by(&free, |server| server.id),
+        };
+        let racks = free_by(&free, |server| (&server.data_center, &server.rack));
+        let centers = free_by(&free, |server| &server.data_center);
+        usable(separate, 1, replicas)
             .min(usable(racks, per_rack, replicas))
             .min(usable(centers, per_center, replicas))
     }
 }
 
-fn free_bytes(server: &VolumeServer) -> u64 {
-    let roomy = server.dirs.iter().filter(|dir| !dir.is_low);
-    roomy.map(|dir| dir.free_bytes.saturating_sub(dir.min_free_bytes)).sum()
+/// What each server has for new data. Directories on one file system have equal shares of it.
+fn free_bytes<'a>(servers: impl Iterator<Item = &'a VolumeServer>) -> Vec<(&'a VolumeServer, u64)> {
+    let servers: Vec<&VolumeServer> = servers.collect();
+    let mut sharers = HashMap::<(&str, u64), u64>::new();
+    for server in &servers {
+        for device in &server.file_systems {
+            *sharers.entry((host_of(&server.url), *device)).or_default() += 1;
+        }
+    }
+    let free = |server: &'a VolumeServer| {
+        let shares = server.dirs.iter().enumerate().map(|(index, dir)| {
+            let count = server
+                .file_systems
+                .get(index)
+                .and_then(|device| sharers.get(&(host_of(&server.url), *device)));
+            usable_bytes(dir, Work::Placement) / count.copied().unwrap_or(1)
+        });
+        (server, shares.fold(0, u64::saturating_add))
+    };
+    servers.into_iter().map(free).collect()
 }
 
 /// The free bytes of each failure domain.
 fn free_by<'a, K: Eq + Hash>(
-    topology: &'a Topology,
+    free: &[(&'a VolumeServer, u64)],
     domain: impl Fn(&'a VolumeServer) -> K,
 ) -> Vec<u64> {
-    let mut free = HashMap::<K, u64>::new();
-    for server in topology.alive().filter(|server| server.takes_writes()) {
-        let sum = free.entry(domain(server)).or_default();
-        *sum = sum.saturating_add(free_bytes(server));
+    let mut sums = HashMap::<K, u64>::new();
+    for (server, bytes) in free {
+        let sum = sums.entry(domain(server)).or_default();
+        *sum = sum.saturating_add(*bytes);
     }
-    free.into_values().collect()
+    sums.into_values().collect()
 }
 
 /// However large a domain is, it takes only `per_domain` replicas: the rest must fit into the smaller ones.

@@ -396,3 +396,28 @@ fn another_version_is_refused_and_an_unknown_field_is_not() {
     let read: VoteJson = decode("the vote", more.as_bytes()).unwrap();
     assert_eq!(read, VoteJson::from(&vote()));
 }
+
+#[test]
+fn the_desired_state_keeps_its_format() {
+    let (meta, state) = snapshot();
+    let mut state = crate::desired_state::ReplicatedState::from(state);
+    for change in [
+        r#"{"do":"record_replication","default":{"placement":"000","is_implicit":true}}"#,
+        r#"{"do":"record_replication","default":{"placement":"002","is_implicit":false}}"#,
+        r#"{"do":"raise_replication","volume":99}"#,
+        r#"{"do":"want_code","volume":13,"code":"4+2"}"#,
+        r#"{"do":"remove_master","address":"c:9333"}"#,
+        r#"{"do":"admit_master","address":"d:9333"}"#,
+    ] {
+        let proposal = serde_json::from_str(change).unwrap();
+        state.apply(&proposal);
+        golden_entry(EntryPayload::Normal(proposal), &format!(r#"{{"desired":{change}}}"#));
+    }
+    let desired = [
+        r#"[13]},"desired":{"default_replication":{"placement":"002","is_implicit":false},"#,
+        r#""outgrown":[13],"wanted_codes":{"13":"4+2"},"removed_masters":["c:9333"]}}"#,
+    ];
+    let json = SnapshotJson::new(&meta, state.clone());
+    golden(&json, &snapshot_text().replace("[13]}}", &desired.concat()));
+    assert_eq!(json.into_parts().unwrap(), (meta, state));
+}

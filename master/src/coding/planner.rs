@@ -1,0 +1,197 @@
+//! What the leader does about erasure coding after one poll. It performs no I/O.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use dulse_shared::{
+    id::{ClusterId, ServerId, VolumeId},
+    wire::{
+        Coding, CodingOrder, CodingStage, CodingTask, Epoch, ErasureCode, ErasurePolicy,
+        FeatureLevel, Generation, ShardId, VolumeConfig,
+    },
+};
+
+use super::{
+    begin::Picture,
+    board::Survey,
+    repair::{Repair, Repairs},
+    schedule::{Schedule, deserved_code, is_strong_enough},
+};
+use crate::{
+    cluster::Cluster,
+    cluster_state::Recoding,
+    desired_state::DesiredChange,
+    plan::coding::{CodingStep, plan_coding, plan_discards},
+};
+
+/// Shards that one server discards in a turn.
+const MAX_DISCARDS: usize = 16;
+/// How long a failure is shown, unless it happens again.
+const FAILURES_SHOWN_FOR: Duration = Duration::from_secs(1_800);
+
+/// What the leader remembers between two turns.
+#[derive(Default)]
+pub(crate) struct CodingPlanner {
+    schedule: Schedule,
+    repairs: Repairs,
+}
+
+/// What one turn does.
+#[derive(Default)]
+pub(crate) struct Work {
+    /// Committed first, so that no volume is narrowed without a record of its code.
+    pub(crate) wanted_codes: Vec<DesiredChange>,
+    pub(crate) recodings: BTreeMap<VolumeId, Recoding>,
+    pub(crate) orders: Vec<(ServerId, CodingOrder)>,
+    pub(crate) discards: BTreeMap<ServerId, Vec<(ShardId, Epoch)>>,
+}
+
+impl CodingPlanner {
+    pub(crate) fn plan(&mut self, cluster: &Cluster, id: ClusterId) -> Work {
+        let (survey, desired) = (cluster.coding.survey(), cluster.log.desired());
+        cluster.look(|state, topology| {
+            let (picture, board) = (Picture { state, topology }, &cluster.coding);
+            let mut work = continue_conversions(cluster, picture, &survey, id);
+            for (volume, repair) in self.repairs.plan(picture, &survey, board, &cluster.clock) {
+                match (repair, state.volume(volume)) {
+                    (Repair::Recode(recoding), _) => work.recode(recoding),
+                    (Repair::Rebuild { server, generation, task }, Some(config)) => {
+                        work.orders.push((server, order(id, config, generation, task)));
+                    }
+                    (Repair::Rebuild { .. }, None) => {}
+                }
+            }
+            let wanted = &desired.wanted_codes;
+            if let Some(recoding) =
+                self.schedule.next(picture, &survey, board, wanted, &cluster.clock)
+            {
+                work.recode(recoding);
+            }
+            if state.feature_level >= FeatureLevel::CONVERGENCE {
+                work.note_wanted_codes(picture, board.settings().policy(state), wanted);
+            }
+            work
+        })
+    }
+}
+
+/// The next steps of the conversions that have begun, and the shards that are no longer needed.
+fn continue_conversions(
+    cluster: &Cluster,
+    picture: Picture<'_>,
+    survey: &Survey,
+    id: ClusterId,
+) -> Work {
+    let (state, board) = (picture.state, &cluster.coding);
+    let (mut work, now) = (Work::default(), cluster.clock.boot());
+    board.failures.lock().retain(|volume, failure| {
+        state.volumes.contains_key(volume) && now.since(failure.at) < FAILURES_SHOWN_FOR
+    });
+    for (volume, facts) in &survey.volumes {
+        let Some(config) = state.volume(*volume) else {
+            let shards = facts.shards.iter().filter(|_| state.deleted.contains(*volume));
+            shards.for_each(|(server, shard)| work.discard(*server, shard.id, Epoch(u64::MAX)));
+            continue;
+        };
+        let view = survey.view(config);
+        for (server, shard) in plan_discards(&view) {
+            work.discard(*server, shard.id, config.epoch);
+        }
+        match plan_coding(&view).filter(|_| !awaits_holder(config, survey)) {
+            Some(CodingStep::Order { server, task }) => {
+                let pending = config.coding.as_deref().and_then(Coding::pending);
+                work.orders.extend(
+                    pending.map(|pending| (server, order(id, config, pending.clone(), task))),
+                );
+            }
+            Some(CodingStep::Advance(coding)) => {
+                board.failures.lock().remove(volume);
+                work.recode(picture.recoding(config, coding));
+            }
+            Some(CodingStep::Abandon { coding, reason }) => {
+                board.note_failure(*volume, reason, now);
+                work.recode(picture.recoding(config, coding));
+            }
+            None => {}
+        }
+    }
+    work
+}
+
+impl Work {
+    /// The first step of a volume wins. A second would be for the same epoch.
+    fn recode(&mut self, recoding: Recoding) {
+        self.recodings.entry(recoding.id).or_insert(recoding);
+    }
+
+    fn discard(&mut self, server: ServerId, shard: ShardId, decided_in: Epoch) {
+        let shards = self.discards.entry(server).or_default();
+        if shards.len() < MAX_DISCARDS {
+            shards.push((shard, decided_in));
+        }
+    }
+
+    /// Records the codes that this turn gives up, and forgets those that are reached again.
+    fn note_wanted_codes(
+        &mut self,
+        picture: Picture<'_>,
+        policy: ErasurePolicy,
+        wanted: &BTreeMap<VolumeId, ErasureCode>,
+    ) {
+        for (volume, recoding) in &self.recodings {
+            let is_widest = |code: &ErasureCode| {
+                wanted.get(volume).is_none_or(|known| known.total_shards() < code.total_shards())
+            };
+            if let Some(code) = given_up_code(picture, policy, recoding).filter(is_widest) {
+                self.wanted_codes
+                    .push(DesiredChange::WantCode { volume: *volume, code: Some(code) });
+            }
+        }
+        for (volume, code) in wanted.iter().filter(|(id, _)| !self.recodings.contains_key(id)) {
+            if picture.state.volume(*volume).is_none_or(|config| !is_short_of(config, *code)) {
+                self.wanted_codes.push(DesiredChange::WantCode { volume: *volume, code: None });
+            }
+        }
+    }
+}
+
+/// The code that a volume has or deserves, if this step begins a narrower one or replicas.
+fn given_up_code(
+    picture: Picture<'_>,
+    policy: ErasurePolicy,
+    recoding: &Recoding,
+) -> Option<ErasureCode> {
+    let (config, next) = (picture.state.volume(recoding.id)?, recoding.coding.as_ref()?);
+    let present = config.coding.as_deref();
+    let begins = matches!(next.stage, CodingStage::Encoding | CodingStage::Decoding)
+        && present.is_none_or(|present| present.stage != next.stage);
+    let code = match present {
+        _ if !begins => return None,
+        Some(present) => present.active()?.code,
+        None => deserved_code(picture, policy, config)?,
+    };
+    let next_shards = next.pending().map_or(0, |generation| generation.code.total_shards());
+    (next_shards < code.total_shards() && is_strong_enough(config, code)).then_some(code)
+}
+
+/// Whether a volume could have `code`, and has not settled on it or a wider one.
+pub(crate) fn is_short_of(config: &VolumeConfig, code: ErasureCode) -> bool {
+    let settled = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded);
+    let shards = settled.and_then(Coding::active).map_or(0, |active| active.code.total_shards());
+    shards < code.total_shards() && is_strong_enough(config, code)
+}
+
+/// Whether a holder of a pending generation is alive but missed the poll. Its shard is not lost for that.
+fn awaits_holder(config: &VolumeConfig, survey: &Survey) -> bool {
+    let pending = config.coding.as_deref().and_then(Coding::pending);
+    let mut holders = pending.iter().flat_map(|generation| &generation.holders);
+    holders.any(|holder| survey.runs.contains_key(holder) && !survey.responded.contains(holder))
+}
+
+fn order(
+    cluster: ClusterId,
+    config: &VolumeConfig,
+    generation: Generation,
+    task: CodingTask,
+) -> CodingOrder {
+    CodingOrder { cluster, volume: config.id, disk: config.disk.clone(), generation, task }
+}

@@ -1,0 +1,71 @@
+//! The loop that commits what [`ConvergencePlanner`] decides. Repair and erasure coding then copy the data.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_shared::net::{peer::PeerClient, tasks::Tasks};
+
+use super::{
+    defaults::record_default,
+    planner::{ConvergencePlanner, Step},
+    space::Cargo,
+};
+use crate::{
+    cluster::Cluster, cluster_state::Command, desired_state::DesiredChange, raft::ProposeError,
+};
+
+const PAUSE: Duration = Duration::from_millis(500);
+/// Turns between two comparisons of the masters' flags, once the default replication is recorded.
+const TURNS_PER_COMPARISON: u32 = 10;
+
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {
+    let mut planner = ConvergencePlanner::default();
+    let turns = async {
+        for turn in (0..TURNS_PER_COMPARISON).cycle() {
+            let recorded =
+                cluster.log.desired().default_replication.map(|default| default.placement);
+            let own = cluster.convergence.settings().default_replication.placement;
+            if turn == 0 || recorded != Some(own) {
+                record_default(&cluster, &peers).await;
+            }
+            if let Some(step) = planner.plan(&cluster)
+                && let Err(error) = commit(&cluster, step).await
+            {
+                tracing::warn!("cannot begin to copy a volume, will retry: {error}");
+                planner = ConvergencePlanner::default();
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        () = turns => {}
+        () = tasks.stopped() => {}
+    }
+}
+
+async fn commit(cluster: &Cluster, step: Step) -> Result<(), ProposeError> {
+    match step {
+        Step::Raise(volume) => {
+            tracing::info!("raising the replication of volume {volume} to the default");
+            cluster.log.propose_desired(DesiredChange::RaiseReplication { volume }).await?;
+        }
+        Step::Move(cargo, moved) => {
+            let (from, to) = cluster
+                .look(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
+            tracing::info!(
+                "moving data of volume {} from {from} to {to}, to make space for uploads",
+                cargo.volume()
+            );
+            match cargo {
+                Cargo::Shard(shard) => cluster.coding.move_shard(shard, moved.to),
+                Cargo::Replica(id) => {
+                    cluster
+                        .log
+                        .propose(Command::MoveCopies { volumes: vec![(id, Some(moved))] })
+                        .await?;
+                }
+            }
+        }
+    }
+    cluster.refresh();
+    Ok(())
+}

@@ -1,0 +1,59 @@
+//! Records the default replication once all voters have the same, so that one master's flag raises nothing.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    net::{address::ServerAddress, peer::PeerClient},
+    wire::{FeatureLevel, MasterRole},
+};
+use futures_util::future::join_all;
+
+use crate::{
+    cluster::Cluster,
+    desired_state::{DefaultReplication, DesiredChange},
+};
+
+/// `GET` on a master's cluster port, answered by its [`DefaultReplication`].
+pub(crate) const DEFAULT_REPLICATION_ROUTE: &str = "/default-replication";
+/// A master responds from memory.
+const LIMIT: Duration = Duration::from_secs(2);
+
+/// Does nothing unless this master leads. A failure is logged, and the next call tries again.
+pub(crate) async fn record_default(cluster: &Cluster, peers: &PeerClient) {
+    if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
+        return;
+    }
+    let masters = cluster.log.masters().into_iter();
+    let voters = masters.filter(|master| !master.is_this_one && master.role != MasterRole::Learner);
+    let responses = join_all(voters.map(async |master| {
+        let theirs = fetch_default(peers, &master.address).await;
+        (master.address, theirs)
+    }));
+
+    let mut default = cluster.convergence.settings().default_replication;
+    let (mut dissenters, mut have_all_responded) = (Vec::new(), true);
+    for (address, theirs) in responses.await {
+        match theirs {
+            None => have_all_responded = false,
+            Some(theirs) if theirs.placement != default.placement => dissenters.push(address),
+            Some(theirs) => default.is_implicit &= theirs.is_implicit,
+        }
+    }
+    let is_agreed = have_all_responded && dissenters.is_empty();
+    *cluster.convergence.dissenters.lock() = dissenters;
+    if is_agreed
+        && cluster.log.desired().default_replication != Some(default)
+        && let Err(error) =
+            cluster.log.propose_desired(DesiredChange::RecordReplication { default }).await
+    {
+        tracing::warn!("cannot record the default replication, will retry: {error}");
+    }
+}
+
+async fn fetch_default(peers: &PeerClient, master: &str) -> Option<DefaultReplication> {
+    let address = master.parse::<ServerAddress>().ok()?.cluster();
+    let response = peers.fetch(&address, DEFAULT_REPLICATION_ROUTE, LIMIT).await;
+    response
+        .inspect_err(|error| tracing::debug!("cannot get a master's default replication: {error}"))
+        .ok()
+}

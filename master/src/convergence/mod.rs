@@ -1,0 +1,24 @@
+//! What the leader does without an operator, beyond repair and erasure coding. It needs feature level 3.
+//!
+//! - `board`: this master's flags, and which layouts are in use.
+//! - `defaults`: records the default replication on which all voters agree.
+//! - `raise`: gives the volumes of a lower default their replicas.
+//! - `space`: moves replicas and shards when that lets a layout grow.
+//! - `planner`: which of these is due. `controller`: the loop.
+
+mod board;
+mod controller;
+mod defaults;
+mod planner;
+mod raise;
+mod space;
+
+pub(crate) use board::{ConvergenceBoard, ServedLayout, Settings, served_layouts};
+pub(crate) use controller::run;
+pub(crate) use defaults::{DEFAULT_REPLICATION_ROUTE, record_default};
+#[cfg(test)]
+pub(crate) use planner::{ConvergencePlanner, Step};
+pub(crate) use raise::{next_raise, pending_raises};
+#[cfg(test)]
+pub(crate) use space::Cargo;
+pub(crate) use space::plan_space;

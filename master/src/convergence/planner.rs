@@ -1,0 +1,144 @@
+//! Which automatic data movement is due. It performs no I/O.
+//!
+//! One volume moves at a time. Nothing moves while a repair can proceed, or after a server has just failed.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    clock::BootTime,
+    id::VolumeId,
+    wire::{FeatureLevel, VolumeConfig, VolumeState},
+};
+
+use super::{
+    board::{ServedLayout, served_layouts},
+    raise::{next_raise, pending_raises},
+    space::{Cargo, plan_space},
+};
+use crate::{
+    cluster::Cluster,
+    cluster_state::Move,
+    coding::{Picture, Survey, has_shard_work, is_complete},
+    copy_rooms::CopyRooms,
+    plan::replication::Room,
+    volume_layout::Layouts,
+};
+
+/// After a move, heartbeats have reported the freed space by then.
+const SETTLE_PAUSE: Duration = Duration::from_millis(1_200);
+/// After a move that failed. It is also the longest wait for a source to delete what was moved.
+const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    Raise(VolumeId),
+    Move(Cargo, Move),
+}
+
+/// What the leader remembers between two turns.
+#[derive(Debug, Default)]
+pub(crate) struct ConvergencePlanner {
+    /// The last move, and when it was last seen under way.
+    last_move: Option<(Cargo, Move, BootTime)>,
+    resumes_at: BootTime,
+}
+
+impl ConvergencePlanner {
+    pub(crate) fn plan(&mut self, cluster: &Cluster) -> Option<Step> {
+        if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
+            *self = Self::default();
+            return None;
+        }
+        let (desired, served) = (cluster.log.desired(), served_layouts(cluster));
+        let (layouts, survey, now) =
+            (cluster.layouts(), cluster.coding.survey(), cluster.clock.boot());
+        let step = cluster.look(|state, topology| {
+            let picture = Picture { state, topology };
+            if cluster.awaits_members(state, topology)
+                || is_copying(picture, &layouts)
+                || has_shard_work(&cluster.coding)
+            {
+                if let Some((.., seen_at)) = &mut self.last_move {
+                    *seen_at = now;
+                }
+                return None;
+            }
+            self.await_last_move(picture, &survey, now);
+            let is_paused = self.last_move.is_some() || now < self.resumes_at;
+            if is_paused || !is_complete(picture, cluster.coding.settings(), now) {
+                return None;
+            }
+            let raise = desired.default_replication.and_then(|default| {
+                next_raise(picture, &pending_raises(picture, &desired, default), default.placement)
+                    .ok()?
+            });
+            let next_move =
+                || served.iter().find_map(|layout| next_move(picture, &survey, &layouts, layout));
+            raise.map(Step::Raise).or_else(next_move)
+        });
+        if let Some(Step::Move(cargo, moved)) = step {
+            self.last_move = Some((cargo, moved, now));
+        }
+        step
+    }
+
+    /// A plan made before the source has freed its space would move one volume too many.
+    fn await_last_move(&mut self, picture: Picture<'_>, survey: &Survey, now: BootTime) {
+        let Some((cargo, Move { from, .. }, seen_at)) = self.last_move else { return };
+        let config = picture.state.volume(cargo.volume());
+        let (has_failed, has_files) = match cargo {
+            Cargo::Replica(id) => (
+                config.is_some_and(|config| config.has_member(from)),
+                picture.topology.live_report(from, id).is_some(),
+            ),
+            Cargo::Shard(shard) => (
+                config.is_some_and(|config| config.has_shard_on(from)),
+                survey.has_shard(from, shard),
+            ),
+        };
+        if has_failed || !has_files || now.since(seen_at) >= FAILURE_PAUSE {
+            self.last_move = None;
+            self.resumes_at = now.plus(if has_failed { FAILURE_PAUSE } else { SETTLE_PAUSE });
+        }
+    }
+}
+
+/// Whether a replica is being moved or repaired, or is about to be.
+fn is_copying(picture: Picture<'_>, layouts: &Layouts) -> bool {
+    let Picture { state, topology } = picture;
+    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+    let is_repairable = |config: &VolumeConfig| {
+        let lacks_replicas = topology.reports_of(config).count() < config.log_copies();
+        matches!(config.state, VolumeState::Repairing { .. })
+            || (lacks_replicas && rooms.find(config, None, |_| false) != Room::Nowhere)
+    };
+    let is_doubtful = |config: &&VolumeConfig| {
+        let is_whole = layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_whole);
+        (!is_whole || config.members.len() < config.log_copies()) && topology.has_copy(config)
+    };
+    state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
+        || state.configs().filter(is_doubtful).any(is_repairable)
+}
+
+/// A layout gets space when it refuses uploads. One that is in use gets it while its last volume still fills, so
+/// that uploads need not wait for the move.
+fn next_move(
+    picture: Picture<'_>,
+    survey: &Survey,
+    layouts: &Layouts,
+    served: &ServedLayout,
+) -> Option<Step> {
+    let (layout, limit_bytes) = (layouts.layouts.get(&served.key), layouts.volume_size_limit_bytes);
+    let is_blocked = layout.is_none_or(|layout| layout.writable.ids().is_empty());
+    let is_nearly_full = layout.is_none_or(|layout| layout.room_bytes < limit_bytes);
+    let plan = |bytes| plan_space(picture, survey, &served.key, bytes);
+    let is_due = (served.is_in_use && is_nearly_full)
+        || (is_blocked && plan(0).is_some_and(|moves| !moves.is_empty()));
+    if !is_due {
+        return None;
+    }
+    // Space for a whole volume if possible, so that uploads do not wait again at once.
+    let goals = [Some(limit_bytes), Some(limit_bytes / 4), is_blocked.then_some(0)];
+    let (cargo, moved) = *goals.into_iter().flatten().find_map(plan)?.first()?;
+    Some(Step::Move(cargo, moved))
+}

@@ -1,0 +1,126 @@
+//! The one account of the cluster that every page, command and metric shows.
+
+use std::collections::HashSet;
+
+use dulse_shared::wire::{CodingStatus, MasterReport, Member, S3Status, Warning};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Finding, Health, Report, Verdict, masters, progress, servers, tolerance::Tolerance, uploads,
+    volumes,
+};
+use crate::{
+    cluster::{Cluster, s3_status, upgrade},
+    coding::{self, Picture},
+    convergence::served_layouts,
+    trouble,
+};
+
+/// Followers receive it from the leader, so new fields need defaults.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Assessment {
+    pub(crate) health: Health,
+    /// What operators should know that does not affect the verdict.
+    pub(crate) notices: Vec<Warning>,
+    pub(crate) tolerance: Tolerance,
+    /// Without its volumes.
+    pub(crate) erasure_coding: CodingStatus,
+    pub(crate) s3: Option<S3Status>,
+    pub(crate) masters: Vec<MasterReport>,
+    pub(crate) unavailable_volumes: usize,
+    pub(crate) under_replicated_volumes: usize,
+    /// The assignments that the assessing master has refused since its start.
+    pub(crate) refused_assigns: u64,
+    pub(crate) is_from_leader: bool,
+}
+
+/// What the assessing master can know.
+pub(crate) enum Vantage<'a> {
+    /// It leads. `failing` are the servers that recently failed to create a volume.
+    Leader {
+        failing: &'a HashSet<Member>,
+    },
+    /// The leader gave no assessment. `reachable` says which masters responded.
+    Follower {
+        reachable: &'a [(String, bool)],
+    },
+    Leaderless {
+        why: &'a str,
+        reachable: &'a [(String, bool)],
+    },
+}
+
+pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
+    // A server that just died must not look healthy for a moment.
+    cluster.catch_up();
+    let (layouts, masters, desired) =
+        (cluster.layouts(), cluster.log.masters(), cluster.log.desired());
+    let (s3, served, survey) =
+        (s3_status::read(cluster), served_layouts(cluster), cluster.coding.survey());
+    let mut erasure_coding = coding::coding_status(cluster);
+    let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
+
+    let mut report = Report::default();
+    let tolerated_masters = masters::examine(&mut report, &masters, vantage);
+    let (counts, tolerance) = cluster.look(|state, topology| {
+        let picture = Picture { state, topology };
+        servers::examine(&mut report, picture, &layouts);
+        let counts = volumes::examine(&mut report, picture, &layouts, &erasure_coding, has_leader);
+        let is_read =
+            |id| layouts.volumes.get(&id).is_some_and(|volume| !volume.holders.is_empty());
+        report.findings.extend(trouble::findings(topology, is_read));
+        if has_leader {
+            let failing = match vantage {
+                Vantage::Leader { failing } => *failing,
+                _ => &HashSet::new(),
+            };
+            let takes_uploads = uploads::examine(&mut report, cluster, picture, &served, failing);
+            servers::examine_space(&mut report, topology, &layouts, takes_uploads);
+            progress::examine(&mut report, cluster, picture, &desired);
+        }
+        report.notices.extend(upgrade::notice(state));
+        (counts, Tolerance::of(picture, &survey, &masters, tolerated_masters))
+    });
+    report.findings.extend(cluster.log.findings());
+    report.findings.extend(s3_status::findings(cluster, s3.as_ref()));
+    report.findings.extend(coding::findings(&erasure_coding));
+    report.notices.extend(coding::notices(cluster, &erasure_coding));
+
+    erasure_coding.volumes.clear();
+    erasure_coding.tolerated_master_failures = tolerated_masters;
+    // This master may lack the latest changes to the volumes.
+    erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
+    Assessment {
+        health: Health::of(report.findings, counts.with_one_replica > 0),
+        notices: report.notices,
+        tolerance: if has_leader { tolerance } else { tolerance.unknown() },
+        erasure_coding,
+        s3,
+        masters,
+        unavailable_volumes: counts.unavailable,
+        under_replicated_volumes: counts.under_replicated,
+        refused_assigns: cluster.convergence.refused_assigns(),
+        is_from_leader: matches!(vantage, Vantage::Leader { .. }),
+    }
+}
+
+impl Assessment {
+    /// Adds the findings whose codes it does not have yet.
+    pub(super) fn supplement(&mut self, findings: Vec<Finding>) {
+        let is_new =
+            |finding: &Finding| self.health.findings.iter().all(|known| known.code != finding.code);
+        let new: Vec<Finding> = findings.into_iter().filter(is_new).collect();
+        if !new.is_empty() {
+            let all = [std::mem::take(&mut self.health.findings), new].concat();
+            self.health = Health::of(all, false);
+        }
+    }
+
+    pub(super) fn note_unreachable_leader(&mut self, cause: &str) {
+        let sentence = format!(
+            "this master cannot get the cluster's status from the leader, and shows only what it sees itself \
+             ({cause}): check the network between the masters"
+        );
+        self.supplement(vec![Finding::new(Verdict::AtRisk, "LEADER_UNREACHABLE", sentence)]);
+    }
+}

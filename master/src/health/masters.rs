@@ -1,0 +1,75 @@
+//! Findings about the masters, and how many more of them can fail.
+
+use dulse_shared::wire::{MasterReport, MasterRole};
+
+use super::{Report, Verdict, assessment::Vantage};
+
+/// A master that has not responded to the leader for this long is unreachable.
+const SILENCE_MS: u64 = 3_000;
+/// Log entries that a master may lack at any moment.
+const MAX_BEHIND: u64 = 1_000;
+
+/// Returns the further losses after which a quorum remains.
+pub(super) fn examine(
+    report: &mut Report,
+    masters: &[MasterReport],
+    vantage: &Vantage<'_>,
+) -> usize {
+    let is_reachable = |master: &MasterReport| match vantage {
+        _ if master.is_this_one => Some(true),
+        Vantage::Leader { .. } => Some(master.heard_ms.is_some_and(|ms| ms <= SILENCE_MS)),
+        Vantage::Follower { reachable } | Vantage::Leaderless { reachable, .. } => reachable
+            .iter()
+            .find(|(address, _)| *address == master.address)
+            .map(|(_, responds)| *responds),
+    };
+    if let Vantage::Leaderless { why, .. } = vantage {
+        report.find(Verdict::Unavailable, "NO_LEADER", *why);
+        let sentence = "without a leader, this master shows only what it sees itself: it does not know the latest \
+                        changes to volumes, whether uploads would fit, or how many more failures the data survives";
+        report.notice("STATUS_INCOMPLETE", sentence);
+    }
+    for master in masters.iter().filter(|master| !master.is_this_one) {
+        examine_one(report, master, is_reachable(master), vantage);
+    }
+    let voters = || masters.iter().filter(|master| master.role != MasterRole::Learner);
+    let reachable = voters().filter(|master| is_reachable(master) == Some(true)).count();
+    match vantage {
+        Vantage::Leaderless { .. } => 0,
+        _ => reachable.saturating_sub(voters().count() / 2 + 1),
+    }
+}
+
+fn examine_one(
+    report: &mut Report,
+    master: &MasterReport,
+    is_reachable: Option<bool>,
+    vantage: &Vantage<'_>,
+) {
+    let MasterReport { address, entries_behind, .. } = master;
+    if is_reachable == Some(false) {
+        let remedy = match vantage {
+            // The masters cannot be changed without a quorum.
+            Vantage::Leaderless { .. } => "restart it".to_owned(),
+            _ => format!(
+                "restart it, or replace it with `dulse cluster masters add` followed by `remove {address}`; do \
+                 not stop another master until then"
+            ),
+        };
+        report.find(
+            Verdict::AtRisk,
+            "MASTER_GONE",
+            format!("master {address} is unreachable: {remedy}"),
+        );
+    } else if master.role == MasterRole::Learner {
+        let sentence =
+            format!("master {address} is joining and cannot vote yet: do not stop another master");
+        report.find(Verdict::AtRisk, "MASTER_JOINING", sentence);
+    } else if let Some(behind) = entries_behind.filter(|behind| *behind > MAX_BEHIND) {
+        let sentence = format!(
+            "master {address} is {behind} log entries behind the leader: do not stop another master until it \
+             catches up"
+        );
+        report.find(Verdict::AtRisk, "MASTER_BEHIND", sentence);
+    }
+}

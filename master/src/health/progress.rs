@@ -1,0 +1,143 @@
+//! Whether the cluster is what its flags and its operator ask for: raised replication, drains and codes.
+//!
+//! Work that is blocked or that protects data is a finding. Optional work is a notice.
+
+use std::collections::BTreeSet;
+
+use dulse_shared::{
+    id::{Collection, VolumeId},
+    wire::{VolumeConfig, VolumeState},
+};
+
+use super::{Report, Verdict, named};
+use crate::{
+    cluster::Cluster,
+    coding::{Picture, drain_obstacle, is_complete, is_short_of},
+    convergence::{next_raise, pending_raises},
+    copy_rooms::CopyRooms,
+    desired_state::DesiredState,
+    plan::{new_volumes::listed, replication::Room},
+};
+
+/// Collections whose command one notice prints.
+const MAX_COMMANDS: usize = 3;
+
+pub(super) fn examine(
+    report: &mut Report,
+    cluster: &Cluster,
+    picture: Picture<'_>,
+    desired: &DesiredState,
+) {
+    examine_replication(report, cluster, picture, desired);
+    examine_drains(report, cluster, picture);
+    let narrowed = desired.wanted_codes.iter().filter(|(id, code)| {
+        picture.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
+    });
+    let (ids, codes): (Vec<VolumeId>, BTreeSet<String>) =
+        narrowed.map(|(id, code)| (*id, code.to_string())).unzip();
+    if !ids.is_empty() {
+        let sentence = format!(
+            "too few failure domains have space for the erasure code of {} ({}); it is restored automatically \
+             when they do, unless `dulse volume encode` or `decode` accepts the present form",
+            named(ids),
+            Vec::from_iter(codes).join(", "),
+        );
+        report.notice("CODE_NARROWED", sentence);
+    }
+}
+
+fn examine_replication(
+    report: &mut Report,
+    cluster: &Cluster,
+    picture: Picture<'_>,
+    desired: &DesiredState,
+) {
+    let default = cluster.convergence.settings().default_replication;
+    let placement = default.placement;
+    let dissenters = cluster.convergence.dissenters.lock().clone();
+    let dissent = (!dissenters.is_empty()).then(|| {
+        format!(
+            "the default replication of {} is not the leader's {placement}: give all masters the same \
+             --default-replication",
+            listed(dissenters)
+        )
+    });
+    let pending = pending_raises(picture, desired, default);
+    if !pending.is_empty() {
+        let next = dissent.clone().or_else(|| next_raise(picture, &pending, placement).err()).unwrap_or_else(|| {
+            match is_complete(picture, cluster.coding.settings(), cluster.clock.boot()) {
+                true => "they are copied automatically, one at a time, while all masters are up",
+                false => "they are copied once every stopped or unreachable server is restarted or forgotten",
+            }
+            .to_owned()
+        });
+        let ids = pending.iter().map(|config| config.id).collect();
+        let sentence = format!(
+            "the default replication rose to {placement}, and is pending for {}; {next}",
+            named(ids)
+        );
+        report.find(Verdict::AtRisk, "REPLICATION_PENDING", sentence);
+    }
+    if let Some(sentence) = dissent {
+        report.notice("DEFAULTS_DIFFER", sentence);
+    }
+
+    let pending: BTreeSet<VolumeId> = pending.iter().map(|config| config.id).collect();
+    let below = picture.state.configs().filter(|config| {
+        config.placement.copies() < placement.copies()
+            && !picture.state.placements.contains_key(&config.collection)
+            && !pending.contains(&config.id)
+    });
+    let (ids, collections): (Vec<VolumeId>, BTreeSet<&Collection>) =
+        below.map(|config| (config.id, &config.collection)).unzip();
+    if !ids.is_empty() {
+        let command =
+            |collection| format!("`dulse collection replication '{collection}' {placement}`");
+        let commands: Vec<String> =
+            collections.into_iter().take(MAX_COMMANDS).map(command).collect();
+        let sentence = format!(
+            "the replication of {} is below the default {placement}; unless that is intended, run {}",
+            named(ids),
+            commands.join(" and "),
+        );
+        report.notice("REPLICATION_BELOW_DEFAULT", sentence);
+    }
+}
+
+fn examine_drains(report: &mut Report, cluster: &Cluster, picture: Picture<'_>) {
+    let Picture { state, topology } = picture;
+    let survey = cluster.coding.survey();
+    for server in topology.alive().filter(|server| state.leaving.contains(&server.id)) {
+        let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+        let held = state
+            .configs()
+            .filter(|config| config.has_member(server.id) || config.has_shard_on(server.id));
+        let held: Vec<&VolumeConfig> = held.collect();
+        let blocked = held
+            .iter()
+            .filter(|config| config.state == VolumeState::Writable)
+            .filter_map(|config| {
+                let obstacle = match config.has_shard_on(server.id) {
+                    true => drain_obstacle(picture, &survey, config, server.id),
+                    false => (rooms.find(config, None, |_| false) == Room::Nowhere)
+                        .then(|| "no other server can take a replica".to_owned()),
+                };
+                Some((config.id, obstacle?))
+            });
+        let (ids, obstacles): (Vec<VolumeId>, Vec<String>) = blocked.unzip();
+        let url = &server.url;
+        if let Some(obstacle) = obstacles.first() {
+            let sentence = format!(
+                "the drain of {url} is blocked for {} ({obstacle}): add a volume server or delete files, or cancel \
+                 it with `dulse cluster drain --cancel {url}`",
+                named(ids)
+            );
+            report.find(Verdict::AtRisk, "DRAIN_BLOCKED", sentence);
+        } else if !held.is_empty() {
+            report.notice(
+                "DRAINING",
+                format!("{url} is being drained, and still holds data of {} volumes", held.len()),
+            );
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Whether uploads work, by the functions that assign fids: a volume is picked, or else one can be created.
+
+use std::collections::HashSet;
+
+use dulse_shared::wire::{DiskType, FeatureLevel, Member};
+
+use super::{Report, Verdict};
+use crate::{
+    cluster::Cluster,
+    coding::{Picture, is_complete},
+    convergence::{ServedLayout, plan_space},
+    placement::{LocationWish, PlacementError, rooms},
+    plan::new_volumes::{Growth, GrowthError},
+    volume_layout::{LayoutKey, Layouts, Standing, Turn, Wanted},
+};
+
+/// Layouts named in one finding.
+const MAX_NAMED: usize = 5;
+
+/// Returns whether all served layouts take uploads.
+pub(super) fn examine(
+    report: &mut Report,
+    cluster: &Cluster,
+    picture: Picture<'_>,
+    served: &[ServedLayout],
+    failing: &HashSet<Member>,
+) -> bool {
+    if picture.topology.alive().next().is_none() {
+        return false;
+    }
+    let (layouts, wish) = (cluster.layouts(), &LocationWish::default());
+    let mut blocked: Vec<(GrowthError, Vec<&LayoutKey>)> = Vec::new();
+    let mut limited = None;
+    for ServedLayout { key, is_in_use } in served {
+        let growth = Growth { key, wish, failing };
+        let Err(error) = growth.plan(picture.state, picture.topology, |_| 1, &mut rand::rng())
+        else {
+            continue;
+        };
+        // Where all disks have a type, clients may always name one.
+        let is_unused =
+            !is_in_use && matches!(error, GrowthError::NoServers(PlacementError::NoSuchDisk(_)));
+        if is_unused || has_volume(picture, &layouts, key, failing) {
+            limited.get_or_insert((key, error));
+        } else if let Some((_, keys)) = blocked.iter_mut().find(|(known, _)| *known == error) {
+            keys.push(key);
+        } else {
+            blocked.push((error, vec![key]));
+        }
+    }
+    for (error, keys) in &blocked {
+        let (code, remedy) = match error {
+            GrowthError::NoServers(_) => ("TOO_FEW_SERVERS", cause(error)),
+            GrowthError::CreationFails { .. } => ("VOLUME_CREATION_FAILED", cause(error)),
+            GrowthError::NoSpace(_) | GrowthError::NoSlots(_) => {
+                ("FULL", when_full(cluster, picture, keys[0], error))
+            }
+        };
+        report.find(
+            Verdict::Unavailable,
+            code,
+            format!("uploads to {} are refused: {remedy}", described(keys)),
+        );
+    }
+    if let Some((key, error)) = limited.filter(|_| blocked.is_empty()) {
+        let sentence = format!(
+            "no further volume can be created for {}: {}",
+            described(&[key]),
+            cause(&error)
+        );
+        report.notice("CANNOT_GROW", sentence);
+    }
+    blocked.is_empty()
+}
+
+/// Whether an assignment finds a volume now, or as soon as the servers have created it.
+fn has_volume(
+    picture: Picture<'_>,
+    layouts: &Layouts,
+    key: &LayoutKey,
+    failing: &HashSet<Member>,
+) -> bool {
+    let wanted = Wanted {
+        avoid: &[],
+        wish: &LocationWish::default(),
+        turn: Turn(0),
+        expected_bytes: &|_| 0,
+    };
+    let picks = layouts
+        .layouts
+        .get(key)
+        .is_some_and(|layout| layout.writable.pick(&wanted, &mut rand::rng()).is_some());
+    let mut unmade = picture.state.unmade.iter().filter_map(|id| picture.state.volume(*id));
+    picks
+        || unmade.any(|config| {
+            key.is_of(config)
+                && layouts
+                    .volumes
+                    .get(&config.id)
+                    .is_none_or(|volume| volume.standing == Standing::Creating)
+                && !config.members.iter().any(|member| failing.contains(member))
+        })
+}
+
+/// The message that a client gets, without its opening words.
+fn cause(error: &GrowthError) -> String {
+    error.to_string().trim_start_matches("no writable volumes: ").to_owned()
+}
+
+/// The cause of a full cluster, and whether moves will end it.
+fn when_full(
+    cluster: &Cluster,
+    picture: Picture<'_>,
+    key: &LayoutKey,
+    error: &GrowthError,
+) -> String {
+    let Picture { state, topology } = picture;
+    if plan_space(picture, &cluster.coding.survey(), key, 0).is_some() {
+        let next = if state.feature_level < FeatureLevel::CONVERGENCE {
+            "run `dulse cluster finalize-upgrade`, after which data moves to them automatically"
+        } else if is_complete(picture, cluster.coding.settings(), cluster.clock.boot()) {
+            "data is being moved to them, and uploads then resume by themselves"
+        } else {
+            "data moves to them once every stopped or unreachable server is restarted or forgotten"
+        };
+        return format!("too few volume servers have capacity for a new volume; {next}");
+    }
+    if matches!(error, GrowthError::NoSlots(_)) {
+        return cause(error);
+    }
+    let rooms = rooms(topology, state, &key.disk).unwrap_or_default();
+    let limit_bytes = cluster.layouts().volume_size_limit_bytes;
+    let with_space = rooms.iter().filter(|room| room.free_slots > 0).count();
+    let is_uneven =
+        rooms.iter().any(|room| room.free_slots > 1 && room.copy_bytes / 2 > limit_bytes);
+    format!(
+        "the cluster is full: {with_space} of {} volume servers have capacity, and replication {} needs {} in the \
+         right places; delete files{}, or add a volume server",
+        rooms.len(),
+        key.placement,
+        key.placement.copies(),
+        if is_uneven { ", run `dulse cluster balance`" } else { "" },
+    )
+}
+
+fn described(keys: &[&LayoutKey]) -> String {
+    let describe = |key: &&LayoutKey| {
+        let mut text = match &key.collection {
+            collection if collection.is_s3() => "S3".to_owned(),
+            collection if collection.as_str().is_empty() => "the default collection".to_owned(),
+            collection => format!("the collection '{collection}'"),
+        };
+        if !key.ttl.is_none() {
+            text += &format!(" with TTL {}", key.ttl);
+        }
+        if key.disk != DiskType::default() {
+            text += &format!(" on {} disks", key.disk.0);
+        }
+        text
+    };
+    let mut names: Vec<String> = keys.iter().take(MAX_NAMED).map(describe).collect();
+    names.dedup();
+    if keys.len() > MAX_NAMED {
+        names.push(format!("{} more", keys.len() - MAX_NAMED));
+    }
+    names.join(" and ")
+}

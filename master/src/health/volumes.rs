@@ -1,0 +1,204 @@
+//! Whether each volume can be read and takes deletes, and whether it has all its replicas.
+//!
+//! A volume's standing names only its gravest condition, so a full volume would hide a missing replica. Each
+//! question is therefore asked separately here.
+
+use std::collections::BTreeMap;
+
+use dulse_shared::{
+    id::VolumeId,
+    size::ByteSize,
+    wire::{CodingStatus, Condition, VolumeConfig, VolumeState},
+};
+
+use super::{Report, Verdict, gravity, named};
+use crate::{
+    coding::Picture,
+    copy_rooms::CopyRooms,
+    plan::replication::Room,
+    replicas::has_sound_copy,
+    volume_layout::{Layouts, PlacedVolume, Repairs, Standing},
+};
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counts {
+    pub(super) unavailable: usize,
+    pub(super) under_replicated: usize,
+    /// Volumes whose replication asks for a single replica.
+    pub(super) with_one_replica: usize,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Trouble {
+    /// No running server has it.
+    Unreadable(Standing),
+    /// A replica cannot tell that it is current without the leader or all other replicas.
+    NeedsLeader,
+    UnderReplicated {
+        has_target: bool,
+    },
+    Moving,
+    /// All replicas are there, but take no deletes yet.
+    Resuming,
+    OldFormat,
+    /// A condition of its files.
+    Reported(Standing),
+}
+
+pub(super) fn examine(
+    report: &mut Report,
+    picture: Picture<'_>,
+    layouts: &Layouts,
+    coding: &CodingStatus,
+    has_leader: bool,
+) -> Counts {
+    let Picture { state, topology } = picture;
+    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+    let (mut groups, mut counts) = (BTreeMap::<Trouble, Vec<VolumeId>>::new(), Counts::default());
+    for config in state.configs() {
+        let Some(placed) = layouts.volumes.get(&config.id) else { continue };
+        let availability = availability(picture, config, placed, &mut rooms, has_leader);
+        for trouble in availability.into_iter().chain(condition(picture, config, placed)) {
+            groups.entry(trouble).or_default().push(config.id);
+        }
+        let lacks_shards = || {
+            let found = coding.volumes.binary_search_by_key(&config.id, |volume| volume.id);
+            found.is_ok_and(|at| coding.volumes[at].tolerated_failures.is_none())
+        };
+        match availability {
+            Some(Trouble::Unreadable(_) | Trouble::NeedsLeader) => counts.unavailable += 1,
+            _ if lacks_shards() => counts.unavailable += 1,
+            Some(Trouble::UnderReplicated { .. }) => counts.under_replicated += 1,
+            _ => {}
+        }
+        counts.with_one_replica += usize::from(config.placement.copies() == 1);
+    }
+    for (trouble, ids) in groups {
+        describe(report, trouble, ids, layouts.repairs);
+    }
+    counts
+}
+
+fn availability(
+    picture: Picture<'_>,
+    config: &VolumeConfig,
+    placed: &PlacedVolume,
+    rooms: &mut CopyRooms<'_>,
+    has_leader: bool,
+) -> Option<Trouble> {
+    let Picture { state, topology } = picture;
+    if placed.standing == Standing::Creating {
+        return None;
+    }
+    if placed.holders.is_empty() {
+        return Some(Trouble::Unreadable(placed.standing));
+    }
+    let is_running = |server| {
+        topology
+            .live_report(server, config.id)
+            .is_some_and(|(_, report)| report.condition != Condition::Starting)
+    };
+    if !has_leader
+        && config.is_shared()
+        && !config.holders().all(|holder| is_running(holder.server))
+    {
+        return Some(Trouble::NeedsLeader);
+    }
+    let sound = placed.holders.iter().filter(|place| {
+        topology.server(place.server).is_some_and(|server| has_sound_copy(server, config.id))
+    });
+    let is_copied = matches!(config.state, VolumeState::Repairing { .. });
+    if config.log_copies() > 1 && sound.count() < config.log_copies() {
+        let has_target = is_copied || rooms.find(config, None, |_| false) != Room::Nowhere;
+        return Some(Trouble::UnderReplicated { has_target });
+    }
+    if is_copied {
+        let is_moved =
+            config.members.iter().any(|member| state.is_leaving(config.id, member.server));
+        return Some(if is_moved {
+            Trouble::Moving
+        } else {
+            Trouble::UnderReplicated { has_target: true }
+        });
+    }
+    let is_waiting = topology.reports_of(config).any(|(_, report)| {
+        report.epoch != config.epoch
+            || matches!(
+                report.condition,
+                Condition::Starting | Condition::Stuck | Condition::Sealed
+            )
+    });
+    (is_waiting || config.state != VolumeState::Writable).then_some(Trouble::Resuming)
+}
+
+fn condition(
+    picture: Picture<'_>,
+    config: &VolumeConfig,
+    placed: &PlacedVolume,
+) -> Option<Trouble> {
+    match placed.standing {
+        Standing::Diverged | Standing::OnServer(Condition::Damaged | Condition::Failed) => {
+            Some(Trouble::Reported(placed.standing))
+        }
+        Standing::OnServer(Condition::OldFormat) => Some(Trouble::OldFormat),
+        _ => {
+            let mut reports = picture.topology.reports_of(config);
+            let is_corrupt = reports.any(|(_, report)| {
+                report.has_bad_needles || report.condition == Condition::Corrupt
+            });
+            is_corrupt.then_some(Trouble::Reported(Standing::OnServer(Condition::Corrupt)))
+        }
+    }
+}
+
+fn describe(report: &mut Report, trouble: Trouble, ids: Vec<VolumeId>, repairs: Repairs) {
+    let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
+    let (verdict, code, predicate) = match trouble {
+        Trouble::Unreadable(standing) | Trouble::Reported(standing) => {
+            let Some((verdict, code)) = gravity(standing) else { return };
+            (verdict, code, standing.sentence().trim_start_matches("is ").to_owned())
+        }
+        Trouble::NeedsLeader => (
+            Verdict::Unavailable,
+            "VOLUME_UNAVAILABLE",
+            "unavailable until the masters have a leader or all replicas are back; a running server has a \
+             replica of each, so nothing needs to be restored"
+                .to_owned(),
+        ),
+        Trouble::UnderReplicated { has_target } => {
+            let remedy = match has_target {
+                true => format!("the missing replicas are restored automatically{}", progress(repairs)),
+                false => "no other server can take a replica, so restart the missing server, or add a volume \
+                          server with free space"
+                    .to_owned(),
+            };
+            (Verdict::AtRisk, "VOLUME_UNDER_REPLICATED", format!("under-replicated: {remedy}"))
+        }
+        Trouble::Moving => {
+            (Verdict::AtRisk, "VOLUME_MOVING", format!("read-only while a replica is moved{}", progress(repairs)))
+        }
+        Trouble::Resuming => (
+            Verdict::AtRisk,
+            "VOLUME_BEHIND",
+            "read-only until every replica has applied the latest configuration: check the volume servers' logs \
+             if this persists"
+                .to_owned(),
+        ),
+        Trouble::OldFormat => {
+            let sentence = format!("{subject} in an older file format, which is readable but takes no deletes");
+            return report.notice("VOLUME_OLD_FORMAT", sentence);
+        }
+    };
+    report.find(verdict, code, format!("{subject} {predicate}"));
+}
+
+fn progress(Repairs { copies, done_bytes, total_bytes }: Repairs) -> String {
+    match copies {
+        0 => String::new(),
+        _ => format!(
+            "; {copies} being copied, {} of {} done",
+            ByteSize(done_bytes),
+            ByteSize(total_bytes)
+        ),
+    }
+}

@@ -1,0 +1,128 @@
+//! Where the next volumes of a layout go, or why there can be none. Assignments and the health assessment both
+//! ask here, so they cannot disagree.
+
+use std::collections::HashSet;
+
+use dulse_shared::wire::{Code, Member, Problem};
+use rand::Rng;
+
+use crate::{
+    cluster_state::{ClusterState, Command},
+    placement::{
+        LocationWish, MIN_VOLUME_SPACE_BYTES, PlacementError, ServerRoom, can_place, place_volumes,
+        rooms,
+    },
+    topology::Topology,
+    volume_layout::LayoutKey,
+};
+
+/// Servers named in one message.
+const MAX_NAMED: usize = 5;
+
+/// Why a layout cannot grow.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum GrowthError {
+    /// The servers that the replication needs do not exist, or are down.
+    #[error(transparent)]
+    NoServers(PlacementError),
+    /// They exist, but too many of them are full.
+    #[error(transparent)]
+    NoSpace(PlacementError),
+    /// Enough of them have space, but not a free slot.
+    #[error(
+        "no writable volumes: the volume limit is reached on {0}, where disk space is free; raise \
+         --max-volumes there, or add a volume server"
+    )]
+    NoSlots(String),
+    /// Enough of them have space and slots, but recently failed to create a volume.
+    #[error(
+        "no writable volumes: volume creation is failing on {failing} of {all} volume servers; see their logs"
+    )]
+    CreationFails { failing: usize, all: usize },
+}
+
+impl From<GrowthError> for Problem {
+    fn from(error: GrowthError) -> Self {
+        Self::new(Code::NoWritableVolume, error.to_string())
+    }
+}
+
+/// One growth of a layout.
+pub(crate) struct Growth<'a> {
+    pub(crate) key: &'a LayoutKey,
+    pub(crate) wish: &'a LocationWish,
+    /// Servers that recently failed to create a volume.
+    pub(crate) failing: &'a HashSet<Member>,
+}
+
+impl Growth<'_> {
+    /// Plans up to `count(servers with a free slot)` volumes, and at least one.
+    pub(crate) fn plan(
+        &self,
+        state: &ClusterState,
+        topology: &Topology,
+        count: impl Fn(usize) -> usize,
+        rng: &mut impl Rng,
+    ) -> Result<Command, GrowthError> {
+        let Self { key, wish, .. } = *self;
+        let all = rooms(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
+        let working: Vec<ServerRoom> =
+            all.iter().filter(|room| !self.is_failing(room)).cloned().collect();
+        let servers = match wish.is_none() {
+            true => working.iter().filter(|room| room.free_slots > 0).count(),
+            false => 1,
+        };
+        let members = place_volumes(key.placement, wish, working, count(servers), rng)
+            .map_err(|error| self.diagnose(error, all))?;
+        Ok(Command::CreateVolumes {
+            collection: key.collection.clone(),
+            placement: key.placement,
+            ttl: key.ttl,
+            disk: key.disk.clone(),
+            members,
+        })
+    }
+
+    fn is_failing(&self, room: &ServerRoom) -> bool {
+        self.failing.contains(&Member { server: room.server, run: room.incarnation })
+    }
+
+    /// Lifts one limit after the other, until a volume could be placed.
+    fn diagnose(&self, error: PlacementError, mut rooms: Vec<ServerRoom>) -> GrowthError {
+        let is_placeable = |rooms: &[ServerRoom]| {
+            can_place(self.key.placement, rooms)
+                && rooms.iter().any(|room| room.free_slots > 0 && room.fulfils(self.wish))
+        };
+        let failing = rooms.iter().filter(|room| self.is_failing(room)).count();
+        if failing > 0 && is_placeable(&rooms) {
+            return GrowthError::CreationFails { failing, all: rooms.len() };
+        }
+        let mut at_limit = Vec::new();
+        for room in &mut rooms {
+            if room.free_slots == 0 && room.copy_bytes >= MIN_VOLUME_SPACE_BYTES {
+                room.free_slots = 1;
+                // With several replicas, a server outside the wish may be what is missing.
+                let is_relevant = room.fulfils(self.wish) || self.key.placement.copies() > 1;
+                at_limit.extend(is_relevant.then(|| room.url.clone()));
+            }
+        }
+        if !at_limit.is_empty() && is_placeable(&rooms) {
+            return GrowthError::NoSlots(listed(at_limit));
+        }
+        rooms.iter_mut().for_each(|room| room.free_slots = 1);
+        match can_place(self.key.placement, &rooms) {
+            true => GrowthError::NoSpace(error),
+            false => GrowthError::NoServers(error),
+        }
+    }
+}
+
+/// Addresses for a message, up to a limit.
+pub(crate) fn listed(mut urls: Vec<String>) -> String {
+    urls.sort_unstable();
+    if urls.len() > MAX_NAMED {
+        let more = urls.split_off(MAX_NAMED).len();
+        return format!("{} and {more} more", urls.join(", "));
+    }
+    urls.join(", ")
+}
