@@ -7,6 +7,7 @@
 
 mod flaw;
 mod invariants;
+mod life_cycle;
 mod plans;
 mod runs;
 mod steps;

@@ -33,7 +33,7 @@ fn small(seed: u64) -> Size {
     Size { servers, slots: 4 + u32::try_from(seed % 5).unwrap(), steps: 96 }
 }
 
-fn from_environment(name: &str, default: u64) -> u64 {
+pub(super) fn from_environment(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
 }
 

@@ -1,0 +1,19 @@
+//! Faults that a simulated cluster can be given, each to show that an oracle notices it.
+//!
+//! They are put around the product's code, never in it.
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Flaw {
+    /// No replica moves to an added server, so a full cluster stays full.
+    NothingMovesForUploads,
+    /// The vacuum of a coded volume may not borrow from the reserve.
+    VacuumLeavesTheReserve,
+    /// Trash counts as used space, and is purged only while a disk is low.
+    TrashHoldsItsSpace,
+    /// A cluster counts as writable if any layout has a writable volume, or any server a slot.
+    AnyWritableVolumeWillDo,
+    /// Servers on one machine count as separate machines.
+    ServersCountAsMachines,
+    /// Finalizing an upgrade balances the servers.
+    UpgradeBalances,
+}
