@@ -3,6 +3,8 @@
 //! A small disk is a tmpfs in its server's own mount namespace, so it goes with the process. Without the permission
 //! to mount, those tests are skipped.
 
+mod full_cluster;
+
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use reqwest::Method;
@@ -25,10 +27,20 @@ struct SmallDisks {
     servers: Vec<Server>,
     needles: Needles,
     mount_point: TempDir,
+    server_flags: Vec<String>,
 }
 
 impl SmallDisks {
     fn start(sizes_mb: &[usize], volume_size: &str, reserve: &str) -> Option<Self> {
+        let master_flag = format!("--volume-size-limit={volume_size}");
+        Self::start_with(sizes_mb, &[&master_flag], &[&format!("--min-free-space={reserve}")])
+    }
+
+    fn start_with(
+        sizes_mb: &[usize],
+        master_flags: &[&str],
+        server_flags: &[&str],
+    ) -> Option<Self> {
         let mount_point = tempfile::tempdir().unwrap();
         let dir = mount_point.path().to_str().unwrap();
         let mut probe = Command::new("unshare");
@@ -38,17 +50,32 @@ impl SmallDisks {
             return None;
         }
         let master = Server::builder().role(Role::Master).flag("--default-replication=001");
-        let master = master.flag(format!("--volume-size-limit={volume_size}")).start();
-        let spawn = |size_mb: &usize| {
-            let script =
-                format!("mount -t tmpfs -o size={size_mb}m dulse-test \"$0\" && exec \"$@\"");
-            let server =
-                master.volume_server().dir(dir).flag(format!("--min-free-space={reserve}"));
-            server.run_by(&["unshare", "--mount", "sh", "-c", &script, dir]).spawn()
+        let master = master_flags.iter().fold(master, |master, flag| master.flag(*flag)).start();
+        let server_flags = server_flags.iter().map(ToString::to_string).collect();
+        let mut cluster = Self {
+            master,
+            servers: Vec::new(),
+            needles: Needles::default(),
+            mount_point,
+            server_flags,
         };
-        let mut servers: Vec<Server> = sizes_mb.iter().map(spawn).collect();
-        servers.iter_mut().for_each(|server| server.await_ready());
-        Some(Self { master, servers, needles: Needles::default(), mount_point })
+        for size_mb in sizes_mb {
+            cluster.add_server(*size_mb);
+        }
+        cluster.servers.iter_mut().for_each(|server| server.await_ready());
+        Some(cluster)
+    }
+
+    /// Starts one more volume server, without waiting for it.
+    fn add_server(&mut self, size_mb: usize) -> &mut Server {
+        let dir = self.mount_point.path().to_str().unwrap();
+        let script = format!("mount -t tmpfs -o size={size_mb}m dulse-test \"$0\" && exec \"$@\"");
+        let server = self
+            .server_flags
+            .iter()
+            .fold(self.master.volume_server().dir(dir), |server, flag| server.flag(flag));
+        self.servers.push(server.run_by(&["unshare", "--mount", "sh", "-c", &script, dir]).spawn());
+        self.servers.last_mut().unwrap()
     }
 
     /// A server's data directory, as seen from outside its namespace.

@@ -4,6 +4,7 @@ mod cluster;
 mod damage;
 mod fixture;
 mod lifecycle;
+mod machines;
 mod offline;
 mod s3;
 mod servers;

@@ -12,8 +12,7 @@ use crate::{
     needles::{Assigned, Needles, body, try_assign},
 };
 
-const NO_ROOM: &str =
-    "no writable volumes: every volume server is full; add one or free disk space";
+const NO_SLOT: &str = "raise --max-volumes there, or add a volume server";
 /// Several heartbeats on a busy machine.
 const SOON: Duration = Duration::from_secs(20);
 const NEEDLE_BYTES: usize = 300_000;
@@ -96,19 +95,19 @@ fn without_room_assign_says_so_until_another_server_brings_some() {
     let mut server = Server::builder().flag(LIMIT).flag("--max-volumes=1").start();
     let mut needles = Needles::default();
     let refused = fill(&server, &mut needles);
-    assert_eq!(refused.error(503, "no_writable_volume"), NO_ROOM);
+    assert!(refused.error(503, "no_writable_volume").ends_with(NO_SLOT));
     assert!(refused.header("retry-after").is_some());
     assert!(needles.len() >= 3, "{} needles fit", needles.len());
     let submit = format!("{}/submit", server.master_url());
     let answer = send(Method::POST, &submit, &[("content-type", "text/plain")], b"words".to_vec());
-    assert_eq!(answer.error(503, "no_writable_volume"), NO_ROOM);
+    assert!(answer.error(503, "no_writable_volume").ends_with(NO_SLOT));
     needles.assert_kept(&server);
 
     // Being full is no accident that a restart forgets.
     assert!(server.terminate().success());
     server.restart();
     let refused = eventually("assign answers", SOON, || try_assign(&server, "").err());
-    assert_eq!(refused.error(503, "no_writable_volume"), NO_ROOM);
+    assert!(refused.error(503, "no_writable_volume").ends_with(NO_SLOT));
 
     let second = server.volume_server().start();
     let stored = eventually("the new server takes a write", SOON, || {

@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 
 /// Public and cluster port of three masters, and the list of them.
 pub struct Addresses {
-    ports: Vec<(u16, u16)>,
+    pub ports: Vec<(u16, u16)>,
     pub peers: String,
 }
 

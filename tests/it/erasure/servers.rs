@@ -131,3 +131,23 @@ fn masters_that_lost_their_state_recover_a_coded_volume() {
     cluster.delete(&fids[1]);
     cluster.assert_files();
 }
+
+#[test]
+fn a_code_that_a_drain_narrowed_returns_to_its_width_with_the_next_server() {
+    let mut cluster = Cluster::start(6, &[]);
+    cluster.put([200_000; 6]);
+    cluster.encode();
+    cluster.run(&["cluster", "drain", &cluster.address(0)], 0);
+    assert_eq!(cluster.await_intact()["code"], "3+2");
+    assert!(cluster.servers[0].terminate().success());
+
+    let replacement = cluster.master.volume_server().start();
+    cluster.servers.push(replacement);
+    eventually("the code is 4+2", LIMIT, || {
+        (cluster.await_intact()["code"] == "4+2").then_some(())
+    });
+    eventually("the notice is gone", LIMIT, || {
+        (!cluster.run(&["status"], 0).contains("CODE_NARROWED")).then_some(())
+    });
+    cluster.assert_files();
+}
