@@ -23,6 +23,8 @@ const FAULTS: usize = 10;
 const LONGEST_PAUSE_MS: u64 = 900;
 /// For a busy machine.
 const CONVERGENCE_LIMIT: Duration = Duration::from_secs(60);
+/// A removal fails for good if too few masters have their state.
+const REMOVAL_LIMIT: Duration = Duration::from_secs(8);
 /// In this time a master that wrongly may lead has assigned keys.
 const WRONG_LEADER_WAIT: Duration = Duration::from_millis(1_500);
 
@@ -51,8 +53,8 @@ struct Schedule {
     size: usize,
     /// The first master's database from when it was alone.
     old_copy: Vec<u8>,
-    /// Machines whose removal was requested, and those whose removal was confirmed.
-    maybe_removed: BTreeSet<usize>,
+    is_removal_requested: bool,
+    /// Machines whose removal was confirmed.
     removed: BTreeSet<usize>,
     faults: Vec<Fault>,
 }
@@ -67,7 +69,7 @@ impl Schedule {
             world: World::new(size),
             size,
             old_copy: Vec::new(),
-            maybe_removed: BTreeSet::new(),
+            is_removal_requested: false,
             removed: BTreeSet::new(),
             faults: Vec::new(),
         };
@@ -94,7 +96,7 @@ impl Schedule {
         let choices = match self.faults.len() {
             0 => 0..6,
             done if done + 1 < FAULTS => 0..15,
-            _ => 12..18,
+            _ => 10..17,
         };
         match self.random.random_range(choices) {
             0 | 1 => Fault::KillLeaderInMidChange,
@@ -106,7 +108,7 @@ impl Schedule {
             9 | 10 => Fault::StartAll,
             11 => Fault::Restart(one),
             12 | 13 => Fault::Wipe(one),
-            14 | 15 => Fault::Remove(one),
+            14 => Fault::Remove(one),
             _ => Fault::WipeOthers(one),
         }
     }
@@ -125,6 +127,7 @@ impl Schedule {
             Fault::StartAll => self.start_all().await,
             Fault::Wipe(one) => self.wipe(&[one]).await,
             Fault::WipeOthers(one) => {
+                self.world.start(one, self.size).await;
                 self.world.cut_off([one]);
                 self.wipe(&(0..self.size).filter(|other| *other != one).collect::<Vec<_>>()).await;
                 // A new cluster is named only after a while.
@@ -173,11 +176,24 @@ impl Schedule {
         }
     }
 
+    /// Like an operator, it first ends the other faults, and asks again if the leader changes.
     async fn remove(&mut self, machine: usize) {
-        let Some((_, leader)) = self.world.leader() else { return };
-        self.maybe_removed.insert(machine);
-        let removal = leader.members.remove(&self.world.addresses[machine]);
-        if let Ok(Ok(())) = timeout(WRONG_LEADER_WAIT, removal).await {
+        self.world.cut_off([]);
+        self.start_all().await;
+        self.check_history();
+        self.is_removal_requested = true;
+        let world = &self.world;
+        let removal = async {
+            loop {
+                if let Some((_, leader)) = world.leader()
+                    && leader.members.remove(&world.addresses[machine]).await.is_ok()
+                {
+                    return;
+                }
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        if timeout(REMOVAL_LIMIT, removal).await.is_ok() {
             self.removed.insert(machine);
             self.wipe(&[machine]).await;
         }
@@ -185,6 +201,7 @@ impl Schedule {
 
     /// The leader once it has learners, or a joint membership. Otherwise the leader of a moment later.
     async fn leader_in_mid_change(&mut self) -> Option<usize> {
+        self.start_all().await;
         let (wants_joint, deadline) =
             (self.random.random(), Instant::now() + WRONG_LEADER_WAIT * 2);
         loop {
@@ -210,7 +227,7 @@ impl Schedule {
         let taken = self.world.history.lock().keys.len();
         let assigns = |world: &World| world.history.lock().keys.len() > taken;
         self.until("new keys", |world| assigns(world) || has_lost_quorum(world)).await;
-        if self.maybe_removed.is_empty() {
+        if !self.is_removal_requested {
             let is_complete = |world: &World| has_voters(world, 0..self.size);
             self.until("all voters", |world| is_complete(world) || has_lost_quorum(world)).await;
             return is_complete(&self.world);
@@ -240,6 +257,13 @@ impl Schedule {
         assert!(self.world.kill(0).await.unwrap().contains("is an outdated copy"));
     }
 
+    async fn end(&mut self) {
+        for machine in 0..self.size {
+            self.kill(machine).await;
+        }
+        self.check_history();
+    }
+
     fn check_history(&self) {
         let mut history = self.world.history.lock();
         history.keys.sort_by_key(|keys| keys.start);
@@ -251,7 +275,7 @@ impl Schedule {
         }
         assert_eq!(history.clusters.len(), 1, "a second cluster was founded in {self}");
         let is_odd = history.voter_counts.iter().all(|count| count % 2 == 1);
-        assert!(is_odd || !self.maybe_removed.is_empty(), "an even number of voters in {self}");
+        assert!(is_odd || self.is_removal_requested, "an even number of voters in {self}");
     }
 
     async fn await_keys(&self) {
@@ -312,10 +336,7 @@ async fn run(seed: u64) -> bool {
     if is_complete {
         schedule.restore_old_copy().await;
     }
-    for machine in 0..schedule.size {
-        schedule.kill(machine).await;
-    }
-    schedule.check_history();
+    schedule.end().await;
     let history = schedule.world.history.lock();
     let (terms, ranges) = (history.leaders.len(), history.keys.len());
     println!("{terms} leaders, {ranges} key ranges, complete: {is_complete}, {schedule}");
@@ -336,13 +357,32 @@ async fn no_schedule_gives_two_leaders_or_a_key_twice() {
     println!("{} schedules, of which {complete} ended with all masters", outcomes.len());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_isolated_old_copy_of_the_first_master_assigns_nothing() {
+/// A cluster that has grown from one master to three.
+async fn grown() -> Schedule {
     let mut schedule = Schedule::begin(0).await;
     assert!(schedule.converge().await);
+    schedule
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_isolated_old_copy_of_the_first_master_assigns_nothing() {
+    let mut schedule = grown().await;
     schedule.restore_old_copy().await;
-    for machine in 0..schedule.size {
-        schedule.kill(machine).await;
-    }
-    schedule.check_history();
+    schedule.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_wiped_masters_found_nothing_while_the_third_is_isolated() {
+    let mut schedule = grown().await;
+    schedule.inject(Fault::WipeOthers(2)).await;
+    schedule.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_master_that_returns_empty_is_not_added() {
+    let mut schedule = grown().await;
+    schedule.inject(Fault::Remove(0)).await;
+    assert_eq!(schedule.removed, BTreeSet::from([0]));
+    schedule.converge().await;
+    schedule.end().await;
 }
