@@ -1,6 +1,6 @@
 """Takes a cluster through its life on small file systems, under fid and S3 load.
 
-    scripts/check life-cycle [--file-system ext4|tmpfs] [--disk-mib 40]
+    scripts/check life-cycle [--file-system ext4|tmpfs] [--disk-mib 32]
 
 One server grows to three, fills up, gets one more server, grows to six and is coded, fills up again, has half
 its files deleted, takes uploads again, and is drained back to three. The operator runs only `dulse server`,
@@ -57,7 +57,7 @@ class LifeCycle:
         self.capacity_of_three_bytes = 0
 
     def one_server(self) -> Report:
-        self._upload(2 * VOLUME_BYTES)
+        self._upload(3 * VOLUME_BYTES)
         return self._await_serving()
 
     def three_servers(self) -> Report:
@@ -76,12 +76,13 @@ class LifeCycle:
         self._fill()
         self.cluster.add_volume_server()
         self._await_serving("LOW_SPACE")
-        self._upload(VOLUME_BYTES // 2)
+        self._upload(VOLUME_BYTES)
         return self._await_serving("LOW_SPACE")
 
     def six_servers_coded(self) -> Report:
         self.cluster.add_volume_server()
         self.cluster.add_volume_server()
+        self._upload(self.capacity_of_three_bytes // 4)
         wait_until("every full volume is coded", self._is_coded, CONVERGE_LIMIT_S)
         return self._await_serving("LOW_SPACE")
 
@@ -166,7 +167,9 @@ class LifeCycle:
         if waiting := sorted(volume for volume in full if stages.get(volume) != "coded"):
             notices = self.cluster.ask("/cluster/health")["notices"]
             raise ScriptError(f"of {len(full)} full volumes, {waiting} are not coded; notices: {notices}")
-        return bool(full)
+        if not full:
+            raise ScriptError("no volume is full")
+        return True
 
     def _upload(self, total_bytes: int) -> None:
         """Uploads at least so much, half through each API."""
@@ -235,9 +238,9 @@ def live(cluster: OperatedCluster) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--file-system", choices=("ext4", "tmpfs"), default="ext4")
-    parser.add_argument("--disk-mib", type=int, default=40, help="the size of each of the six file systems")
+    parser.add_argument("--disk-mib", type=int, default=32, help="the size of each of the six file systems")
     options = parser.parse_args()
-    if options.disk_mib << 20 < (min_bytes := 4 * RESERVE_BYTES):
+    if options.disk_mib << 20 < (min_bytes := 5 * RESERVE_BYTES):
         parser.error(f"--disk-mib must be at least {min_bytes >> 20}")
     logs = Path(os.environ["CHECK_CACHE"], "logs")
     shutil.rmtree(logs, ignore_errors=True)

@@ -19,9 +19,10 @@ ACCESS_KEY, SECRET_KEY = "life-cycle", "life-cycle-secret"
 VOLUME_PORT = 8080
 MASTERS = 3
 MACHINES = 6
-VOLUME_BYTES = 4 << 20
+# Small, because each collection has a dozen writable volumes, and most must be full when the disks are.
+VOLUME_BYTES = 2 << 20
 # Twice a volume, which a vacuum needs on a full disk, and some more for a master's state.
-RESERVE_BYTES = 10 << 20
+RESERVE_BYTES = 6 << 20
 ERASURE_AFTER_S = 2
 DRAIN_LIMIT_S = 600
 STORE_FLAGS = (f"--min-free-space={RESERVE_BYTES >> 20}MB",)
@@ -29,6 +30,8 @@ SERVER_FLAGS = (
     f"--volume-size-limit={VOLUME_BYTES >> 20}MB",
     f"--erasure-after={ERASURE_AFTER_S}s",
     "--s3-gc-grace=2s",
+    # Files must survive a killed server as they are placed, without a repair that runs while they are read.
+    "--repair-delay=10m",
 )
 
 
