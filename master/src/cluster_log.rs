@@ -69,6 +69,11 @@ pub(crate) trait ClusterLog: Send + Sync {
         std::future::ready(Vec::new()).boxed()
     }
 
+    /// The masters that run, but refuse the leader's heartbeats until their disks have space.
+    fn masters_with_full_disks(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Changes who the masters are. Only the leader can.
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>>;
 
@@ -133,6 +138,10 @@ impl ClusterLog for Raft {
 
     fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
         Self::reachable_masters(self).boxed()
+    }
+
+    fn masters_with_full_disks(&self) -> Vec<String> {
+        Self::masters_with_full_disks(self)
     }
 
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {

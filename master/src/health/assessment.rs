@@ -61,7 +61,8 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
 
     let mut report = Report::default();
-    let tolerated_masters = masters::examine(&mut report, &masters, vantage);
+    let with_full_disks = cluster.log.masters_with_full_disks();
+    let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
     let (counts, tolerance) = cluster.look(|state, topology| {
         let picture = Picture { state, topology };
         servers::examine(&mut report, picture, &layouts);

@@ -13,6 +13,7 @@ const MAX_BEHIND: u64 = 1_000;
 pub(super) fn examine(
     report: &mut Report,
     masters: &[MasterReport],
+    with_full_disks: &[String],
     vantage: &Vantage<'_>,
 ) -> usize {
     let is_reachable = |master: &MasterReport| match vantage {
@@ -29,7 +30,9 @@ pub(super) fn examine(
                         changes to volumes, whether uploads would fit, or how many more failures the data survives";
         report.notice("STATUS_INCOMPLETE", sentence);
     }
-    for master in masters.iter().filter(|master| !master.is_this_one) {
+    // A full disk has its own finding, and a restart would not help.
+    let is_full = |master: &MasterReport| with_full_disks.contains(&master.address);
+    for master in masters.iter().filter(|master| !master.is_this_one && !is_full(master)) {
         examine_one(report, master, is_reachable(master), vantage);
     }
     let voters = || masters.iter().filter(|master| master.role != MasterRole::Learner);

@@ -97,6 +97,10 @@ pub(super) async fn step_down_if_damaged(raft: &Raft) {
 }
 
 impl Raft {
+    pub(crate) fn masters_with_full_disks(&self) -> Vec<String> {
+        full_masters(self)
+    }
+
     /// What is wrong with this master's catalog, with the number of voters and, on the leader, with its followers.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         let verdict = if self.status.is_elected() { Verdict::Unavailable } else { Verdict::AtRisk };
@@ -110,13 +114,18 @@ impl Raft {
     }
 }
 
-/// Names the masters that are known to wait for disk space, if there are any.
-pub(super) fn full_disks(raft: &Raft) -> Option<String> {
+/// The addresses of the masters that are known to wait for disk space.
+fn full_masters(raft: &Raft) -> Vec<String> {
     let (status, observations) = (&raft.status, raft.observations.lock());
     let others = observations.reports.iter().filter(|(_, report)| report.is_disk_full);
     let others = others.filter_map(|(node, _)| status.address_of(*node));
     let own = status.full_disk.is_full().then(|| status.address.clone());
-    let full: Vec<String> = own.into_iter().chain(others).map(|at| at.to_string()).collect();
+    own.into_iter().chain(others).map(|at| at.to_string()).collect()
+}
+
+/// Names those masters and the remedy, if there are any.
+pub(super) fn full_disks(raft: &Raft) -> Option<String> {
+    let full = full_masters(raft);
     (!full.is_empty()).then(|| {
         format!(
             "the disk is full on master {}, which cannot vote or store changes: free space there, \
