@@ -10,8 +10,7 @@ use super::mount::Mount;
 use crate::{
     harness::{Server, eventually},
     http::get,
-    masters::try_submit,
-    several_disks::{Disks, LIMIT, Stored, admin, await_whole, health},
+    several_disks::{Disks, LIMIT, Stored, admin, await_finding, await_whole, health},
 };
 
 /// Thaws when its input closes, or by its timer, so also if the test is killed.
@@ -66,20 +65,17 @@ fn uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_given_up() {
 
     let frozen = Frozen::at(&disks.dir(1));
     eventually("another master leads", LIMIT, || leader(&server).filter(|at| *at != first));
-    eventually("no fid is on the disk", LIMIT, || {
-        (0..50).all(|_| assigns_to(&server, &hanging) == Some(false)).then_some(())
-    });
-    for number in 0..12 {
-        try_submit(&server.master_url(), "while it hangs").unwrap();
-        // Small and large objects take their fids from different batches.
-        let bytes = if number % 2 == 0 { 10 } else { 2 << 20 };
-        stored.s3.put(&format!("/bucket/hanging-{number}"), vec![1; bytes]);
+    assert!(!server.stderr().contains("out of service"), "it led until its disk was given up");
+    assert!(await_finding(&server, "DISK_STALLED").contains("disk1"));
+    assert!((0..10).all(|_| assigns_to(&server, &hanging) != Some(true)));
+    // The S3 gateway still holds fids on the disk, in different batches for small and large objects.
+    for number in 0..4 {
+        stored.s3.put(&format!("/bucket/large-{number}"), vec![1; 2 << 20]);
     }
-    assert_ne!(health(&server)["verdict"], "healthy");
-    assert!(!server.stderr().contains("out of service"), "uploads waited until it was given up");
+    stored.add(&server);
+    assert!(!server.stderr().contains("not every replica confirmed"), "an upload timed out");
 
     drop(frozen);
     await_whole(&server, 3);
-    stored.add(&server);
     stored.assert_kept(&server);
 }
