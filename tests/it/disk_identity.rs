@@ -88,7 +88,12 @@ fn the_roster_keeps_its_released_format_until_the_upgrade_is_finalized() {
     let unpack = ["-xzf", archive, "--strip-components=1", "data"];
     assert!(run(Command::new("tar").args(unpack).current_dir(disks.dir(1))).status.success());
     let server = disks.server(&[1, 2, 3]).start();
-    await_servers(&server, "alive", 3);
+    eventually("three voters", LIMIT, || {
+        let health = health(&server);
+        let voters =
+            health["masters"].as_array()?.iter().filter(|found| found["role"] != "learner");
+        (voters.count() == 3).then_some(())
+    });
     let stored = roster(&disks.dir(2));
     let fields: Vec<_> = stored.as_object().unwrap().keys().cloned().collect();
     assert_eq!((fields.len(), &stored["version"]), (5, &1.into()), "{stored}");

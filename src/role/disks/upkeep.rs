@@ -4,11 +4,12 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
+use dulse_catalog::Catalog;
 use dulse_client::{Client, ClientError};
 use dulse_shared::{
     id::ServerId,
     net::tasks::Tasks,
-    wire::{ChangeCopies, Code, Warning},
+    wire::{ChangeCopies, Code, FeatureLevel, Warning},
 };
 
 use super::{
@@ -79,10 +80,16 @@ fn stall_warning(dir: &Path) -> Warning {
     Warning { code: "DISK_STALLED".to_owned(), sentence }
 }
 
-/// A server that had one directory has one master at first.
+/// A server that had one directory has one master at first. The leader adds the others by itself, but not
+/// before the upgrade is finalized.
 async fn add_masters(machine: &Machine) {
     if let [first, _, ..] = machine.masters.as_slice()
-        && let Some(master) = machine.live.master()
+        && let Some(master) = machine.live.master().filter(|master| master.is_leader())
+        && master
+            .catalog()
+            .feature_level()
+            .await
+            .is_ok_and(|level| level < FeatureLevel::CONVERGENCE)
         && let Err(problem) = master.add_missing_masters(&first.peers).await
     {
         tracing::warn!("cannot add a master on another disk yet: {problem}");
