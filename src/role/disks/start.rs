@@ -213,7 +213,6 @@ async fn start(
     cluster.local_volumes = Some(Arc::new(LocalDisks { live: live.clone(), urls, turn }));
     let s3 = start_s3_on(s3, cluster, &plan.listening, &machine.metrics, tasks).await?;
     live.note_s3(s3.port());
-    warn_of_single_replicas(&plan, &machine);
     announce(&plan, &machine, volume, s3);
     Ok(Running { disks: Some(keepers), ..Running::default() })
 }
@@ -263,18 +262,6 @@ async fn await_roles(machine: &Machine) -> Result<(), Exit> {
     };
     drop(timeout(JOIN_WAIT, joined).await);
     Ok(())
-}
-
-/// Volumes keep the replication that they were created with, for example on a single directory.
-fn warn_of_single_replicas(plan: &Plan, machine: &Machine) {
-    let replication = plan.replication();
-    let master = machine.live.master().filter(|_| replication.copies() > 1);
-    for collection in master.iter().flat_map(|master| master.unreplicated_collections()) {
-        tracing::warn!(
-            "collection '{collection}' has volumes with one replica, which do not survive the loss \
-             of their disk: run `dulse collection replication '{collection}' {replication}`"
-        );
-    }
 }
 
 fn announce(plan: &Plan, machine: &Machine, volume: SocketAddr, s3: SocketAddr) {
