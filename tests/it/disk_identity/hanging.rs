@@ -65,9 +65,11 @@ fn uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_given_up() {
 
     let frozen = Frozen::at(&disks.dir(1));
     eventually("another master leads", LIMIT, || leader(&server).filter(|at| *at != first));
-    assert!(!server.stderr().contains("out of service"), "it led until its disk was given up");
     assert!(await_finding(&server, "DISK_STALLED").contains("disk1"));
-    assert!((0..10).all(|_| assigns_to(&server, &hanging) != Some(true)));
+    eventually("no fid is on the disk", LIMIT, || {
+        (0..10).all(|_| assigns_to(&server, &hanging) == Some(false)).then_some(())
+    });
+    assert!(!server.stderr().contains("out of service"), "it was used until it was given up");
     // The S3 gateway still holds fids on the disk, in different batches for small and large objects.
     for number in 0..4 {
         stored.s3.put(&format!("/bucket/large-{number}"), vec![1; 2 << 20]);
