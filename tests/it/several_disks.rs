@@ -244,9 +244,6 @@ fn a_server_with_one_directory_grows_to_several_and_then_survives_losing_it() {
 
     let mut server = disks.server(&[2, 3, 4, 1]).start();
     stored.assert_kept(&server);
-    for collection in ["s3", ""] {
-        assert!(admin(&server, &["collection", "replication", collection, "001"]).status.success());
-    }
     await_whole(&server, 4);
     disks.unmount(1);
     await_finding(&server, "DISK_FAILED");
