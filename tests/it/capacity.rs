@@ -12,9 +12,10 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    harness::{Role, Server, dulse, eventually, run},
+    harness::{Role, Server, ServerBuilder, dulse, eventually, run},
     http,
     needles::{Needles, assign, body, grow, try_assign},
+    s3_client::Caller,
 };
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -41,14 +42,7 @@ impl SmallDisks {
         master_flags: &[&str],
         server_flags: &[&str],
     ) -> Option<Self> {
-        let mount_point = tempfile::tempdir().unwrap();
-        let dir = mount_point.path().to_str().unwrap();
-        let mut probe = Command::new("unshare");
-        probe.args(["--mount", "mount", "-t", "tmpfs", "dulse-test", dir]);
-        if !probe.output().is_ok_and(|output| output.status.success()) {
-            eprintln!("skipped: cannot mount a tmpfs");
-            return None;
-        }
+        let mount_point = mount_point()?;
         let master = Server::builder().role(Role::Master).flag("--default-replication=001");
         let master = master_flags.iter().fold(master, |master, flag| master.flag(*flag)).start();
         let server_flags = server_flags.iter().map(ToString::to_string).collect();
@@ -68,13 +62,9 @@ impl SmallDisks {
 
     /// Starts one more volume server, without waiting for it.
     fn add_server(&mut self, size_mb: usize) -> &mut Server {
-        let dir = self.mount_point.path().to_str().unwrap();
-        let script = format!("mount -t tmpfs -o size={size_mb}m dulse-test \"$0\" && exec \"$@\"");
-        let server = self
-            .server_flags
-            .iter()
-            .fold(self.master.volume_server().dir(dir), |server, flag| server.flag(flag));
-        self.servers.push(server.run_by(&["unshare", "--mount", "sh", "-c", &script, dir]).spawn());
+        let flags = self.server_flags.iter();
+        let server = flags.fold(self.master.volume_server(), |server, flag| server.flag(flag));
+        self.servers.push(on_small_disk(server, &self.mount_point, size_mb).spawn());
         self.servers.last_mut().unwrap()
     }
 
@@ -108,6 +98,24 @@ impl SmallDisks {
             self.needles.note(&assigned.fid, &data);
         }
     }
+}
+
+/// A directory that a tmpfs can be mounted on, if this process may.
+fn mount_point() -> Option<TempDir> {
+    let dir = tempfile::tempdir().unwrap();
+    let mut probe = Command::new("unshare");
+    probe.args(["--mount", "mount", "-t", "tmpfs", "dulse-test"]).arg(dir.path());
+    if !probe.output().is_ok_and(|output| output.status.success()) {
+        eprintln!("skipped: cannot mount a tmpfs");
+        return None;
+    }
+    Some(dir)
+}
+
+fn on_small_disk(server: ServerBuilder, mount_point: &TempDir, size_mb: usize) -> ServerBuilder {
+    let script = format!("mount -t tmpfs -o size={size_mb}m dulse-test \"$0\" && exec \"$@\"");
+    let dir = mount_point.path().to_str().unwrap();
+    server.dir(dir).run_by(&["unshare", "--mount", "sh", "-c", &script, dir])
 }
 
 fn coding_status(master: &Server) -> Value {
@@ -172,6 +180,31 @@ fn full_disks_take_uploads_again_after_deletes_below_the_garbage_threshold() {
 fn a_full_volume_in_the_last_slot_takes_uploads_again_after_deletes() {
     let server = Server::builder().flag("--max-volumes=1").flag("--volume-size-limit=4MB").start();
     assert_deletes_make_space(&server, &mut Needles::default());
+}
+
+#[test]
+fn a_full_disk_takes_s3_objects_again_after_some_were_deleted() {
+    let Some(mount_point) = mount_point() else { return };
+    let server = Server::builder().flag("--s3-gc-grace=1s").flag("--volume-size-limit=4MB");
+    let server = on_small_disk(server.flag("--min-free-space=16MB"), &mount_point, 48).start();
+    let caller = Caller::of(&server);
+    caller.put("/bucket", Vec::new());
+    let content = |number: usize| body(number as u64, 2 * FILE_BYTES);
+    let put = |number: usize| {
+        let answer = caller.send(Method::PUT, &format!("/bucket/{number}"), &[], content(number));
+        (answer.status == 200).then_some(())
+    };
+    let stored = (0..).take_while(|number| put(*number).is_some()).count();
+    assert!(stored >= 50, "only {stored} objects were stored");
+    for number in (0..stored).step_by(4) {
+        let answer = caller.send(Method::DELETE, &format!("/bucket/{number}"), &[], Vec::new());
+        assert_eq!(answer.status, 204, "{}", answer.text());
+    }
+    let end = stored + stored / 8;
+    (stored..end).for_each(|number| eventually("an upload", LIMIT, || put(number)));
+    for number in (0..end).filter(|number| number % 4 != 0) {
+        assert!(caller.get(&format!("/bucket/{number}")).body == content(number), "{number}");
+    }
 }
 
 #[test]

@@ -465,9 +465,9 @@ mod tests {
         let error = open(&[temp.path()]).unwrap_err().to_string();
         assert!(error.contains("dulse.json"), "{error}");
         assert_eq!(fs::read(temp.path().join(IDENTITY_FILE)).unwrap(), b"{");
-        let newer = r#"{"version":3,"server":"00000000000000000000000000000007","cluster":null}"#;
+        let newer = r#"{"version":99,"server":"00000000000000000000000000000007","cluster":null}"#;
         fs::write(temp.path().join(IDENTITY_FILE), newer).unwrap();
-        assert!(matches!(open(&[temp.path()]), Err(DataDirError::Newer { found: 3, .. })));
+        assert!(matches!(open(&[temp.path()]), Err(DataDirError::Newer { found: 99, .. })));
     }
 
     #[test]

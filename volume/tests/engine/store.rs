@@ -5,11 +5,14 @@ use std::{collections::HashMap, fs, path::Path, sync::Arc};
 use dulse_shared::{
     clock::Clock,
     id::{ClusterId, Fid, VolumeId},
-    wire::{DiskType, Epoch, ForeignVolume, Member, ReadOnlyReason, VolumeConfig, VolumeState},
+    wire::{
+        Coding, CodingStage, DiskType, Epoch, ForeignVolume, Generation, Member, ReadOnlyReason,
+        VolumeConfig, VolumeState,
+    },
 };
 use dulse_volume::{
-    config::{DirConfig, DirLimits},
-    disk::open_data_dirs,
+    config::{DirConfig, DirLimits, MinFreeSpace},
+    disk::{Disk, open_data_dirs, simulated::SimulatedDisk},
     engine::{
         open::Opener,
         scrub::{ScrubEnd, ScrubFindings},
@@ -21,7 +24,7 @@ use dulse_volume::{
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::harness::{RUN, check, open_dir, opener_at, real_disk};
+use crate::harness::{RUN, check, open_dir, opener_at, real_disk, volume_config};
 
 const CLUSTER: u128 = 1;
 /// 2026-11-22 00:00 UTC, a day after the golden volumes were written.
@@ -258,6 +261,36 @@ fn creating_is_repeatable_and_bounded_by_the_slots() {
     assert!(matches!(store.create(cluster, second), Err(StoreError::NoRoom(_))));
     let other = store.create(ClusterId::from(2), first);
     assert!(matches!(other, Err(StoreError::OtherCluster { .. })));
+}
+
+#[test]
+fn a_stub_needs_no_slot_and_may_use_the_reserve_down_to_the_floor() {
+    let (disk, cluster) = (SimulatedDisk::new(1), ClusterId::from(CLUSTER));
+    let limits = DirLimits { max_volumes: Some(1), min_free_space: MinFreeSpace::Bytes(4 << 20) };
+    let files: Arc<dyn Disk> = Arc::new(disk.clone());
+    let dirs = open_data_dirs(&files, &[DirConfig::at("/data").with_limits(limits)]).unwrap();
+    let store = Store::open(dirs, opener_at(Clock::System)).unwrap();
+    store.join(cluster).unwrap();
+    let replica = volume_config(&store.data_dirs()[0]);
+    store.create(cluster, replica.clone()).unwrap();
+    let other = Member { server: 9.into(), run: RUN };
+    let (code, holders) = ("2+1".parse().unwrap(), vec![other.server; 3]);
+    let generations = vec![Generation { id: 1.into(), code, encoder: other, holders }];
+    let stub = VolumeConfig {
+        id: VolumeId::new(8).unwrap(),
+        members: vec![other],
+        state: VolumeState::Repairing { target: store.server() },
+        coding: Some(Box::new(Coding { stage: CodingStage::Coded, generations })),
+        ..replica
+    };
+    disk.limit_free_bytes((1 << 20) - 1);
+    store.measure();
+    assert!(matches!(store.create(cluster, stub.clone()), Err(StoreError::NoRoom(_))));
+    disk.limit_free_bytes(1 << 20);
+    store.measure();
+    store.create(cluster, stub).unwrap();
+    let dir = store.dirs().remove(0);
+    assert_eq!((dir.volumes, dir.max_volumes, dir.is_low), (1, 1, true));
 }
 
 #[test]
