@@ -246,7 +246,7 @@ fn a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
     eventually("all volumes are 3+2", LIMIT, || has_code(&cluster, "3+2"));
 
     // Each remaining disk gets 12 MB of new shards, beside 8 MB of old ones and its trashed replicas.
-    let leaving = cluster.servers[0].volume_address();
+    let leaving = cluster.servers[0].volume_url().replace("http://", "");
     let (master, mut uploaded) = (&cluster.master, Needles::default());
     std::thread::scope(|scope| {
         let drain = scope.spawn(|| administer(master, &["cluster", "drain", &leaving]));

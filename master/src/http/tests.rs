@@ -1042,3 +1042,26 @@ async fn health_says_in_one_answer_who_leads_who_is_there_and_what_is_wrong() {
     let page = rig.fetch("/ui/status.json").await.unwrap();
     assert_eq!(page["events"][0]["kind"], "joined");
 }
+
+#[tokio::test]
+async fn a_heartbeat_names_one_file_system_per_directory_or_none() {
+    let rig = Rig::new().await;
+    let queries = [
+        ("?file_systems=7,9", vec![7, 9]),
+        ("", vec![]),
+        ("?file_systems=7,7&tenure=1&index=0", vec![7, 7]),
+        ("?file_systems=7", vec![]),
+        ("?file_systems=7,x", vec![]),
+    ];
+    for (seq, (query, expected)) in (1..).zip(queries) {
+        let heartbeat = Heartbeat { dirs: vec![dir(1, 0); 2], ..rig.heartbeat(seq, 1) };
+        let request = Request::post(format!("/heartbeat{query}"))
+            .header("content-type", "application/json")
+            .body(Body::from(serde_json::to_vec(&heartbeat).unwrap()));
+        read(rig.cluster_port.clone().oneshot(request.unwrap()).await.unwrap()).await.unwrap();
+        let stored = rig
+            .cluster
+            .look(|_, topology| topology.server(server(1)).unwrap().file_systems.clone());
+        assert_eq!(stored, expected, "{query}");
+    }
+}
