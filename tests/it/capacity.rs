@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
     http,
-    needles::{Needles, assign, body, grow, try_assign},
+    needles::{Needles, body, grow, try_assign},
     s3_client::Caller,
 };
 
@@ -87,16 +87,19 @@ impl SmallDisks {
         coding_status(&self.master)
     }
 
-    /// Stores one file in each volume in turn.
-    fn spread(&mut self, volumes: usize, files: usize) {
-        for number in 0..files {
-            let prefix = format!("{},", number % volumes + 1);
-            let mut assigned = std::iter::repeat_with(|| assign(&self.master));
-            let assigned = assigned.find(|at| at.fid.starts_with(&prefix)).unwrap();
-            let data = body(number as u64, FILE_BYTES);
-            assert_eq!(http::send(Method::PUT, &assigned.url, &[], data.clone()).status, 201);
-            self.needles.note(&assigned.fid, &data);
+    /// Stores so many bytes in one volume, and encodes it.
+    fn add_coded_volume(&mut self, bytes: usize) {
+        const LARGE_FILE_BYTES: usize = MB / 2;
+        let files = bytes / LARGE_FILE_BYTES;
+        let query = format!("count={}", files + 1);
+        let first = eventually("an assign", LIMIT, || try_assign(&self.master, &query).ok());
+        for number in 1..=files {
+            let data = body(self.needles.len() as u64, LARGE_FILE_BYTES);
+            let url = format!("{}_{number}", first.url);
+            assert_eq!(http::send(Method::PUT, &url, &[], data.clone()).status, 201);
+            self.needles.note(&format!("{}_{number}", first.fid), &data);
         }
+        administer(&self.master, &["volume", "encode", first.fid.split_once(',').unwrap().0]);
     }
 }
 
@@ -232,12 +235,8 @@ fn uploads_to_assigned_fids_leave_the_reserve_of_every_replica() {
 #[test]
 fn a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
     const VOLUMES: usize = 4;
-    let Some(mut cluster) = SmallDisks::start(&[24; 5], "8MB", "2MB") else { return };
-    grow(&cluster.master, VOLUMES);
-    cluster.spread(VOLUMES, 24 * MB / FILE_BYTES);
-    for volume in 1..=VOLUMES {
-        administer(&cluster.master, &["volume", "encode", &volume.to_string()]);
-    }
+    let Some(mut cluster) = SmallDisks::start(&[18; 5], "8MB", "2MB") else { return };
+    (0..VOLUMES).for_each(|_| cluster.add_coded_volume(6 * MB));
     let has_code = |cluster: &SmallDisks, code: &str| {
         let volumes = cluster.coding()["volumes"].as_array().unwrap().clone();
         let is_coded = |volume: &&Value| volume["code"] == code && volume["stage"] == "coded";
@@ -245,7 +244,7 @@ fn a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
     };
     eventually("all volumes are 3+2", LIMIT, || has_code(&cluster, "3+2"));
 
-    // Each remaining disk gets 12 MB of new shards, beside 8 MB of old ones and its trashed replicas.
+    // Each remaining disk gets 12 MB of new shards, which do not fit beside its 8 MB of old ones.
     let leaving = cluster.servers[0].volume_url().replace("http://", "");
     let (master, mut uploaded) = (&cluster.master, Needles::default());
     std::thread::scope(|scope| {
@@ -263,7 +262,7 @@ fn a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
     assert!((1..5).any(|server| cluster.trash_files(server) > 0), "what was not in the way stays");
 
     // The remaining trash gives way to uploads as well.
-    for _ in 0..12 * MB / FILE_BYTES {
+    for _ in 0..5 * MB / FILE_BYTES {
         eventually("an upload", LIMIT, || try_put(&cluster.master, &mut uploaded, FILE_BYTES));
     }
     cluster.needles.extend(uploaded);
