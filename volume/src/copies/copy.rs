@@ -26,7 +26,11 @@ use super::{
 };
 use crate::{
     disk::{Claim, OpenMode, VolumeFile, staged_path, write_all_at},
-    engine::{log::Snapshot, volume::Volume},
+    engine::{
+        log::Snapshot,
+        space::{claim_for_repair, release_repair_claim},
+        volume::Volume,
+    },
     pacer::Pacer,
     reader::on_blocking_pool,
 };
@@ -83,7 +87,7 @@ pub(super) async fn claim_for_log(
     let (volume, work) = (volume.clone(), work_of(&config, me));
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
     let bytes = bytes.saturating_sub(volume.report().size_bytes);
-    on_blocking_pool(move || Ok(volume.claim_for_repair(config.epoch, work, bytes)?)).await
+    on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
 }
 
 /// A stub is needed for deletes, and a member's new replica replaces its old one.
@@ -118,7 +122,7 @@ async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
     let (snapshot, mut frames) = request(links, id, from, "").await?;
     let (claimant, bytes) = (volume.clone(), snapshot.dat_len.saturating_add(snapshot.idx_len));
     let claim = on_blocking_pool(move || {
-        claimant.release_repair_claim();
+        release_repair_claim(&claimant);
         Ok(Arc::new(claimant.dir().space().claim(work, bytes)?))
     });
     let claim = claim.await?;

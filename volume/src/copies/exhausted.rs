@@ -10,7 +10,7 @@ use dulse_shared::{id::VolumeId, wire::Condition};
 use futures_util::future::join_all;
 
 use super::send::Links;
-use crate::store::Store;
+use crate::{engine::space, store::Store};
 
 pub(super) const ROUTE: &str = "/replica/exhausted";
 
@@ -56,6 +56,6 @@ pub(super) async fn pause_uploads(
     Json(ids): Json<Vec<VolumeId>>,
 ) -> Json<()> {
     let volumes = ids.into_iter().filter_map(|id| links.store.volume(id));
-    volumes.for_each(|volume| volume.pause_uploads(PAUSE));
+    volumes.for_each(|volume| space::pause_uploads(&volume, PAUSE));
     Json(())
 }

@@ -65,7 +65,7 @@ async fn take_log(
     let broken = |error: io::Error| Problem::new(Code::BadRequest, error.to_string());
     let store = &links.store;
     // Not the volume: its open files would keep their space after a move to the trash.
-    let dir = find(store, id)?.shared_dir();
+    let dir = find(store, id)?.dir.clone();
     loop {
         let next = tokio::select! {
             next = frames.next(&dir) => next,

@@ -7,6 +7,7 @@
 //! - [`map`]: where needles are, in memory. [`records`]: walking a volume file.
 //! - [`compact`], [`scrub`], [`check`]: what is done to a volume while it is served.
 //! - `base`: what is erasure-coded of a volume.
+//! - `space`: the claim of a new replica, and uploads that another replica has no space for.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
 
 pub(crate) mod base;
@@ -26,5 +27,6 @@ mod published;
 pub mod records;
 pub mod salvage;
 pub mod scrub;
+pub(crate) mod space;
 pub mod verified;
 pub mod volume;

@@ -12,7 +12,6 @@ use std::{
 };
 
 use dulse_shared::{
-    capacity::Work,
     clock::{BootTime, Clock},
     id::{Collection, LogIndex, NeedleKey, Ttl, VolumeId},
     wire::{
@@ -35,7 +34,7 @@ use super::{
 };
 use crate::{
     config::check_volume_size_limit,
-    disk::{DataDir, NoSpace, VolumeName},
+    disk::{DataDir, VolumeName},
     format::{CURRENT_VERSION, OffsetWidth, RowSize, Superblock, Version},
     replica::{Reads, Replica},
 };
@@ -70,7 +69,7 @@ pub struct Shared {
 #[derive(Debug)]
 pub struct Volume {
     pub(super) name: VolumeName,
-    pub(super) dir: Arc<DataDir>,
+    pub(crate) dir: Arc<DataDir>,
     /// What the file said of itself when it was opened; its compaction revision is that of then.
     pub(super) superblock: Superblock,
     pub(super) width: OffsetWidth,
@@ -168,10 +167,6 @@ impl Volume {
         &self.dir
     }
 
-    pub(crate) fn shared_dir(&self) -> Arc<DataDir> {
-        self.dir.clone()
-    }
-
     pub fn clock(&self) -> &Clock {
         &self.shared.clock
     }
@@ -215,33 +210,6 @@ impl Volume {
     /// So many bytes of a copy are there that will take its place.
     pub fn note_arrived(&self, bytes: u64) {
         self.arrived_bytes.store(bytes, Ordering::Relaxed);
-    }
-
-    /// Sets space aside for the log that this replica is sent in `epoch`, until that epoch ends.
-    pub(crate) fn claim_for_repair(
-        &self,
-        epoch: Epoch,
-        work: Work,
-        bytes: u64,
-    ) -> Result<(), NoSpace> {
-        self.release_repair_claim();
-        let claim = self.dir.space().claim(work, bytes)?;
-        let mut log = self.log();
-        log.repair_claim = (log.config.epoch == epoch).then_some(claim);
-        Ok(())
-    }
-
-    pub(crate) fn release_repair_claim(&self) {
-        self.log().repair_claim = None;
-    }
-
-    /// Refuses uploads for a while, because another replica has no space for them.
-    pub(crate) fn pause_uploads(&self, length: Duration) {
-        *self.uploads_paused_until.lock() = Some(self.clock().boot().plus(length));
-    }
-
-    pub(super) fn are_uploads_paused(&self) -> bool {
-        self.uploads_paused_until.lock().is_some_and(|until| self.clock().boot() < until)
     }
 
     /// Needles that cannot be read here are taken from another copy, if there is one: those that are

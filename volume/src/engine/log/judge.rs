@@ -16,7 +16,7 @@ use super::{
     write::{Write, WriteError, Written},
 };
 use crate::{
-    engine::volume::Volume,
+    engine::{space::are_uploads_paused, volume::Volume},
     format::{
         CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
     },
@@ -128,7 +128,7 @@ impl Batch {
 fn take_room(volume: &Volume, condition: Condition, write: &Write) -> Result<(), WriteError> {
     match write {
         Write::Put(_) if !condition.takes_begun_uploads() => Err(volume.refusal(condition).into()),
-        Write::Put(_) if volume.are_uploads_paused() => {
+        Write::Put(_) if are_uploads_paused(volume) => {
             Err(volume.refusal(Condition::NoRoom).into())
         }
         Write::Put(needle) if volume.dir.try_take_room(needle.record_len()?) => Ok(()),

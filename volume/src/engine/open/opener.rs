@@ -234,9 +234,7 @@ impl Opener {
             arrived_bytes: AtomicU64::new(0),
             uploads_paused_until: Mutex::default(),
         };
-        if has_expired {
-            volume.obstacle.set(Condition::Expired, None);
-        }
+        note_expiry(&volume, has_expired);
         note_damage(&volume, damage, bad);
         Arc::new(volume)
     }
@@ -252,6 +250,12 @@ fn remove_made(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
             "cannot clean up after a failed volume creation: {error}; the files are removed at \
              the next start"
         );
+    }
+}
+
+fn note_expiry(volume: &Volume, has_expired: bool) {
+    if has_expired {
+        volume.obstacle.set(Condition::Expired, None);
     }
 }
 

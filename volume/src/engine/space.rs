@@ -1,0 +1,36 @@
+//! What a replica does about disk space for the sake of its volume's other replicas: it claims space before it is
+//! sent their log, and refuses uploads for which they have none.
+
+use std::time::Duration;
+
+use dulse_shared::{capacity::Work, wire::Epoch};
+
+use super::volume::Volume;
+use crate::disk::NoSpace;
+
+/// Sets space aside for the log that `volume` is sent in `epoch`, until that epoch ends.
+pub(crate) fn claim_for_repair(
+    volume: &Volume,
+    epoch: Epoch,
+    work: Work,
+    bytes: u64,
+) -> Result<(), NoSpace> {
+    release_repair_claim(volume);
+    let claim = volume.dir.space().claim(work, bytes)?;
+    let mut log = volume.log();
+    log.repair_claim = (log.config.epoch == epoch).then_some(claim);
+    Ok(())
+}
+
+pub(crate) fn release_repair_claim(volume: &Volume) {
+    volume.log().repair_claim = None;
+}
+
+/// Refuses uploads for a while, because another replica has no space for them.
+pub(crate) fn pause_uploads(volume: &Volume, length: Duration) {
+    *volume.uploads_paused_until.lock() = Some(volume.clock().boot().plus(length));
+}
+
+pub(super) fn are_uploads_paused(volume: &Volume) -> bool {
+    volume.uploads_paused_until.lock().is_some_and(|until| volume.clock().boot() < until)
+}
