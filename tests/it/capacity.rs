@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
     http,
-    needles::{Needles, body, grow, try_assign},
+    needles::{Needles, assign, body, grow, try_assign},
     s3_client::Caller,
 };
 
@@ -85,6 +85,18 @@ impl SmallDisks {
 
     fn coding(&self) -> Value {
         coding_status(&self.master)
+    }
+
+    /// Stores one file in each volume in turn.
+    fn spread(&mut self, volumes: usize, files: usize) {
+        for number in 0..files {
+            let prefix = format!("{},", number % volumes + 1);
+            let mut assigned = std::iter::repeat_with(|| assign(&self.master));
+            let assigned = assigned.find(|at| at.fid.starts_with(&prefix)).unwrap();
+            let data = body(number as u64, FILE_BYTES);
+            assert_eq!(http::send(Method::PUT, &assigned.url, &[], data.clone()).status, 201);
+            self.needles.note(&assigned.fid, &data);
+        }
     }
 
     /// Stores so many bytes in one volume, and encodes it.
