@@ -34,20 +34,23 @@ class RequestFailed(ScriptError):
     """A request was refused or got no response. It may work later."""
 
 
+class NotFound(Exception):
+    """A server says that there is no such file. The message names the request."""
+
+
 class Violation(Exception):
     """A response contradicts what was acknowledged. It is no ScriptError, so that nothing retries it."""
 
 
 class Api(Protocol):
-    """Each method raises RequestFailed unless it gets a definite result."""
+    """Each method raises RequestFailed unless it gets a definite result, and NotFound for a 404."""
 
     label: str
 
     def upload(self, body: bytes) -> str:
         """Returns the file's name."""
 
-    def read(self, name: str) -> bytes | None:
-        """None if there is no such file."""
+    def read(self, name: str) -> bytes: ...
 
     def delete(self, name: str) -> None: ...
 
@@ -64,29 +67,29 @@ class FidApi:
         _, _, response = self._send(self._master(), "POST", form.path, (201,), form.body, form.headers)
         return str(json.loads(response)["fid"])
 
-    def read(self, name: str) -> bytes | None:
-        if (server := self._locate(name)) is None:
-            return None
-        status, _, body = self._send(server, "GET", f"/{name}", (200, 404))
-        if status == 404 and b"volume_not_found" in body:
-            raise RequestFailed(f"GET {name}: the volume has left {server}")
-        return body if status == 200 else None
+    def read(self, name: str) -> bytes:
+        return self._send_to_holder("GET", name, 200)
 
     def delete(self, name: str) -> None:
-        if (server := self._locate(name)) is None:
-            return
-        status, _, body = self._send(server, "DELETE", f"/{name}", (202, 404))
-        if status == 404 and b"volume_not_found" in body:
-            raise RequestFailed(f"DELETE {name}: the volume has left {server}")
+        self._send_to_holder("DELETE", name, 202)
 
     def _master(self) -> str:
         if not (masters := self.masters()):
             raise RequestFailed("no master is running")
         return random.choice(masters)
 
-    def _locate(self, fid: str) -> str | None:
-        status, location, _ = self._send(self._master(), "GET", f"/{fid}", (307, 404))
-        return urllib.parse.urlsplit(location).netloc if status == 307 else None
+    def _send_to_holder(self, method: str, fid: str, success: int) -> bytes:
+        master = self._master()
+        status, location, body = self._send(master, "GET", f"/{fid}", (307, 404))
+        if status == 404:
+            raise NotFound(f"the lookup at master {master} returns 404 {body!r}")
+        server = urllib.parse.urlsplit(location).netloc
+        status, _, body = self._send(server, method, f"/{fid}", (success, 404))
+        if status == 404 and b"volume_not_found" in body:
+            raise RequestFailed(f"{method} {fid}: the volume has left {server}")
+        if status == 404:
+            raise NotFound(f"{method} at {server} returns 404 {body!r}")
+        return body
 
     @staticmethod
     def _send(
@@ -117,9 +120,11 @@ class S3Api:
         self._send("PUT", name, (200,), body)
         return name
 
-    def read(self, name: str) -> bytes | None:
+    def read(self, name: str) -> bytes:
         status, body = self._send("GET", name, (200, 404))
-        return body if status == 200 else None
+        if status == 404:
+            raise NotFound(f"S3 GET returns 404 {body!r}")
+        return body
 
     def delete(self, name: str) -> None:
         self._send("DELETE", name, (204,))
@@ -164,11 +169,13 @@ class File:
     size_bytes: int
     digest: bytes
     state: State = State.STORED
+    delete_attempts: int = 0
 
 
 class Ledger:
     def __init__(self) -> None:
         self.files: list[File] = []
+        self.lock = threading.Lock()
 
     def stored(self) -> list[File]:
         return [file for file in self.files.copy() if file.state is State.STORED]
@@ -184,18 +191,28 @@ class Ledger:
 
     def read(self, file: File) -> None:
         was_deleted = file.state is State.DELETED
-        body = file.api.read(file.name)
-        if body is None and file.state is State.STORED:
-            raise Violation(f"{file.name} is lost: its upload was acknowledged, and a read returns 404")
-        if body is not None and was_deleted:
-            raise Violation(f"{file.name} is back: its delete was acknowledged, and a read returns it")
-        if body is not None and hashlib.sha256(body).digest() != file.digest:
+        try:
+            body = file.api.read(file.name)
+        except NotFound as response:
+            if file.state is State.STORED:
+                raise Violation(f"{file.name} is lost: its upload was acknowledged, but {response}") from None
+            return
+        if was_deleted:
+            raise Violation(f"{file.name} is back: its delete was acknowledged, but a read returns it")
+        if hashlib.sha256(body).digest() != file.digest:
             raise Violation(f"{file.name} has changed: a read returns {len(body)} other bytes")
 
     def delete(self, file: File) -> None:
-        if file.state is State.STORED:
-            file.state = State.DELETING
-        file.api.delete(file.name)
+        with self.lock:
+            if file.state is State.STORED:
+                file.state = State.DELETING
+            file.delete_attempts += 1
+        try:
+            file.api.delete(file.name)
+        except NotFound as response:
+            # Otherwise another attempt may have deleted it.
+            if file.delete_attempts == 1:
+                raise Violation(f"{file.name} is lost: it was never deleted, but {response}") from None
         file.state = State.DELETED
 
     def read_all(self) -> int:
