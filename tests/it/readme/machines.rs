@@ -162,3 +162,22 @@ fn the_cluster_recipe_works_as_printed() {
         assert!(page.contains("10.0.0.3:8080"), "{page}");
     }
 }
+
+#[test]
+fn the_server_of_the_first_screen_grows_into_the_cluster() {
+    let Some(mut machines) = network::<3>() else { return };
+    machines[0].follow(&first_screen());
+    let fid = machines[0].run_script("cargo run --release -- put README.md | cut -f 1");
+    for mut server in machines[0].servers.drain(..) {
+        assert!(server.terminate().success());
+    }
+
+    let recipe = Recipe::read();
+    recipe.start(&mut machines);
+    machines[0].follow(&section("docs/deployment.md", "From one server to three"));
+    machines[1].run_script(&recipe.use_cluster);
+
+    machines[0].servers.clear();
+    let get = format!("dulse get --master 10.0.0.2,10.0.0.3 {} | cmp - README.md", fid.trim());
+    machines[1].run_script(&get);
+}
