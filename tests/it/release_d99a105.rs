@@ -160,7 +160,11 @@ fn feature_level(server: &Server) -> u64 {
 /// Sends a request to a volume server that has the fid, until the response is definite.
 fn send_to_fid(server: &Server, method: &Method, fid: &str) -> Answer {
     eventually(&format!("{method} {fid}"), LIMIT, || {
-        let url = get(&format!("{}/{fid}", server.master_url())).header("location")?;
+        let lookup = get(&format!("{}/{fid}", server.master_url()));
+        if lookup.status == 404 {
+            return Some(lookup);
+        }
+        let url = lookup.header("location")?;
         attempt(method.clone(), &url, &[], Vec::new()).ok().filter(|answer| answer.status < 500)
     })
 }
@@ -201,13 +205,23 @@ impl Expected {
     fn verify(&self, server: &Server) {
         let found = placements(server);
         for (id, placement) in &self.volumes {
-            assert_eq!(found.get(id), Some(placement), "volume {id}");
+            // The masters delete a coded volume without live files.
+            if placement.code.is_none() || !self.is_emptied(*id) {
+                assert_eq!(found.get(id), Some(placement), "volume {id}");
+            }
         }
         for (fid, content) in &self.files {
             let answer = send_to_fid(server, &Method::GET, fid);
             assert_eq!(&(answer.status != 404).then(|| answer.text()), content, "{fid}");
         }
         self.exchanges.iter().for_each(|exchange| exchange.verify(server, &self.keys));
+    }
+
+    /// Whether the volume had files by fid, and all of them are deleted.
+    fn is_emptied(&self, volume: u64) -> bool {
+        let prefix = format!("{volume},");
+        let mut files = self.files.iter().filter(|(fid, _)| fid.starts_with(&prefix)).peekable();
+        files.peek().is_some() && files.all(|(_, content)| content.is_none())
     }
 
     /// Stores a file and an object called `name`, and deletes a file of a coded volume.
