@@ -11,7 +11,7 @@ use crate::{
     cluster_state::{ClusterState, Move},
     placement::{ServerRoom, choose_server, place_copy, rooms},
     plan::replication::Room,
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, replica_bytes},
 };
 
 /// Copies that a server is given at a time: the first are whole soon, the others wait for their turn.
@@ -95,7 +95,7 @@ impl<'a> CopyRooms<'a> {
         };
         let reports = topology.reports_of(config);
         let (mut servers, sizes): (Vec<&VolumeServer>, Vec<u64>) =
-            reports.map(|(server, report)| (server, report.size_bytes)).unzip();
+            reports.map(|(server, report)| (server, replica_bytes(report))).unzip();
         servers.retain(|server| {
             let is_moved = moved.is_some_and(|moved| moved.from == server.id);
             !is_moved && !state.leaving.contains(&server.id)

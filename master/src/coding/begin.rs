@@ -20,7 +20,7 @@ use crate::{
         coding::{begin_decoding, begin_encoding},
         replication::Room,
     },
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, host_of, with_index},
 };
 
 /// An upper bound for what a needle takes in a stub, with its index entry and a later tombstone.
@@ -61,7 +61,7 @@ impl Picture<'_> {
         let staying =
             self.topology.reports_of(config).filter(|(at, _)| !recoding.dismissed.contains(&at.id));
         for (server, report) in staying {
-            let needed = report.live_bytes.saturating_sub(report.size_bytes);
+            let needed = with_index(report.live_bytes, report.live_needles);
             let missing = needed.saturating_sub(server.usable_bytes(&config.disk, Work::Placement));
             if missing > 0 {
                 return Err(format!(
@@ -115,10 +115,13 @@ impl Picture<'_> {
             let needs_rack = kept.len() <= config.placement.other_racks().into();
             left.sort_by_key(|server| {
                 let is_new_rack = kept.iter().all(|other| other.rack != server.rack);
+                let is_new_machine =
+                    kept.iter().all(|other| host_of(&other.url) != host_of(&server.url));
                 let stays = !self.state.is_leaving(config.id, server.id);
                 (
                     stays,
                     is_new_rack == needs_rack,
+                    is_new_machine,
                     server.usable_bytes(&config.disk, Work::Placement),
                 )
             });

@@ -3,7 +3,7 @@
 //!
 //! - `poll`, `board`: what is known. `tolerance`, `status`, `metrics`: what is shown.
 //! - `sites`: codes and places for shards. `begin`: the first step of an encoding or decoding.
-//! - `schedule`, `repair`, `balance`: what is due. `operator`: what is asked for.
+//! - `schedule`, `recycle`, `repair`, `balance`: what is due. `operator`: what is asked for.
 //! - `planner`: one turn's decisions. `coordinator`: the loop.
 
 mod balance;
@@ -14,6 +14,7 @@ mod metrics;
 mod operator;
 mod planner;
 mod poll;
+mod recycle;
 mod repair;
 mod schedule;
 mod sites;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     wire::{
-        Coding, CodingOrder, CodingStage, CodingTask, Epoch, ErasureCode, ErasurePolicy,
+        Coding, CodingOrder, CodingStage, CodingTask, Condition, Epoch, ErasureCode, ErasurePolicy,
         FeatureLevel, Generation, ShardId, VolumeConfig,
     },
 };
@@ -13,6 +13,7 @@ use dulse_shared::{
 use super::{
     begin::Picture,
     board::Survey,
+    recycle::is_empty,
     repair::{Repair, Repairs},
     schedule::{Schedule, deserved_code, is_strong_enough},
 };
@@ -147,7 +148,11 @@ impl Work {
             }
         }
         for (volume, code) in wanted.iter().filter(|(id, _)| !self.recodings.contains_key(id)) {
-            if picture.state.volume(*volume).is_none_or(|config| !is_short_of(config, *code)) {
+            if picture
+                .state
+                .volume(*volume)
+                .is_none_or(|config| !is_short_of(config, *code) || needs_no_code(picture, config))
+            {
                 self.wanted_codes.push(DesiredChange::WantCode { volume: *volume, code: None });
             }
         }
@@ -170,7 +175,16 @@ fn given_up_code(
         None => deserved_code(picture, policy, config)?,
     };
     let next_shards = next.pending().map_or(0, |generation| generation.code.total_shards());
-    (next_shards < code.total_shards() && is_strong_enough(config, code)).then_some(code)
+    let is_given_up = next_shards < code.total_shards() && is_strong_enough(config, code);
+    (is_given_up && !needs_no_code(picture, config)).then_some(code)
+}
+
+/// Whether a volume is empty, or takes uploads again.
+fn needs_no_code(picture: Picture<'_>, config: &VolumeConfig) -> bool {
+    let mut reports = picture.topology.reports_of(config);
+    is_empty(picture, config)
+        || (config.coding.is_none()
+            && reports.any(|(_, report)| report.condition == Condition::Writable))
 }
 
 /// Whether a volume could have `code`, and has not settled on it or a wider one.

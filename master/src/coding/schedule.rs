@@ -14,10 +14,11 @@ use dulse_shared::{
 use super::{
     begin::{Picture, check_kind},
     board::{CodingBoard, CodingSettings, Survey},
+    recycle::recycle,
     repair::is_rebuilding,
     sites::Sites,
 };
-use crate::{cluster_state::Recoding, placement::is_forgotten, plan::expiry::is_emptied};
+use crate::{cluster_state::Recoding, placement::is_forgotten};
 
 /// How long a volume rests after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -79,7 +80,8 @@ impl Schedule {
         let next = reencodings
             .chain(widest)
             .find_map(|(id, planned)| planned.map_err(|error| obstacles.push((id, error))).ok())
-            .or_else(|| narrower.chain(widenings).next());
+            .or_else(|| narrower.chain(widenings).next())
+            .or_else(|| recycle(picture, survey));
         for (id, error) in obstacles {
             board.note_obstacle(id, error, now);
         }
@@ -195,9 +197,8 @@ fn reencoding(
     if is_under_repair || (!wants_vacuum && survives_racks(picture, config, active)) {
         return None;
     }
-    // The volume is about to be deleted, or is busy with the last step.
-    if is_emptied(picture.state, picture.topology, config) || config.state != VolumeState::Writable
-    {
+    // It is still busy with the last step.
+    if config.state != VolumeState::Writable {
         return None;
     }
     Some(picture.encode(config, Some(active.code)).or_else(|error| {

@@ -13,6 +13,7 @@ use crate::{
     coding::Picture,
     copy_rooms::CopyRooms,
     desired_state::{DefaultReplication, DesiredState},
+    topology::replica_bytes,
 };
 
 /// The volumes that are still to be raised. Those of an older file format cannot be replicated.
@@ -40,7 +41,7 @@ pub(crate) fn next_raise(
     let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
     let (mut next, mut missing_bytes, mut fit) = (None, 0, true);
     for config in pending.iter().filter(|config| topology.has_copy(config)) {
-        let size_bytes = topology.last_report_of(config).map_or(0, |report| report.size_bytes);
+        let size_bytes = topology.last_report_of(config).map_or(0, replica_bytes);
         // A tenth is to spare, for the writes that arrive meanwhile.
         let bytes = size_bytes + size_bytes / 10;
         missing_bytes += bytes * (placement.copies() - config.placement.copies()) as u64;

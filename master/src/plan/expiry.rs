@@ -5,9 +5,7 @@
 //! theirs again. The volume is deleted once every member said so; one that was never written once the
 //! member said so that orders its writes.
 
-use dulse_shared::wire::{
-    CodingStage, Condition, FeatureLevel, VolumeConfig, VolumeReport, VolumeState,
-};
+use dulse_shared::wire::{Condition, VolumeConfig, VolumeReport};
 
 use crate::{
     cluster_state::{ClusterState, Deletion},
@@ -25,33 +23,13 @@ pub(crate) fn plan_deletions(state: &ClusterState, topology: &Topology) -> Vec<D
             has_expired(config, report).then_some(report)
         });
         match reports.next().flatten() {
-            None => is_emptied(state, topology, config),
+            None => false,
             Some(first) if first.was_never_written() => true,
             Some(_) => !config.ttl.is_none() && reports.all(|report| report.is_some()),
         }
     };
     let due = state.configs().filter(is_due).take(MAX_AT_ONCE);
     due.map(|config| Deletion { id: config.id, epoch: config.epoch }).collect()
-}
-
-/// Whether every needle of a coded volume was deleted. It takes no uploads, so it would hold its slots for ever.
-/// A decoding begins a new epoch, which voids the deletion.
-pub(crate) fn is_emptied(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> bool {
-    let is_empty = |report: &VolumeReport| {
-        report.epoch == config.epoch
-            && report.condition.takes_deletes()
-            && report.live_needles == 0
-            && !report.has_bad_needles
-            && !report.was_never_written()
-    };
-    state.feature_level >= FeatureLevel::CONVERGENCE
-        && config.coding.as_deref().is_some_and(|coding| coding.stage == CodingStage::Coded)
-        && config.state == VolumeState::Writable
-        && config.members.iter().all(|member| {
-            topology
-                .live_report(member.server, config.id)
-                .is_some_and(|(_, report)| is_empty(report))
-        })
 }
 
 /// Whether a member says so of the volume as it was agreed on.

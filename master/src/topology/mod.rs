@@ -8,4 +8,6 @@ mod roster;
 mod server;
 
 pub(crate) use roster::{Received, Rejection, SILENCE_LIMIT, Topology};
-pub(crate) use server::{Change, Loss, VolumeServer, host_of, usable_bytes};
+pub(crate) use server::{
+    Change, Loss, VolumeServer, host_of, replica_bytes, usable_bytes, with_index,
+};

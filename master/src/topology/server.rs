@@ -22,6 +22,9 @@ const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
 /// The rack of a server that names none.
 const DEFAULT_RACK: &str = "DefaultRack";
 
+/// The larger of the two formats.
+const INDEX_ENTRY_BYTES: u64 = 17;
+
 /// How much of the picture a report changed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Change {
@@ -304,6 +307,19 @@ pub(crate) fn usable_bytes(dir: &DirReport, work: Work) -> u64 {
         Work::Placement if dir.is_low => 0,
         _ => work.usable_bytes(dir.free_bytes, dir.min_free_bytes),
     }
+}
+
+/// What a volume server claims for so many bytes of records: their index is written too.
+pub(crate) const fn with_index(record_bytes: u64, needles: u64) -> u64 {
+    record_bytes.saturating_add(needles.saturating_mul(INDEX_ENTRY_BYTES))
+}
+
+/// The space that another replica takes. A deleted needle has two index entries.
+pub(crate) const fn replica_bytes(report: &VolumeReport) -> u64 {
+    with_index(
+        report.size_bytes,
+        report.live_needles.saturating_add(report.garbage_needles.saturating_mul(2)),
+    )
 }
 
 /// The machine of a server at this address.

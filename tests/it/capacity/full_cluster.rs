@@ -143,7 +143,7 @@ fn a_volume_that_is_coded_on_nearly_full_disks_takes_deletes() {
 }
 
 #[test]
-fn emptied_coded_volumes_are_deleted_and_hold_no_slots() {
+fn emptied_coded_volumes_hold_no_slots() {
     let master_flags = ["--volume-size-limit=1MB", "--erasure-after=0"];
     let Some(mut cluster) = SmallDisks::start_with(&[32; 4], &master_flags, &["--max-volumes=1"])
     else {
@@ -153,9 +153,6 @@ fn emptied_coded_volumes_are_deleted_and_hold_no_slots() {
         let fids = cluster.store(2 * MB);
         eventually("a coded volume", LIMIT, || cluster.coded_volumes().pop());
         fids.iter().for_each(|fid| cluster.delete(fid));
-        eventually("no coded volume", LIMIT, || {
-            (cluster.coding()["coded_volumes"] == 0).then_some(())
-        });
     }
     cluster.store(FILE_BYTES);
 }

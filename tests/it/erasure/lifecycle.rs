@@ -2,7 +2,7 @@
 
 use reqwest::Method;
 
-use super::cluster::{Cluster, LIMIT};
+use super::cluster::{Cluster, LIMIT, files_in};
 use crate::{
     harness::eventually,
     http,
@@ -84,5 +84,27 @@ fn a_volume_with_one_replica_is_coded_on_request_and_unsuitable_requests_are_ref
         cluster.run(&["volume", "encode", expiring.split(',').next().unwrap()], 1).contains("TTL")
     );
     cluster.encode();
+    cluster.assert_files();
+}
+
+#[test]
+fn an_emptied_coded_volume_takes_uploads_again_and_its_backup_revives_nothing() {
+    let mut cluster = Cluster::start(4, &[]);
+    let fids = cluster.put([100_000; 4]);
+    cluster.encode();
+    let backup = tempfile::tempdir().unwrap();
+    let path = backup.path().to_str().unwrap();
+    cluster.run(&["cluster", "backup", path], 0);
+
+    fids.iter().for_each(|fid| cluster.delete(fid));
+    eventually("no shard is left", LIMIT, || cluster.all_files(".shard").is_empty().then_some(()));
+    cluster.run(&["cluster", "backup", path], 0);
+    let backed_up: u64 =
+        files_in(backup.path(), ".dat").iter().map(|file| file.metadata().unwrap().len()).sum();
+    assert!(backed_up < 100_000, "{backed_up} bytes");
+    eventually("the volume is writable", LIMIT, || {
+        assign(&cluster.master).fid.starts_with("1,").then_some(())
+    });
+    cluster.put([100]);
     cluster.assert_files();
 }

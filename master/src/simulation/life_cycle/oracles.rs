@@ -166,15 +166,14 @@ fn deleting_frees_space(world: &World) -> Checked {
     if findings.iter().any(|finding| excused.contains(&&*finding.code)) {
         return Ok(());
     }
-    let is_current = world.cluster().feature_level() >= FeatureLevel::CONVERGENCE;
     for config in world.configs() {
         Oracle::Liveness.require(world.takes_deletes(&config), || {
             format!("deletes are refused by {config:?}")
         })?;
         for server in config.members.iter().map(|member| &world.fleet[member.server]) {
             let replica = &server.replicas[&config.id];
-            let is_emptied = is_current && replica.base.is_some() && replica.live.is_empty();
-            Oracle::Liveness.require(!server.is_due_for_vacuum(replica) && !is_emptied, || {
+
+            Oracle::Liveness.require(!server.is_due_for_vacuum(replica), || {
                 format!("the garbage on {} is never reclaimed from {config:?}", server.url())
             })?;
         }
