@@ -29,7 +29,7 @@ use crate::{
     cluster_state::{Command, Outcome},
     placement::LocationWish,
     plan::{
-        creation::{Creation, creations_of, plan_creations, plan_notes},
+        creation::{Creation, creations_of, plan_abandonment, plan_creations, plan_notes},
         expiry::plan_deletions,
         growth::volumes_to_grow,
         new_volumes::Growth,
@@ -317,16 +317,20 @@ impl Executor {
         }
         let _under_way = UnderWay { work: &self.work, what };
         let result = self.ask_to_create(cluster, creation).await;
-        let now = self.cluster.clock.boot();
-        let mut work = self.work.lock();
+        let is_full =
+            matches!(result, Err(PeerError::Refused { code: Some(Code::VolumeFull), .. }));
+        if is_full && self.abandon(creation).await {
+            return result.map(drop);
+        }
         match result {
             Ok(report) => {
-                work.failed.remove(&what);
-                drop(work);
+                self.work.lock().failed.remove(&what);
                 self.cluster.fold_creation(creation.member, report);
                 Ok(())
             }
             Err(error) => {
+                let now = self.cluster.clock.boot();
+                let mut work = self.work.lock();
                 work.failed.retain(|_, at| now.since(*at) < FAILURE_PAUSE);
                 work.failed.insert(what, now);
                 drop(work);
@@ -335,6 +339,25 @@ impl Executor {
                 Err(error)
             }
         }
+    }
+
+    /// Deletes a new volume that a member had no capacity for: its disk filled up since the last heartbeat. The
+    /// volume would otherwise lack that replica until the disk is emptied. Whether it was deleted.
+    async fn abandon(&self, creation: &Creation) -> bool {
+        let id = creation.config.id;
+        let Some(deletion) =
+            self.cluster.look(|state, topology| plan_abandonment(state, topology, id))
+        else {
+            return self.cluster.log.read(|state| state.deleted.contains(id));
+        };
+        let deleted =
+            self.cluster.log.propose(Command::DeleteVolumes { volumes: vec![deletion] }).await;
+        self.cluster.refresh();
+        let is_deleted = deleted.is_ok_and(|outcome| outcome == Outcome::Deleted { ids: vec![id] });
+        if is_deleted {
+            tracing::info!("gave up the new volume {id}: one of its servers has become full");
+        }
+        is_deleted
     }
 
     async fn ask_to_create(
@@ -392,9 +415,7 @@ impl Executor {
         match self.cluster.log.propose(Command::DeleteVolumes { volumes }).await {
             Ok(Outcome::Deleted { ids }) => {
                 for id in ids {
-                    tracing::info!(
-                        "volume {id} was deleted: all its needles have expired or were deleted"
-                    );
+                    tracing::info!("volume {id} was deleted: all its needles have expired");
                 }
                 self.cluster.refresh();
             }

@@ -19,7 +19,7 @@ use dulse_shared::{
 use tokio::{task::JoinSet, time::timeout};
 
 pub(crate) use self::{
-    facts::{has_sound_copy, is_moved, neighbours},
+    facts::{has_sound_copy, is_being_made, is_moved, neighbours},
     planner::{RepairPlanner, Turn},
 };
 use crate::{

@@ -21,6 +21,7 @@ use crate::{
     coding::{Picture, Survey, has_shard_work, is_complete},
     copy_rooms::CopyRooms,
     plan::replication::Room,
+    replicas::is_being_made,
     volume_layout::Layouts,
 };
 
@@ -114,7 +115,9 @@ fn is_copying(picture: Picture<'_>, layouts: &Layouts) -> bool {
     };
     let is_doubtful = |config: &&VolumeConfig| {
         let is_whole = layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_whole);
-        (!is_whole || config.members.len() < config.log_copies()) && topology.has_copy(config)
+        (!is_whole || config.members.len() < config.log_copies())
+            && topology.has_copy(config)
+            && !is_being_made(state, topology, config)
     };
     state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
         || state.configs().filter(is_doubtful).any(is_repairable)

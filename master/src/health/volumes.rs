@@ -16,7 +16,7 @@ use crate::{
     coding::Picture,
     copy_rooms::CopyRooms,
     plan::replication::Room,
-    replicas::has_sound_copy,
+    replicas::{has_sound_copy, is_being_made},
     volume_layout::{Layouts, PlacedVolume, Repairs, Standing},
 };
 
@@ -87,7 +87,8 @@ fn availability(
     has_leader: bool,
 ) -> Option<Trouble> {
     let Picture { state, topology } = picture;
-    if placed.standing == Standing::Creating {
+    let is_missing = matches!(placed.standing, Standing::NotThere | Standing::OtherKind);
+    if is_being_made(state, topology, config) && !is_missing {
         return None;
     }
     if placed.holders.is_empty() {

@@ -9,7 +9,7 @@ use dulse_shared::{
 };
 
 use crate::{
-    cluster_state::ClusterState,
+    cluster_state::{ClusterState, Deletion},
     topology::{Topology, VolumeServer},
 };
 
@@ -52,6 +52,27 @@ pub(crate) fn plan_notes(state: &ClusterState, topology: &Topology) -> Vec<Volum
     let unmade = state.unmade.iter().filter_map(|id| state.volume(*id));
     let made = unmade.filter(|c| topology.reports_of(c).count() == c.members.len());
     made.map(|config| config.id).collect()
+}
+
+/// The deletion of a volume that one member has refused to create, if no member can hold a needle of it.
+pub(crate) fn plan_abandonment(
+    state: &ClusterState,
+    topology: &Topology,
+    id: VolumeId,
+) -> Option<Deletion> {
+    let config = state.volume(id).filter(|_| state.unmade.contains(&id))?;
+    let is_empty = |member: &Member| {
+        topology.server(member.server).filter(|server| server.is_alive).is_some_and(|server| {
+            match server.volumes.get(&id) {
+                Some(report) => report.was_never_written(),
+                None => {
+                    is_to_be_created(state, config, server)
+                        && server.dirs.iter().all(|dir| dir.trouble.is_none())
+                }
+            }
+        })
+    };
+    config.members.iter().all(is_empty).then_some(Deletion { id, epoch: config.epoch })
 }
 
 /// The creations that one volume needs, on members that are alive.

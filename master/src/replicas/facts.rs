@@ -9,7 +9,7 @@ use dulse_shared::{
 use crate::{
     cluster_state::{ClusterState, Move},
     plan::replication::Room,
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, replica_bytes},
 };
 
 /// Whether a member's copy is to be moved to another server.
@@ -30,7 +30,7 @@ pub(super) fn is_in_vain(moved: &Move, config: &VolumeConfig, room: Room) -> boo
 }
 
 /// Whether its first files are still on their way.
-pub(super) fn is_being_made(
+pub(crate) fn is_being_made(
     state: &ClusterState,
     topology: &Topology,
     config: &VolumeConfig,
@@ -62,7 +62,7 @@ pub(super) fn cannot_resume(
     let lacks_space = || {
         let mut written =
             topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
-        written.any(|(_, report)| report.size_bytes >= server.usable_bytes(&config.disk, work))
+        written.any(|(_, report)| replica_bytes(report) >= server.usable_bytes(&config.disk, work))
     };
     is_empty
         && !config.names(server.id)
