@@ -180,6 +180,12 @@ fn available<'a>(
     let Some(volume) = layouts.volumes.get(&id) else {
         // A master that has not joined yet knows no volume, and must not report it as absent.
         cluster.cluster_id()?;
+        if may_be_behind(cluster, id) {
+            let message = format!(
+                "this master has not learned of volume {id} from the leader yet: try again"
+            );
+            return Err(Problem::new(Code::NotReady, message));
+        }
         let message = format!("volume {id} does not exist in this cluster");
         return Err(Problem::new(Code::VolumeNotFound, message));
     };
@@ -187,6 +193,15 @@ fn available<'a>(
         return Err(unavailable(cluster, id));
     }
     Ok(volume)
+}
+
+/// Whether a follower lacks a volume that a server has. A client would take a 404 for a completed delete.
+fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
+    !cluster.log.leads()
+        && cluster.look(|state, topology| {
+            !state.deleted.contains(id)
+                && topology.alive().any(|server| server.volumes.contains_key(&id))
+        })
 }
 
 fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {

@@ -62,6 +62,8 @@ struct FakeVolumeServer {
     refusals: AtomicUsize,
     /// So many creations fail first.
     failing_creations: AtomicU32,
+    /// So many creations find its disk full.
+    full: AtomicU32,
     /// So many creations find it still joining.
     joining: AtomicU32,
     /// Vacuums that were asked for.
@@ -108,6 +110,10 @@ async fn create(
     if fake.joining.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
         let body = json!({"error": "not joined yet", "code": "not_ready"});
         return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
+    }
+    if fake.full.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
+        let body = json!({"error": "no space", "code": "volume_full"});
+        return (StatusCode::INSUFFICIENT_STORAGE, Json(body)).into_response();
     }
     let failing = &fake.failing_creations;
     if failing.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
@@ -557,6 +563,25 @@ async fn a_server_that_could_not_make_a_volume_gets_others_once_it_is_restarted(
     let restarted = Heartbeat { incarnation: Incarnation(2), ..rig.heartbeat(1, 20) };
     rig.beat(&restarted).await.unwrap();
     rig.assign("").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_new_volume_whose_server_has_just_filled_up_is_given_up() {
+    let rig = Rig::new().await;
+    rig.join(20).await;
+    rig.fake.full.store(1, Ordering::SeqCst);
+    rig.assign("").await.unwrap_err();
+    assert_eq!(rig.cluster.log.read(|state| state.volumes.len()), 0);
+    // The server is not taken for faulty.
+    rig.assign("").await.unwrap();
+}
+
+#[tokio::test]
+async fn a_follower_that_lags_does_not_call_a_reported_volume_absent() {
+    let rig = Rig::with_leadership(false).await;
+    rig.beat(&crate::testing::heartbeat(1, vec![crate::testing::report(5)])).await.unwrap();
+    assert_eq!(rig.fetch("/5,01637037d6").await.unwrap_err().code, Code::NotReady);
+    assert_eq!(rig.fetch("/6,01637037d6").await.unwrap_err().code, Code::VolumeNotFound);
 }
 
 #[tokio::test]

@@ -169,7 +169,9 @@ fn is_expelled(me: &Introduction, answers: &Answers) -> bool {
     };
     answers.values().flatten().any(|said| match &said.state {
         MasterState::Member { cluster: Some(theirs), members, leader: Some(_) } => {
-            ours.is_none_or(|ours| ours == *theirs) && !members.contains_key(&me.node)
+            // A master that is joining too may be replaying a membership from before both of them.
+            let is_member = members.contains_key(&said.node);
+            is_member && ours.is_none_or(|ours| ours == *theirs) && !members.contains_key(&me.node)
         }
         _ => false,
     })
