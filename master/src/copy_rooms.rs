@@ -40,6 +40,7 @@ impl<'a> CopyRooms<'a> {
             if let VolumeState::Repairing { target } = config.state
                 && topology.has_copy(config)
                 && !config.has_stubs()
+                && !has_caught_up(topology, config, target)
             {
                 *taking.entry(target).or_default() += 1;
             }
@@ -107,8 +108,17 @@ impl<'a> CopyRooms<'a> {
         }
         let is_free =
             |room: &ServerRoom| taking.get(&room.server).is_none_or(|n| *n < COPIES_AT_ONCE);
+        let is_lost = topology.reports_of(config).count() < config.log_copies();
         let mut place = |may_take: &dyn Fn(&ServerRoom) -> bool| {
-            place_copy(config.placement, &servers, rooms, bytes, may_take)
+            if !is_lost {
+                return place_copy(config.placement, &servers, rooms, bytes, may_take);
+            }
+            let fits = |room: &ServerRoom| {
+                room.repair_slots > 0 && room.repair_bytes > bytes && may_take(room)
+            };
+            let room = choose_server(config.placement, &servers, rooms, fits)?;
+            room.take_slot(bytes);
+            Some(room.server)
         };
         if let Some(server) = place(&|room| can_take(room) && is_free(room)) {
             *taking.entry(server).or_default() += 1;
@@ -116,6 +126,14 @@ impl<'a> CopyRooms<'a> {
         }
         if place(&can_take).is_some() { Room::Busy } else { Room::Nowhere }
     }
+}
+
+/// A volume that needs a further replica keeps its finished target until it has the next one. If those counted,
+/// such volumes would wait for each other for ever.
+fn has_caught_up(topology: &Topology, config: &VolumeConfig, target: ServerId) -> bool {
+    topology.live_report(target, config.id).is_some_and(|(_, received)| {
+        topology.reports_of(config).all(|(_, report)| report.log_end == received.log_end)
+    })
 }
 
 /// The log of a coded volume has more replicas than its replication setting places. They may be anywhere in the

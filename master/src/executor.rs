@@ -296,6 +296,10 @@ impl Executor {
         self.cluster.catch_up();
         match last_error {
             None => Ok(()),
+            Some(PeerError::Refused { code: Some(Code::VolumeFull), .. }) => Err(Problem::new(
+                Code::NoWritableVolume,
+                "no writable volumes: a volume server has just become full; try again, and see `dulse status`",
+            )),
             Some(error) => Err(Problem::new(
                 Code::NoWritableVolume,
                 format!("cannot create a volume: {error}; see the volume server's log"),

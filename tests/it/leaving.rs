@@ -167,3 +167,23 @@ fn a_collection_is_deleted_when_that_is_sure_and_others_stay() {
     told(&master, &command, 1);
     needles.assert_kept(&master);
 }
+
+#[test]
+fn servers_that_hold_both_replicas_are_drained_at_once_without_the_repair_delay() {
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001");
+    let master = master.flag("--repair-delay=1h").start();
+    let leaving = [(); 2].map(|()| master.volume_server().start());
+    crate::needles::grow(&master, 8);
+    let mut needles = Needles::default();
+    (0..40).for_each(|n| drop(needles.put(&master, format!("needle {n}").as_bytes())));
+    let _staying = [(); 2].map(|()| master.volume_server().start());
+
+    std::thread::scope(|scope| {
+        for address in leaving.iter().map(address) {
+            let master = &master;
+            scope.spawn(move || told(master, &["cluster", "drain", &address], 0));
+        }
+    });
+    drop(leaving);
+    needles.assert_kept(&master);
+}

@@ -22,7 +22,7 @@ use dulse_shared::{
     capacity::Work,
     id::{ClusterId, ServerId, VolumeId},
     net::gateway::PLAIN_KEY_BIT,
-    wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport},
+    wire::{DirReport, UnservedVolume, VolumeConfig, VolumeReport, VolumeState},
 };
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
@@ -364,9 +364,11 @@ impl Store {
     fn roomiest_dir(&self, config: &VolumeConfig) -> Option<&Arc<DataDir>> {
         let in_use = self.slots_in_use();
         let with_room = self.0.dirs.iter().zip(in_use).filter(|(dir, in_use)| {
-            let fits = match config.has_stubs() {
-                true => dir.space().admits(Work::Reclaim, 0),
-                false => !dir.is_low() && *in_use < slots_of(dir, *in_use),
+            let fits = match config.state {
+                _ if config.has_stubs() => dir.space().admits(Work::Reclaim, 0),
+                _ if *in_use >= slots_of(dir, *in_use) => false,
+                VolumeState::Repairing { .. } => dir.space().admits(Work::Upload, 0),
+                _ => !dir.is_low(),
             };
             *dir.disk() == config.disk && dir.failure().is_none() && fits
         });
@@ -432,12 +434,14 @@ fn without_duplicates<'a>(
     alone
 }
 
-/// Volumes that a directory may hold: as told, else as many as have some room.
+/// Volumes that a directory may hold: as told, else as many as have some room. One more stays open in the
+/// reserve, for the repair of a lost replica.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
-        let free_bytes =
-            Work::Placement.usable_bytes(dir.space().available_bytes(), dir.min_free_bytes());
-        in_use.saturating_add(u32::try_from(free_bytes / LEAST_ROOM_BYTES).unwrap_or(u32::MAX))
+        let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
+        let slots = |work: Work| work.usable_bytes(available, reserve) / LEAST_ROOM_BYTES;
+        let free_slots = slots(Work::Placement).max(slots(Work::Upload).min(1));
+        in_use.saturating_add(u32::try_from(free_slots).unwrap_or(u32::MAX))
     })
 }
 

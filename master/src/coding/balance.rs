@@ -89,7 +89,8 @@ fn movable_shard<'a>(
     view.shard(generation, generation.holders.iter().position(|holder| *holder == server)?)
 }
 
-/// The other servers that may have a shard, and have space for it.
+/// The other servers that may have a shard, and have space for it. Only a drain may make the volume depend on a
+/// second machine.
 pub(crate) fn shard_targets(
     picture: Picture<'_>,
     config: &VolumeConfig,
@@ -105,7 +106,9 @@ pub(crate) fn shard_targets(
     let sites = Sites::of(picture.state, picture.topology, config);
     let rooms = sites.candidates(&others, bytes).into_iter().filter(|room| {
         let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
-        room.server != *holder && sites.survives_racks(generation.code, racks)
+        let is_harmless = picture.state.leaving.contains(holder)
+            || !sites.adds_dependency(room, &others, generation.code);
+        room.server != *holder && is_harmless && sites.survives_racks(generation.code, racks)
     });
     rooms.map(|room| room.server).collect()
 }

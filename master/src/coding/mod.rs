@@ -34,4 +34,4 @@ pub(crate) use repair::drain_obstacle;
 pub(crate) use schedule::is_complete;
 pub(crate) use sites::needs_narrower_code;
 pub(crate) use status::{coding_status, findings, notices};
-pub(crate) use tolerance::{DomainMap, Holdings, Scope};
+pub(crate) use tolerance::{DomainMap, Holdings, Scope, may_hold_data};

@@ -148,11 +148,9 @@ impl Work {
             }
         }
         for (volume, code) in wanted.iter().filter(|(id, _)| !self.recodings.contains_key(id)) {
-            if picture
-                .state
-                .volume(*volume)
-                .is_none_or(|config| !is_short_of(config, *code) || needs_no_code(picture, config))
-            {
+            if picture.state.volume(*volume).is_none_or(|config| {
+                !is_short_of(config, *code) || needs_no_code(picture, policy, config)
+            }) {
                 self.wanted_codes.push(DesiredChange::WantCode { volume: *volume, code: None });
             }
         }
@@ -176,15 +174,16 @@ fn given_up_code(
     };
     let next_shards = next.pending().map_or(0, |generation| generation.code.total_shards());
     let is_given_up = next_shards < code.total_shards() && is_strong_enough(config, code);
-    (is_given_up && !needs_no_code(picture, config)).then_some(code)
+    (is_given_up && !needs_no_code(picture, policy, config)).then_some(code)
 }
 
-/// Whether a volume is empty, or takes uploads again.
-fn needs_no_code(picture: Picture<'_>, config: &VolumeConfig) -> bool {
+/// Whether a volume is empty, or is replicated and either takes uploads again or is not to be coded.
+fn needs_no_code(picture: Picture<'_>, policy: ErasurePolicy, config: &VolumeConfig) -> bool {
     let mut reports = picture.topology.reports_of(config);
     is_empty(picture, config)
         || (config.coding.is_none()
-            && reports.any(|(_, report)| report.condition == Condition::Writable))
+            && (policy == ErasurePolicy::Off
+                || reports.any(|(_, report)| report.condition == Condition::Writable)))
 }
 
 /// Whether a volume could have `code`, and has not settled on it or a wider one.

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     cluster_state::Recoding,
-    placement::is_forgotten,
+    placement::{ServerRoom, is_forgotten},
     plan::coding::{CodingView, adopt_shard},
 };
 
@@ -236,11 +236,14 @@ impl Planner<'_> {
             })
         };
         let mut rooms = sites.ranked(&others);
-        // The new file replaces a corrupt one, so it may borrow from the reserve.
-        let replaces = |server| need == Need::Corrupt && server == holder;
-        rooms.retain(|room| {
-            shard_bytes <= if replaces(room.server) { room.reclaim_bytes } else { room.copy_bytes }
-        });
+        let usable_bytes = |room: &ServerRoom| match need {
+            // The new file replaces the corrupt one.
+            Need::Corrupt if room.server == holder => room.reclaim_bytes,
+            Need::Lost => room.repair_bytes,
+            _ => room.copy_bytes,
+        };
+
+        rooms.retain(|room| shard_bytes <= usable_bytes(room));
         rooms.retain(|room| {
             let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
             // A shard in the wrong rack is better than none.
@@ -253,7 +256,13 @@ impl Planner<'_> {
         let has_file =
             |server| view.facts.shards.iter().any(|(at, shard)| (*at, shard.id) == (server, id));
         rooms.sort_by_key(|room| {
-            (has_failed(room.server), room.server != holder, !has_file(room.server))
+            let adds_dependency = sites.adds_dependency(room, &others, generation.code);
+            (
+                has_failed(room.server),
+                room.server != holder,
+                adds_dependency,
+                !has_file(room.server),
+            )
         });
         if rooms.is_empty() {
             self.board.moves.lock().remove(&id);

@@ -73,7 +73,9 @@ impl Schedule {
         let widenings = wanted.iter().filter(|_| may_begin).filter_map(|(id, code)| {
             let config =
                 picture.state.volume(*id).filter(|config| has_rested(config, RETRY_PAUSE))?;
-            widening(picture, survey, config, *code)
+            let is_allowed =
+                config.coding.is_some() || settings.policy(picture.state) != ErasurePolicy::Off;
+            widening(picture, survey, config, *code).filter(|_| is_allowed)
         });
 
         let mut obstacles = Vec::new();
@@ -125,11 +127,11 @@ pub(super) fn has_capacity(picture: Picture<'_>) -> bool {
     busy.count() < (picture.topology.alive().count() / SERVERS_PER_ENCODING).max(1)
 }
 
-/// Whether no server has only just gone: the code would be chosen for too few domains.
+/// Whether no server has only just gone or stalled: the code would be chosen for too few domains.
 pub(crate) fn is_complete(picture: Picture<'_>, settings: CodingSettings, now: BootTime) -> bool {
     let Picture { state, topology } = picture;
     topology.servers().all(|server| {
-        server.is_alive
+        (server.is_alive && !server.is_stalled())
             || state.leaving.contains(&server.id)
             || now.since(server.heard) >= settings.shard_repair_delay
             || is_forgotten(state, topology, server.id)

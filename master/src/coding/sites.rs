@@ -37,32 +37,9 @@ pub(super) struct Domains {
 }
 
 impl Domains {
-    /// Those of the cluster: machines, if there are several.
+    /// Machines, if there are several.
     pub(super) fn of(state: &ClusterState, topology: &Topology) -> Self {
         Self { are_machines: machine_count(state, topology) > 1 }
-    }
-
-    /// Those of one volume. One that does not survive the loss of a machine as it is may use servers, so that
-    /// adding a machine stops neither its coding nor its repair.
-    fn of_volume(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> Self {
-        let urls = |servers: &mut dyn Iterator<Item = ServerId>| -> Vec<&str> {
-            servers.filter_map(|id| Some(&*topology.server(id)?.url)).collect()
-        };
-        let (machines, by_machine) = (machine_count(state, topology), Self { are_machines: true });
-        let shares_machine = match config.coding.as_deref().and_then(Coding::active) {
-            Some(generation) => {
-                let holders = urls(&mut generation.holders.iter().copied());
-                by_machine.count(holders.iter().copied())
-                    < holders.iter().collect::<BTreeSet<_>>().len()
-            }
-            None => {
-                let members = urls(&mut config.members.iter().map(|member| member.server));
-                machines < MIN_DOMAINS
-                    && members.len() > 1
-                    && by_machine.count(members.into_iter()) == 1
-            }
-        };
-        Self { are_machines: machines > 1 && !shares_machine }
     }
 
     pub(super) fn are_machines(self) -> bool {
@@ -77,6 +54,17 @@ impl Domains {
     pub(super) fn count<'a>(self, urls: impl Iterator<Item = &'a str>) -> usize {
         urls.map(|url| self.name(url)).collect::<BTreeSet<_>>().len()
     }
+}
+
+/// The machine with the most shards of a volume, if any two share one.
+fn home_machine(topology: &Topology, config: &VolumeConfig) -> Option<String> {
+    let generation = config.coding.as_deref()?.active()?;
+    let urls: BTreeSet<&str> =
+        generation.holders.iter().filter_map(|id| Some(&*topology.server(*id)?.url)).collect();
+    let mut shards: BTreeMap<&str, usize> = BTreeMap::new();
+    urls.into_iter().for_each(|url| *shards.entry(host_of(url)).or_default() += 1);
+    let (machine, count) = shards.into_iter().max_by_key(|(_, count)| *count)?;
+    (count > 1).then(|| machine.to_owned())
 }
 
 /// Unreachable servers count: a cluster of two machines does not become one of disks when one is down.
@@ -126,6 +114,9 @@ pub(super) struct Sites {
     placement: ReplicaPlacement,
     pub(super) rooms: Vec<ServerRoom>,
     occupied: Occupied,
+    /// A volume whose shards share a machine keeps servers as its domains, so that adding a machine stops neither
+    /// its vacuum nor its repair. This is the machine that it depends on.
+    home: Option<String>,
 }
 
 impl Sites {
@@ -134,9 +125,10 @@ impl Sites {
         let member = config.members.iter().find_map(|member| topology.server(member.server));
         let mut rooms = rooms(topology, state, &config.disk).unwrap_or_default();
         rooms.retain(|room| member.is_some_and(|member| member.data_center == room.data_center));
-        let (domains, occupied) =
-            (Domains::of_volume(state, topology, config), Occupied::by(topology, config));
-        Self { domains, placement: config.placement, rooms, occupied }
+        let (home, occupied) = (home_machine(topology, config), Occupied::by(topology, config));
+        let domains =
+            Domains { are_machines: home.is_none() && Domains::of(state, topology).are_machines };
+        Self { domains, placement: config.placement, rooms, occupied, home }
     }
 
     pub(super) fn domain_count(&self) -> usize {
@@ -192,8 +184,11 @@ impl Sites {
         while chosen.len() < total {
             let others: Vec<(&str, &str)> =
                 chosen.iter().map(|room| (&*room.url, &*room.rack)).collect();
-            let has_space = |room: &&ServerRoom| self.has_space_for_generation(room, shard_bytes);
-            let Some(room) = self.ranked(&others).into_iter().find(has_space) else {
+            let fits = |room: &&ServerRoom| {
+                self.has_space_for_generation(room, shard_bytes)
+                    && !self.adds_dependency(room, &others, code)
+            };
+            let Some(room) = self.ranked(&others).into_iter().find(fits) else {
                 return Err(format!(
                     "fewer than {total} failure domains have space for a shard of {}: free disk space or add a volume server",
                     ByteSize(shard_bytes)
@@ -216,6 +211,20 @@ impl Sites {
         let Occupied { servers, bytes_each, .. } = &self.occupied;
         let may_borrow = servers.contains(&room.server) && shard_bytes <= *bytes_each;
         shard_bytes <= if may_borrow { room.reclaim_bytes } else { room.copy_bytes }
+    }
+
+    /// Whether one more shard on `room` would make the volume depend on a second machine: that one would then have
+    /// more shards than the code can lose.
+    pub(super) fn adds_dependency(
+        &self,
+        room: &ServerRoom,
+        others: &[(&str, &str)],
+        code: ErasureCode,
+    ) -> bool {
+        let on_machine = others.iter().filter(|(url, _)| host_of(url) == room.host()).count();
+        self.home.as_deref().is_some_and(|home| home != room.host())
+            && !self.occupied.servers.contains(&room.server)
+            && on_machine >= code.parity_shards()
     }
 
     /// The servers with space for one more shard, best first, beside the holders with these addresses and racks.
@@ -302,6 +311,8 @@ mod tests {
             free_slots: 1,
             free_bytes: 100,
             copy_bytes: 100,
+            repair_bytes: 100,
+            repair_slots: 1,
             reclaim_bytes: 150,
         };
         let rooms: Vec<ServerRoom> = (1..).zip(servers).map(room).collect();
@@ -311,6 +322,7 @@ mod tests {
             placement: placement.parse().unwrap(),
             rooms,
             occupied: Occupied::default(),
+            home: None,
         }
     }
 
@@ -357,6 +369,15 @@ mod tests {
         assert_eq!(code.to_string(), "3+2");
         assert!(!holders.contains(&server(1)));
         assert!(sites.choose(4_000).unwrap_err().contains("space"));
+    }
+
+    #[test]
+    fn a_volume_that_depends_on_one_machine_does_not_come_to_depend_on_two() {
+        let mut sites = sites("001", [(0, 0), (0, 0), (0, 0), (1, 0), (1, 0), (1, 0)]);
+        (sites.domains, sites.home) = (Domains { are_machines: false }, Some("m0".to_owned()));
+        let (code, holders) = sites.choose(1).unwrap();
+        assert_eq!(code.to_string(), "3+2");
+        assert_eq!(holders.iter().filter(|holder| holder.as_u128() > 3).count(), 2);
     }
 
     #[test]

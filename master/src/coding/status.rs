@@ -11,7 +11,7 @@ use dulse_shared::{
 use super::{
     board::Survey,
     sites::Domains,
-    tolerance::{DomainMap, Holdings, Scope},
+    tolerance::{DomainMap, Holdings, Scope, may_hold_data},
 };
 use crate::{
     cluster::Cluster,
@@ -38,7 +38,7 @@ pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
         status.failure_domains = domains.count(running.filter(|id| !state.leaving.contains(id)));
         for config in state
             .configs()
-            .filter(|config| config.coding.is_some() || !state.unmade.contains(&config.id))
+            .filter(|config| config.coding.is_some() || may_hold_data(state, topology, config))
         {
             let tolerated = Holdings::of(config, topology, &survey).tolerates(&domains);
             if let Some(volume) = coded_volume(config, topology, &survey, tolerated) {

@@ -12,6 +12,7 @@ use dulse_shared::{
 
 use super::board::Survey;
 use crate::{
+    cluster_state::ClusterState,
     replicas::has_sound_copy,
     topology::{Topology, VolumeServer, host_of},
 };
@@ -89,6 +90,16 @@ fn group_by_disk(servers: Vec<&VolumeServer>) -> Vec<Vec<&VolumeServer>> {
         groups.push(joined);
     }
     groups
+}
+
+/// A volume takes uploads once all members have created it, a moment before the masters record that.
+pub(crate) fn may_hold_data(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+) -> bool {
+    !state.unmade.contains(&config.id)
+        || topology.reports_of(config).count() == config.members.len()
 }
 
 #[derive(Clone, Copy)]

@@ -20,6 +20,7 @@ use crate::{
     cluster_state::Move,
     coding::{Picture, Survey, has_shard_work, is_complete},
     copy_rooms::CopyRooms,
+    placement::{can_place, rooms},
     plan::replication::Room,
     replicas::is_being_made,
     volume_layout::Layouts,
@@ -135,8 +136,11 @@ fn next_move(
     let is_blocked = layout.is_none_or(|layout| layout.writable.ids().is_empty());
     let is_nearly_full = layout.is_none_or(|layout| layout.room_bytes < limit_bytes);
     let plan = |bytes| plan_space(picture, survey, &served.key, bytes);
-    let is_due = (served.is_in_use && is_nearly_full)
-        || (is_blocked && plan(0).is_some_and(|moves| !moves.is_empty()));
+    let can_grow = || {
+        let rooms = rooms(picture.topology, picture.state, &served.key.disk);
+        rooms.is_ok_and(|rooms| can_place(served.key.placement, &rooms))
+    };
+    let is_due = (served.is_in_use && is_nearly_full) || (is_blocked && !can_grow());
     if !is_due {
         return None;
     }

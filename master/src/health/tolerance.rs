@@ -3,7 +3,7 @@
 use dulse_shared::wire::{MasterReport, MasterRole};
 use serde::{Deserialize, Serialize};
 
-use crate::coding::{DomainMap, Holdings, Picture, Scope, Survey};
+use crate::coding::{DomainMap, Holdings, Picture, Scope, Survey, may_hold_data};
 
 /// The further simultaneous losses after which every volume is still readable. Each is `None` without volumes, or
 /// if it is unknown.
@@ -37,7 +37,7 @@ impl Tolerance {
         let scopes = [Scope::Server, Scope::Disk, Scope::Machine]
             .map(|scope| DomainMap::new(topology, scope));
         let mut least = [None; 3];
-        for config in state.configs().filter(|config| !state.unmade.contains(&config.id)) {
+        for config in state.configs().filter(|config| may_hold_data(state, topology, config)) {
             let holdings = Holdings::of(config, topology, survey);
             for (least, domains) in least.iter_mut().zip(&scopes) {
                 let tolerated = holdings.tolerates(domains).unwrap_or(0);

@@ -130,16 +130,18 @@ fn when_full(
     }
     let rooms = rooms(topology, state, &key.disk).unwrap_or_default();
     let limit_bytes = cluster.layouts().volume_size_limit_bytes;
+    let has_s3 = state.configs().any(|config| config.collection.is_s3());
     let with_space = rooms.iter().filter(|room| room.free_slots > 0).count();
     let is_uneven =
         rooms.iter().any(|room| room.free_slots > 1 && room.copy_bytes / 2 > limit_bytes);
     format!(
         "the cluster is full: {with_space} of {} volume servers have capacity, and replication {} needs {} in the \
-         right places; delete files{}, or add a volume server",
+         right places; delete files{}, or add a volume server{}",
         rooms.len(),
         key.placement,
         key.placement.copies(),
         if is_uneven { ", run `dulse cluster balance`" } else { "" },
+        if has_s3 { " (deleted S3 objects free their space after --s3-gc-grace)" } else { "" },
     )
 }
 

@@ -3,10 +3,10 @@
 //! A volume's standing names only its gravest condition, so a full volume would hide a missing replica. Each
 //! question is therefore asked separately here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
-    id::VolumeId,
+    id::{ServerId, VolumeId},
     size::ByteSize,
     wire::{CodingStatus, Condition, VolumeConfig, VolumeState},
 };
@@ -15,7 +15,7 @@ use super::{Report, Verdict, gravity, named};
 use crate::{
     coding::Picture,
     copy_rooms::CopyRooms,
-    plan::replication::Room,
+    plan::{new_volumes::listed, replication::Room},
     replicas::{has_sound_copy, is_being_made},
     volume_layout::{Layouts, PlacedVolume, Repairs, Standing},
 };
@@ -74,7 +74,7 @@ pub(super) fn examine(
         counts.with_one_replica += usize::from(config.placement.copies() == 1);
     }
     for (trouble, ids) in groups {
-        describe(report, trouble, ids, layouts.repairs);
+        describe(report, picture, trouble, ids, layouts.repairs);
     }
     counts
 }
@@ -152,12 +152,22 @@ fn condition(
     }
 }
 
-fn describe(report: &mut Report, trouble: Trouble, ids: Vec<VolumeId>, repairs: Repairs) {
+fn describe(
+    report: &mut Report,
+    picture: Picture<'_>,
+    trouble: Trouble,
+    ids: Vec<VolumeId>,
+    repairs: Repairs,
+) {
     let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
     let (verdict, code, predicate) = match trouble {
         Trouble::Unreadable(standing) | Trouble::Reported(standing) => {
             let Some((verdict, code)) = gravity(standing) else { return };
-            (verdict, code, standing.sentence().trim_start_matches("is ").to_owned())
+            let mut predicate = standing.sentence().trim_start_matches("is ").to_owned();
+            if matches!(trouble, Trouble::Unreadable(_)) {
+                predicate += &format!("; last held by {}", last_holders(picture, &ids));
+            }
+            (verdict, code, predicate)
         }
         Trouble::NeedsLeader => (
             Verdict::Unavailable,
@@ -169,11 +179,11 @@ fn describe(report: &mut Report, trouble: Trouble, ids: Vec<VolumeId>, repairs: 
         Trouble::UnderReplicated { has_target } => {
             let remedy = match has_target {
                 true => format!("the missing replicas are restored automatically{}", progress(repairs)),
-                false => "no other server can take a replica, so restart the missing server, or add a volume \
-                          server with free space"
+                false => "no other server can take a replica, so restart the missing server, delete files \
+                          of other volumes, or add a volume server"
                     .to_owned(),
             };
-            (Verdict::AtRisk, "VOLUME_UNDER_REPLICATED", format!("under-replicated: {remedy}"))
+            (Verdict::AtRisk, "VOLUME_UNDER_REPLICATED", format!("under-replicated and read-only, also for deletes: {remedy}"))
         }
         Trouble::Moving => {
             (Verdict::AtRisk, "VOLUME_MOVING", format!("read-only while a replica is moved{}", progress(repairs)))
@@ -191,6 +201,14 @@ fn describe(report: &mut Report, trouble: Trouble, ids: Vec<VolumeId>, repairs: 
         }
     };
     report.find(verdict, code, format!("{subject} {predicate}"));
+}
+
+/// By address, or by id if this master has not heard of the server since its start.
+fn last_holders(picture: Picture<'_>, ids: &[VolumeId]) -> String {
+    let members =
+        ids.iter().filter_map(|id| picture.state.volume(*id)).flat_map(|config| &config.members);
+    let servers: BTreeSet<ServerId> = members.map(|member| member.server).collect();
+    listed(servers.into_iter().map(|server| picture.topology.name_of(server)).collect())
 }
 
 fn progress(Repairs { copies, done_bytes, total_bytes }: Repairs) -> String {

@@ -18,7 +18,7 @@ use crate::{
     topology::{Topology, VolumeServer, host_of},
 };
 
-/// Without `--max-volumes`, a server has a free slot for as long as it has this much space for a new volume.
+/// Without `--max-volumes`, a server with this much space for a new volume has a free slot.
 pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
 
 /// A server that takes writes and has a disk of the kind that is asked for.
@@ -38,7 +38,12 @@ pub(crate) struct ServerRoom {
     pub(crate) free_bytes: u64,
     /// Bytes that one copy may have.
     pub(crate) copy_bytes: u64,
-    /// The same for stubs, and for shards that replace larger files. It includes most of the reserve.
+    /// The same for a lost replica or shard. Uploads have filled its old disk that far, so a new disk of the same
+    /// size could otherwise not replace it.
+    pub(crate) repair_bytes: u64,
+    /// The slots for those, which include the slots of directories that are low on space.
+    pub(crate) repair_slots: u64,
+    /// The bytes for stubs, and for shards that replace larger files. It includes most of the reserve.
     pub(crate) reclaim_bytes: u64,
 }
 
@@ -63,6 +68,8 @@ impl ServerRoom {
     pub(crate) fn take_slot(&mut self, bytes: u64) {
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
         self.copy_bytes = self.copy_bytes.saturating_sub(bytes);
+        self.repair_bytes = self.repair_bytes.saturating_sub(bytes);
+        self.repair_slots = self.repair_slots.saturating_sub(1);
         self.reclaim_bytes = self.reclaim_bytes.saturating_sub(bytes);
         self.free_slots = self.free_slots.saturating_sub(1);
     }
@@ -108,6 +115,8 @@ pub(crate) fn rooms(
             free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
             free_bytes: server.free_bytes(disk),
             copy_bytes: server.usable_bytes(disk, Work::Placement),
+            repair_bytes: server.usable_bytes(disk, Work::Upload),
+            repair_slots: server.repair_slots(disk).saturating_sub(reserved),
             reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
         }
     };

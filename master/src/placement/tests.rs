@@ -73,6 +73,8 @@ pub(crate) fn room(server: u128, place: (&str, &str), free_slots: u64) -> Server
         free_slots,
         free_bytes: free_slots << 30,
         copy_bytes: free_slots << 30,
+        repair_bytes: free_slots << 30,
+        repair_slots: free_slots,
         reclaim_bytes: free_slots << 30,
     }
 }

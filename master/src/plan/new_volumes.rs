@@ -26,7 +26,7 @@ pub(crate) enum GrowthError {
     #[error(transparent)]
     NoServers(PlacementError),
     /// They exist, but too many of them are full.
-    #[error(transparent)]
+    #[error("{0}; after a server was added, see `dulse status`: data may have to move first")]
     NoSpace(PlacementError),
     /// Enough of them have space, but not a free slot.
     #[error(

@@ -58,7 +58,7 @@ pub(super) fn cannot_resume(
     topology: &Topology,
 ) -> bool {
     let is_empty = server.volumes.get(&config.id).is_some_and(|report| report.was_never_written());
-    let work = if config.has_stubs() { Work::Reclaim } else { Work::Placement };
+    let work = if config.has_stubs() { Work::Reclaim } else { Work::Upload };
     let lacks_space = || {
         let mut written =
             topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
@@ -131,6 +131,16 @@ pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> 
     (config.coding.is_some() || config.state == VolumeState::Writable)
         && config.members.len() < config.log_copies()
         && config.holders().all(is_running)
+}
+
+/// Whether it has enough members and all of them run. It may still need a replica for one that is leaving, but no
+/// server is worth waiting for.
+pub(super) fn has_all_members(config: &VolumeConfig, topology: &Topology) -> bool {
+    let is_running = |member: &Member| {
+        let replica = topology.live_report(member.server, config.id);
+        replica.is_some_and(|(at, _)| at.incarnation == member.run && has_sound_copy(at, config.id))
+    };
+    config.members.len() >= config.log_copies() && config.members.iter().all(is_running)
 }
 
 #[cfg(test)]

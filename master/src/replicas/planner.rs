@@ -17,7 +17,7 @@ use dulse_shared::{
 };
 
 use super::facts::{
-    cannot_resume, copies, has_leaving, has_sound_copy, is_awaited, is_being_made,
+    cannot_resume, copies, has_all_members, has_leaving, has_sound_copy, is_awaited, is_being_made,
     is_growing_its_log, is_in_vain, is_moved, is_stuck, lacks, neighbours,
 };
 use crate::{
@@ -243,7 +243,8 @@ impl RepairPlanner {
                     && config.last_writable.is_some()
                     && now.since(broken.since) < self.repair_delay
                     && !state.unmade.contains(&config.id)
-                    && !is_growing_its_log(config, topology);
+                    && !is_growing_its_log(config, topology)
+                    && !has_all_members(config, topology);
                 let is_there = state.unmade.contains(&config.id) || topology.has_copy(config);
                 let room = if is_early {
                     Room::Later

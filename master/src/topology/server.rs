@@ -262,7 +262,7 @@ impl VolumeServer {
     }
 
     /// Whether its disk does not respond, although it has not been given up.
-    fn is_stalled(&self) -> bool {
+    pub(crate) fn is_stalled(&self) -> bool {
         self.warnings.iter().any(|warning| warning.code == "DISK_STALLED")
     }
 
@@ -282,6 +282,12 @@ impl VolumeServer {
         self.roomy_dirs(disk)
             .map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes)))
             .sum()
+    }
+
+    /// Empty slots in the working directories of this kind, whether or not they are low on space.
+    pub(crate) fn repair_slots(&self, disk: &DiskType) -> u64 {
+        let dirs = self.dirs.iter().filter(|dir| dir.disk == *disk && dir.trouble.is_none());
+        dirs.map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes))).sum()
     }
 
     /// Free bytes in directories of this kind which have room.

@@ -1,6 +1,6 @@
 //! Full clusters, replicated and coded: an added server or a delete makes space without a command.
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use reqwest::Method;
 use serde_json::Value;
@@ -82,21 +82,18 @@ fn one_added_server_lets_a_full_replicated_cluster_take_uploads_again() {
 
 #[test]
 fn a_full_coded_cluster_gets_the_space_of_deleted_files_back() {
-    let Some(mut cluster) = SmallDisks::coding_at_once(&[16; 5]) else { return };
-    let mut fids = Vec::new();
-    eventually("the cluster is coded and full", LIMIT, || {
-        let stored = fill(&cluster.master, &mut cluster.needles);
-        let is_full = stored.is_empty() && cluster.coded_volumes().len() >= 2;
-        fids.extend(stored.into_iter().map(|(fid, _)| fid));
-        is_full.then_some(())
-    });
-    let coded: Vec<String> =
-        cluster.coded_volumes().iter().map(|volume| format!("{},", volume["id"])).collect();
-    fids.retain(|fid| coded.iter().any(|prefix| fid.starts_with(prefix)));
+    let Some(mut cluster) = SmallDisks::start(&[28; 5], "8MB", "12MB") else { return };
+    let mut fids = cluster.store(24 * MB);
+    let volumes: BTreeSet<&str> = fids.iter().filter_map(|fid| fid.split(',').next()).collect();
+    for volume in volumes {
+        administer(&cluster.master, &["volume", "encode", volume]);
+    }
+    fill(&cluster.master, &mut cluster.needles);
+    await_finding(&cluster.master, "FULL");
+
     fids.sort();
     fids.iter().step_by(2).for_each(|fid| cluster.delete(fid));
-
-    cluster.store(fids.len() / 6 * FILE_BYTES);
+    cluster.store(MB);
     cluster.needles.assert_kept(&cluster.master);
 }
 
@@ -155,4 +152,21 @@ fn emptied_coded_volumes_hold_no_slots() {
         fids.iter().for_each(|fid| cluster.delete(fid));
     }
     cluster.store(FILE_BYTES);
+}
+
+#[test]
+fn a_disk_of_the_same_size_replaces_a_full_one() {
+    let Some(mut cluster) = SmallDisks::start(&[20; 2], "4MB", "8MB") else { return };
+    fill(&cluster.master, &mut cluster.needles);
+    assert!(cluster.free_bytes(0) < RESERVE_BYTES);
+    let lost = cluster.servers[0].volume_url().replace("http://", "");
+    cluster.servers[0].kill9();
+    administer(&cluster.master, &["cluster", "forget", &lost]);
+    await_finding(&cluster.master, "VOLUME_UNDER_REPLICATED");
+
+    cluster.add_server(20).await_ready();
+    eventually("every volume has two replicas", LIMIT, || {
+        (crate::health::health(&cluster.master)["tolerance"]["servers"] == 1).then_some(())
+    });
+    cluster.needles.assert_kept(&cluster.master);
 }

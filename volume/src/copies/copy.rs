@@ -90,9 +90,10 @@ pub(super) async fn claim_for_log(
     on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
 }
 
-/// A stub is needed for deletes, and a member's new replica replaces its old one.
+/// A stub is needed for deletes, and a member's new replica replaces its old one. Any other may replace a lost
+/// one, which uploads had put inside the reserve. The masters plan moves outside of it.
 fn work_of(config: &VolumeConfig, me: ServerId) -> Work {
-    if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Placement }
+    if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Upload }
 }
 
 fn was_member(config: &VolumeConfig, me: ServerId) -> bool {

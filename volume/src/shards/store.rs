@@ -155,7 +155,8 @@ impl ShardStore {
         });
         let place = || {
             let no_dir = || io::Error::other("no usable data directory has its disk type");
-            claim(largest.ok_or_else(no_dir)?.clone(), Work::Placement)
+            // As for a replica: it may replace a lost one, and the masters plan the others outside the reserve.
+            claim(largest.ok_or_else(no_dir)?.clone(), Work::Upload)
         };
         match predecessor {
             Some(dir) => claim(dir, Work::Reclaim).or_else(|error| place().map_err(|_| error)),

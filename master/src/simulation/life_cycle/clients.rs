@@ -89,7 +89,7 @@ impl World {
         let Some(Command::CreateVolumes { members, .. }) = self.plan_growth(key) else {
             return false;
         };
-        members[0].iter().all(|(server, _)| self.fleet[*server].can_create())
+        members[0].iter().all(|(server, _)| self.fleet[*server].can_create(Work::Placement))
     }
 
     /// Uploads up to `count` needles to one volume, as between two heartbeats. Whether any was acknowledged.
@@ -119,7 +119,7 @@ impl World {
             let config = self.config(id).unwrap();
             for member in &config.members {
                 let server = &mut self.fleet[member.server];
-                if !server.can_create() {
+                if !server.can_create(Work::Placement) {
                     return Oracle::Safety.violated(format!(
                         "volume {id} was planned on {}, which is full",
                         server.url()

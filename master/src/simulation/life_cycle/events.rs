@@ -31,6 +31,7 @@ pub(super) enum Event {
     DeleteAll,
     AddServer,
     Drain,
+    DrainSeveral,
     Restart,
     Replace,
     OtherProgramFillsDisk,
@@ -51,7 +52,7 @@ impl Event {
         Self::AddServer,
         Self::AddServer,
         Self::Drain,
-        Self::Drain,
+        Self::DrainSeveral,
         Self::Restart,
         Self::Replace,
         Self::OtherProgramFillsDisk,
@@ -71,6 +72,12 @@ impl World {
             Event::DeleteAll => self.delete_share(1.0),
             Event::AddServer => self.add_small_server(),
             Event::Drain => self.drain(),
+            Event::DrainSeveral => {
+                for _ in 0..3 {
+                    self.drain();
+                    self.round(ROUND)?;
+                }
+            }
             Event::Restart => self.fail(false)?,
             Event::Replace => self.fail(true)?,
             Event::OtherProgramFillsDisk => self.fill_a_disk()?,

@@ -82,7 +82,7 @@ impl Fleet {
         let may_create = if config.has_stubs() {
             server.can_take(Work::Reclaim, 1)
         } else {
-            server.can_create()
+            server.can_create(Work::Upload)
         };
         if config.state == (VolumeState::Repairing { target: at })
             && may_create
@@ -124,7 +124,7 @@ impl Fleet {
         let source =
             first.replicas.get(&volume).filter(|source| source.config.epoch == own.config.epoch)?;
         let source = Some(source).filter(|source| source.log_end != own.log_end)?.clone();
-        let work = if source.base.is_some() { Work::Reclaim } else { Work::Placement };
+        let work = if source.base.is_some() { Work::Reclaim } else { Work::Upload };
         if self[at].can_take(work, source.file_bytes()) {
             self.transferred_bytes += source.file_bytes();
             self[at].discard_replica(volume);

@@ -83,7 +83,9 @@ pub(super) fn shards_fit(world: &World, recoding: &Recoding) -> Checked {
         generation,
     );
     let mut holders = generation.holders.iter().map(|holder| &world.fleet[*holder]);
-    let full = holders.find(|holder| holder.is_up && !holder.can_take_shard(recoding.id, bytes));
+    let full = holders.find(|holder| {
+        holder.is_up && !holder.can_take(holder.work_for_shard(recoding.id, Work::Placement), bytes)
+    });
     Oracle::Safety.require(full.is_none(), || {
         format!("a shard of volume {} does not fit on {:?}", recoding.id, full.map(SimServer::url))
     })

@@ -129,10 +129,15 @@ impl SimServer {
     }
 
     /// A shard that replaces a replica or an older shard may borrow from the reserve.
-    pub(super) fn can_take_shard(&self, volume: VolumeId, bytes: u64) -> bool {
+    pub(super) fn work_for_shard(&self, volume: VolumeId, otherwise: Work) -> Work {
         let replaces = self.shards.keys().any(|shard| shard.volume == volume)
             || self.replicas.get(&volume).is_some_and(|replica| replica.base.is_none());
-        self.can_take(if replaces { Work::Reclaim } else { Work::Placement }, bytes)
+        if replaces { Work::Reclaim } else { otherwise }
+    }
+
+    /// A server cannot tell whether a shard replaces a lost one.
+    pub(super) fn can_take_shard(&self, volume: VolumeId, bytes: u64) -> bool {
+        self.can_take(self.work_for_shard(volume, Work::Upload), bytes)
     }
 
     /// Purges what later writes have displaced.
@@ -152,13 +157,16 @@ impl SimServer {
     }
 
     fn slots(&self) -> u32 {
-        let usable_bytes = Work::Placement.usable_bytes(self.available_bytes(), RESERVE_BYTES);
-        self.max_volumes
-            .unwrap_or(self.used_slots() + (usable_bytes / MIN_VOLUME_SPACE_BYTES) as u32)
+        let slots = |work: Work| {
+            work.usable_bytes(self.available_bytes(), RESERVE_BYTES) / MIN_VOLUME_SPACE_BYTES
+        };
+        self.max_volumes.unwrap_or(
+            self.used_slots() + slots(Work::Placement).max(slots(Work::Upload).min(1)) as u32,
+        )
     }
 
-    pub(super) fn can_create(&self) -> bool {
-        self.used_slots() < self.slots() && self.can_take(Work::Placement, SUPERBLOCK_BYTES)
+    pub(super) fn can_create(&self, work: Work) -> bool {
+        self.used_slots() < self.slots() && self.available_bytes() >= work.must_leave(RESERVE_BYTES)
     }
 
     pub(super) fn is_short(&self) -> bool {

@@ -110,14 +110,14 @@ fn store_with_reserve(disk: &SimulatedDisk) -> Arc<ShardStore> {
 }
 
 #[test]
-fn only_the_successor_of_a_shard_may_use_the_reserve() {
+fn only_the_successor_of_a_shard_may_go_down_to_the_floor() {
     let disk = SimulatedDisk::new(1);
     let store = store_with_reserve(&disk);
     disk.limit_free_bytes(410_000);
     let create = |id, bytes| store.create(id, &DiskType::default(), bytes, None).map(drop);
     let successor = ShardId { generation: 2.into(), number: 1, ..FIRST() };
     let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
-    for (id, most) in [(successor, 310_000), (other, 10_000)] {
+    for (id, most) in [(successor, 310_000), (other, 110_000)] {
         create(id, most).unwrap();
         assert_eq!(create(id, most + 1).unwrap_err().kind(), io::ErrorKind::StorageFull);
     }
