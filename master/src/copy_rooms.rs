@@ -40,7 +40,6 @@ impl<'a> CopyRooms<'a> {
             if let VolumeState::Repairing { target } = config.state
                 && topology.has_copy(config)
                 && !config.has_stubs()
-                && !has_caught_up(topology, config, target)
             {
                 *taking.entry(target).or_default() += 1;
             }
@@ -126,14 +125,6 @@ impl<'a> CopyRooms<'a> {
         }
         if place(&can_take).is_some() { Room::Busy } else { Room::Nowhere }
     }
-}
-
-/// A volume that needs a further replica keeps its finished target until it has the next one. If those counted,
-/// such volumes would wait for each other for ever.
-fn has_caught_up(topology: &Topology, config: &VolumeConfig, target: ServerId) -> bool {
-    topology.live_report(target, config.id).is_some_and(|(_, received)| {
-        topology.reports_of(config).all(|(_, report)| report.log_end == received.log_end)
-    })
 }
 
 /// The log of a coded volume has more replicas than its replication setting places. They may be anywhere in the

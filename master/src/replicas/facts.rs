@@ -50,21 +50,24 @@ pub(crate) fn has_sound_copy(server: &VolumeServer, id: VolumeId) -> bool {
     })
 }
 
-/// Whether a server has the empty replica of a repair that did not begin, and still lacks the space for it. To
+/// Whether a server has the replica of an unfinished repair, and still lacks the space for the rest. To
 /// resume that repair would only fail again.
 pub(super) fn cannot_resume(
     server: &VolumeServer,
     config: &VolumeConfig,
     topology: &Topology,
 ) -> bool {
-    let is_empty = server.volumes.get(&config.id).is_some_and(|report| report.was_never_written());
+    let Some(own) = server.volumes.get(&config.id) else { return false };
     let work = if config.has_stubs() { Work::Reclaim } else { Work::Upload };
     let lacks_space = || {
         let mut written =
             topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
-        written.any(|(_, report)| replica_bytes(report) >= server.usable_bytes(&config.disk, work))
+        written.any(|(_, report)| {
+            let missing_bytes = replica_bytes(report).saturating_sub(own.size_bytes);
+            missing_bytes > server.usable_bytes(&config.disk, work)
+        })
     };
-    is_empty
+    own.was_never_written()
         && !config.names(server.id)
         && config.holders().all(|holder| holder.server != server.id)
         && lacks_space()

@@ -222,7 +222,11 @@ impl RepairPlanner {
         let (layouts, mut ended) = (self.cluster.layouts(), Vec::new());
         let (now, now_secs) = (self.cluster.clock.boot(), self.cluster.clock.wall_secs());
         let changes = self.cluster.look(|state, topology| {
-            let broken = self.broken.keys().filter_map(|id| state.volume(*id));
+            // A volume that needs a further replica keeps its finished target until it has the next one. If those
+            // counted, such volumes would wait for each other for ever.
+            let broken = self.broken.iter().filter_map(|(id, broken)| {
+                state.volume(*id).filter(|config| !broken.has_caught_up(config))
+            });
             let mut rooms = CopyRooms::new(state, topology, broken);
             let mut due: Vec<&VolumeConfig> =
                 due.iter().filter_map(|id| state.volume(*id)).collect();
@@ -312,6 +316,15 @@ impl Broken {
     fn new(since: BootTime) -> Self {
         let (reports, refused, stuck) = Default::default();
         Self { since, reports, refused, stuck }
+    }
+
+    /// Whether the target of a repair has the whole log. Heartbeats do not say: they count committed records.
+    fn has_caught_up(&self, config: &VolumeConfig) -> bool {
+        let VolumeState::Repairing { target } = config.state else { return false };
+        let tip =
+            |server| self.reports.get(&server).filter(|report| report.epoch == config.epoch)?.tip;
+        tip(target).is_some()
+            && tip(target) == config.members.first().and_then(|first| tip(first.server))
     }
 
     fn is_refused(&self, now: BootTime) -> bool {
