@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::contradiction::Contradiction;
 
+pub(crate) use build::CROWDED_PERCENT;
 pub(crate) use capacity::Capacity;
 pub(crate) use expected::ExpectedBytes;
 pub(crate) use writable::{DiskId, RoomyVolume, Stock, Turn, Wanted, Writable};

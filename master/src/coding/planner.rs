@@ -61,9 +61,10 @@ impl CodingPlanner {
                     (Repair::Rebuild { .. }, None) => {}
                 }
             }
-            let wanted = &desired.wanted_codes;
+            let (wanted, limit_bytes) =
+                (&desired.wanted_codes, cluster.layouts().volume_size_limit_bytes);
             if let Some(recoding) =
-                self.schedule.next(picture, &survey, board, wanted, &cluster.clock)
+                self.schedule.next(picture, &survey, board, wanted, limit_bytes, &cluster.clock)
             {
                 work.recode(recoding);
             }

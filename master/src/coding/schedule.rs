@@ -7,7 +7,8 @@ use dulse_shared::{
     clock::{BootTime, Clock},
     id::VolumeId,
     wire::{
-        CodingStage, Condition, ErasureCode, ErasurePolicy, Generation, VolumeConfig, VolumeState,
+        CodingStage, Condition, ErasureCode, ErasurePolicy, FeatureLevel, Generation, VolumeConfig,
+        VolumeReport, VolumeState,
     },
 };
 
@@ -18,7 +19,11 @@ use super::{
     repair::is_rebuilding,
     sites::Sites,
 };
-use crate::{cluster_state::Recoding, placement::is_forgotten};
+use crate::{
+    cluster_state::{ClusterState, Recoding},
+    placement::is_forgotten,
+    volume_layout::CROWDED_PERCENT,
+};
 
 /// How long a volume rests after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -39,10 +44,11 @@ impl Schedule {
         survey: &Survey,
         board: &CodingBoard,
         wanted: &BTreeMap<VolumeId, ErasureCode>,
+        limit_bytes: u64,
         clock: &Clock,
     ) -> Option<Recoding> {
         let (settings, now) = (board.settings(), clock.boot());
-        self.note_full(picture, settings, now);
+        self.note_full(picture, settings, limit_bytes, now);
         if !has_capacity(picture) {
             return None;
         }
@@ -90,7 +96,13 @@ impl Schedule {
         next
     }
 
-    fn note_full(&mut self, picture: Picture<'_>, settings: CodingSettings, now: BootTime) {
+    fn note_full(
+        &mut self,
+        picture: Picture<'_>,
+        settings: CodingSettings,
+        limit_bytes: u64,
+        now: BootTime,
+    ) {
         let Picture { state, topology } = picture;
         let policy = settings.policy(state);
         let qualifies = |config: &&VolumeConfig| {
@@ -100,19 +112,28 @@ impl Schedule {
                 ErasurePolicy::Auto => config.placement.copies() > 1,
                 ErasurePolicy::Code(_) => true,
             };
-            let is_full = || {
-                topology.reports_of(config).any(|(_, report)| report.condition == Condition::Full)
+            let has_filled = || {
+                topology.reports_of(config).any(|(_, report)| is_full(state, report, limit_bytes))
             };
             is_meant
                 && config.coding.is_none()
                 && !state.replicated.contains(&config.id)
                 && check_kind(config).is_ok()
-                && is_full()
+                && has_filled()
         };
         let since = |id| self.full_since.get(&id).copied().unwrap_or(now);
         self.full_since =
             state.configs().filter(qualifies).map(|config| (config.id, since(config.id))).collect();
     }
+}
+
+/// On full disks, vacuums keep volumes just below the limit, and uploads cannot take them there again. Coding
+/// those is what frees the disks.
+fn is_full(state: &ClusterState, report: &VolumeReport, limit_bytes: u64) -> bool {
+    let is_held_back = matches!(report.condition, Condition::LowSpace | Condition::NoRoom)
+        && report.size_bytes >= limit_bytes / 100 * CROWDED_PERCENT
+        && state.feature_level >= FeatureLevel::CONVERGENCE;
+    report.condition == Condition::Full || is_held_back
 }
 
 /// Whether another volume may be encoded or decoded. Each takes a volume's worth of space and traffic.

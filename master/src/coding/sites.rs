@@ -190,7 +190,7 @@ impl Sites {
             };
             let Some(room) = self.ranked(&others).into_iter().find(fits) else {
                 return Err(format!(
-                    "fewer than {total} failure domains have space for a shard of {}: free disk space or add a volume server",
+                    "fewer than {total} failure domains have space for a shard of {}: free disk space, add a volume server, or run `dulse cluster balance`",
                     ByteSize(shard_bytes)
                 ));
             };

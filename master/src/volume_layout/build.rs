@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// A volume filled to this share of the limit, in percent, counts as nearly full.
-const CROWDED_PERCENT: u64 = 90;
+pub(crate) const CROWDED_PERCENT: u64 = 90;
 /// The length of needles in a layout that has none yet.
 const UNSEEN_NEEDLE_BYTES: u64 = 8 << 10;
 /// No needle is expected to fill more than this part of a volume, so that a few fids that nobody
