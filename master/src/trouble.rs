@@ -22,7 +22,11 @@ pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) 
     for server in topology.alive() {
         findings.extend(of_dirs(server));
         findings.extend(server.warnings.iter().take(MAX_NAMED).map(|warning| {
-            let sentence = format!("{}: {}", server.url, bounded_sentence(&warning.sentence));
+            let sentence = match &*warning.code {
+                // A working disk reports this for another one, which the sentence names.
+                "DISK_FAILED" => bounded_sentence(&warning.sentence),
+                _ => format!("{}: {}", server.url, bounded_sentence(&warning.sentence)),
+            };
             Finding::new(Verdict::AtRisk, warning.code.clone(), sentence)
         }));
         findings.extend(of_troubled_volumes(server));
