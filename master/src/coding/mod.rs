@@ -3,7 +3,7 @@
 //!
 //! - `poll`, `board`: what is known. `tolerance`, `status`, `metrics`: what is shown.
 //! - `sites`: codes and places for shards. `begin`: the first step of an encoding or decoding.
-//! - `schedule`, `recycle`, `repair`, `balance`: what is due. `operator`: what is asked for.
+//! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: what is due. `operator`: what is asked for.
 //! - `planner`: one turn's decisions. `coordinator`: the loop.
 
 mod balance;
@@ -18,6 +18,7 @@ mod recycle;
 mod repair;
 mod schedule;
 mod sites;
+mod stalled_decoding;
 mod status;
 mod tolerance;
 
@@ -33,5 +34,6 @@ pub(crate) use planner::is_short_of;
 pub(crate) use repair::drain_obstacle;
 pub(crate) use schedule::is_complete;
 pub(crate) use sites::needs_narrower_code;
+pub(crate) use stalled_decoding::StalledDecoding;
 pub(crate) use status::{coding_status, findings, notices};
 pub(crate) use tolerance::{DomainMap, Holdings, Scope, may_hold_data};

@@ -16,6 +16,7 @@ use super::{
     recycle::is_empty,
     repair::{Repair, Repairs},
     schedule::{Schedule, deserved_code, is_strong_enough},
+    stalled_decoding::StalledDecoding,
 };
 use crate::{
     cluster::Cluster,
@@ -97,6 +98,9 @@ fn continue_conversions(
         let view = survey.view(config);
         for (server, shard) in plan_discards(&view) {
             work.discard(*server, shard.id, config.epoch);
+        }
+        if let Some(stalled) = StalledDecoding::of(picture, survey, config) {
+            board.note_obstacle(*volume, stalled.to_string(), now);
         }
         match plan_coding(&view).filter(|_| !awaits_holder(config, survey)) {
             Some(CodingStep::Order { server, task }) => {

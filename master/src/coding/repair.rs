@@ -22,6 +22,7 @@ use super::{
     board::{CodingBoard, Survey},
     schedule::{has_capacity, is_complete},
     sites::{Sites, other_holders},
+    stalled_decoding::StalledDecoding,
 };
 use crate::{
     cluster_state::Recoding,
@@ -95,7 +96,8 @@ impl Repairs {
             })
             .collect();
         generations.sort_by_key(|(spare, ..)| *spare);
-        let may_narrow = has_capacity(picture) && is_complete(picture, board.settings(), now);
+        let may_narrow =
+            has_capacity(picture, survey) && is_complete(picture, board.settings(), now);
         let mut planner =
             Planner { picture, survey, board, clock, memory: self, rebuilding, may_narrow };
         let planned = generations.into_iter().filter_map(|(_, config, generation)| {
@@ -119,6 +121,9 @@ pub(crate) fn drain_obstacle(
     config: &VolumeConfig,
     server: ServerId,
 ) -> Option<String> {
+    if let Some(stalled) = StalledDecoding::of(picture, survey, config) {
+        return Some(stalled.to_string());
+    }
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
     let (generation, sites) =
         (coding.active()?, Sites::of(picture.state, picture.topology, config));

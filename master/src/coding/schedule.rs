@@ -18,6 +18,7 @@ use super::{
     recycle::recycle,
     repair::is_rebuilding,
     sites::Sites,
+    stalled_decoding::StalledDecoding,
 };
 use crate::{
     cluster_state::{ClusterState, Recoding},
@@ -49,7 +50,7 @@ impl Schedule {
     ) -> Option<Recoding> {
         let (settings, now) = (board.settings(), clock.boot());
         self.note_full(picture, settings, limit_bytes, now);
-        if !has_capacity(picture) {
+        if !has_capacity(picture, survey) {
             return None;
         }
         let has_rested = |config: &VolumeConfig, pause| board.has_rested(config.id, pause, now);
@@ -137,11 +138,13 @@ fn is_full(state: &ClusterState, report: &VolumeReport, limit_bytes: u64) -> boo
 }
 
 /// Whether another volume may be encoded or decoded. Each takes a volume's worth of space and traffic.
-pub(super) fn has_capacity(picture: Picture<'_>) -> bool {
+pub(super) fn has_capacity(picture: Picture<'_>, survey: &Survey) -> bool {
     let stages = picture.state.configs().filter_map(|config| {
-        // One that waits for a replica must not hold up the others.
-        Some(config.coding.as_deref()?.stage)
-            .filter(|_| config.members.len() >= config.placement.copies())
+        let stage = config.coding.as_deref()?.stage;
+        // One that waits for a replica or for space must not hold up the others.
+        let is_waiting = config.members.len() < config.placement.copies()
+            || StalledDecoding::of(picture, survey, config).is_some();
+        (!is_waiting).then_some(stage)
     });
     let busy =
         stages.filter(|stage| matches!(stage, CodingStage::Encoding | CodingStage::Decoding));

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     cluster::Cluster,
     cluster_state::Move,
-    coding::{Picture, Survey, has_shard_work, is_complete},
+    coding::{Picture, StalledDecoding, Survey, has_shard_work, is_complete},
     copy_rooms::CopyRooms,
     placement::{can_place, rooms},
     plan::replication::Room,
@@ -76,7 +76,10 @@ impl ConvergencePlanner {
             });
             let next_move =
                 || served.iter().find_map(|layout| next_move(picture, &survey, &layouts, layout));
-            raise.map(Step::Raise).or_else(next_move)
+            raise
+                .map(Step::Raise)
+                .or_else(next_move)
+                .or_else(|| move_for_decoding(picture, &survey))
         });
         if let Some(Step::Move(cargo, moved)) = step {
             self.last_move = Some((cargo, moved, now));
@@ -122,6 +125,14 @@ fn is_copying(picture: Picture<'_>, layouts: &Layouts) -> bool {
     };
     state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
         || state.configs().filter(is_doubtful).any(is_repairable)
+}
+
+/// A stub leaves a server on which it cannot become a full replica.
+fn move_for_decoding(picture: Picture<'_>, survey: &Survey) -> Option<Step> {
+    picture.state.configs().find_map(|config| {
+        let moved = StalledDecoding::of(picture, survey, config)?.relief(picture, config)?;
+        Some(Step::Move(Cargo::Replica(config.id), moved))
+    })
 }
 
 /// A layout gets space when it refuses uploads. One that is in use gets it while its last volume still fills, so

@@ -93,7 +93,8 @@ impl Fleet {
         }
         self.accept(at, config);
         let replica = self[at].replicas.get(&config.id)?;
-        let tip = Some(LogTip { epoch: Epoch(1), end: LogIndex(replica.log_end) });
+        let tip = (!replica.is_stranded())
+            .then_some(LogTip { epoch: Epoch(1), end: LogIndex(replica.log_end) });
         Some(CopyReport {
             id: config.id,
             log: LogReport { run: self[at].run, epoch: replica.config.epoch, tip },
@@ -123,7 +124,9 @@ impl Fleet {
         let first = Some(&self[own.config.members[0].server]).filter(|first| first.is_up)?;
         let source =
             first.replicas.get(&volume).filter(|source| source.config.epoch == own.config.epoch)?;
-        let source = Some(source).filter(|source| source.log_end != own.log_end)?.clone();
+        let source = Some(source)
+            .filter(|source| source.log_end != own.log_end || own.is_stranded())?
+            .clone();
         let work = if source.base.is_some() { Work::Reclaim } else { Work::Upload };
         if self[at].can_take(work, source.file_bytes()) {
             self.transferred_bytes += source.file_bytes();

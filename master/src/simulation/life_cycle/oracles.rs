@@ -20,8 +20,8 @@ use crate::{
     placement::MIN_VOLUME_SPACE_BYTES,
 };
 
-/// Attempts on one finding: the upgrade, and a server for each of three replicas.
-const MAX_REMEDIES: usize = 4;
+/// Attempts on one finding: the upgrade, and a server for each shard of a volume.
+const MAX_REMEDIES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Oracle {
@@ -238,7 +238,7 @@ fn trash_blocks_nothing(world: &mut World) -> Checked {
     Oracle::Liveness.require(is_unchanged, || format!("the trash was in the way: {findings:?}"))
 }
 
-/// A healthy cluster has finished its drains and conversions, and has the replication and codes that it wants.
+/// A healthy cluster has finished its drains. It has the replication and codes that it wants, or says why not.
 fn the_flags_are_met(world: &World) -> Checked {
     let (assessment, desired) = (world.assess(), world.cluster().log.desired());
     if assessment.health.verdict != Verdict::Healthy {
@@ -254,10 +254,10 @@ fn the_flags_are_met(world: &World) -> Checked {
         let is_below = config.placement.copies() < world.default_replication.placement.copies();
         let is_narrowed = desired.wanted_codes.contains_key(&config.id);
         let is_told = (!is_below || is_noticed("REPLICATION_BELOW_DEFAULT"))
-            && (!is_narrowed || is_noticed("CODE_NARROWED"));
-        Oracle::Status.require(!is_left && !is_converted && is_told, || {
-            format!("healthy, and stalled at {config:?}")
-        })?;
+            && (!is_narrowed || is_noticed("CODE_NARROWED"))
+            && (!is_converted || is_noticed("ERASURE_CODING_FAILED"));
+        Oracle::Status
+            .require(!is_left && is_told, || format!("healthy, and stalled at {config:?}"))?;
     }
     Ok(())
 }

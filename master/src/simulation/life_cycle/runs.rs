@@ -130,6 +130,14 @@ fn every_seed_satisfies_the_oracles() {
     assert!(found.is_empty());
 }
 
+/// Each drains several servers at once, and leaves a stub where the full replica does not fit.
+#[test]
+fn a_decoding_without_space_holds_up_no_drain() {
+    for seed in [703, 710, 1426, 3689] {
+        run(seed, None).unwrap();
+    }
+}
+
 #[test]
 fn each_flaw_is_noticed_by_its_oracle() {
     for (flaw, expected, words) in [

@@ -6,8 +6,8 @@ use dulse_shared::{
     capacity::Work,
     id::{LogIndex, ServerId, VolumeId},
     wire::{
-        CodingJob, CodingReport, Condition, DirReport, GenerationId, Heartbeat, Incarnation,
-        ReplicaReport, ShardId, ShardReport, VolumeConfig, VolumeReport, VolumeState,
+        CodingJob, CodingReport, Condition, Conversion, DirReport, GenerationId, Heartbeat,
+        Incarnation, ReplicaReport, ShardId, ShardReport, VolumeConfig, VolumeReport, VolumeState,
     },
 };
 
@@ -48,6 +48,11 @@ impl Replica {
             base: None,
             is_stuck: false,
         }
+    }
+
+    /// A stub whose shards were retired. It counts as no replica, however far its log goes.
+    pub(super) fn is_stranded(&self) -> bool {
+        Conversion::of(self.config.coding.as_deref(), self.base) == Conversion::Stranded
     }
 
     pub(super) fn live_bytes(&self) -> u64 {
@@ -181,7 +186,9 @@ impl SimServer {
 
     pub(super) fn condition(&self, replica: &Replica) -> Condition {
         let config = &replica.config;
-        if config.state != VolumeState::Writable {
+        if replica.is_stranded() {
+            if config.has_member(self.id) { Condition::Sealed } else { Condition::Damaged }
+        } else if config.state != VolumeState::Writable {
             if replica.is_stuck { Condition::Stuck } else { Condition::Sealed }
         } else if config
             .members
