@@ -128,10 +128,10 @@ fn a_discarded_shard_is_closed_when_its_space_is_needed() {
     let disk = SimulatedDisk::new(1);
     let store = store_with_reserve(&disk);
     store.discard(FIRST(), Epoch(2)).unwrap();
-    disk.limit_free_bytes(400_000);
+    disk.limit_free_bytes(300_000);
     assert!(store.reports().is_empty() && store.readable(FIRST()).is_some());
     let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
     store.create(other, &DiskType::default(), 30_000, None).unwrap();
     assert!(store.readable(FIRST()).is_none());
-    assert!(disk.room("/data".as_ref()).unwrap().free_bytes >= 430_000);
+    assert!(disk.room("/data".as_ref()).unwrap().free_bytes >= 330_000);
 }
