@@ -90,7 +90,9 @@ impl<'a> CopyRooms<'a> {
                         || server.foreign.iter().any(|foreign| foreign.id == config.id)
                 })
             };
-            let is_meant = moved.is_none_or(|moved| moved.to == room.server);
+            // The source of a move that has not ended yet could never join.
+            let is_meant = moved.is_none_or(|moved| moved.to == room.server)
+                && !state.is_leaving(config.id, room.server);
             is_meant && !holders.contains(&room.server) && !has_refused(room.server) && !has_files()
         };
         let reports = topology.reports_of(config);
