@@ -58,19 +58,25 @@ pub(super) fn cannot_resume(
     topology: &Topology,
 ) -> bool {
     let Some(own) = server.volumes.get(&config.id) else { return false };
-    let work = if config.has_stubs() { Work::Reclaim } else { Work::Upload };
-    let lacks_space = || {
-        let mut written =
-            topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
-        written.any(|(_, report)| {
-            let missing_bytes = replica_bytes(report).saturating_sub(own.size_bytes);
-            missing_bytes > server.usable_bytes(&config.disk, work)
-        })
-    };
     own.was_never_written()
         && !config.names(server.id)
-        && config.holders().all(|holder| holder.server != server.id)
-        && lacks_space()
+        && is_new_and_lacks_space(server, own.size_bytes, config, topology)
+}
+
+/// Whether a server was no member lately, and has no space for a replica beyond the `held_bytes` of it.
+fn is_new_and_lacks_space(
+    server: &VolumeServer,
+    held_bytes: u64,
+    config: &VolumeConfig,
+    topology: &Topology,
+) -> bool {
+    let work = if config.has_stubs() { Work::Reclaim } else { Work::Upload };
+    let mut written = topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
+    config.holders().all(|holder| holder.server != server.id)
+        && written.any(|(_, report)| {
+            replica_bytes(report).saturating_sub(held_bytes)
+                > server.usable_bytes(&config.disk, work)
+        })
 }
 
 /// The servers that have a copy of a volume, or are given one.
@@ -106,6 +112,17 @@ pub(crate) fn neighbours<'a>(
 pub(super) fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
     let mut reports = copies(config, topology).filter_map(|server| server.volumes.get(&config.id));
     reports.any(|report| report.condition == Condition::Stuck && report.epoch == config.epoch)
+        || cannot_replace_damaged(config, topology)
+}
+
+/// Whether the target of a repair lacks the space to replace its damaged replica, which cannot also report that it
+/// is stuck.
+fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
+    let VolumeState::Repairing { target } = config.state else { return false };
+    topology.live_report(target, config.id).is_some_and(|(server, report)| {
+        report.condition == Condition::Damaged
+            && is_new_and_lacks_space(server, 0, config, topology)
+    })
 }
 
 /// Whether an operator said that a server of the volume comes back. Copying a stub is cheaper than refusing

@@ -118,7 +118,9 @@ impl Fleet {
     /// The target of a repair takes the log of the first member.
     fn transfer(&mut self, at: ServerId, volume: VolumeId) -> Option<()> {
         let own = &self[at].replicas[&volume];
-        if own.config.state != (VolumeState::Repairing { target: at }) || own.is_stuck {
+        // A stranded stub asks again whenever it is configured.
+        let has_given_up = own.is_stuck && !own.is_stranded();
+        if own.config.state != (VolumeState::Repairing { target: at }) || has_given_up {
             return None;
         }
         let first = Some(&self[own.config.members[0].server]).filter(|first| first.is_up)?;
@@ -133,7 +135,8 @@ impl Fleet {
             self[at].discard_replica(volume);
             self[at].replicas.insert(volume, source);
         } else {
-            self[at].replicas.get_mut(&volume)?.is_stuck = true;
+            let own = self[at].replicas.get_mut(&volume).filter(|own| !own.is_stuck)?;
+            own.is_stuck = true;
         }
         Some(())
     }
