@@ -87,7 +87,9 @@ impl Cluster {
                     deleted.extend(deleted_volumes(state, server));
                     surplus = surplus_copies(state, topology, server);
                     let survey = self.coding.survey();
-                    let may_go = |id| state.volume(id).is_some_and(|c| survey.may_drop_replicas(c));
+                    let may_go = |id| {
+                        state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id))
+                    };
                     surplus.retain(|(id, _)| may_go(*id));
                 }
             }

@@ -127,9 +127,15 @@ impl Survey {
         shards.map(|(_, shard)| shard.size_bytes).sum()
     }
 
-    /// Whether a replica that is no member may go to the trash. It may be the last full one.
-    pub(crate) fn may_drop_replicas(&self, config: &VolumeConfig) -> bool {
-        config.coding.is_none() || self.view(config).is_settled()
+    /// Whether a replica that is no member may go to the trash. It may be the last full one. A stub goes during a
+    /// decoding too, which may need its server for a full replica.
+    pub(crate) fn may_drop_replica(&self, config: &VolumeConfig, server: ServerId) -> bool {
+        let (Some(coding), view) = (config.coding.as_deref(), self.view(config)) else {
+            return true;
+        };
+        let is_stub =
+            view.facts.replicas.get(&server).is_some_and(|replica| replica.base.is_some());
+        view.is_settled() || (coding.stage == CodingStage::Decoding && is_stub)
     }
 
     /// Whether enough shards were reported to read a coded volume.

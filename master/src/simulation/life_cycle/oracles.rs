@@ -161,7 +161,7 @@ pub(super) fn the_verdict_is_true(world: &mut World) -> Checked {
     })
 }
 
-/// Only a volume that lacks a replica or a shard, with no server to take it, may keep its garbage.
+/// Only a volume that lacks a full replica or a shard, with no server to take it, may keep its garbage.
 fn deleting_frees_space(world: &World) -> Checked {
     let findings = world.assess().health.findings;
     let excused = ["VOLUME_UNDER_REPLICATED", "VOLUME_DEGRADED", "DRAIN_BLOCKED"];
@@ -172,15 +172,32 @@ fn deleting_frees_space(world: &World) -> Checked {
         Oracle::Liveness.require(world.takes_deletes(&config), || {
             format!("deletes are refused by {config:?}")
         })?;
+        if cannot_be_decoded(world, &config) {
+            continue;
+        }
         for server in config.members.iter().map(|member| &world.fleet[member.server]) {
             let replica = &server.replicas[&config.id];
-
             Oracle::Liveness.require(!server.is_due_for_vacuum(replica), || {
                 format!("the garbage on {} is never reclaimed from {config:?}", server.url())
             })?;
         }
     }
     Ok(())
+}
+
+/// Whether a member lacks the space for its full replica, and the stub has nowhere to go. No vacuum runs meanwhile.
+fn cannot_be_decoded(world: &World, config: &VolumeConfig) -> bool {
+    let is_decoding =
+        config.coding.as_deref().is_some_and(|coding| coding.stage == CodingStage::Decoding);
+    let has_space = |server: &SimServer| {
+        server.can_create(Work::Placement) && server.can_take(Work::Placement, 2 * VOLUME_BYTES)
+    };
+    let can_move = world.cluster().feature_level() >= FeatureLevel::CONVERGENCE
+        && world
+            .staying()
+            .into_iter()
+            .any(|id| !config.has_member(id) && has_space(&world.fleet[id]));
+    is_decoding && !can_move
 }
 
 /// Uploads with two replicas are not refused while moving one replica would leave two machines with capacity.

@@ -130,10 +130,10 @@ fn every_seed_satisfies_the_oracles() {
     assert!(found.is_empty());
 }
 
-/// Each drains several servers at once, and leaves a stub where the full replica does not fit.
+/// Each drains several servers at once. Most leave a stub where the full replica does not fit.
 #[test]
-fn a_decoding_without_space_holds_up_no_drain() {
-    for seed in [703, 710, 1426, 3689] {
+fn drains_of_several_servers_converge_on_full_disks() {
+    for seed in [703, 710, 1426, 3689, 14501, 14944, 16654, 39417] {
         run(seed, None).unwrap();
     }
 }
