@@ -99,7 +99,7 @@ impl SmallDisks {
         }
     }
 
-    /// Stores so many bytes in one volume, and encodes it.
+    /// Stores data of this size in one volume, and encodes it.
     fn add_coded_volume(&mut self, bytes: usize) {
         const LARGE_FILE_BYTES: usize = MB / 2;
         let files = bytes / LARGE_FILE_BYTES;

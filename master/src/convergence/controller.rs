@@ -52,7 +52,7 @@ async fn commit(cluster: &Cluster, step: Step) -> Result<(), ProposeError> {
             let (from, to) = cluster
                 .look(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
             tracing::info!(
-                "moving data of volume {} from {from} to {to}, to make space for uploads",
+                "moving data of volume {} from {from} to {to}, because {from} lacks capacity",
                 cargo.volume()
             );
             match cargo {

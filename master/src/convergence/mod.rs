@@ -4,7 +4,8 @@
 //! - `defaults`: records the default replication on which all voters agree.
 //! - `raise`: gives the volumes of a lower default their replicas.
 //! - `space`: moves replicas and shards when that lets a layout grow.
-//! - `planner`: which of these is due. `controller`: the loop.
+//! - `planner`: which of these is due, or the move of a stub that cannot be decoded.
+//! - `controller`: the loop.
 
 mod board;
 mod controller;

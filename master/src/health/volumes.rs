@@ -15,7 +15,7 @@ use super::{Report, Verdict, gravity, named};
 use crate::{
     coding::Picture,
     copy_rooms::CopyRooms,
-    plan::{new_volumes::listed, replication::Room},
+    plan::new_volumes::listed,
     replicas::{has_sound_copy, is_being_made},
     volume_layout::{Layouts, PlacedVolume, Repairs, Standing},
 };
@@ -110,7 +110,7 @@ fn availability(
     });
     let is_copied = matches!(config.state, VolumeState::Repairing { .. });
     if config.log_copies() > 1 && sound.count() < config.log_copies() {
-        let has_target = is_copied || rooms.find(config, None, |_| false) != Room::Nowhere;
+        let has_target = is_copied || rooms.has_target(config);
         return Some(Trouble::UnderReplicated { has_target });
     }
     if is_copied {
@@ -203,7 +203,7 @@ fn describe(
     report.find(verdict, code, format!("{subject} {predicate}"));
 }
 
-/// By address, or by id if this master has not heard of the server since its start.
+/// By address, or by id if the server has sent this master no heartbeat since its start.
 fn last_holders(picture: Picture<'_>, ids: &[VolumeId]) -> String {
     let members =
         ids.iter().filter_map(|id| picture.state.volume(*id)).flat_map(|config| &config.members);

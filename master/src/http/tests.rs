@@ -62,7 +62,7 @@ struct FakeVolumeServer {
     refusals: AtomicUsize,
     /// So many creations fail first.
     failing_creations: AtomicU32,
-    /// So many creations find its disk full.
+    /// The number of creations that fail with a full disk.
     full: AtomicU32,
     /// So many creations find it still joining.
     joining: AtomicU32,

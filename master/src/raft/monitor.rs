@@ -49,7 +49,7 @@ pub(super) async fn run(raft: &Raft) {
 }
 
 async fn observe(raft: &Raft) {
-    // One with a full disk refuses the leader's heartbeats, so it is not heard.
+    // One with a full disk refuses the leader's heartbeats, so it appears unreachable.
     let follows = raft.status.leader().is_some_and(|leader| leader != raft.status.id);
     let reports = reports(raft, |_| !follows).await;
     let log_end = raft.status.log_bounds().last;

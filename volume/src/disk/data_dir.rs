@@ -351,7 +351,7 @@ impl DataDir {
         !self.space.admits(Work::Placement, self.min_free_bytes())
     }
 
-    /// Whether an upload of so many bytes would be admitted.
+    /// Whether an upload of `bytes` would be admitted.
     pub fn has_room_for(&self, bytes: u64) -> bool {
         self.space.admits(Work::Upload, bytes)
     }

@@ -138,7 +138,7 @@ impl TrashLedger {
     }
 }
 
-/// Purges at least `bytes` from the trash of one file system, if there are so many: shards first, because their data
+/// Purges at least `bytes` from the trash of one file system, or else all of it: shards first, because their data
 /// is still in the cluster, and then deleted volumes, each the oldest first.
 pub(in crate::disk) fn purge_oldest(trashes: &[Arc<TrashLedger>], bytes: u64) {
     let mut entries: Vec<(Entry, usize)> = Vec::new();

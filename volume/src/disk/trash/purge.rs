@@ -2,8 +2,8 @@
 //!
 //! A deleted volume or shard stays a day, in case it was a mistake, and evidence of something that went
 //! wrong stays a month. When the disk needs the space they go earlier: shards, then deleted volumes, and
-//! last evidence of more than a day, each the oldest first. A file with another name than we give is
-//! somebody else's and stays.
+//! last evidence of more than a day, each the oldest first. Files that dulse did not name are never
+//! removed.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
