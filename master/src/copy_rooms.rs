@@ -69,6 +69,11 @@ impl<'a> CopyRooms<'a> {
         true
     }
 
+    /// Whether any server could take another replica of a volume, now or after its present copies.
+    pub(crate) fn has_target(&mut self, config: &VolumeConfig) -> bool {
+        self.find(config, None, |_| false) != Room::Nowhere
+    }
+
     /// A server for another copy of a volume, of those that did not refuse it lately: the one that a copy is
     /// `moved` to, if one is.
     pub(crate) fn find(
@@ -85,9 +90,7 @@ impl<'a> CopyRooms<'a> {
             // Files that are there already may be all that is left of something.
             let has_files = || {
                 topology.server(room.server).is_none_or(|server| {
-                    server.volumes.contains_key(&config.id)
-                        || server.unserved_reason(config.id).is_some()
-                        || server.foreign.iter().any(|foreign| foreign.id == config.id)
+                    server.volumes.contains_key(&config.id) || server.has_unusable_files(config.id)
                 })
             };
             // The source of a move that has not ended yet could never join.

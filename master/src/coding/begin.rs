@@ -5,22 +5,21 @@ use std::cmp::Reverse;
 use dulse_shared::{
     capacity::Work,
     id::ServerId,
-    size::ByteSize,
     wire::{
         Coding, CodingStage, Condition, ErasureCode, Generation, GenerationId, Member,
         VolumeConfig, VolumeReport, VolumeState,
     },
 };
 
-use super::sites::{Sites, base_bytes};
+use super::{
+    sites::{Sites, base_bytes},
+    stalled_decoding::StalledDecoding,
+};
 use crate::{
     cluster_state::{ClusterState, Recoding, TWO_REPLICAS},
     copy_rooms::CopyRooms,
-    plan::{
-        coding::{begin_decoding, begin_encoding},
-        replication::Room,
-    },
-    topology::{Topology, VolumeServer, host_of, with_index},
+    plan::coding::{begin_decoding, begin_encoding},
+    topology::{Topology, VolumeServer, host_of},
 };
 
 /// An upper bound for what a needle takes in a stub, with its index entry and a later tombstone.
@@ -58,18 +57,12 @@ impl Picture<'_> {
     /// Begins to turn the members into full replicas.
     pub(super) fn decode(self, config: &VolumeConfig, coding: &Coding) -> Result<Recoding, String> {
         let recoding = self.recoding(config, begin_decoding(coding));
-        let staying =
+        let mut staying =
             self.topology.reports_of(config).filter(|(at, _)| !recoding.dismissed.contains(&at.id));
-        for (server, report) in staying {
-            let needed = with_index(report.live_bytes, report.live_needles);
-            let missing = needed.saturating_sub(server.usable_bytes(&config.disk, Work::Placement));
-            if missing > 0 {
-                return Err(format!(
-                    "{} needs {} more free space for a full replica",
-                    server.url,
-                    ByteSize(missing)
-                ));
-            }
+        if let Some(stalled) =
+            staying.find_map(|(member, report)| StalledDecoding::on(member, report, config))
+        {
+            return Err(stalled.to_string());
         }
         Ok(recoding)
     }
@@ -164,8 +157,7 @@ impl Picture<'_> {
         }
         let doubled = VolumeConfig { placement: TWO_REPLICAS, ..config.clone() };
         let mut rooms = CopyRooms::new(self.state, self.topology, std::iter::empty());
-        if config.placement.copies() == 1 && rooms.find(&doubled, None, |_| false) == Room::Nowhere
-        {
+        if config.placement.copies() == 1 && !rooms.has_target(&doubled) {
             return Err("the volume needs a second replica first, and no server of its rack has space for one: \
                  see `dulse collection replication`".to_owned());
         }

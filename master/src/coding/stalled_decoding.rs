@@ -5,7 +5,7 @@ use std::fmt;
 use dulse_shared::{
     capacity::Work,
     size::ByteSize,
-    wire::{CodingJobState, CodingStage, CodingTask, VolumeConfig, VolumeState},
+    wire::{CodingJobState, CodingStage, CodingTask, VolumeConfig, VolumeReport, VolumeState},
 };
 
 use super::{begin::Picture, board::Survey};
@@ -38,15 +38,20 @@ impl<'a> StalledDecoding<'a> {
                     && job.task == CodingTask::Decode
                     && matches!(job.state, CodingJobState::Running { .. })
             });
-            let replica_bytes = with_index(report.live_bytes, report.live_needles);
-            let missing_bytes =
-                replica_bytes.saturating_sub(member.usable_bytes(&config.disk, Work::Placement));
-            (is_stub && !is_decoding && missing_bytes > 0).then_some(Self {
-                member,
-                replica_bytes,
-                missing_bytes,
-            })
+            Self::on(member, report, config).filter(|_| is_stub && !is_decoding)
         })
+    }
+
+    /// How a decoding would stall on `member`, unless that has the space.
+    pub(super) fn on(
+        member: &'a VolumeServer,
+        report: &VolumeReport,
+        config: &VolumeConfig,
+    ) -> Option<Self> {
+        let replica_bytes = with_index(report.live_bytes, report.live_needles);
+        let missing_bytes =
+            replica_bytes.saturating_sub(member.usable_bytes(&config.disk, Work::Placement));
+        (missing_bytes > 0).then_some(Self { member, replica_bytes, missing_bytes })
     }
 
     /// Moves the stub to a server that has the space.

@@ -21,7 +21,6 @@ use crate::{
     coding::{Picture, StalledDecoding, Survey, has_shard_work, is_complete},
     copy_rooms::CopyRooms,
     placement::{can_place, rooms},
-    plan::replication::Room,
     replicas::is_being_made,
     volume_layout::Layouts,
 };
@@ -115,7 +114,7 @@ fn is_copying(picture: Picture<'_>, layouts: &Layouts) -> bool {
     let is_repairable = |config: &VolumeConfig| {
         let lacks_replicas = topology.reports_of(config).count() < config.log_copies();
         matches!(config.state, VolumeState::Repairing { .. })
-            || (lacks_replicas && rooms.find(config, None, |_| false) != Room::Nowhere)
+            || (lacks_replicas && rooms.has_target(config))
     };
     let is_doubtful = |config: &&VolumeConfig| {
         let is_whole = layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_whole);

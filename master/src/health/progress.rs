@@ -16,7 +16,7 @@ use crate::{
     convergence::{next_raise, pending_raises},
     copy_rooms::CopyRooms,
     desired_state::DesiredState,
-    plan::{new_volumes::listed, replication::Room},
+    plan::new_volumes::listed,
 };
 
 /// Collections whose command one notice prints.
@@ -119,7 +119,7 @@ fn examine_drains(report: &mut Report, cluster: &Cluster, picture: Picture<'_>) 
             .filter_map(|config| {
                 let obstacle = match config.has_shard_on(server.id) {
                     true => drain_obstacle(picture, &survey, config, server.id),
-                    false => (rooms.find(config, None, |_| false) == Room::Nowhere)
+                    false => (!rooms.has_target(config))
                         .then(|| "no other server can take a replica".to_owned()),
                 };
                 Some((config.id, obstacle?))

@@ -12,7 +12,6 @@ use crate::{
     copy_rooms::CopyRooms,
     health::named,
     placement::{ServerRoom, place_copy, rooms},
-    plan::replication::Room,
     topology::{Topology, VolumeServer},
 };
 
@@ -27,9 +26,7 @@ pub(super) fn obstacles(
     for config in state.configs().filter(|config| config.has_member(server)) {
         let cause = if !topology.has_copy(config) && !state.unmade.contains(&config.id) {
             "no running server has a replica: start the server".to_owned()
-        } else if needs_target(state, config)
-            && rooms.find(config, None, |_| false) == Room::Nowhere
-        {
+        } else if needs_target(state, config) && !rooms.has_target(config) {
             why_no_target(state, topology, config)
         } else {
             continue;
@@ -66,10 +63,7 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
         place_copy(config.placement, &staying, &mut targets, bytes, |_| true).is_some()
     };
     let has_files = |room: &ServerRoom| {
-        topology.server(room.server).is_some_and(|server| {
-            server.unserved_reason(config.id).is_some()
-                || server.foreign.iter().any(|foreign| foreign.id == config.id)
-        })
+        topology.server(room.server).is_some_and(|server| server.has_unusable_files(config.id))
     };
     if !config.has_stubs() && !fits(|room| (room.free_slots, room.copy_bytes) = (1, u64::MAX)) {
         format!(

@@ -256,6 +256,11 @@ impl VolumeServer {
         Some(&volume.reason)
     }
 
+    /// Whether it has files of this volume id that are unserved or foreign.
+    pub(crate) fn has_unusable_files(&self, id: VolumeId) -> bool {
+        self.unserved_reason(id).is_some() || self.foreign.iter().any(|foreign| foreign.id == id)
+    }
+
     /// Whether new volumes and writes may be sent there.
     pub(crate) fn takes_writes(&self) -> bool {
         self.is_alive && !self.stopping && !self.is_stalled()
@@ -315,7 +320,7 @@ pub(crate) fn usable_bytes(dir: &DirReport, work: Work) -> u64 {
     }
 }
 
-/// What a volume server claims for so many bytes of records: their index is written too.
+/// What a volume server claims for `record_bytes` of records and their index.
 pub(crate) const fn with_index(record_bytes: u64, needles: u64) -> u64 {
     record_bytes.saturating_add(needles.saturating_mul(INDEX_ENTRY_BYTES))
 }
