@@ -243,7 +243,10 @@ impl Assigner {
             if has_grown {
                 return Err(all_refuse());
             }
-            let mut progress = self.executor.grow(key, wish, *volumes_to_grow);
+            let Some(mut progress) = self.executor.grow(&current, key, wish, *volumes_to_grow)
+            else {
+                continue;
+            };
             tokio::select! {
                 _ = layouts.changed() => {}
                 ended = end_of(&mut progress) => {

@@ -21,7 +21,7 @@ use dulse_shared::{
     wire::{Code, CreateVolume, Member, Problem, VolumeConfig, VolumeReport},
 };
 use futures_util::{StreamExt, stream};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::{
@@ -35,7 +35,7 @@ use crate::{
         new_volumes::Growth,
     },
     replicas::neighbours,
-    volume_layout::LayoutKey,
+    volume_layout::{LayoutKey, Layouts},
 };
 
 /// Creating a volume is a few small files and syncs; a disk that needs longer is no good.
@@ -118,16 +118,12 @@ impl Executor {
         }
     }
 
-    /// Grows the layout where it is wished, by as many volumes as somebody asks for, unless it is
-    /// growing there already; how that is getting on.
-    pub(crate) fn grow(
+    fn join_or_begin_growth(
         self: &Arc<Self>,
-        key: &LayoutKey,
-        wish: &LocationWish,
+        mut work: MutexGuard<'_, Work>,
+        place: Where,
         asked: Option<usize>,
     ) -> watch::Receiver<Progress> {
-        let place = (key.clone(), wish.clone());
-        let mut work = self.work.lock();
         if let Some(progress) = work.growing.get(&place) {
             return progress.clone();
         }
@@ -140,6 +136,21 @@ impl Executor {
             report.send_replace(Progress::Ended(result));
         });
         progress
+    }
+
+    /// Grows a layout that has nothing writable in `seen`, or joins its running growth. None if the layouts have
+    /// changed since: a growth may have just ended, and the caller must look again.
+    pub(crate) fn grow(
+        self: &Arc<Self>,
+        seen: &Arc<Layouts>,
+        key: &LayoutKey,
+        wish: &LocationWish,
+        asked: Option<usize>,
+    ) -> Option<watch::Receiver<Progress>> {
+        let work = self.work.lock();
+        let place = (key.clone(), wish.clone());
+        (work.growing.contains_key(&place) || Arc::ptr_eq(seen, &self.cluster.layouts()))
+            .then(|| self.join_or_begin_growth(work, place, asked))
     }
 
     /// Grows the layout in the background, unless that failed a moment ago and no room came since.
@@ -156,7 +167,7 @@ impl Executor {
                 || self.cluster.layouts().capacity.free_slots > free_slots
         });
         if is_due {
-            self.grow(key, wish, asked);
+            self.join_or_begin_growth(self.work.lock(), (key.clone(), wish.clone()), asked);
         }
     }
 

@@ -18,7 +18,8 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(60);
 /// A new server is looked at after this long; what was uploaded in the last part of it counts.
 const SETTLED: Duration = Duration::from_secs(30);
-const SAMPLE: usize = 300;
+/// Enough to measure a share of 20 % with a standard deviation of one point.
+const SAMPLE: usize = 1_600;
 
 struct Day {
     begin: BootTime,

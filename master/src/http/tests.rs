@@ -322,6 +322,17 @@ async fn the_first_assign_grows_and_answers_and_the_rest_follows() {
 }
 
 #[tokio::test]
+async fn a_caller_that_missed_the_end_of_a_growth_begins_no_other() {
+    let rig = Rig::new().await;
+    rig.join(20).await;
+    let seen = rig.cluster.layouts();
+    rig.assign("").await.unwrap();
+    assert_eq!(rig.at_rest().await, 1);
+    assert!(rig.executor.grow(&seen, &plain_layout(), &Default::default(), None).is_none());
+    assert_eq!(rig.at_rest().await, 1);
+}
+
+#[tokio::test]
 async fn a_server_that_is_still_joining_is_waited_for() {
     let rig = Rig::new().await;
     rig.join(20).await;
