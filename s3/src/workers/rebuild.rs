@@ -54,6 +54,7 @@ pub enum OnConflict {
 
 /// The most conflicts, and the most failures, that a report names.
 const MAX_NAMED: usize = 10_000;
+const MAX_ADOPTION_ATTEMPTS: usize = 3;
 
 /// The result of a rebuild.
 #[derive(Default, Debug)]
@@ -124,6 +125,7 @@ enum Outcome {
 }
 
 /// The quarantined needles of one upload attempt.
+#[derive(Clone)]
 struct Candidate<'a> {
     path: ObjectPath<'a>,
     object: Object,
@@ -264,7 +266,13 @@ async fn adopt_key(
     let mut outcomes = Vec::new();
     while let Some((_, candidate)) = candidates.pop_last() {
         let name = candidate.path.to_string();
-        let outcome = adopt(storage, candidate, rows, run).await;
+        let mut outcome = adopt(storage, candidate.clone(), rows, run).await;
+        // Counting a recreated bucket's usage changes its row, on which the steps of an adoption depend.
+        for _ in 1..MAX_ADOPTION_ATTEMPTS {
+            if matches!(outcome, Err(Error::Contention)) {
+                outcome = adopt(storage, candidate.clone(), rows, run).await;
+            }
+        }
         // After a passing failure, an older version must not take the newer one's place.
         let must_wait = outcome.as_ref().is_err_and(|error| !error.is_corruption());
         outcomes.push((name, outcome));
