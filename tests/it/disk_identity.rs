@@ -55,7 +55,7 @@ fn disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_nor_its_ro
         let [old, new] = [&dead, &host].map(|disks| base(disks).with_file_name(""));
         let text = fs::read_to_string(&file).unwrap();
         fs::write(file, text.replace(old.to_str().unwrap(), new.to_str().unwrap())).unwrap();
-        fs::rename(dead.dir(from), host.dir(to)).unwrap();
+        host.mount(to, &dead.dir(from));
     };
 
     assert!(host_server.terminate().success());

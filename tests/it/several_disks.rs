@@ -4,7 +4,7 @@
 use std::{
     fs,
     net::TcpListener,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Output,
     sync::atomic::{AtomicU16, Ordering},
     time::Duration,
@@ -87,9 +87,15 @@ impl Disks {
     }
 
     fn remount(&self, disk: usize) {
-        // A role that is ending may still write there.
-        eventually("the mount point is gone", LIMIT, || fs::remove_dir_all(self.dir(disk)).ok());
-        fs::rename(self.dir(disk).with_extension("unmounted"), self.dir(disk)).unwrap();
+        self.mount(disk, &self.dir(disk).with_extension("unmounted"));
+    }
+
+    /// Hides what the mount point holds, as a mount does: a role that is ending may still write there.
+    pub fn mount(&self, disk: usize, content: &Path) {
+        eventually("the disk is mounted", LIMIT, || {
+            drop(fs::remove_dir_all(self.dir(disk)));
+            fs::rename(content, self.dir(disk)).ok()
+        });
     }
 
     /// Declares an empty mount point a new disk, which a file system of its own would do by itself.
