@@ -29,6 +29,15 @@ pub trait Catalog: Send + Sync {
     /// checks its conditions. An error means that the commit was not applied and never will be.
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>>;
 
+    /// Like [`Self::commit`], for a change that makes deletion less eager. It counts as committed only once
+    /// another store would notice its loss: see [`crate::lineage`]. A back end alone has no other store.
+    fn commit_anchored<'a>(
+        &'a self,
+        commit: &'a Commit,
+    ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        self.commit(commit)
+    }
+
     /// Every row of one state that existed during the call.
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>>;
 

@@ -8,6 +8,7 @@ pub mod checksum;
 pub mod conformance;
 mod contract;
 pub mod counter;
+pub mod lineage;
 mod memory;
 pub mod placement;
 pub mod protocol;

@@ -1,9 +1,9 @@
-//! How volume servers witness the S3 catalog's progress, so that a leader notices when it was rolled back.
+//! How volume servers witness the S3 catalog's progress below feature level 3, which has lineages instead.
 
 use serde::{Deserialize, Serialize};
 
-/// The catalog row that exists from a rollback or a salvage until the next rebuild. A leader refuses to
-/// `get` it before it has compared its log with a volume server's position.
+/// The catalog row that exists from a rollback or a salvage until the next rebuild. A leader lets a
+/// caller `get` it only after it has compared its state with the volume servers' record of it.
 pub const OUTDATED_KEY: &str = "m";
 
 /// How far the catalog has advanced. A volume server returns the latest in the query of each heartbeat.

@@ -13,6 +13,7 @@ mod event;
 mod feature_level;
 mod heartbeat;
 mod job;
+mod lineage;
 mod lookup;
 mod masters;
 mod problem;
@@ -54,6 +55,7 @@ pub use heartbeat::{
     UnservedVolume, VolumeReport, Warning, bounded_sentence,
 };
 pub use job::{JobKind, JobPhase, JobProgress, JobReport, VolumeJob};
+pub use lineage::{Lineage, LineageOffer, LineageReply, ParseLineageError, Relation};
 pub use lookup::{Location, LookupResponse, PeerLocation, PeerLookup};
 pub use masters::{ChangeMasters, MasterReport, MasterRole, Masters};
 pub use problem::{Code, Problem, ProblemBody};

@@ -1,0 +1,220 @@
+//! The masters and their database: each has a record of its own, and a copy of the other's.
+//!
+//! A copy is written after its original and read before it, so no crash or race looks like a rollback. A
+//! record is extended only by a commit that depends on the row that was compared.
+//!
+//! A database that has lost epochs is marked as outdated. Masters that have lost epochs cannot be told from
+//! a clone of them, so they are refused, and nothing is written for them.
+
+use dulse_shared::wire::{Code, Commit, Lineage, OUTDATED_KEY, Problem};
+use serde::{Deserialize, Serialize};
+
+use super::row::{self, Write, marker_revision, marker_row, try_commit};
+use crate::{contract::Catalog, placement::PLACEMENT_KEY};
+
+/// The key of the row that each end has.
+pub const LINK_KEY: &str = "#link";
+/// An attempt fails only if another gateway's has succeeded, and an anchor needs three successes.
+const MAX_ATTEMPTS: usize = 20;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Records {
+    /// The id of the database. The masters' copy of an earlier database's record is void.
+    database: u64,
+    own: Lineage,
+    other: Lineage,
+}
+
+/// The records of one end, as they were read.
+#[derive(Clone)]
+struct Stored {
+    records: Records,
+    revision: u64,
+}
+
+/// One back end.
+#[derive(Clone, Copy)]
+pub struct LinkEnd<'a> {
+    catalog: &'a dyn Catalog,
+    placement_revision: u64,
+}
+
+impl<'a> LinkEnd<'a> {
+    /// It is used only while its placement row has this revision.
+    pub fn new(catalog: &'a dyn Catalog, placement_revision: u64) -> Self {
+        Self { catalog, placement_revision }
+    }
+
+    async fn read(self) -> Result<Stored, Problem> {
+        let rows = self.catalog.get(&[PLACEMENT_KEY.to_owned(), LINK_KEY.to_owned()]).await?;
+        let [placement, link] = [0, 1].map(|index| rows.get(index).and_then(Option::as_ref));
+        if placement.map_or(0, |row| row.revision) != self.placement_revision {
+            return Err(Problem::new(
+                Code::NotReady,
+                "S3 writes are paused while the catalog is migrated: try again later",
+            ));
+        }
+        let (records, revision) = row::decode(LINK_KEY, link)?;
+        Ok(Stored { records, revision })
+    }
+
+    /// Adds the records to a commit. Returns whether the row was unchanged, and the commit applied.
+    async fn write(self, old: &Stored, new: &Records, mut commit: Commit) -> Result<bool, Problem> {
+        commit.expect.push((PLACEMENT_KEY.to_owned(), self.placement_revision));
+        commit.expect.push((LINK_KEY.to_owned(), old.revision));
+        commit.rows.push(row::encode(LINK_KEY.to_owned(), new)?);
+        try_commit(self.catalog, &commit).await
+    }
+}
+
+/// The masters' embedded catalog and a database.
+pub struct Link<'a> {
+    masters: LinkEnd<'a>,
+    database: LinkEnd<'a>,
+    database_id: u64,
+    token: &'a (dyn Fn() -> u64 + Sync),
+}
+
+/// Both ends. The masters' record includes the database's copy.
+struct Compared {
+    masters: Stored,
+    database: Stored,
+    is_database_behind: bool,
+}
+
+impl<'a> Link<'a> {
+    /// `database_id` is that of the database's placement, and `token` draws random tokens.
+    pub fn new(
+        masters: LinkEnd<'a>,
+        database: LinkEnd<'a>,
+        database_id: u64,
+        token: &'a (dyn Fn() -> u64 + Sync),
+    ) -> Self {
+        Self { masters, database, database_id, token }
+    }
+
+    /// Whether either end has a record.
+    pub async fn is_established(&self) -> Result<bool, Problem> {
+        Ok(self.read_masters().await?.records.other.epoch() > 0
+            || self.database.read().await?.revision != 0)
+    }
+
+    /// Fails with [`Code::Conflict`] if the masters lack epochs that the database saw. It writes nothing.
+    pub async fn require_owner(&self) -> Result<(), Problem> {
+        self.compare().await.map(drop)
+    }
+
+    /// Refuses masters that have diverged. Marks the database as outdated if it has lost epochs, or if the
+    /// masters have that marker. Returns whether it did.
+    pub async fn verify(&self) -> Result<bool, Problem> {
+        let mut has_marked = false;
+        self.reconcile(&mut has_marked).await.map(|_| has_marked)
+    }
+
+    /// Like [`Self::verify`]. Afterwards, a rollback of either end to a time before the call is detected.
+    pub async fn anchor(&self) -> Result<bool, Problem> {
+        let (mut has_marked, mut epochs_before) = (false, None);
+        for _ in 0..MAX_ATTEMPTS {
+            let Compared { masters, database, .. } = self.reconcile(&mut has_marked).await?;
+            let epochs = (masters.records.own.epoch(), database.records.own.epoch());
+            let (masters_before, database_before) = *epochs_before.get_or_insert(epochs);
+            let has_masters_part =
+                epochs.0 > masters_before && masters.records.other.epoch() > database_before;
+            if has_masters_part && database.records.other.epoch() > masters_before {
+                return Ok(has_marked);
+            }
+            let (end, old, other) = match epochs.1 > database_before && !has_masters_part {
+                true => (self.masters, &masters, &database),
+                false => (self.database, &database, &masters),
+            };
+            let new = self.extended(&old.records, &other.records.own);
+            if end.write(old, &new, Commit::default()).await? && has_masters_part {
+                return Ok(has_marked);
+            }
+        }
+        Err(contended())
+    }
+
+    /// The rows by which masters that were recovered without their state take over the database. They
+    /// include the marker, because the volumes may be of another time.
+    pub async fn takeover_rows(&self) -> Result<Vec<Write>, Problem> {
+        let Records { own, other, .. } = self.database.read().await?.records;
+        if other.epoch() == 0 {
+            return Ok(Vec::new());
+        }
+        let mirrored = Records { database: self.database_id, own: other, other: own };
+        Ok(vec![row::encode(LINK_KEY.to_owned(), &mirrored)?, marker_row()])
+    }
+
+    async fn read_masters(&self) -> Result<Stored, Problem> {
+        let mut masters = self.masters.read().await?;
+        if masters.records.database != self.database_id {
+            masters.records.other = Lineage::default();
+        }
+        Ok(masters)
+    }
+
+    async fn compare(&self) -> Result<Compared, Problem> {
+        let mut masters = self.read_masters().await?;
+        let database = self.database.read().await?;
+        let is_database_behind = !database.records.own.includes(&masters.records.other);
+        if !masters.records.own.includes(&database.records.other) {
+            // Another gateway may have extended the masters' record between the two reads.
+            masters = self.read_masters().await?;
+        }
+        match masters.records.own.includes(&database.records.other) {
+            true => Ok(Compared { masters, database, is_database_behind }),
+            false => Err(diverged()),
+        }
+    }
+
+    /// The marker is written by the commit that removes the evidence.
+    async fn reconcile(&self, has_marked: &mut bool) -> Result<Compared, Problem> {
+        for _ in 0..MAX_ATTEMPTS {
+            let masters_marker = marker_revision(self.masters.catalog).await?;
+            let found = self.compare().await?;
+            if !found.is_database_behind && masters_marker.is_none() {
+                return Ok(found);
+            }
+            let Compared { masters, database, is_database_behind } = found;
+            let mut base = database.records.clone();
+            if is_database_behind {
+                base.own = masters.records.other.clone();
+            }
+            let marked = self.extended(&base, &masters.records.own);
+            let marking = Commit { rows: vec![marker_row()], ..Commit::default() };
+            if !self.database.write(&database, &marked, marking).await? {
+                continue;
+            }
+            *has_marked = true;
+            let mut handover = Commit::default();
+            if let Some(revision) = masters_marker {
+                handover.expect.push((OUTDATED_KEY.to_owned(), revision));
+                handover.rows.push((OUTDATED_KEY.to_owned(), None));
+            }
+            let witnessed = self.extended(&masters.records, &marked.own);
+            self.masters.write(&masters, &witnessed, handover).await?;
+        }
+        Err(contended())
+    }
+
+    /// A copy only moves forward.
+    fn extended(&self, records: &Records, other: &Lineage) -> Records {
+        let other = if other.includes(&records.other) { other } else { &records.other };
+        let own = records.own.advanced((self.token)());
+        Records { database: self.database_id, own, other: other.clone() }
+    }
+}
+
+fn diverged() -> Problem {
+    Problem::new(
+        Code::Conflict,
+        "the database has diverged from the masters, which are a clone or were rolled back: give a clone its \
+         own catalog; in the original, run `dulse s3 catalog replace --with postgres`",
+    )
+}
+
+fn contended() -> Problem {
+    Problem::new(Code::Overloaded, "too many gateways change the catalog's lineage: try again")
+}

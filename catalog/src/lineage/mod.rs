@@ -1,0 +1,20 @@
+//! How the masters, the volume servers and a database notice that one of them was rolled back or cloned.
+//!
+//! A store extends its own [`Lineage`](dulse_shared::wire::Lineage), and another keeps a copy. A store whose
+//! record does not include that copy has lost history. To *anchor* a store is to extend its record and have
+//! the copy stored: a rollback to any earlier time is then detected. Nothing is deleted without an anchor.
+//!
+//! These are the parts that the masters and the gateways share. They have no clock and no randomness of
+//! their own, so that they can be simulated.
+
+mod link;
+mod receipt;
+mod rounds;
+mod row;
+mod witnesses;
+
+pub use link::{LINK_KEY, Link, LinkEnd};
+pub use receipt::{ReceiptSweeper, commit_anchored};
+pub use rounds::SharedRounds;
+pub use row::{marker_revision, marker_row};
+pub use witnesses::{VolumeServers, Witnesses};

@@ -1,0 +1,112 @@
+//! Commits that are acknowledged only once a rollback that loses them would be detected.
+//!
+//! The catalog may be rolled back between the commit and the anchor, which would then cover another
+//! history. So the commit also writes a receipt, which must still be there afterwards.
+
+use std::collections::BTreeSet;
+
+use dulse_shared::wire::{Code, Commit, Item, Problem, Scan, behind_all};
+
+use super::row::try_commit;
+use crate::contract::{Catalog, CommitOutcome};
+
+const RECEIPT_PREFIX: &str = "#receipt/";
+const RECEIPTS_PER_SWEEP: usize = 1_000;
+
+/// Applies `commit`, then runs `anchor`. The outcome is unknown unless both succeed. `token` is random.
+pub async fn commit_anchored(
+    catalog: &dyn Catalog,
+    commit: &Commit,
+    token: u64,
+    anchor: impl Future<Output = Result<(), Problem>>,
+) -> Result<CommitOutcome, Problem> {
+    let (key, mut commit) = (format!("{RECEIPT_PREFIX}{token:016x}"), commit.clone());
+    commit.rows.push((key.clone(), Some("".into())));
+    let if_absent = match catalog.commit(&commit).await? {
+        CommitOutcome::Conflict => return Ok(CommitOutcome::Conflict),
+        CommitOutcome::Unknown(problem) => problem,
+        CommitOutcome::Committed => rolled_back(),
+    };
+    let redeem = async {
+        let receipt = catalog.get(std::slice::from_ref(&key)).await?.pop().flatten();
+        let expect = vec![(key.clone(), receipt.ok_or(if_absent)?.revision)];
+        let anchored = anchor.await;
+        let removal = Commit { expect, rows: vec![(key.clone(), None)], ..Commit::default() };
+        let was_present = try_commit(catalog, &removal).await;
+        anchored?;
+        was_present?.then_some(()).ok_or_else(rolled_back)
+    };
+    Ok(redeem.await.map_or_else(CommitOutcome::Unknown, |()| CommitOutcome::Committed))
+}
+
+fn rolled_back() -> Problem {
+    Problem::new(Code::WriteUnknown, "the S3 catalog was rolled back during the request: try again")
+}
+
+/// Deletes the receipts that interrupted requests left behind.
+#[derive(Debug, Default)]
+pub struct ReceiptSweeper {
+    seen: BTreeSet<String>,
+}
+
+impl ReceiptSweeper {
+    /// Deletes those that the previous call saw too. Calls must be further apart than a request lasts.
+    pub async fn sweep(&mut self, catalog: &dyn Catalog) -> Result<(), Problem> {
+        let (from, to) =
+            (RECEIPT_PREFIX.to_owned(), behind_all(RECEIPT_PREFIX).unwrap_or_default());
+        let scan = Scan { from, to, limit: RECEIPTS_PER_SWEEP, ..Scan::default() };
+        let keys = catalog.scan(&scan).await?.items.into_iter().filter_map(|item| match item {
+            Item::Row(key, _) => Some(key.to_string()),
+            Item::Prefix(_) => None,
+        });
+        let earlier = std::mem::replace(&mut self.seen, keys.collect());
+        let rows: Vec<_> =
+            earlier.intersection(&self.seen).map(|key| (key.clone(), None)).collect();
+        if !rows.is_empty() {
+            try_commit(catalog, &Commit { rows, ..Commit::default() }).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::MemoryCatalog;
+
+    fn writing(key: &str, value: Option<&str>) -> Commit {
+        Commit { rows: vec![(key.to_owned(), value.map(Into::into))], ..Commit::default() }
+    }
+
+    #[tokio::test]
+    async fn a_commit_is_acknowledged_only_if_it_is_anchored_and_still_there() {
+        let (catalog, commit) = (MemoryCatalog::default(), writing("a", Some("")));
+        let outcome = commit_anchored(&catalog, &commit, 1, ready(Ok(()))).await;
+        assert_eq!(outcome, Ok(CommitOutcome::Committed));
+
+        let unreachable = Problem::new(Code::NotReady, "no volume server");
+        let outcome = commit_anchored(&catalog, &commit, 2, ready(Err(unreachable.clone()))).await;
+        assert_eq!(outcome, Ok(CommitOutcome::Unknown(unreachable)));
+        assert_eq!(catalog.snapshot().len(), 1);
+
+        let loss = writing("#receipt/0000000000000003", None);
+        let after_rollback = async { catalog.commit(&loss).await.map(drop) };
+        let outcome = commit_anchored(&catalog, &commit, 3, after_rollback).await;
+        assert_eq!(outcome, Ok(CommitOutcome::Unknown(rolled_back())));
+    }
+
+    #[tokio::test]
+    async fn the_receipt_of_an_interrupted_request_goes_with_the_second_sweep() {
+        let (catalog, mut sweeper) = (MemoryCatalog::default(), ReceiptSweeper::default());
+        let commit = writing("a", Some(""));
+        assert_eq!(commit_anchored(&catalog, &commit, 1, pending()).now_or_never(), None);
+        for rows in [2, 1] {
+            sweeper.sweep(&catalog).await.unwrap();
+            assert_eq!(catalog.snapshot().len(), rows);
+        }
+    }
+}

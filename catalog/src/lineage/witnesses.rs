@@ -1,0 +1,176 @@
+//! The masters and the volume servers: each server keeps a copy of the masters' record, and the masters
+//! note how far each copy has advanced.
+//!
+//! A server refuses a record that would overwrite the evidence of a rollback, until the catalog is marked
+//! as outdated. That commit depends on the record that was offered, so a deposed leader raises no alarm.
+
+use std::sync::Arc;
+
+use dulse_shared::{
+    id::{ClusterId, ServerId},
+    wire::{Code, Commit, Lineage, LineageOffer, LineageReply, OUTDATED_KEY, Problem},
+};
+use futures_util::future::{BoxFuture, join_all};
+
+use super::row::{self, Write, try_commit};
+use crate::contract::Catalog;
+
+const LINEAGE_KEY: &str = "#lineage";
+const WITNESS_PREFIX: &str = "#witness/";
+/// A row has under 100 bytes, so these fit into a commit.
+const WITNESSES_PER_COMMIT: usize = 1_000;
+
+/// The volume servers, as the leader reaches them.
+pub trait VolumeServers: Sync {
+    /// None if the server does not respond.
+    fn offer(&self, offer: LineageOffer) -> BoxFuture<'_, Option<LineageReply>>;
+
+    /// Whether a rollback could destroy anything, because there are buckets or S3 volumes.
+    fn has_s3_data(&self) -> BoxFuture<'_, Result<bool, Problem>>;
+
+    /// Called once the catalog is marked as outdated because of this server's reply.
+    fn report_rollback(&self, server: ServerId, reply: &LineageReply) -> BoxFuture<'_, ()>;
+
+    /// A random token for a new epoch.
+    fn token(&self) -> u64;
+}
+
+/// One exchange between the leader and some volume servers.
+pub struct Witnesses<'a> {
+    catalog: &'a dyn Catalog,
+    servers: &'a dyn VolumeServers,
+    cluster: ClusterId,
+    lineage: Lineage,
+    revision: u64,
+    /// Each server, and the latest record that it is known to have stored.
+    confirmed: Vec<(ServerId, Lineage)>,
+}
+
+impl<'a> Witnesses<'a> {
+    /// Reads the masters' record from their embedded catalog, and what it says of the `live` servers.
+    pub async fn read(
+        catalog: &'a dyn Catalog,
+        servers: &'a dyn VolumeServers,
+        cluster: ClusterId,
+        live: &[ServerId],
+    ) -> Result<Self, Problem> {
+        let keys = live.iter().map(|server| witness_key(*server));
+        let keys: Vec<String> = keys.chain([LINEAGE_KEY.to_owned()]).collect();
+        let mut rows = catalog.get(&keys).await?;
+        let (lineage, revision) = row::decode(LINEAGE_KEY, rows.pop().flatten().as_ref())?;
+        let mut confirmed = Vec::new();
+        for ((server, key), row) in live.iter().zip(&keys).zip(&rows) {
+            confirmed.push((*server, row::decode(key, row.as_ref())?.0));
+        }
+        Ok(Self { catalog, servers, cluster, lineage, revision, confirmed })
+    }
+
+    /// Whether the masters' record has an epoch. A cluster that never used S3 has none.
+    pub fn is_established(&self) -> bool {
+        self.lineage.epoch() > 0
+    }
+
+    /// Compares the masters' record with each server's, and marks the catalog as outdated if either side
+    /// has lost epochs. Returns how many servers now store the record.
+    pub async fn verify(&mut self) -> Result<usize, Problem> {
+        let mut replies = self.offer_all(&[]).await;
+        if replies.iter().any(|reply| evidence(reply).is_some()) {
+            self.record_rollback(&replies).await?;
+            replies = self.offer_all(&replies).await;
+        }
+        if replies.iter().any(|reply| evidence(reply).is_some()) {
+            return Err(superseded());
+        }
+        let (head, mut stored, mut rows) = (self.lineage.head(), 0, Vec::new());
+        for ((server, confirmed), reply) in self.confirmed.iter_mut().zip(replies) {
+            if reply == Some(LineageReply::Stored) {
+                stored += 1;
+                if std::mem::replace(confirmed, head.clone()) != head {
+                    rows.push(row::encode(witness_key(*server), &head)?);
+                }
+            }
+        }
+        for rows in rows.chunks(WITNESSES_PER_COMMIT) {
+            self.commit(rows.to_vec()).await?;
+        }
+        Ok(stored)
+    }
+
+    /// Like [`Self::verify`]. Afterwards, a rollback to a time before the call is detected, be it of the
+    /// masters or of a server that responded.
+    pub async fn anchor(&mut self) -> Result<(), Problem> {
+        // Epochs that no server sees would push a fork out of the record's sample.
+        let head = self.lineage.head();
+        if !self.confirmed.iter().any(|(_, confirmed)| *confirmed == head) {
+            self.require_witness().await?;
+        }
+        self.advance(Vec::new()).await?;
+        self.require_witness().await
+    }
+
+    async fn require_witness(&mut self) -> Result<(), Problem> {
+        match self.verify().await? {
+            0 => Err(Problem::new(
+                Code::NotReady,
+                "cannot verify that the S3 catalog is current: no volume server has stored its lineage",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The new offers replace the records that the `earlier` replies showed.
+    async fn offer_all(&self, earlier: &[Option<LineageReply>]) -> Vec<Option<LineageReply>> {
+        let offer = |(index, (server, confirmed)): (usize, &(ServerId, Lineage))| {
+            let mut offer =
+                LineageOffer::new(self.cluster, *server, self.lineage.clone(), confirmed.clone());
+            offer.replaces = earlier.get(index).and_then(evidence).cloned();
+            self.servers.offer(offer)
+        };
+        join_all(self.confirmed.iter().enumerate().map(offer)).await
+    }
+
+    /// The marker comes with a new epoch, so that a further rollback cannot remove it unnoticed.
+    async fn record_rollback(&mut self, replies: &[Option<LineageReply>]) -> Result<(), Problem> {
+        if !self.servers.has_s3_data().await? {
+            return self.advance(Vec::new()).await;
+        }
+        self.advance(vec![(OUTDATED_KEY.to_owned(), Some(Arc::from("{}")))]).await?;
+        for ((server, _), reply) in self.confirmed.iter().zip(replies) {
+            if let Some(refusal) = reply.as_ref().filter(|_| evidence(reply).is_some()) {
+                self.servers.report_rollback(*server, refusal).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn advance(&mut self, mut rows: Vec<Write>) -> Result<(), Problem> {
+        let advanced = self.lineage.advanced(self.servers.token());
+        rows.push(row::encode(LINEAGE_KEY.to_owned(), &advanced)?);
+        self.commit(rows).await?;
+        let row = self.catalog.get(&[LINEAGE_KEY.to_owned()]).await?.pop().flatten();
+        (self.lineage, self.revision) = row::decode(LINEAGE_KEY, row.as_ref())?;
+        if self.lineage == advanced { Ok(()) } else { Err(superseded()) }
+    }
+
+    async fn commit(&self, rows: Vec<Write>) -> Result<(), Problem> {
+        let expect = vec![(LINEAGE_KEY.to_owned(), self.revision)];
+        let commit = Commit { expect, rows, ..Commit::default() };
+        try_commit(self.catalog, &commit).await?.then_some(()).ok_or_else(superseded)
+    }
+}
+
+fn witness_key(server: ServerId) -> String {
+    format!("{WITNESS_PREFIX}{server}")
+}
+
+/// The record of a server that found a rollback.
+fn evidence(reply: &Option<LineageReply>) -> Option<&Lineage> {
+    match reply.as_ref()? {
+        LineageReply::MastersRolledBack(held) | LineageReply::ServerRolledBack(held) => Some(held),
+        LineageReply::Stored | LineageReply::Unwritable => None,
+    }
+}
+
+fn superseded() -> Problem {
+    Problem::new(Code::NoLeader, "another leader has extended the S3 catalog's lineage: try again")
+}
