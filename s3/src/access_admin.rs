@@ -5,24 +5,21 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use dulse_catalog::{Catalog, Problem};
 use dulse_shared::{clock::Clock, wire::Code};
 use rand::{SeedableRng, rngs::StdRng};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use crate::{
     auth::{
         accounts::{self, Dependents, Holder},
-        authorize::{Resource, authorize},
-        bucket_rules::{BucketRules, PolicyCache},
+        admission,
+        dry_run::{Described, DryRun},
         identities::{find_user, user_of},
-        policy::{action::Action, document::Policy, key::Key},
         principals::{Credential, Principal, Session},
     },
-    error::{Error, Result},
+    error::Result,
     metadata::{
         access_keys::{self, AccessKey},
         encryption::key_file::KeyFile,
-        keys::{self, ObjectPath, Table},
+        keys::{self, Table},
         level::require_access_control,
-        objects,
         permissions::Permission,
         rows::Quota,
         store::Store,
@@ -75,7 +72,7 @@ pub struct Question {
     pub session_policy: Option<String>,
     /// As in a policy. `s3:` is optional.
     pub action: String,
-    /// `BUCKET` or `BUCKET/KEY`, or for an `iam` action a user's name.
+    /// `BUCKET`, `BUCKET/KEY`, for a listing `BUCKET/PREFIX`, or for an `iam` action a user's name.
     pub target: String,
     /// Condition keys and their values.
     pub context: Vec<(String, String)>,
@@ -224,50 +221,17 @@ impl AccessAdmin {
         Ok(usage::set_quota(&self.0, bucket, quota).await?)
     }
 
-    /// Decides a request as a gateway would, with the current version of its object.
+    /// Decides a request as a gateway would, with the stored tags and ACL of its object.
     pub async fn can_i(&self, question: &Question) -> Result<Verdict, Problem> {
-        let (action, context) = parse(question, self.0.clock.wall_secs())
+        let request = Described::parse(question.context.iter().map(|(key, it)| (&**key, &**it)))
+            .and_then(|keys| DryRun::parse(&question.action, &question.target, keys))
             .map_err(|message| Problem::new(Code::BadRequest, message))?;
         let Some(principal) = self.principal(question).await? else {
             let reason = "denied: the access key is inactive or has expired".to_owned();
             return Ok(Verdict { is_allowed: false, reason });
         };
-        let target =
-            question.target.trim_start_matches("s3://").trim_start_matches("arn:aws:s3:::");
-        let (bucket, key) = target.split_once('/').unwrap_or((target, ""));
-        if bucket.is_empty() && !target.is_empty() {
-            let message = format!("invalid resource {target:?}: expected BUCKET or BUCKET/KEY");
-            return Err(Problem::new(Code::BadRequest, message));
-        }
-        let (rules, mut object) = (self.rules(action, bucket).await?, None);
-        if rules.is_some() && !key.is_empty() && action.has_existing_object() {
-            object = match objects::find(&self.0, ObjectPath { bucket, key }, None).await {
-                Err(Error::NoSuchKey { .. }) => None,
-                found => Some(found?.value.metadata),
-            };
-        }
-        let resource = match action.name().starts_with("iam:") {
-            true => Resource { user: Some(target), ..Resource::default() },
-            false => Resource {
-                bucket,
-                key: Some(key).filter(|key| !key.is_empty()),
-                rules: rules.as_ref(),
-                object: object.as_ref(),
-                ..Resource::default()
-            },
-        };
-        let decision = authorize(&principal, action, resource, &context);
-        let reason = format!("{action} on {} is {decision}", resource.arn().escape_debug());
-        Ok(Verdict { is_allowed: decision.is_allowed(), reason })
-    }
-
-    /// A bucket that does not exist yet is judged by the caller's own permissions.
-    async fn rules(&self, action: Action, bucket: &str) -> Result<Option<BucketRules>> {
-        match PolicyCache::default().load(&self.0, bucket).await {
-            _ if action == Action::CreateBucket || !action.is_s3() => Ok(None),
-            Err(Error::NoSuchBucket) => Ok(None),
-            rules => rules.map(Some),
-        }
+        let (is_allowed, reason) = request.decide(&self.0, &principal).await?;
+        Ok(Verdict { is_allowed, reason })
     }
 
     /// None for a key that cannot authenticate.
@@ -283,8 +247,10 @@ impl AccessAdmin {
             (None, Some(key)) => user_of(&self.0, name, &key).await?,
             (user, _) => user,
         };
-        let policy = question.session_policy.as_deref().map(Policy::for_identity).transpose();
-        let policy = policy.map_err(Error::MalformedPolicy)?;
+        let policy = match &question.session_policy {
+            Some(text) => Some(admission::for_identity(&self.0, text).await?),
+            None => None,
+        };
         Ok(Some(Principal::Signed(Arc::new(Credential {
             access_key: name.clone(),
             secret_key: String::new(),
@@ -293,26 +259,4 @@ impl AccessAdmin {
             session: policy.map(|policy| Session { policy: Some(policy) }),
         }))))
     }
-}
-
-/// The action and the condition keys. The time is now unless the question names one.
-fn parse(question: &Question, now_secs: u64) -> Result<(Action, Vec<(Key, String)>), String> {
-    let name = &question.action;
-    let action = Action::named(name).or_else(|| Action::named(&format!("s3:{name}")));
-    let action = action.filter(|action| *action != Action::AssumeRole).ok_or_else(|| {
-        format!(
-            "unknown or unsupported action {name:?}: use one such as s3:GetObject or s3:ListBucket"
-        )
-    })?;
-    let parse_pair = |(key, value): &(String, String)| match Key::parse(key)? {
-        Key::UserName | Key::PrincipalArn | Key::PrincipalType => {
-            Err(format!("{key} follows from the user, and cannot be set"))
-        }
-        key => Ok((key, value.clone())),
-    };
-    let mut context = question.context.iter().map(parse_pair).collect::<Result<Vec<_>, _>>()?;
-    let now = OffsetDateTime::UNIX_EPOCH + Duration::from_secs(now_secs);
-    context.push((Key::CurrentTime, now.format(&Rfc3339).map_err(|error| error.to_string())?));
-    context.push((Key::EpochTime, now_secs.to_string()));
-    Ok((action, context))
 }

@@ -95,6 +95,17 @@ impl Error {
         matches!(self, Self::Corrupt(_) | Self::Cluster(Problem { code: Code::Corrupt, .. }))
     }
 
+    /// Whether a lookup found no version of an object.
+    pub(crate) fn is_absence(&self) -> bool {
+        matches!(
+            self,
+            Self::NoSuchBucket
+                | Self::NoSuchKey { .. }
+                | Self::NoSuchVersion
+                | Self::DeleteMarker(_)
+        )
+    }
+
     pub(crate) fn internal(cause: impl std::fmt::Display) -> Self {
         Problem::new(Code::Internal, cause.to_string()).into()
     }

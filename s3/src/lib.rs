@@ -22,7 +22,7 @@ mod workers;
 
 pub use access_admin::{AccessAdmin, KeyInfo, Question, UserInfo, Verdict};
 pub use admin::{Admin, NeedleInfo, check_rows, gc_lease_holder};
-pub use api::{AccessLog, PortConfig, S3Port, check_bucket_name};
+pub use api::{AccessLog, PortConfig, S3Port, TrustedProxies, check_bucket_name};
 pub use compat::{
     Catalog, Cluster, GatewaySettings, Orphans, Rebuild, gateway_on_duty, identities,
     remove_identity, set_identity,

@@ -80,6 +80,7 @@ def nginx(directory: Path, upstream_port: int, tls: Certificates) -> Iterator[in
                     proxy_pass http://127.0.0.1:{upstream_port};
                     proxy_http_version 1.1;
                     proxy_set_header Host $http_host;
+                    proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
                     proxy_set_header X-Forwarded-Proto $scheme;
                     proxy_request_buffering off;
                     proxy_buffering off;

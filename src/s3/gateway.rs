@@ -13,7 +13,8 @@ use dulse_client::Client;
 use dulse_master::Master;
 use dulse_postgres::{Database, SelectedCatalog};
 use dulse_s3::{
-    AccessLog, Gateway, GatewayConfig, KeyFile, Keys, PortConfig, S3Port, check_bucket_name,
+    AccessLog, Gateway, GatewayConfig, KeyFile, Keys, PortConfig, S3Port, TrustedProxies,
+    check_bucket_name,
 };
 use dulse_shared::{
     clock::Clock,
@@ -68,6 +69,10 @@ pub(crate) struct S3Args {
     /// Append a JSON line for each S3 request to this file; - is standard output.
     #[arg(long, value_name = "PATH", env = "DULSE_S3_ACCESS_LOG")]
     s3_access_log: Option<PathBuf>,
+    /// Comma-separated addresses and CIDR blocks of reverse proxies. Their X-Forwarded-For and
+    /// X-Forwarded-Proto describe the client to S3 policies and the access log.
+    #[arg(long, value_name = "CIDR", env = "DULSE_TRUSTED_PROXIES", value_delimiter = ',')]
+    trusted_proxies: Vec<String>,
     /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
@@ -98,6 +103,9 @@ impl S3Args {
         })?;
         let mut config = PortConfig::default();
         config.domains = read_list("--s3-domain", &self.s3_domain, domain)?;
+        let proxies = self.trusted_proxies.iter().flat_map(|entry| entry.split_whitespace());
+        config.trusted_proxies = TrustedProxies::parse(proxies)
+            .map_err(|error| Exit::Usage(format!("--trusted-proxies: {error}")))?;
         if let Some(path) = &self.s3_access_log {
             let unusable = |error| {
                 Exit::Usage(format!("cannot open --s3-access-log {}: {error}", path.display()))

@@ -74,7 +74,7 @@ pub(crate) enum UserCommand {
     /// Exit code 1 if it would be denied.
     #[command(before_help = "Examples:\n  \
         dulse s3 can-i s3:GetObject photos/public/cat.jpg\n  \
-        dulse s3 can-i --user app s3:ListBucket photos --context s3:prefix=app/")]
+        dulse s3 can-i --user app s3:ListBucket photos/app/ --context aws:SourceIp=10.0.0.7")]
     CanI(CanIArgs),
 }
 
@@ -82,13 +82,13 @@ pub(crate) enum UserCommand {
 pub(crate) struct CanIArgs {
     /// An action as in a policy.
     action: String,
-    /// BUCKET or BUCKET/KEY; for an iam action, a user's name.
+    /// BUCKET, BUCKET/KEY, or for a listing BUCKET/PREFIX; for an iam action, a user's name.
     #[arg(default_value = "", hide_default_value = true)]
     resource: String,
     /// A user's name or a stored access key [default: an anonymous request].
     #[arg(long, value_name = "NAME", visible_alias = "key")]
     user: Option<String>,
-    /// A condition key of the request. It has no others but the user's, the time and the object's tags.
+    /// A condition key of the request. The user's, the time and the object's tags are known.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
     context: Vec<(String, String)>,
     /// The policy of the user's temporary credentials.

@@ -13,6 +13,7 @@ mod listings;
 mod minio;
 mod post_uploads;
 mod presigned;
+mod proxies;
 mod ranges;
 pub mod store;
 mod stored_headers;

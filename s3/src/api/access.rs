@@ -3,12 +3,7 @@
 use http::Method;
 use s3s::{S3Error, S3Result, s3_error};
 
-use super::{
-    condition_keys::{MAX_VALUE_BYTES, RequestKeys},
-    context::Context,
-    grants,
-    request::routes::Access,
-};
+use super::{condition_keys::RequestKeys, context::Context, request::routes::Access};
 use crate::{
     auth::{
         authorize::{Resource, authorize, is_exempt_from_bucket_policy},
@@ -17,13 +12,15 @@ use crate::{
         policy::{
             action::{AclNeed, Action},
             arn::ACCOUNT,
+            work::Abort,
         },
         principals::Principal,
+        requirements::{compares_etag, implied},
     },
     error::{Error, Result},
     metadata::{
-        acl::AclPermission,
         buckets,
+        history::EtagPattern,
         keys::ObjectPath,
         objects::{self, Found},
         rows::{Bucket, Object, ObjectMetadata},
@@ -51,6 +48,9 @@ pub(super) async fn check(cx: &mut Context) -> S3Result<()> {
         Access::Version(action) => Box::pin(check_version(cx, action)).await?,
         Access::Delete => Box::pin(check_delete(cx)).await?,
     }
+    if ["if-match", "if-none-match"].iter().any(|name| cx.member(name).is_some_and(compares_etag)) {
+        Box::pin(require_reading(cx, &cx.head.key, cx.version_id())).await?;
+    }
     check_owner(cx, &cx.head.bucket, &cx.grounds.rules.bucket, "x-amz-expected-bucket-owner")
 }
 
@@ -68,21 +68,19 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
     require(cx, action, cx.resource())
 }
 
-/// The creator will own the bucket, so only a deny or a session policy can refuse its settings.
 fn check_new_bucket(cx: &Context) -> S3Result<()> {
     require(cx, Action::CreateBucket, Resource { rules: None, ..cx.resource() })?;
-    let owner = cx.principal.user_name().unwrap_or_default().to_owned();
-    let rules = BucketRules { bucket: Bucket { owner, ..Bucket::default() }, policy: None };
+    let rules = BucketRules::of_new_bucket(&cx.principal);
+    let resource = Resource::bucket(&cx.head.bucket, &rules);
+    require_implied(cx, Action::CreateBucket, resource, &RequestKeys::of(cx))?;
     let has_lock = is_on(cx, "x-amz-bucket-object-lock-enabled");
     let has_tags = cx.document.as_ref().is_some_and(|it| it.child("Tags").is_some());
     let settings = [
-        (grants::shares_access(cx), Action::PutBucketAcl),
         (has_lock, Action::PutBucketObjectLockConfiguration),
         (has_lock, Action::PutBucketVersioning),
         (has_tags, Action::PutBucketTagging),
-        (cx.member("x-amz-object-ownership").is_some(), Action::PutBucketOwnershipControls),
     ];
-    require_each(cx, settings, Resource::bucket(&cx.head.bucket, &rules))
+    require_each(cx, settings, resource)
 }
 
 async fn check_new_object(cx: &mut Context) -> S3Result<()> {
@@ -90,19 +88,26 @@ async fn check_new_object(cx: &mut Context) -> S3Result<()> {
     let bucket = rows[0].decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     cx.grounds.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
     *cx.grounds.rows.get_mut() = Some(Box::new(rows));
-    let resource = cx.resource();
-    require(cx, Action::PutObject, resource)?;
-    if grants::shares_access(cx) {
-        // As on AWS, whoever uploads by a bucket's ACL chooses the ACL of that object.
-        let acl_need = Some(AclNeed::Bucket(AclPermission::Write));
-        require(cx, Action::PutObjectAcl, Resource { acl_need, ..resource })?;
+    let keys = RequestKeys::of(cx);
+    require_with(cx, Action::PutObject, cx.resource(), &keys)?;
+    require_implied(cx, Action::PutObject, cx.resource(), &keys)
+}
+
+/// For a write that compares the object's ETag.
+async fn require_reading(cx: &Context, key: &str, version_id: Option<&str>) -> S3Result<()> {
+    let require_on = |object: Option<&ObjectMetadata>| {
+        let mut keys = RequestKeys::of(cx);
+        keys.version_id = version_id;
+        let resource = Resource { object, ..cx.resource().with_key(key) };
+        require_with(cx, Action::GetObject.on_version(version_id), resource, &keys)
+    };
+    if !cx.has_policies() && require_on(None).is_ok() {
+        return Ok(());
     }
-    let settings = [
-        (cx.member("x-amz-tagging").is_some(), Action::PutObjectTagging),
-        (cx.member("x-amz-object-lock-mode").is_some(), Action::PutObjectRetention),
-        (cx.member("x-amz-object-lock-legal-hold").is_some(), Action::PutObjectLegalHold),
-    ];
-    require_each(cx, settings, resource)
+    match objects::find(cx.store(), ObjectPath { key, ..cx.path() }, version_id).await {
+        Err(error) if error.is_absence() => require_on(None),
+        found => require_on(Some(&found?.value.metadata)),
+    }
 }
 
 /// A bucket's ACL lets a writer use only the uploads that it began.
@@ -177,15 +182,38 @@ pub(super) async fn edit_version(
 async fn check_delete(cx: &mut Context) -> S3Result<()> {
     cx.grounds.rules = read_rules(cx, &cx.head.bucket).await?;
     match cx.head.method {
-        Method::DELETE => require_delete(cx, &cx.head.key, cx.version_id()),
+        Method::DELETE => require_deleting(cx, &cx.head.key, cx.version_id(), None),
         _ if cx.has_policies() => Ok(()),
-        _ => require_delete(cx, "*", None),
+        _ => require_deleting(cx, "*", None, None),
     }
 }
 
-pub(super) fn require_delete(cx: &Context, key: &str, version_id: Option<&str>) -> S3Result<()> {
+/// For one key of DeleteObjects.
+pub(super) async fn require_delete(
+    cx: &Context,
+    key: &str,
+    version_id: Option<&str>,
+    if_match: Option<&EtagPattern>,
+) -> S3Result<()> {
+    let etag = if_match.and_then(|pattern| match pattern {
+        EtagPattern::Any => Some("*"),
+        EtagPattern::OneOf(etags) => etags.first().map(String::as_str),
+    });
+    require_deleting(cx, key, version_id, etag)?;
+    match if_match {
+        Some(EtagPattern::OneOf(_)) => Box::pin(require_reading(cx, key, version_id)).await,
+        _ => Ok(()),
+    }
+}
+
+fn require_deleting(
+    cx: &Context,
+    key: &str,
+    version_id: Option<&str>,
+    if_match: Option<&str>,
+) -> S3Result<()> {
     let (resource, mut keys) = (cx.resource().with_key(key), RequestKeys::of(cx));
-    keys.version_id = version_id;
+    (keys.version_id, keys.if_match) = (version_id, if_match);
     require_with(cx, Action::DeleteObject.on_version(version_id), resource, &keys)?;
     match is_on(cx, BYPASS) {
         true => require_with(cx, Action::BypassGovernanceRetention, resource, &keys),
@@ -229,25 +257,28 @@ pub(super) async fn find_readable(
         .with_object(&version.value.metadata);
     let (mut keys, operation) = (RequestKeys::of(cx), cx.operation.name);
     keys.version_id = version_id;
-    require_with(cx, Action::GetObject.on_version(version_id), resource, &keys)?;
-    if operation == "GetObjectAttributes" {
-        require_with(cx, Action::GetObjectAttributes.on_version(version_id), resource, &keys)?;
-    }
+    let action = match operation {
+        "GetObjectAttributes" => Action::GetObjectAttributes.on_version(version_id),
+        _ => Action::GetObject.on_version(version_id),
+    };
+    require_implied(cx, action, resource, &keys)?;
+    require_with(cx, action, resource, &keys)?;
     let metadata = &version.value.metadata;
     if operation == "CopyObject" && !cx.replaces_tags() && !metadata.tags.is_empty() {
         require_with(cx, Action::GetObjectTagging.on_version(version_id), resource, &keys)?;
+        let tags: Vec<_> = metadata.tags.clone().into_iter().collect();
         let mut keys = RequestKeys::of(cx);
-        keys.copied_tags = Some(&metadata.tags);
+        keys.copied_tags = Some(&tags);
         require_with(cx, Action::PutObject, cx.resource(), &keys)?;
         require_with(cx, Action::PutObjectTagging, cx.resource(), &keys)?;
     }
     if cx.operation.access == Access::Read {
-        let is_hidden = |is_present: bool, action: Action| {
-            is_present && !decide(cx, action.on_version(version_id), resource).is_allowed()
+        let is_hidden = |is_present: bool, action: Action| -> S3Result<bool> {
+            Ok(is_present && !decide(cx, action, resource, version_id)?.is_allowed())
         };
-        let hides_tags = is_hidden(!metadata.tags.is_empty(), Action::GetObjectTagging);
-        let hides_retention = is_hidden(metadata.retention.is_some(), Action::GetObjectRetention);
-        let hides_hold = is_hidden(metadata.has_legal_hold, Action::GetObjectLegalHold);
+        let hides_tags = is_hidden(!metadata.tags.is_empty(), Action::GetObjectTagging)?;
+        let hides_retention = is_hidden(metadata.retention.is_some(), Action::GetObjectRetention)?;
+        let hides_hold = is_hidden(metadata.has_legal_hold, Action::GetObjectLegalHold)?;
         let metadata = &mut version.value.metadata;
         metadata.tags.retain(|_, _| !hides_tags);
         metadata.retention.take_if(|_| hides_retention);
@@ -289,10 +320,24 @@ async fn disclose(
     })
 }
 
-pub(super) fn decide<'a>(cx: &'a Context, action: Action, resource: Resource<'a>) -> Decision<'a> {
-    let keys = RequestKeys::of(cx);
-    let decision = authorize(&cx.principal, action, resource, &keys);
-    if keys.is_oversized.get() { Decision::NotAllowed } else { decision }
+/// For what a response omits unless it is allowed. An aborted evaluation denies the whole request, or the
+/// caller could not tell that something is missing.
+pub(super) fn decide<'a>(
+    cx: &'a Context,
+    action: Action,
+    resource: Resource<'a>,
+    version_id: Option<&str>,
+) -> S3Result<Decision<'a>> {
+    let mut keys = RequestKeys::of(cx);
+    keys.version_id = version_id;
+    match authorize(&cx.principal, action.on_version(version_id), resource, &keys) {
+        Decision::Aborted(cause) => Err(aborted(cause)),
+        decision => Ok(decision),
+    }
+}
+
+fn aborted(cause: Abort) -> S3Error {
+    s3_error!(AccessDenied, "access denied: {cause}")
 }
 
 pub(super) fn require(cx: &Context, action: Action, resource: Resource<'_>) -> S3Result<()> {
@@ -314,14 +359,17 @@ fn require_with(
     resource: Resource<'_>,
     keys: &RequestKeys<'_>,
 ) -> S3Result<()> {
-    let decision = authorize(&cx.principal, action, resource, keys);
-    if keys.is_oversized.get() {
-        return Err(s3_error!(
-            AccessDenied,
-            "access denied: a header or parameter that a policy tests exceeds {MAX_VALUE_BYTES} bytes"
-        ));
-    }
-    enforce(decision, &cx.principal, action, resource)
+    enforce(authorize(&cx.principal, action, resource, keys), &cx.principal, action, resource)
+}
+
+fn require_implied(
+    cx: &Context,
+    action: Action,
+    resource: Resource<'_>,
+    keys: &RequestKeys<'_>,
+) -> S3Result<()> {
+    let mut needed = implied(action, resource, keys).into_iter();
+    needed.try_for_each(|(action, resource)| require_with(cx, action, resource, keys))
 }
 
 /// The message names no statement: the caller may not be allowed to read the policy.
@@ -336,6 +384,10 @@ pub(super) fn enforce(
         Decision::Denied(Source::User(_), _) => "a user policy denies it".to_owned(),
         Decision::Denied(source, _) => format!("{source} denies it"),
         Decision::OutsideSession => "the session policy does not allow it".to_owned(),
+        Decision::NotForSessions => {
+            "temporary credentials cannot change users, keys or policies".to_owned()
+        }
+        Decision::Aborted(cause) => return Err(aborted(cause)),
         Decision::NotAllowed => {
             let scope = match resource.rules.is_some() && action.is_s3() {
                 true => format!("bucket {}", resource.bucket),

@@ -6,7 +6,7 @@ use s3s::{S3Result, dto::*, s3_error};
 
 use super::{context::Context, errors::with_status, xml_body::document};
 use crate::{
-    auth::policy::document::Policy,
+    auth::admission,
     error::{Error, Result},
     metadata::{
         acl::{Acl, Ownership, PublicAccessBlock},
@@ -19,7 +19,7 @@ use crate::{
 pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response> {
     let text = String::from_utf8(body).map_err(|_| "it is not UTF-8".to_owned());
     let text = text.map_err(Error::MalformedPolicy)?;
-    let policy = Policy::for_bucket(&text, &cx.head.bucket).map_err(Error::MalformedPolicy)?;
+    let policy = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
     require_access_control(cx.store().catalog()).await?;
     // A misspelled name would deny nobody.
     for name in policy.denied_users() {

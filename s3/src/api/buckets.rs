@@ -93,12 +93,13 @@ fn configure(bucket: &mut Bucket, configuration: &Element) -> S3Result<()> {
 }
 
 /// Whether the caller's own permissions reach a bucket. Other owners' shared buckets are not listed.
-fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> bool {
+fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> S3Result<bool> {
     let rules = BucketRules { bucket, policy: None };
-    [Action::ListBucket, Action::GetBucketLocation].into_iter().any(|action| {
-        let decision = decide(cx, action, Resource::bucket(name, &rules));
-        matches!(decision, Decision::Allowed(grant) if !matches!(grant, Grant::BucketAcl))
-    })
+    let may = |action| {
+        let decision = decide(cx, action, Resource::bucket(name, &rules), None);
+        decision.map(|it| matches!(it, Decision::Allowed(by) if !matches!(by, Grant::BucketAcl)))
+    };
+    Ok(may(Action::ListBucket)? || may(Action::GetBucketLocation)?)
 }
 
 /// All buckets with `s3:ListAllMyBuckets`, and without it those that the caller uses.
@@ -107,7 +108,7 @@ pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<List
         limit @ 1.. => limit.min(MAX_LISTED).unsigned_abs() as usize,
         _ => return Err(s3_error!(InvalidArgument, "max-buckets must be positive")),
     };
-    let lists_all = match decide(cx, Action::ListAllMyBuckets, Resource::default()) {
+    let lists_all = match decide(cx, Action::ListAllMyBuckets, Resource::default(), None)? {
         Decision::NotAllowed | Decision::OutsideSession => false,
         _ => require(cx, Action::ListAllMyBuckets, Resource::default()).map(|()| true)?,
     };
@@ -117,7 +118,7 @@ pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<List
     let (mut buckets, mut continuation_token) = (Vec::<dto::Bucket>::new(), None);
     while let Some(row) = walk.next::<Bucket>().await? {
         let (name, created_ms) = (keys::name_of(&row.key), row.value.created_ms);
-        if !lists_all && !is_listed(cx, name, row.value) {
+        if !lists_all && !is_listed(cx, name, row.value)? {
             continue;
         }
         if buckets.len() == limit {

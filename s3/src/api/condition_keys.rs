@@ -3,30 +3,25 @@
 //! An input counts only where it has an effect, or a caller could meet a condition with a header that is
 //! then ignored.
 
-use std::{
-    borrow::Cow,
-    cell::{Cell, OnceCell},
-    collections::BTreeMap,
-};
+use std::{borrow::Cow, cell::OnceCell, collections::BTreeMap};
 
 use s3s::dto::{CopySource, Timestamp, TimestampFormat};
 
 use super::{
     context::Context,
     request::{
-        origin::{PRESIGNED, format_time},
+        origin::{LOOKUP_STEPS, PRESIGNED, format_time},
         query::Query,
         routes::Access,
     },
     signing::sigv4::{CONTENT_SHA256, UNSIGNED_PAYLOAD},
 };
-use crate::{
-    auth::policy::key::{self, Key},
-    metadata::rows::Tags,
+use crate::auth::policy::{
+    action::Action,
+    key::{self, Key},
+    work::Work,
 };
 
-/// Bounds the time that matching wildcards can take.
-pub(super) const MAX_VALUE_BYTES: usize = 4 << 10;
 const LOCK_MODE: &str = "x-amz-object-lock-mode";
 const LEGAL_HOLD: &str = "x-amz-object-lock-legal-hold";
 const RETAIN_UNTIL: &str = "x-amz-object-lock-retain-until-date";
@@ -41,10 +36,10 @@ pub(super) struct RequestKeys<'a> {
     pub(super) version_id: Option<&'a str>,
     /// Replaces the request's own `prefix`.
     pub(super) prefix: Option<&'a str>,
+    /// The ETag of one key of DeleteObjects.
+    pub(super) if_match: Option<&'a str>,
     /// The tags that a copy takes from its source.
-    pub(super) copied_tags: Option<&'a Tags>,
-    /// Whether a policy has tested a value that is too long.
-    pub(super) is_oversized: Cell<bool>,
+    pub(super) copied_tags: Option<&'a [(String, String)]>,
     /// Many statements test it, so it is formatted once.
     source_ip: OnceCell<Option<Cow<'a, str>>>,
 }
@@ -55,15 +50,18 @@ impl<'a> RequestKeys<'a> {
             cx,
             version_id: cx.version_id(),
             prefix: None,
+            if_match: None,
             copied_tags: None,
-            is_oversized: Cell::new(false),
             source_ip: OnceCell::new(),
         }
     }
 
     fn header(&self, name: &str) -> Option<&'a str> {
         let cx = self.cx;
+        // A lookup validates the value, and some parse it.
+        cx.grounds.work.spend(cx.head.headers.get(name).map_or(0, |value| 4 * value.len()));
         match name {
+            "if-match" => self.if_match.or_else(|| cx.member(name)),
             CONTENT_SHA256 => cx.head.header(name).or_else(|| {
                 let is_presigned = cx.origin.signing?.place == PRESIGNED;
                 is_presigned.then_some(UNSIGNED_PAYLOAD)
@@ -86,13 +84,17 @@ impl<'a> RequestKeys<'a> {
     /// An element of the XML body, or else the header with the same meaning.
     fn element_or_header(&self, root: &str, child: &str, header: &str) -> Option<&'a str> {
         match &self.cx.document {
-            Some(document) if document.name.ends_with(root) => document.text_of(child),
+            Some(document) if document.name.ends_with(root) => {
+                self.cx.grounds.work.spend(10 * document.children.len());
+                document.text_of(child)
+            }
             _ => self.header(header),
         }
     }
 
     fn retain_until_secs(&self) -> Option<u64> {
         let text = self.element_or_header("Retention", "RetainUntilDate", RETAIN_UNTIL)?;
+        self.cx.grounds.work.spend(LOOKUP_STEPS + text.len());
         let time =
             time::OffsetDateTime::from(Timestamp::parse(TimestampFormat::DateTime, text).ok()?);
         time.unix_timestamp().try_into().ok()
@@ -100,9 +102,6 @@ impl<'a> RequestKeys<'a> {
 
     /// Invalid tags are refused later.
     fn tags(&self) -> Vec<(String, String)> {
-        if let Some(tags) = self.copied_tags {
-            return tags.clone().into_iter().collect();
-        }
         if self.cx.operation.name == "PutObjectTagging" {
             let tags = self.cx.tags_in_body().unwrap_or_default().into_iter();
             return tags.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -110,12 +109,14 @@ impl<'a> RequestKeys<'a> {
         self.header(TAGGING).and_then(Query::parse).unwrap_or_default().0
     }
 
-    fn unchecked_value(&self, key: &Key) -> Option<Cow<'a, str>> {
-        let Context { head, operation, origin, .. } = self.cx;
+    fn look_up(&self, key: &Key) -> Option<Cow<'a, str>> {
+        let Context { head, operation, origin, grounds, .. } = self.cx;
+        grounds.work.spend(LOOKUP_STEPS);
         match key {
             Key::VersionId => self.version_id.map(Cow::from),
             Key::Parameter("prefix") if self.prefix.is_some() => self.prefix.map(Cow::from),
             Key::Parameter(name) => {
+                grounds.work.spend(4 * head.query.0.len());
                 head.query.get(name).filter(|_| operation.takes_parameter(name)).map(Cow::from)
             }
             // As it is resolved, and without a version id, so that it has one spelling.
@@ -129,11 +130,10 @@ impl<'a> RequestKeys<'a> {
             }
             Key::Header(name) => self.header(name).map(Cow::from),
             Key::CreatesObject => {
+                let uploads = [Access::NewObject, Access::Upload(Action::PutObject)];
                 let creates = ["PutObject", "CopyObject", "CompleteMultipartUpload"];
-                Some(creates.contains(&operation.name).to_string().into())
-            }
-            Key::RequestTag(name) => {
-                self.tags().into_iter().find(|(key, _)| key == name).map(|(_, value)| value.into())
+                let value = if creates.contains(&operation.name) { "true" } else { "false" };
+                uploads.contains(&operation.access).then_some(value.into())
             }
             Key::LockMode => self.element_or_header("Retention", "Mode", LOCK_MODE).map(Cow::from),
             Key::LegalHold => {
@@ -144,32 +144,27 @@ impl<'a> RequestKeys<'a> {
                 let secs = self.retain_until_secs()?.saturating_sub(origin.now_secs);
                 Some(secs.div_ceil(86_400).to_string().into())
             }
-            _ => origin.value(head, key),
+            _ => origin.value(head, key, &grounds.work),
         }
     }
 }
 
 impl key::Context for RequestKeys<'_> {
     fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
-        if *key == Key::SourceIp {
-            return self
-                .source_ip
-                .get_or_init(|| self.unchecked_value(key))
-                .as_deref()
-                .map(Cow::from);
+        match key {
+            Key::SourceIp => {
+                self.source_ip.get_or_init(|| self.look_up(key)).as_deref().map(Cow::from)
+            }
+            _ => self.look_up(key),
         }
-        let value = self.unchecked_value(key)?;
-        self.is_oversized.set(self.is_oversized.get() || value.len() > MAX_VALUE_BYTES);
-        Some(value).filter(|value| value.len() <= MAX_VALUE_BYTES)
     }
 
-    fn request_tag_keys(&self) -> Vec<String> {
-        let mut keys: Vec<String> = self.tags().into_iter().map(|(key, _)| key).collect();
-        if keys.iter().map(String::len).sum::<usize>() > 2 * MAX_VALUE_BYTES {
-            self.is_oversized.set(true);
-            keys.clear();
-        }
-        keys
+    fn request_tags(&self) -> &[(String, String)] {
+        self.copied_tags.unwrap_or_else(|| self.cx.grounds.request_tags.get_or_init(|| self.tags()))
+    }
+
+    fn work(&self) -> &Work {
+        &self.cx.grounds.work
     }
 }
 

@@ -1,6 +1,9 @@
 //! What handlers know about a request besides the fields that `s3s` has parsed.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
 use parking_lot::Mutex;
 
@@ -9,7 +12,9 @@ use super::{
     response::additions::Additions,
 };
 use crate::{
-    auth::{authorize::Resource, bucket_rules::BucketRules, principals::Principal},
+    auth::{
+        authorize::Resource, bucket_rules::BucketRules, policy::work::Work, principals::Principal,
+    },
     data::ingest::Payload,
     error::{Error, Result},
     gateway::Gateway,
@@ -46,6 +51,9 @@ pub(super) struct Grounds {
     pub(super) version: Option<Box<Result<Object>>>,
     /// For a request of a multipart upload, if a policy could test them.
     pub(super) upload_headers: BTreeMap<String, String>,
+    /// The tags that the request sets, parsed once for all its decisions.
+    pub(super) request_tags: OnceLock<Vec<(String, String)>>,
+    pub(super) work: Work,
 }
 
 impl Context {

@@ -5,16 +5,18 @@ use s3s::{S3Result, dto::*, s3_error};
 
 use super::{
     access::require_delete,
-    condition_keys::MAX_VALUE_BYTES,
     context::Context,
     fields::{governance, path_of},
     request::head::check_key,
     xml_body::document,
 };
-use crate::metadata::{
-    history::{EtagPattern, Preconditions},
-    objects,
-    store::Store,
+use crate::{
+    auth::policy::work::MAX_VALUE_BYTES,
+    metadata::{
+        history::{EtagPattern, Preconditions},
+        objects,
+        store::Store,
+    },
 };
 
 const MAX_KEYS: usize = 1_000;
@@ -114,14 +116,11 @@ async fn delete_listed(
             "an object key in a DeleteObjects request must not be empty"
         ));
     }
-    if cx.has_policies() {
-        // Matching takes time in proportion to the key, and other requests must get their turn.
-        if input.key.len() > MAX_VALUE_BYTES {
-            check_key(&input.key)?;
-        }
-        tokio::task::yield_now().await;
+    // It would use up the work limit of the other keys.
+    if cx.has_policies() && input.key.len() > MAX_VALUE_BYTES {
+        check_key(&input.key)?;
     }
-    require_delete(cx, &input.key, input.version_id.as_deref())?;
+    require_delete(cx, &input.key, input.version_id.as_deref(), if_match.as_ref()).await?;
     // Earlier releases stored longer keys from POST uploads, and this is the only way to delete those.
     if let Err(error) = check_key(&input.key)
         && input.version_id.is_none()

@@ -30,12 +30,6 @@ fn has_grant_headers(cx: &Context) -> bool {
     GRANT_HEADERS.iter().any(|(name, _)| cx.member(name).is_some())
 }
 
-/// Whether its headers grant anything to others than the owners.
-pub(super) fn shares_access(cx: &Context) -> bool {
-    let is_private = |name: &str| name == "private" || name.starts_with("bucket-owner-");
-    !cx.member("x-amz-acl").is_none_or(is_private) || has_grant_headers(cx)
-}
-
 /// The ACL in the headers, for something that `owner` owns in a bucket.
 pub(super) async fn in_headers(cx: &Context, owner: &str, bucket: &Bucket) -> S3Result<Acl> {
     let mut grants = Grants::new();

@@ -43,5 +43,5 @@ mod tagging;
 mod xml_body;
 
 pub use port::{PortConfig, S3Port};
-pub use request::head::check_bucket_name;
+pub use request::{head::check_bucket_name, proxies::TrustedProxies};
 pub use response::access_log::AccessLog;

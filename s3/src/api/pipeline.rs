@@ -37,7 +37,6 @@ const XML_BUDGET_BYTES: usize = 64 << 20;
 
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
-    is_tls: bool,
     tasks: Tasks,
     dispatcher: Dispatcher,
     forms: Budget,
@@ -45,9 +44,9 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(gateway: Gateway, is_tls: bool, tasks: Tasks) -> Self {
+    pub(super) fn new(gateway: Gateway, tasks: Tasks) -> Self {
         let (forms, documents) = (Budget::new(FORM_BUDGET_BYTES), Budget::new(XML_BUDGET_BYTES));
-        Self { dispatcher: Dispatcher::new(), gateway, is_tls, tasks, forms, documents }
+        Self { dispatcher: Dispatcher::new(), gateway, tasks, forms, documents }
     }
 
     pub(super) async fn serve(
@@ -88,7 +87,7 @@ impl Pipeline {
         entry.key.clone_from(&put.key);
         let caller = authenticate_form(&self.gateway, &form).await?;
         let sizes = post_policy::check(&form, &put.bucket, self.gateway.store().clock.wall_secs())?;
-        let (success, operation) = (Success::of(&form, &put, self.is_tls)?, Operation::of(&put)?);
+        let (success, operation) = (Success::of(&form, &put, entry.is_tls)?, Operation::of(&put)?);
         let context = self.admit(put, operation, caller, entry).await?;
 
         let (min_bytes, max_bytes) = sizes.into_inner();
@@ -108,7 +107,7 @@ impl Pipeline {
 
     fn origin(&self, entry: &Entry) -> Origin {
         let now_secs = self.gateway.store().clock.wall_secs();
-        Origin { remote: entry.remote, is_tls: self.is_tls, now_secs, signing: None }
+        Origin { remote: entry.remote, is_tls: entry.is_tls, now_secs, signing: None }
     }
 
     async fn admit(

@@ -3,8 +3,12 @@
 use std::sync::Arc;
 
 use axum::{extract::Request, response::Response};
-use dulse_shared::net::{metrics::Metrics, server::Answer, tasks::Tasks};
-use http::{HeaderValue, Method, header};
+use dulse_shared::net::{
+    metrics::Metrics,
+    server::{Answer, RequestInfo},
+    tasks::Tasks,
+};
+use http::{Extensions, HeaderMap, HeaderValue, Method, header};
 use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
@@ -12,7 +16,11 @@ use super::{
     errors,
     pipeline::Pipeline,
     probes,
-    request::{body::RequestBody, head::Head},
+    request::{
+        body::RequestBody,
+        head::Head,
+        proxies::{Client, TrustedProxies},
+    },
     response::{
         access_log::{AccessLog, Entry},
         observation::{Observation, Observer},
@@ -29,6 +37,8 @@ pub struct PortConfig {
     pub access_log: Option<AccessLog>,
     /// Whether URLs in responses begin with `https`.
     pub is_tls: bool,
+    /// Whose forwarding headers describe the client, in policies and in the access log.
+    pub trusted_proxies: TrustedProxies,
     /// Where the port registers its metrics.
     pub metrics: Metrics,
     /// Whether the port itself serves them, at `/metrics`.
@@ -43,6 +53,7 @@ impl Default for PortConfig {
             domains: vec!["localhost".to_owned()],
             access_log: None,
             is_tls: false,
+            trusted_proxies: TrustedProxies::default(),
             metrics: Metrics::default(),
             serves_metrics: false,
             tasks: Tasks::new(),
@@ -54,6 +65,8 @@ impl Default for PortConfig {
 pub struct S3Port {
     pipeline: Pipeline,
     domains: Vec<String>,
+    is_tls: bool,
+    trusted_proxies: TrustedProxies,
     observer: Arc<Observer>,
     served_metrics: Option<Metrics>,
 }
@@ -67,21 +80,46 @@ impl S3Port {
 
     /// A port with these settings.
     pub fn with_config(gateway: Gateway, config: PortConfig) -> Self {
-        let PortConfig { domains, access_log, is_tls, metrics, serves_metrics, tasks } = config;
+        let PortConfig {
+            domains,
+            access_log,
+            is_tls,
+            trusted_proxies,
+            metrics,
+            serves_metrics,
+            tasks,
+        } = config;
         Self {
             observer: Arc::new(Observer::new(&metrics, access_log, gateway.store().clock.clone())),
-            pipeline: Pipeline::new(gateway, is_tls, tasks),
+            pipeline: Pipeline::new(gateway, tasks),
             domains,
+            is_tls,
+            trusted_proxies,
             served_metrics: serves_metrics.then_some(metrics),
         }
+    }
+
+    /// None without a connection.
+    fn client(
+        &self,
+        connection: &Extensions,
+        headers: &HeaderMap,
+    ) -> Result<Option<Client>, String> {
+        let peer = connection.get::<RequestInfo>().and_then(|info| info.peer);
+        let peer = peer.map(|peer| Client { address: peer.ip(), is_tls: self.is_tls });
+        peer.map(|peer| self.trusted_proxies.client(peer, headers)).transpose()
     }
 
     async fn serve(
         &self,
         head: S3Result<Head>,
+        client: Result<Option<Client>, String>,
         body: &RequestBody,
         entry: &mut Entry,
     ) -> S3Result<Response> {
+        let client = client.map_err(|cause| s3_error!(InvalidRequest, "{cause}"))?;
+        entry.remote = client.map(|client| client.address);
+        entry.is_tls = client.map_or(self.is_tls, |client| client.is_tls);
         let head = head?;
         (entry.bucket, entry.key) = (head.bucket.clone(), head.key.clone());
         if head.headers.contains_key("service-worker") {
@@ -111,6 +149,7 @@ impl Answer for S3Port {
         let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
         let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
         let expects_continue = parts.headers.contains_key(header::EXPECT);
+        let client = self.client(&connection, &parts.headers);
         // So that a page sees the error about an invalid name, instead of a failed preflight request.
         let mut fallback = Head::without_target(&parts);
         let head = Head::parse(parts, &self.domains).or_else(|error| {
@@ -131,7 +170,7 @@ impl Answer for S3Port {
             .filter(|head| head.method != Method::OPTIONS)
             .and_then(CorsRequest::of);
         let mut observation = Observation::begin(self.observer.clone(), &connection, body.clone());
-        let result = self.serve(head, &body, &mut observation.entry).await;
+        let result = self.serve(head, client, &body, &mut observation.entry).await;
 
         // Without a 100 Continue, botocore takes the next response on the connection for part of this one.
         let must_close = (expects_continue && body.received_bytes() == 0)

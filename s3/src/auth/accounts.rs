@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::{policy::document::Policy, sessions};
+use super::{admission, sessions};
 use crate::{
     error::{AccountFault, Error, Result},
     metadata::{
@@ -73,7 +73,10 @@ pub(crate) async fn create_user(
     require_access_control(store.catalog()).await?;
     let id = store.random().max(1);
     let mut user = UserRow { created_ms: now_ms(store), id, rights, ..UserRow::default() };
-    policy.map_or(Ok(()), |(policy, text)| insert_policy(&mut user, policy, text))?;
+    if let Some((policy, text)) = policy {
+        admission::for_identity(store, text).await?;
+        insert_policy(&mut user, policy, text)?;
+    }
     let mut txn = store.begin();
     loop {
         let taken = txn.lookup([Table::Users.key(name), Table::AccessKeys.key(name)]).await?;
@@ -169,6 +172,7 @@ async fn edit_user(
 }
 
 pub(crate) async fn put_policy(store: &Store, user: &str, name: &str, text: &str) -> Result<()> {
+    admission::for_identity(store, text).await?;
     edit_user(store, user, |row| insert_policy(row, name, text)).await
 }
 
@@ -181,7 +185,6 @@ pub(crate) async fn delete_policy(store: &Store, user: &str, name: &str) -> Resu
 
 fn insert_policy(user: &mut UserRow, name: &str, text: &str) -> Result<()> {
     check_name("policy", name)?;
-    Policy::for_identity(text).map_err(Error::MalformedPolicy)?;
     user.policies.insert(name.to_owned(), text.to_owned());
     let bytes: usize = user.policies.values().map(String::len).sum();
     if user.policies.len() > MAX_POLICIES_PER_USER || bytes > MAX_POLICY_BYTES_PER_USER {

@@ -1,7 +1,5 @@
 //! The one access decision, by AWS's rules: an explicit deny wins, then any allow, else it is denied. Pure.
 
-use std::borrow::Cow;
-
 use super::{
     bucket_rules::BucketRules,
     decision::{Decision, Grant, Source},
@@ -9,8 +7,9 @@ use super::{
         action::{AclNeed, Action},
         arn::{S3_ARN, user_arn},
         document::Policy,
-        key::{Context, Key},
-        statement::{Effect, Query, Statement},
+        key::Context,
+        query::Query,
+        statement::{Effect, Statement},
     },
     principals::{Principal, User},
 };
@@ -41,6 +40,10 @@ impl<'a> Resource<'a> {
         Self { bucket: name, rules: Some(rules), ..Self::default() }
     }
 
+    pub(crate) fn user(name: &'a str) -> Self {
+        Self { user: Some(name), ..Self::default() }
+    }
+
     pub(crate) fn with_key(self, key: &'a str) -> Self {
         Self { key: Some(key), ..self }
     }
@@ -65,17 +68,27 @@ pub(crate) fn authorize<'a>(
     resource: Resource<'a>,
     request: &dyn Context,
 ) -> Decision<'a> {
+    if action.changes_users() && principal.is_session() {
+        return Decision::NotForSessions;
+    }
     let rules = resource.rules.filter(|_| action.is_s3());
     let bucket_policy = rules
         .filter(|rules| !is_exempt_from_bucket_policy(principal, action, &rules.bucket))
         .and_then(|rules| rules.policy.as_deref());
     let mut by_statement = None;
     if bucket_policy.is_some() || principal.has_policies() {
-        let (arn, context) =
-            (resource.arn(), Facts { principal, object: resource.object, request });
-        let query = Query { user: principal.user_name(), action, arn: &arn, context: &context };
+        let query = Query {
+            user: principal.user_name(),
+            is_session: principal.is_session(),
+            action,
+            arn: &resource.arn(),
+            existing_tags: resource.object.map(|object| &object.tags),
+            request,
+            work: request.work(),
+        };
         let is_restricted = rules.is_some_and(|it| it.bucket.blocks().restrict_public_buckets);
-        match by_policies(principal, bucket_policy, is_restricted, query) {
+        let decision = by_policies(principal, bucket_policy, is_restricted, &query);
+        match query.work.aborted().map_or(decision, Decision::Aborted) {
             Decision::Allowed(grant) => by_statement = Some(grant),
             Decision::NotAllowed => {}
             refusal => return refusal,
@@ -94,42 +107,42 @@ pub(crate) fn is_exempt_from_bucket_policy(
     bucket: &Bucket,
 ) -> bool {
     matches!(action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy)
-        && principal.user().is_some_and(|user| user.name == bucket.owner || user.is_administrator())
+        && principal.user().is_some_and(|user| controls(user, bucket) || user.is_administrator())
+}
+
+fn controls(user: &User, bucket: &Bucket) -> bool {
+    user.has_own_buckets() && user.name == bucket.owner
 }
 
 fn by_policies<'a>(
     principal: &'a Principal,
     bucket_policy: Option<&'a Policy>,
     is_restricted: bool,
-    query: Query<'_>,
+    query: &Query<'_>,
 ) -> Decision<'a> {
     let of_user = principal.user().into_iter().flat_map(|user| &user.policies);
     let granting = of_user
         .map(|(name, policy)| (Source::User(name), policy))
         .chain(bucket_policy.map(|policy| (Source::Bucket, policy)));
-    let session = principal.session_policy();
-    for (source, policy) in granting.clone().chain(session.map(|it| (Source::Session, it))) {
-        if let Some(statement) = policy.applying(Effect::Deny, query).next() {
-            return Decision::Denied(source, statement);
-        }
-    }
-    if session.is_some_and(|policy| policy.applying(Effect::Allow, query).next().is_none()) {
-        return Decision::OutsideSession;
-    }
-    let is_in_force = |statement: &&Statement| !(is_restricted && statement.is_public());
+    let mut grant = None;
     for (source, policy) in granting {
-        if let Some(statement) = policy.applying(Effect::Allow, query).find(is_in_force) {
-            return Decision::Allowed(Grant::Statement(source, statement));
+        let may_grant = |it: &Statement| grant.is_none() && !(is_restricted && it.is_public);
+        match policy.deciding(query, may_grant) {
+            Some(it) if it.effect == Effect::Deny => return Decision::Denied(source, it),
+            Some(it) => grant = Some(Grant::Statement(source, it)),
+            None => {}
         }
     }
-    Decision::NotAllowed
+    match principal.session_policy().map(|policy| policy.deciding(query, |_| true)) {
+        Some(None) => Decision::OutsideSession,
+        Some(Some(it)) if it.effect == Effect::Deny => Decision::Denied(Source::Session, it),
+        _ => grant.map_or(Decision::NotAllowed, Decision::Allowed),
+    }
 }
 
 fn built_in<'a>(user: &'a User, action: Action, bucket: &str) -> Option<Grant<'a>> {
     let scope = match action {
-        Action::CreateBucket if user.rights.as_ref().is_some_and(Vec::is_empty) => {
-            return Some(Grant::OwnBuckets);
-        }
+        Action::CreateBucket if user.has_own_buckets() => return Some(Grant::OwnBuckets),
         Action::CreateBucket | Action::ListAllMyBuckets => ALL_BUCKETS,
         _ if action.is_s3() => bucket,
         _ => ALL_BUCKETS,
@@ -144,12 +157,13 @@ fn by_ownership_or_acl(
     resource: Resource<'_>,
 ) -> Option<Grant<'static>> {
     let user = caller.map(|user| &*user.name);
-    if user == Some(&bucket.owner) {
+    if caller.is_some_and(|user| controls(user, bucket)) {
         return Some(Grant::BucketOwner);
     }
     let grants = |acl: &Acl, needed| {
         let includes = |grantee: &Grantee| match grantee {
-            Grantee::User(name) => user == Some(name),
+            // Every ACL that a client reads has a grant to the owner, and is written back with it.
+            Grantee::User(name) => user == Some(name) && *name != bucket.owner,
             _ if bucket.blocks().ignore_public_acls => false,
             Grantee::Authenticated => user.is_some(),
             Grantee::Everyone => true,
@@ -170,35 +184,5 @@ fn by_ownership_or_acl(
         AclNeed::Object(needed) => {
             grants(&resource.object?.acl, needed).then_some(Grant::ObjectAcl)
         }
-    }
-}
-
-/// The request's condition keys, and those that follow from its principal and its object.
-struct Facts<'a> {
-    principal: &'a Principal,
-    object: Option<&'a ObjectMetadata>,
-    request: &'a dyn Context,
-}
-
-impl Context for Facts<'_> {
-    fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
-        let user = self.principal.user_name();
-        match key {
-            Key::UserName => user.map(Cow::from),
-            Key::PrincipalArn => user.map(|name| user_arn(name).into()),
-            Key::PrincipalType => Some(Cow::from(match self.principal.credential() {
-                None => "Anonymous",
-                Some(credential) if credential.session.is_some() => "AssumedRole",
-                Some(_) => "User",
-            })),
-            Key::ExistingTag(name) if self.object.is_some() => {
-                self.object?.tags.get(name).map(Cow::from)
-            }
-            _ => self.request.value(key),
-        }
-    }
-
-    fn request_tag_keys(&self) -> Vec<String> {
-        self.request.request_tag_keys()
     }
 }

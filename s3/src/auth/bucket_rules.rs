@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 
-use super::policy::document::Policy;
+use super::{policy::document::Policy, principals::Principal};
 use crate::{
     error::{Error, Result},
     metadata::{bucket_policies, rows::Bucket, store::Store},
@@ -16,6 +16,14 @@ const MAX_CACHED: usize = 1_000;
 pub(crate) struct BucketRules {
     pub(crate) bucket: Bucket,
     pub(crate) policy: Option<Arc<Policy>>,
+}
+
+impl BucketRules {
+    /// Of a bucket that the principal is about to create.
+    pub(crate) fn of_new_bucket(creator: &Principal) -> Self {
+        let owner = creator.user_name().unwrap_or_default().to_owned();
+        Self { bucket: Bucket { owner, ..Bucket::default() }, policy: None }
+    }
 }
 
 #[derive(Default)]
@@ -39,7 +47,7 @@ impl PolicyCache {
         }
     }
 
-    pub(crate) async fn load(&self, store: &Store, name: &str) -> Result<BucketRules> {
+    async fn load(&self, store: &Store, name: &str) -> Result<BucketRules> {
         let (bucket, text) = bucket_policies::find(store, name).await?;
         let policy = text.map(|text| Policy::for_bucket(&text, name).map(Arc::new)).transpose();
         let policy = policy

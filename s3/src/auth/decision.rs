@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::policy::statement::Statement;
+use super::policy::{statement::Statement, work::Abort};
 use crate::metadata::permissions::Permission;
 
 #[derive(Clone, Copy, Debug)]
@@ -12,6 +12,9 @@ pub(crate) enum Decision<'a> {
     Denied(Source<'a>, &'a Statement),
     /// The session policy does not allow it, whatever the user may do.
     OutsideSession,
+    /// A session that changed users or keys could give itself lasting access.
+    NotForSessions,
+    Aborted(Abort),
     NotAllowed,
 }
 
@@ -48,6 +51,10 @@ impl fmt::Display for Decision<'_> {
                 write!(f, "denied by statement {} of {source}", statement.label)
             }
             Self::OutsideSession => f.write_str("denied: the session policy does not allow it"),
+            Self::NotForSessions => {
+                f.write_str("denied: temporary credentials cannot change users, keys or policies")
+            }
+            Self::Aborted(cause) => write!(f, "denied: {cause}"),
             Self::NotAllowed => f.write_str("denied: no policy, permission or ACL allows it"),
         }
     }

@@ -63,6 +63,10 @@ impl Principal {
         self.user().map(|user| &*user.name)
     }
 
+    pub(crate) fn is_session(&self) -> bool {
+        self.credential().is_some_and(|credential| credential.session.is_some())
+    }
+
     pub(crate) fn session_policy(&self) -> Option<&Policy> {
         self.credential()?.session.as_ref()?.policy.as_ref()
     }
@@ -104,6 +108,11 @@ impl User {
     pub(crate) fn right(&self, bucket: &str, needed: Permission) -> Option<&(String, Permission)> {
         let mut rights = self.rights.iter().flatten();
         rights.find(|(name, granted)| (name == ALL_BUCKETS || name == bucket) && *granted >= needed)
+    }
+
+    /// Whether it may create buckets, and do everything in those. Owning a bucket gives other users nothing.
+    pub(crate) fn has_own_buckets(&self) -> bool {
+        self.rights.as_ref().is_some_and(Vec::is_empty)
     }
 
     pub(crate) fn is_administrator(&self) -> bool {

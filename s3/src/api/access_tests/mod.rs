@@ -1,10 +1,14 @@
 //! Access control, usage and quotas through the whole protocol layer, on a catalog and needles in memory.
 
 mod acls;
+mod admission;
+mod can_i;
 mod cluster;
 mod credentials;
 mod evasion;
 mod fixture;
+mod iam_guide;
 mod matrix;
 mod policies;
 mod quotas;
+mod work_limit;

@@ -8,7 +8,10 @@ use s3s::{S3Error, S3Result};
 use crate::{
     api::{
         errors::with_status,
-        request::{head::Head, origin::Origin},
+        request::{
+            head::Head,
+            origin::{LOOKUP_STEPS, Origin},
+        },
     },
     auth::{
         authorize::{Resource, authorize},
@@ -16,6 +19,7 @@ use crate::{
         policy::{
             action::Action,
             key::{Context, Key},
+            work::Work,
         },
         principals::Principal,
     },
@@ -28,6 +32,7 @@ pub(super) struct Call<'a> {
     pub(super) origin: Origin,
     pub(super) principal: Principal,
     pub(super) parameters: BTreeMap<String, String>,
+    pub(super) work: Work,
 }
 
 pub(super) fn invalid(message: String) -> S3Error {
@@ -67,10 +72,15 @@ impl Call<'_> {
 
 impl Context for Call<'_> {
     fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
-        self.origin.value(self.head, key)
+        self.work.spend(LOOKUP_STEPS);
+        self.origin.value(self.head, key, &self.work)
     }
 
-    fn request_tag_keys(&self) -> Vec<String> {
-        Vec::new()
+    fn request_tags(&self) -> &[(String, String)] {
+        &[]
+    }
+
+    fn work(&self) -> &Work {
+        &self.work
     }
 }

@@ -14,7 +14,6 @@ use super::{
 use crate::{
     api::{
         access::enforce,
-        condition_keys::MAX_VALUE_BYTES,
         errors::{STS_NAMESPACE, bad_request, with_status},
         request::{
             body::{RequestBody, in_time},
@@ -28,7 +27,13 @@ use crate::{
         },
         signing::{authenticate::authenticate, sigv4::CONTENT_SHA256},
     },
-    auth::{authorize::Resource, policy::action::Action},
+    auth::{
+        authorize::Resource,
+        policy::{
+            action::Action,
+            work::{MAX_VALUE_BYTES, Work},
+        },
+    },
     gateway::Gateway,
 };
 
@@ -82,7 +87,7 @@ pub(in crate::api) async fn serve(
             "access denied: {operation} requires a signed request"
         ));
     }
-    let call = Call { gateway, head: &head, origin, principal, parameters };
+    let call = Call { gateway, head: &head, origin, principal, parameters, work: Work::default() };
     let (namespace, result) = match Action::named(&format!("iam:{operation}")) {
         Some(action) => (iam::NAMESPACE, administer(&call, action).await),
         None if operation == "AssumeRole" => (STS_NAMESPACE, sts::assume_role(&call).await),
@@ -111,18 +116,10 @@ async fn administer(call: &Call<'_>, action: Action) -> S3Result<String> {
         | Action::DeleteAccessKey => call.optional("UserName").unwrap_or(call.caller()),
         _ => call.required("UserName")?,
     };
-    let resource = Resource { user: Some(user), ..Resource::default() };
+    let resource = Resource::user(user);
     enforce(call.decide(action, resource), &call.principal, action, resource)?;
-    let is_session = call.principal.credential().is_some_and(|it| it.session.is_some());
-    let is_change = !["iam:Get", "iam:List"].iter().any(|it| action.name().starts_with(it));
-    if is_session && is_change {
-        return Err(s3_error!(
-            AccessDenied,
-            "access denied: temporary credentials cannot change users, keys or policies"
-        ));
-    }
     let result = iam::perform(call, action, user).await;
-    if is_change {
+    if action.changes_users() {
         call.gateway.identities.forget(call.gateway.store());
     }
     result

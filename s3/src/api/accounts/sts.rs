@@ -9,6 +9,7 @@ use super::call::Call;
 use crate::{
     api::{access::enforce, request::origin::format_time, response::xml_document::element},
     auth::{
+        admission,
         authorize::Resource,
         decision::Decision,
         policy::{
@@ -32,7 +33,7 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<String> {
             "access denied: temporary credentials cannot ask for further ones"
         ));
     };
-    let resource = Resource { user: Some(call.caller()), ..Resource::default() };
+    let resource = Resource::user(call.caller());
     let decision = call.decide(Action::AssumeRole, resource);
     if !matches!(decision, Decision::NotAllowed) {
         enforce(decision, &call.principal, Action::AssumeRole, resource)?;
@@ -47,6 +48,9 @@ pub(super) async fn assume_role(call: &Call<'_>) -> S3Result<String> {
         call.optional("Policy"),
         call.gateway.store().random(),
     )?;
+    if let Some(text) = call.optional("Policy") {
+        admission::for_identity(call.gateway.store(), text).await?;
+    }
     let credentials = [
         element("AccessKeyId", &session.access_key),
         element("SecretAccessKey", &session.secret_key),

@@ -1,10 +1,11 @@
 //! MinIO's extension `metadata=true`, which adds tags and metadata to a listing. `mc find` relies on it.
 
 use quick_xml::escape::escape;
+use s3s::S3Result;
 
 use crate::{
     api::{access::decide, context::Context, request::query::canonical},
-    auth::policy::action::Action,
+    auth::{decision::Decision, policy::action::Action},
     metadata::rows::ObjectMetadata,
 };
 
@@ -25,11 +26,11 @@ impl ListedMetadata {
         key: &str,
         version_id: Option<&str>,
         metadata: &ObjectMetadata,
-    ) {
+    ) -> S3Result<()> {
         let resource = cx.resource().with_key(key).with_object(metadata);
-        let may = |action: Action| decide(cx, action.on_version(version_id), resource).is_allowed();
+        let may = |action| decide(cx, action, resource, version_id).map(Decision::is_allowed);
         let mut xml = String::new();
-        if may(Action::GetObject) {
+        if may(Action::GetObject)? {
             let user_defined =
                 metadata.user_defined.iter().map(|(name, value)| entry(&capitalized(name), value));
             let entries: String = metadata
@@ -40,13 +41,14 @@ impl ListedMetadata {
                 .collect();
             xml += &format!("<UserMetadata>{entries}</UserMetadata>");
         }
-        if !metadata.tags.is_empty() && may(Action::GetObjectTagging) {
+        if !metadata.tags.is_empty() && may(Action::GetObjectTagging)? {
             xml += &entry(
                 "UserTags",
                 &canonical(metadata.tags.iter().map(|(key, value)| (&**key, &**value))),
             );
         }
         self.0.push(xml);
+        Ok(())
     }
 
     /// Text is escaped, so `end_tag` occurs exactly once per object.

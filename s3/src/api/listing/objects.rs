@@ -132,7 +132,7 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
                 let object = is_detailed.then(|| codec::decode::<Object>(&key, &row.value));
                 let details = object.transpose()?.unwrap_or_default().metadata;
                 if let Some(metadata) = &mut metadata {
-                    metadata.push(cx, query.name(&key), None, &details);
+                    metadata.push(cx, query.name(&key), None, &details)?;
                 }
                 let owner = has_owner.then(|| owner(bucket.owner_of(&details)));
                 let mut entry = entry(query.encode(query.name(&key)), &head);

@@ -96,7 +96,7 @@ async fn all_versions(
         let owner = owner(bucket.owner_of(&object.metadata));
         listed.add(query.encode(name), object, previous.replace(name) != Some(name), &owner);
         if let Some(metadata) = metadata.as_mut().filter(|_| !object.is_marker) {
-            metadata.push(cx, name, Some(&object.version()), &object.metadata);
+            metadata.push(cx, name, Some(&object.version()), &object.metadata)?;
         }
     }
     listed.next.take_if(|_| entries.len() <= limit);

@@ -8,5 +8,6 @@ pub(super) mod members;
 pub(super) mod origin;
 pub(super) mod payload;
 pub(super) mod post_policy;
+pub(super) mod proxies;
 pub(super) mod query;
 pub(super) mod routes;

@@ -5,13 +5,15 @@ use std::{borrow::Cow, net::IpAddr, time::Duration};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 use super::head::Head;
-use crate::auth::policy::key::Key;
+use crate::auth::policy::{key::Key, work::Work};
 
 pub(crate) const PRESIGNED: &str = "REST-QUERY-STRING";
+/// The work of finding a header, or of formatting a value.
+pub(crate) const LOOKUP_STEPS: usize = 150;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin {
-    /// The peer. Forwarding headers are not used: any client can send them.
+    /// The client, as far as trusted proxies tell.
     pub(crate) remote: Option<IpAddr>,
     pub(crate) is_tls: bool,
     pub(crate) now_secs: u64,
@@ -27,14 +29,20 @@ pub(crate) struct Signing {
 
 impl Origin {
     /// The value of a key that does not depend on the operation.
-    pub(crate) fn value<'a>(&self, head: &'a Head, key: &Key) -> Option<Cow<'a, str>> {
+    pub(crate) fn value<'a>(&self, head: &'a Head, key: &Key, work: &Work) -> Option<Cow<'a, str>> {
+        let header = |name| {
+            let value = head.header(name)?;
+            // A lookup validates its encoding.
+            work.spend(value.len());
+            Some(Cow::from(value))
+        };
         match key {
             Key::SourceIp => Some(self.remote?.to_canonical().to_string().into()),
             Key::SecureTransport => Some(if self.is_tls { "true" } else { "false" }.into()),
             Key::EpochTime => Some(self.now_secs.to_string().into()),
             Key::CurrentTime => Some(format_time(self.now_secs * 1_000).into()),
-            Key::Referer => head.header("referer").map(Cow::from),
-            Key::UserAgent => head.header("user-agent").map(Cow::from),
+            Key::Referer => header("referer"),
+            Key::UserAgent => header("user-agent"),
             Key::AuthType => Some(self.signing?.place.into()),
             Key::SignatureVersion => {
                 Some(if self.signing?.is_v4 { "AWS4-HMAC-SHA256" } else { "AWS" }.into())

@@ -17,12 +17,16 @@ use crate::auth::principals::Principal;
 const QUEUE_LINES: usize = 16_384;
 const LINES_PER_WRITE: usize = 256;
 
-/// Nothing here comes from a query or a header, where signatures and keys are.
+/// No text here comes from a query or a header, where signatures and keys are.
 #[derive(Default, Serialize)]
 pub(crate) struct Entry {
     pub(crate) time: String,
     pub(crate) request_id: String,
+    /// The client, as far as trusted proxies tell.
     pub(crate) remote: Option<std::net::IpAddr>,
+    /// Of the client's connection.
+    #[serde(skip)]
+    pub(crate) is_tls: bool,
     /// The authenticated access key.
     pub(crate) principal: Option<String>,
     /// Its user, who stays the same when keys are rotated or temporary.

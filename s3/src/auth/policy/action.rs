@@ -1,8 +1,7 @@
-//! The actions that policies name, and what else grants each: a built-in permission, or an ACL.
+//! The actions that policies name: what each acts on, and which built-in permission or ACL also grants it.
 
 use std::fmt;
 
-use super::pattern::Pattern;
 use crate::metadata::{
     acl::AclPermission::{self, ReadAcp, WriteAcp},
     permissions::Permission::{self, All, Read, Write},
@@ -16,8 +15,17 @@ pub(crate) enum AclNeed {
     Object(AclPermission),
 }
 
+/// The kind of resource that an action takes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Target {
+    Service,
+    Bucket,
+    Object,
+    User,
+}
+
 macro_rules! actions {
-    ($($service:literal { $($action:ident $permission:ident $acl:expr,)* })*) => {
+    ($($service:literal $target:ident { $($action:ident $permission:ident $acl:expr,)* })*) => {
         #[derive(Clone, Copy, PartialEq, Eq, Debug)]
         pub(crate) enum Action {
             $($($action,)*)*
@@ -29,6 +37,12 @@ macro_rules! actions {
             pub(crate) fn name(self) -> &'static str {
                 match self {
                     $($(Self::$action => concat!($service, ":", stringify!($action)),)*)*
+                }
+            }
+
+            pub(crate) fn target(self) -> Target {
+                match self {
+                    $($(Self::$action => Target::$target,)*)*
                 }
             }
 
@@ -50,8 +64,10 @@ macro_rules! actions {
 }
 
 actions! {
-    "s3" {
+    "s3" Service {
         ListAllMyBuckets Read Never,
+    }
+    "s3" Bucket {
         CreateBucket All Never,
         DeleteBucket All Never,
         ListBucket Read Bucket(AclPermission::Read),
@@ -81,6 +97,8 @@ actions! {
         PutEncryptionConfiguration All Never,
         GetLifecycleConfiguration Read Never,
         PutLifecycleConfiguration All Never,
+    }
+    "s3" Object {
         GetObject Read Object(AclPermission::Read),
         GetObjectVersion Read Object(AclPermission::Read),
         GetObjectAttributes Read Object(AclPermission::Read),
@@ -106,10 +124,10 @@ actions! {
         PutObjectRetention All Never,
         BypassGovernanceRetention All Never,
     }
-    "admin" {
+    "admin" Bucket {
         SetBucketQuota All Never,
     }
-    "iam" {
+    "iam" User {
         ListUsers All Never,
         CreateUser All Never,
         GetUser All Never,
@@ -123,45 +141,10 @@ actions! {
         GetUserPolicy All Never,
         DeleteUserPolicy All Never,
     }
-    "sts" {
+    "sts" User {
         AssumeRole All Never,
     }
 }
-
-/// Actions of AWS and MinIO whose operations are all refused here. Existing policies name them.
-const WITHOUT_OPERATION: &[&str] = &[
-    "s3:DeleteBucketWebsite",
-    "s3:ForceDeleteBucket",
-    "s3:GetAccelerateConfiguration",
-    "s3:GetAnalyticsConfiguration",
-    "s3:GetBucketLogging",
-    "s3:GetBucketNotification",
-    "s3:GetBucketRequestPayment",
-    "s3:GetBucketWebsite",
-    "s3:GetIntelligentTieringConfiguration",
-    "s3:GetInventoryConfiguration",
-    "s3:GetMetricsConfiguration",
-    "s3:GetObjectTorrent",
-    "s3:GetObjectVersionForReplication",
-    "s3:GetObjectVersionTorrent",
-    "s3:GetReplicationConfiguration",
-    "s3:ListenBucketNotification",
-    "s3:ListenNotification",
-    "s3:PutAccelerateConfiguration",
-    "s3:PutAnalyticsConfiguration",
-    "s3:PutBucketLogging",
-    "s3:PutBucketNotification",
-    "s3:PutBucketRequestPayment",
-    "s3:PutBucketWebsite",
-    "s3:PutIntelligentTieringConfiguration",
-    "s3:PutInventoryConfiguration",
-    "s3:PutMetricsConfiguration",
-    "s3:PutReplicationConfiguration",
-    "s3:ReplicateDelete",
-    "s3:ReplicateObject",
-    "s3:ReplicateTags",
-    "s3:RestoreObject",
-];
 
 impl Action {
     /// Names are not case-sensitive.
@@ -174,21 +157,36 @@ impl Action {
         self.name().starts_with("s3:")
     }
 
+    /// Whether it changes nothing.
+    pub(crate) fn is_read(self) -> bool {
+        let starts = ["s3:Get", "s3:List", "iam:Get", "iam:List"];
+        starts.iter().any(|start| self.name().starts_with(start))
+    }
+
+    /// Whether it changes users, their keys or their policies.
+    pub(crate) fn changes_users(self) -> bool {
+        self.name().starts_with("iam:") && !self.is_read()
+    }
+
+    pub(crate) fn is_listing(self) -> bool {
+        matches!(
+            self,
+            Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads
+        )
+    }
+
     /// Whether its decision sees the tags and the ACL of the version that it acts on.
     pub(crate) fn has_existing_object(self) -> bool {
-        use Action::{
-            AbortMultipartUpload, BypassGovernanceRetention, DeleteObject, DeleteObjectVersion,
-            ListMultipartUploadParts, PutObject,
-        };
-        !matches!(
-            self,
-            PutObject
-                | DeleteObject
-                | DeleteObjectVersion
-                | AbortMultipartUpload
-                | ListMultipartUploadParts
-                | BypassGovernanceRetention
-        )
+        self.target() == Target::Object
+            && !matches!(
+                self,
+                Self::PutObject
+                    | Self::DeleteObject
+                    | Self::DeleteObjectVersion
+                    | Self::AbortMultipartUpload
+                    | Self::ListMultipartUploadParts
+                    | Self::BypassGovernanceRetention
+            )
     }
 
     /// The action that applies instead when a request names a version.
@@ -211,40 +209,5 @@ impl Action {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
-    }
-}
-
-/// Wildcards are expanded when a policy is parsed, so that a request only tests a bit.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ActionSet(u128);
-
-const _: () = assert!(Action::ALL.len() <= u128::BITS as usize);
-
-impl ActionSet {
-    /// A name that matches no action is refused: in a Deny statement, a typo would go unnoticed.
-    pub(super) fn parse(names: &[String], is_on_bucket: bool) -> Result<Self, String> {
-        let mut set = Self::default();
-        for name in names {
-            let pattern = Pattern::wildcards(&name.to_ascii_lowercase());
-            let is_meant = |known: &str| pattern.matches_plain(&known.to_ascii_lowercase());
-            let meant = Action::ALL.iter().filter(|action| is_meant(action.name()));
-            let meant = meant.filter(|action| action.is_s3() || !is_on_bucket);
-            let bits = meant.fold(0, |bits, action| bits | 1 << *action as u32);
-            if bits == 0 && !WITHOUT_OPERATION.iter().any(|known| is_meant(known)) {
-                return Err(format!(
-                    "the action {name:?} is unknown, not implemented, or not for this kind of policy"
-                ));
-            }
-            set.0 |= bits;
-        }
-        Ok(set)
-    }
-
-    pub(super) fn complement(self) -> Self {
-        Self(!self.0)
-    }
-
-    pub(super) fn contains(self, action: Action) -> bool {
-        self.0 >> action as u32 & 1 == 1
     }
 }

@@ -2,7 +2,7 @@
 
 pub(crate) const ACCOUNT: &str = "000000000000";
 pub(crate) const S3_ARN: &str = "arn:aws:s3:::";
-const IAM_ARN: &str = "arn:aws:iam::";
+pub(super) const IAM_ARN: &str = "arn:aws:iam::";
 
 pub(crate) fn user_arn(name: &str) -> String {
     format!("{IAM_ARN}{ACCOUNT}:user/{name}")

@@ -3,6 +3,7 @@
 use std::{cmp::Ordering, net::IpAddr};
 
 use ipnet::IpNet;
+use sha2::{Digest, Sha256};
 use time::{
     Date, OffsetDateTime,
     format_description::well_known::{Iso8601, Rfc3339},
@@ -10,20 +11,28 @@ use time::{
 
 use super::{
     arn::in_own_account,
-    key::{Context, Key},
+    key::{ANONYMOUS_USER_ID, Key},
     pattern::{Pattern, Wildcards},
+    query::{Query, equals_ignoring_case},
 };
+
+/// A number with more digits may need arbitrary precision to be parsed.
+const MAX_FAST_DIGITS: usize = 19;
 
 /// One key under one operator. It holds if any of its operands matches, or for a negated operator none.
 #[derive(Debug)]
 pub(super) struct Condition {
-    key: Key,
+    pub(super) key: Key,
+    /// As it was written.
+    pub(super) key_name: String,
     test: Test,
     is_negated: bool,
     /// The result if the request lacks the key.
-    if_absent: bool,
+    pub(super) if_absent: bool,
     /// For a key with several values: whether all must pass, instead of any.
     needs_all: bool,
+    /// Identifies it, if its result is the same in all decisions of a request.
+    digest: Option<u128>,
 }
 
 #[derive(Debug)]
@@ -41,26 +50,35 @@ enum Test {
 type Comparison = fn(Ordering) -> bool;
 
 impl Condition {
-    pub(super) fn parse(operator: &str, key: &str, operands: &[String]) -> Result<Self, String> {
+    /// Of a tag that has several values, all must pass for a statement to allow, and any for it to deny.
+    pub(super) fn parse(
+        operator: &str,
+        key: &str,
+        operands: &[String],
+        is_in_allow: bool,
+    ) -> Result<Self, String> {
         let unknown =
             || format!("the condition operator {operator:?} is unknown or not implemented");
         let (quantifier, name) = operator.split_once(':').unwrap_or(("", operator));
         let (name, if_exists) =
             name.strip_suffix("IfExists").map_or((name, false), |it| (it, true));
         let parsed_key = Key::parse(key)?;
+        let is_constant =
+            parsed_key.describes_caller() && !operands.iter().any(|text| text.contains("${"));
+        let is_negated = name.contains("Not");
+        let condition = |test, if_absent| Self {
+            key: parsed_key.clone(),
+            key_name: key.to_owned(),
+            test,
+            is_negated,
+            if_absent,
+            needs_all: quantifier == "ForAllValues" || (quantifier.is_empty() && is_in_allow),
+            digest: is_constant.then(|| digest(&format!("{operator:?}{key:?}{operands:?}"))),
+        };
         if operator == "Null" {
             let wanted = parse_each(operands, "true or false", parse_bool)?;
-            let (test, if_absent) =
-                (Test::Present(wanted.contains(&false)), wanted.contains(&true));
-            return Ok(Self {
-                key: parsed_key,
-                test,
-                is_negated: false,
-                if_absent,
-                needs_all: false,
-            });
+            return Ok(condition(Test::Present(wanted.contains(&false)), wanted.contains(&true)));
         }
-        let is_negated = name.contains("Not");
         let if_absent = match quantifier {
             "ForAllValues" => true,
             "ForAnyValue" => if_exists,
@@ -75,20 +93,27 @@ impl Condition {
             _ => text.clone(),
         };
         let operands: Vec<String> = operands.iter().map(own_account).collect();
-        let test = parse_test(name, &operands)?.ok_or_else(unknown)?;
-        let needs_all = quantifier == "ForAllValues";
-        Ok(Self { key: parsed_key, test, is_negated, if_absent, needs_all })
+        Ok(condition(parse_test(name, &operands)?.ok_or_else(unknown)?, if_absent))
     }
 
-    pub(super) fn holds(&self, context: &dyn Context) -> bool {
-        let passes = |value: &str| self.test.matches(value, context) != self.is_negated;
-        if self.key != Key::RequestTagKeys {
-            return context.value(&self.key).map_or(self.if_absent, |value| passes(&value));
+    pub(super) fn holds(&self, query: &Query<'_>) -> bool {
+        query.work.spend(10)
+            && match self.digest {
+                Some(digest) => query.work.cached(digest, || self.evaluate(query)),
+                None => self.evaluate(query),
+            }
+    }
+
+    fn evaluate(&self, query: &Query<'_>) -> bool {
+        let passes = |value: &str| self.test.matches(value, query) != self.is_negated;
+        if !self.key.has_several_values() {
+            return query.value(&self.key).map_or(self.if_absent, |value| passes(&value));
         }
-        match &context.request_tag_keys()[..] {
-            [] => self.if_absent,
-            values if self.needs_all => values.iter().all(|value| passes(value)),
-            values => values.iter().any(|value| passes(value)),
+        let mut values = query.values(&self.key).peekable();
+        match values.peek() {
+            None => self.if_absent,
+            Some(_) if self.needs_all => values.all(passes),
+            Some(_) => values.any(passes),
         }
     }
 
@@ -100,6 +125,9 @@ impl Condition {
             (Key::UserName | Key::PrincipalArn, Test::Like(names)) => {
                 names.iter().all(Pattern::is_fixed)
             }
+            (Key::UserId, Test::Like(ids)) => {
+                ids.iter().all(|id| id.is_fixed() && id.literal_start() != ANONYMOUS_USER_ID)
+            }
             _ => false,
         };
         is_fixed && !self.is_negated && !self.if_absent
@@ -107,28 +135,35 @@ impl Condition {
 }
 
 impl Test {
-    fn matches(&self, value: &str, context: &dyn Context) -> bool {
-        let compares = |number: Option<f64>, comparison: &Comparison, operands: &[f64]| {
-            let order = |operand| number?.partial_cmp(operand);
-            operands.iter().any(|operand| order(operand).is_some_and(comparison))
+    fn matches(&self, value: &str, query: &Query<'_>) -> bool {
+        let work = query.work;
+        let compares = |parse: fn(&str) -> Option<f64>, comparison: &Comparison, with: &[f64]| {
+            let is_long = value.bytes().filter(u8::is_ascii_digit).count() > MAX_FAST_DIGITS;
+            work.spend(200 + 3 * (value.len() + with.len()) + if is_long { 50_000 } else { 0 });
+            parse(value).is_some_and(|number| {
+                with.iter().any(|operand| number.partial_cmp(operand).is_some_and(comparison))
+            })
         };
         match self {
-            Self::Like(patterns) => patterns.iter().any(|pattern| pattern.matches(value, context)),
+            Self::Like(patterns) => patterns.iter().any(|pattern| pattern.matches(value, query)),
             Self::EqualsIgnoringCase(patterns) => {
-                let value = value.to_lowercase();
-                let mut texts = patterns.iter().filter_map(|pattern| pattern.expand(context));
-                texts.any(|text| text.to_lowercase() == value)
+                let mut texts = patterns.iter().filter_map(|pattern| pattern.expand(query));
+                texts.any(|text| equals_ignoring_case(&text, value, work))
             }
-            Self::Number(comparison, operands) => {
-                compares(parse_number(value), comparison, operands)
+            Self::Number(comparison, operands) => compares(parse_number, comparison, operands),
+            Self::Date(comparison, operands) => compares(parse_date, comparison, operands),
+            Self::Address(networks) => {
+                work.spend(80 + value.len() + 6 * networks.len());
+                let address = value.parse::<IpAddr>();
+                address.is_ok_and(|address| networks.iter().any(|it| it.contains(&address)))
             }
-            Self::Date(comparison, operands) => compares(parse_date(value), comparison, operands),
-            Self::Address(networks) => value
-                .parse::<IpAddr>()
-                .is_ok_and(|address| networks.iter().any(|network| network.contains(&address))),
             Self::Present(result) => *result,
         }
     }
+}
+
+fn digest(text: &str) -> u128 {
+    Sha256::digest(text)[..16].iter().fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
 /// None for an unknown operator. A negated operator gets the test of its positive form.

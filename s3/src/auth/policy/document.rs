@@ -1,12 +1,16 @@
 //! A whole policy, and the rules that depend on what it is attached to.
+//!
+//! Stored policies are parsed here, so whatever a release has accepted must parse. See `validation` for new ones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     arn::S3_ARN,
     json::{Json, refuse_remaining},
     pattern::Pattern,
-    statement::{Effect, Query, Statement},
+    prefix_index::PrefixIndex,
+    query::Query,
+    statement::{Effect, Statement},
 };
 
 /// As for a bucket policy on AWS.
@@ -16,7 +20,11 @@ const VERSION: &str = "2012-10-17";
 const OLD_VERSION: &str = "2008-10-17";
 
 #[derive(Debug)]
-pub(crate) struct Policy(Vec<Statement>);
+pub(crate) struct Policy {
+    pub(super) statements: Vec<Statement>,
+    /// The position of each statement with that of its resource, by the resource's literal start.
+    resources: PrefixIndex<(usize, usize)>,
+}
 
 impl Policy {
     /// The policy of a user or a session.
@@ -69,26 +77,54 @@ impl Policy {
             let checked = statement.and_then(|statement| check(&statement).map(|()| statement));
             checked.map_err(|cause| format!("statement {position}: {cause}"))
         };
-        statements.into_iter().zip(1..).map(parse).collect::<Result<_, _>>().map(Self)
+        statements.into_iter().zip(1..).map(parse).collect::<Result<_, _>>().map(Self::new)
     }
 
-    /// The statements with this effect that apply to a request.
-    pub(crate) fn applying<'a, 'q>(
-        &'a self,
-        effect: Effect,
-        query: Query<'q>,
-    ) -> impl Iterator<Item = &'a Statement> + use<'a, 'q> {
-        self.0.iter().filter(move |it| it.effect == effect && it.applies_to(query))
+    fn new(statements: Vec<Statement>) -> Self {
+        let mut by_prefix = BTreeMap::<_, Vec<_>>::new();
+        for (position, Statement { resources, .. }) in statements.iter().enumerate() {
+            if resources.is_negated {
+                by_prefix.entry("").or_default().push((position, 0));
+                continue;
+            }
+            for (index, pattern) in resources.items.iter().enumerate() {
+                by_prefix.entry(pattern.literal_start()).or_default().push((position, index));
+            }
+        }
+        Self { resources: PrefixIndex::new(by_prefix), statements }
+    }
+
+    /// The first Deny statement that applies, or else the first Allow statement that does and may grant.
+    ///
+    /// The result means nothing if the query's work is aborted afterwards.
+    pub(crate) fn deciding(
+        &self,
+        query: &Query<'_>,
+        may_grant: impl Fn(&Statement) -> bool,
+    ) -> Option<&Statement> {
+        let candidates = self.resources.candidates(query.arn, query.work);
+        let mut found = None;
+        for &(position, resource) in candidates.take_while(|_| query.work.spend(4)) {
+            let statement = &self.statements[position];
+            let rank = (statement.effect, position);
+            if found.is_none_or(|best| rank < best)
+                && (statement.effect == Effect::Deny || may_grant(statement))
+                && statement.applies_by(resource, query)
+            {
+                found = Some(rank);
+            }
+        }
+        found.map(|(_, position)| &self.statements[position])
     }
 
     /// The users that its Deny statements name.
     pub(crate) fn denied_users(&self) -> BTreeSet<&str> {
-        let denying = self.0.iter().filter(|statement| statement.effect == Effect::Deny);
+        let denying = self.statements.iter().filter(|it| it.effect == Effect::Deny);
         let names = denying.flat_map(|statement| &statement.principals).flat_map(|it| &it.items);
         names.map(String::as_str).filter(|name| *name != "*").collect()
     }
 
     pub(crate) fn is_public(&self) -> bool {
-        self.0.iter().any(Statement::is_public)
+        self.statements.iter().any(|statement| statement.is_public)
     }
 }

@@ -2,6 +2,14 @@
 
 use std::borrow::Cow;
 
+use super::{
+    action::{Action, Target},
+    work::Work,
+};
+
+/// The `aws:userid` of an unsigned request.
+pub(super) const ANONYMOUS_USER_ID: &str = "anonymous";
+
 /// The headers that are condition keys, as `s3:NAME`.
 pub(crate) const HEADERS: &[&str] = &[
     "if-match",
@@ -26,6 +34,7 @@ pub(crate) const HEADERS: &[&str] = &[
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Key {
     UserName,
+    UserId,
     PrincipalArn,
     PrincipalType,
     SourceIp,
@@ -52,7 +61,7 @@ pub(crate) enum Key {
 }
 
 impl Key {
-    /// Only the name of a tag is case-sensitive.
+    /// Names are not case-sensitive, and neither is that of a tag when it is looked up.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let (name, tag) =
             text.split_once('/').map_or((text, None), |(name, tag)| (name, Some(tag)));
@@ -61,7 +70,8 @@ impl Key {
             ("s3:existingobjecttag", Some(tag)) => Self::ExistingTag(tag.to_owned()),
             ("s3:requestobjecttag", Some(tag)) => Self::RequestTag(tag.to_owned()),
             (_, Some(_)) => return Err(unknown()),
-            ("aws:username" | "aws:userid", _) => Self::UserName,
+            ("aws:username", _) => Self::UserName,
+            ("aws:userid", _) => Self::UserId,
             ("aws:principalarn", _) => Self::PrincipalArn,
             ("aws:principaltype", _) => Self::PrincipalType,
             ("aws:sourceip", _) => Self::SourceIp,
@@ -88,29 +98,59 @@ impl Key {
             }
         })
     }
+
+    /// A request may need several actions. Each has only the keys that describe it, so that the headers of a
+    /// copy's target do not decide about reading its source.
+    pub(super) fn exists_for(&self, action: Action) -> bool {
+        match self {
+            Self::Parameter(_) => action.is_listing(),
+            Self::VersionId => {
+                action.target() == Target::Object && action.on_version(Some("")) == action
+            }
+            Self::ExistingTag(_) => action.has_existing_object(),
+            Self::Header(
+                "x-amz-content-sha256" | "x-amz-server-side-encryption-customer-algorithm",
+            ) => action.is_s3(),
+            _ if self.describes_caller() => true,
+            // It is judged by the headers of its upload.
+            _ if action == Action::ListMultipartUploadParts => true,
+            _ => action.is_s3() && !action.is_read(),
+        }
+    }
+
+    /// Whether it has the same value in all decisions of a request.
+    pub(super) fn describes_caller(&self) -> bool {
+        matches!(
+            self,
+            Self::UserName
+                | Self::UserId
+                | Self::PrincipalArn
+                | Self::PrincipalType
+                | Self::SourceIp
+                | Self::SecureTransport
+                | Self::CurrentTime
+                | Self::EpochTime
+                | Self::Referer
+                | Self::UserAgent
+                | Self::AuthType
+                | Self::SignatureVersion
+        )
+    }
+
+    /// An object may have tags whose names differ only in case.
+    pub(super) fn has_several_values(&self) -> bool {
+        matches!(self, Self::ExistingTag(_) | Self::RequestTag(_) | Self::RequestTagKeys)
+    }
 }
 
-/// The values of the condition keys in one request.
+/// One request, as far as policies see it. Its principal and its object supply the other keys.
 pub(crate) trait Context {
-    /// None if the request does not have the key.
+    /// None if the request does not have the key. A lookup spends the work that it takes.
     fn value(&self, key: &Key) -> Option<Cow<'_, str>>;
 
-    /// The values of [`Key::RequestTagKeys`], the only key that has several.
-    fn request_tag_keys(&self) -> Vec<String>;
-}
+    /// The names and values of the tags that it sets.
+    fn request_tags(&self) -> &[(String, String)];
 
-/// A request that is described by its keys and values.
-impl Context for Vec<(Key, String)> {
-    fn value(&self, key: &Key) -> Option<Cow<'_, str>> {
-        self.iter().find(|(known, _)| known == key).map(|(_, value)| value.into())
-    }
-
-    fn request_tag_keys(&self) -> Vec<String> {
-        let name = |(key, value): &(Key, String)| match key {
-            Key::RequestTag(name) => Some(name.clone()),
-            Key::RequestTagKeys => Some(value.clone()),
-            _ => None,
-        };
-        self.iter().filter_map(name).collect()
-    }
+    /// Shared by all its decisions.
+    fn work(&self) -> &Work;
 }

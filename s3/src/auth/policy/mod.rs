@@ -3,12 +3,18 @@
 //! A document is accepted only if every element of it is implemented.
 
 pub(crate) mod action;
+mod action_set;
 pub(crate) mod arn;
 mod condition;
 pub(crate) mod document;
+mod foreign_actions;
 mod json;
 pub(crate) mod key;
 mod pattern;
+mod prefix_index;
+pub(crate) mod query;
 pub(crate) mod statement;
 #[cfg(test)]
 mod tests;
+pub(crate) mod validation;
+pub(crate) mod work;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use super::key::{Context, Key};
+use super::{key::Key, query::Query, work::Work};
 
 /// Matching tries each of them at every position of the text.
 const MAX_SPECIAL_TOKENS: usize = 16;
@@ -80,37 +80,64 @@ impl Pattern {
         }
     }
 
-    /// The text of a pattern without wildcards. None if a variable has no value.
-    pub(super) fn expand(&self, context: &dyn Context) -> Option<String> {
-        self.0.iter().map(|token| token.text(context)).collect()
+    pub(super) fn is_everything(&self) -> bool {
+        self.0 == [Token::AnyText]
     }
 
+    /// Whether every text that it matches has this character.
+    pub(super) fn requires(&self, char: char) -> bool {
+        self.0.iter().any(|token| matches!(token, Token::Literal(text) if text.contains(char)))
+    }
+
+    /// The text of a pattern without wildcards. None if a variable has no value.
+    pub(super) fn expand<'a>(&'a self, query: &Query<'a>) -> Option<Cow<'a, str>> {
+        query.work.spend(10);
+        match &self.0[..] {
+            [token] => token.text(Some(query)),
+            tokens => {
+                query.work.spend(40 * tokens.len());
+                let text: Option<String> = tokens.iter().map(|it| it.text(Some(query))).collect();
+                text.map(Cow::from)
+            }
+        }
+    }
+
+    /// For short texts that no request supplies.
     pub(super) fn matches_plain(&self, text: &str) -> bool {
-        self.matches(text, &Vec::new())
+        self.run(text, None, &Work::default())
     }
 
     /// A pattern with a variable that has no value matches nothing.
-    pub(super) fn matches(&self, text: &str, context: &dyn Context) -> bool {
-        let (mut tokens, mut rest) = (&self.0[..], text);
+    pub(super) fn matches(&self, text: &str, query: &Query<'_>) -> bool {
+        self.run(text, Some(query), query.work)
+    }
+
+    fn run(&self, text: &str, query: Option<&Query<'_>>, work: &Work) -> bool {
+        // Checking the end first spares the search for `*/*.pdf`.
+        let (mut tokens, mut rest) = match &self.0[..] {
+            [before @ .., Token::Literal(end)] => {
+                work.spend_comparing(end.len());
+                let Some(rest) = text.strip_suffix(&**end) else { return false };
+                (before, rest)
+            }
+            tokens => (tokens, text),
+        };
         // After a mismatch, the latest `*` takes one more character.
         let mut retry: Option<(&[Token], &str)> = None;
-        loop {
+        while work.spend(4) {
             let step = match tokens {
                 [] if rest.is_empty() => return true,
                 [] => None,
                 [Token::AnyText] => return true,
-                [Token::AnyText, Token::Literal(end)] => return rest.ends_with(&**end),
                 [Token::AnyText, after @ ..] => {
-                    let Some(rest) = skip_to_candidate(rest, after) else { return false };
+                    let Some(rest) = skip_to_candidate(rest, after, work) else { return false };
                     retry = Some((tokens, rest));
                     Some((after, rest))
                 }
                 [Token::AnyChar, after @ ..] => skip_char(rest).map(|rest| (after, rest)),
-                [Token::Literal(literal), after @ ..] => {
-                    rest.strip_prefix(&**literal).map(|rest| (after, rest))
-                }
                 [token, after @ ..] => {
-                    let Some(literal) = token.text(context) else { return false };
+                    let Some(literal) = token.text(query) else { return false };
+                    work.spend_comparing(literal.len());
                     rest.strip_prefix(&*literal).map(|rest| (after, rest))
                 }
             };
@@ -120,27 +147,30 @@ impl Pattern {
             let Some(next) = step.or(retry) else { return false };
             (tokens, rest) = next;
         }
+        false
     }
 }
 
 impl Token {
-    fn text<'a>(&'a self, context: &'a dyn Context) -> Option<Cow<'a, str>> {
+    fn text<'a>(&'a self, query: Option<&Query<'a>>) -> Option<Cow<'a, str>> {
         match self {
             Self::Literal(literal) => Some(literal.into()),
             Self::Variable { key, default } => {
-                context.value(key).or(default.as_deref().map(Cow::from))
+                query?.value(key).or(default.as_deref().map(Cow::from))
             }
             Self::AnyText | Self::AnyChar => None,
         }
     }
 }
 
-/// The first position from which `tokens` may match.
-fn skip_to_candidate<'a>(text: &'a str, tokens: &[Token]) -> Option<&'a str> {
-    match tokens {
-        [Token::Literal(literal), ..] => text.get(text.find(literal.chars().next()?)?..),
-        _ => Some(text),
-    }
+/// The first position from which `tokens` may match: where the first and the last byte of their literal do.
+fn skip_to_candidate<'a>(text: &'a str, tokens: &[Token], work: &Work) -> Option<&'a str> {
+    let [Token::Literal(literal), ..] = tokens else { return Some(text) };
+    let (bytes, literal) = (text.as_bytes(), literal.as_bytes());
+    let wanted = (literal.first()?, literal.last()?);
+    let found = bytes.iter().zip(bytes.get(literal.len() - 1..)?).position(|ends| ends == wanted);
+    work.spend(found.unwrap_or(text.len()));
+    text.get(found?..)
 }
 
 fn skip_char(text: &str) -> Option<&str> {
@@ -188,18 +218,5 @@ mod tests {
             let expected = by_definition(&chars(&pattern), &chars(&text));
             prop_assert_eq!(Pattern::wildcards(&pattern).matches_plain(&text), expected);
         }
-    }
-
-    #[test]
-    fn a_variable_is_literal_text_and_has_an_optional_default() {
-        let context = vec![(Key::UserName, "*".to_owned())];
-        let matches = |pattern, text| {
-            Pattern::parse(pattern, Wildcards::Special).unwrap().matches(text, &context)
-        };
-        assert!(matches("home/${aws:username}/*", "home/*/file"));
-        assert!(!matches("home/${aws:username}/*", "home/bob/file"));
-        assert!(!matches("*${aws:Referer}*", "anything"));
-        assert!(matches("${aws:Referer, 'none'}/${?}${$}", "none/?$"));
-        assert!(!matches("${*}", "text"));
     }
 }

@@ -1,28 +1,20 @@
 //! One statement of a policy: parsed from JSON, and matched against a request.
 
 use super::{
-    action::{Action, ActionSet},
+    action::Action,
+    action_set::ActionSet,
     arn::{S3_ARN, in_own_account, split_iam, user_arn},
     condition::Condition,
     json::{Json, Members, refuse_remaining},
-    key::Context,
     pattern::{Pattern, Wildcards},
+    query::Query,
 };
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+/// In the order of precedence.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Effect {
-    Allow,
     Deny,
-}
-
-/// What a statement is matched against.
-#[derive(Clone, Copy)]
-pub(crate) struct Query<'a> {
-    /// None for an anonymous request.
-    pub(crate) user: Option<&'a str>,
-    pub(crate) action: Action,
-    pub(crate) arn: &'a str,
-    pub(crate) context: &'a dyn Context,
+    Allow,
 }
 
 #[derive(Debug)]
@@ -30,11 +22,15 @@ pub(crate) struct Statement {
     /// Its position, from 1, and its `Sid` if it has one.
     pub(crate) label: String,
     pub(crate) effect: Effect,
-    /// None in the policy of a user or a session.
+    /// Sorted. None in the policy of a user or a session.
     pub(super) principals: Option<Selection<String>>,
-    actions: ActionSet,
+    /// As they were written, with the actions that each means.
+    pub(super) action_names: Selection<(String, ActionSet)>,
+    pub(super) actions: ActionSet,
     pub(super) resources: Selection<Pattern>,
-    conditions: Vec<Condition>,
+    pub(super) conditions: Vec<Condition>,
+    /// Whether it allows something to callers that it does not name.
+    pub(crate) is_public: bool,
 }
 
 /// The items of an element such as `Resource`, or of its negation `NotResource`.
@@ -57,10 +53,6 @@ impl<T> Selection<T> {
             (None, None) => Ok(None),
         }
     }
-
-    fn selects(&self, matches: impl Fn(&T) -> bool) -> bool {
-        self.items.iter().any(matches) != self.is_negated
-    }
 }
 
 impl Statement {
@@ -79,36 +71,78 @@ impl Statement {
         if effect == Effect::Allow && principals.as_ref().is_some_and(|it| it.is_negated) {
             return Err("NotPrincipal requires the effect Deny".to_owned());
         }
-        let actions = Selection::parse(&mut members, "Action", |json| json.into_texts("Action"))?;
+        let action_names = Selection::parse(&mut members, "Action", parse_actions)?;
         let resources = Selection::parse(&mut members, "Resource", parse_resources)?;
-        let conditions = members.remove("Condition").map_or(Ok(Vec::new()), parse_conditions)?;
+        let conditions = members.remove("Condition").map(|json| parse_conditions(json, effect));
+        let conditions = conditions.transpose()?.unwrap_or_default();
         refuse_remaining(&members)?;
-        let actions = actions.ok_or("Action is required")?;
-        let named = ActionSet::parse(&actions.items, principals.is_some())?;
+        let action_names = action_names.ok_or("Action is required")?;
+        let resources = resources.ok_or("Resource is required")?;
+        let is_public = effect == Effect::Allow
+            && principals.as_ref().is_some_and(|names| names.items.iter().any(|it| it == "*"))
+            && !conditions.iter().any(Condition::limits_callers);
+        let actions = covered_actions(effect, &action_names, &resources);
         Ok(Self {
             label,
             effect,
             principals,
-            actions: if actions.is_negated { named.complement() } else { named },
-            resources: resources.ok_or("Resource is required")?,
+            action_names,
+            actions,
+            resources,
             conditions,
+            is_public,
         })
     }
 
-    pub(crate) fn applies_to(&self, query: Query<'_>) -> bool {
-        let is_caller = |name: &String| name == "*" || Some(&**name) == query.user;
+    /// Whether it applies by its resource at this position. `NotResource` applies only as a whole.
+    pub(super) fn applies_by(&self, resource: usize, query: &Query<'_>) -> bool {
+        let matches = |pattern: &Pattern| pattern.matches(query.arn, query);
         self.actions.contains(query.action)
-            && self.principals.as_ref().is_none_or(|names| names.selects(is_caller))
-            && self.resources.selects(|pattern| pattern.matches(query.arn, query.context))
-            && self.conditions.iter().all(|condition| condition.holds(query.context))
+            && self.names_caller(query)
+            && match &self.resources {
+                Selection { items, is_negated: true } => !items.iter().any(matches),
+                Selection { items, is_negated: false } => matches(&items[resource]),
+            }
+            && self.conditions.iter().all(|condition| condition.holds(query))
     }
 
-    /// Whether it allows something to callers that it does not name.
-    pub(crate) fn is_public(&self) -> bool {
-        self.effect == Effect::Allow
-            && self.principals.as_ref().is_some_and(|names| names.selects(|name| name == "*"))
-            && !self.conditions.iter().any(Condition::limits_callers)
+    fn names_caller(&self, query: &Query<'_>) -> bool {
+        let Some(Selection { items, is_negated }) = &self.principals else { return true };
+        let is_named = |wanted: &str| {
+            let compare = |name: &String| {
+                query.work.spend_comparing(wanted.len());
+                name.as_str().cmp(wanted)
+            };
+            items.binary_search_by(compare).is_ok()
+        };
+        (is_named("*") || query.user.is_some_and(is_named)) != *is_negated
     }
+}
+
+/// A quota limits those who may do everything in a bucket. So only an administrator's statement, which has
+/// the resource `*`, allows changing one without naming the `admin` service.
+fn covered_actions(
+    effect: Effect,
+    names: &Selection<(String, ActionSet)>,
+    resources: &Selection<Pattern>,
+) -> ActionSet {
+    let named = names.items.iter().fold(ActionSet::default(), |all, (_, set)| all.union(*set));
+    let covered = if names.is_negated { named.complement() } else { named };
+    let is_admin = |name: &str| name.get(..6).is_some_and(|it| it.eq_ignore_ascii_case("admin:"));
+    let names_admin = !names.is_negated && names.items.iter().any(|(name, _)| is_admin(name));
+    let is_global = !resources.is_negated && resources.items.iter().any(Pattern::is_everything);
+    match effect == Effect::Deny || names_admin || is_global {
+        true => covered,
+        false => covered.without(Action::SetBucketQuota),
+    }
+}
+
+fn parse_actions(json: Json) -> Result<Vec<(String, ActionSet)>, String> {
+    let expand = |name: String| {
+        let actions = ActionSet::named(&name);
+        (name, actions)
+    };
+    Ok(json.into_texts("Action")?.into_iter().map(expand).collect())
 }
 
 /// The names of users, where `*` is everyone.
@@ -125,6 +159,7 @@ fn parse_principals(json: Json) -> Result<Vec<String>, String> {
             names.push(parse_principal(&value)?.to_owned());
         }
     }
+    names.sort_unstable();
     if names.is_empty() { Err("Principal must not be empty".to_owned()) } else { Ok(names) }
 }
 
@@ -162,7 +197,7 @@ fn parse_resources(json: Json) -> Result<Vec<Pattern>, String> {
     json.into_texts("Resource")?.into_iter().map(parse).collect()
 }
 
-fn parse_conditions(json: Json) -> Result<Vec<Condition>, String> {
+fn parse_conditions(json: Json, effect: Effect) -> Result<Vec<Condition>, String> {
     let mut conditions = Vec::new();
     for (operator, keys) in json.into_object("Condition")? {
         let keys = keys.into_object(&operator)?;
@@ -170,7 +205,8 @@ fn parse_conditions(json: Json) -> Result<Vec<Condition>, String> {
             return Err(format!("the condition operator {operator:?} has no key"));
         }
         for (key, operands) in keys {
-            conditions.push(Condition::parse(&operator, &key, &operands.into_texts(&key)?)?);
+            let operands = operands.into_texts(&key)?;
+            conditions.push(Condition::parse(&operator, &key, &operands, effect == Effect::Allow)?);
         }
     }
     Ok(conditions)

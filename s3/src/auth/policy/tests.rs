@@ -5,24 +5,37 @@ use proptest::{prelude::*, sample::Index};
 use super::{
     action::Action,
     document::Policy,
-    key::Key,
-    statement::{Effect, Query},
+    key::Context,
+    query::Query,
+    statement::Effect,
+    validation::validate,
+    work::{Abort, MAX_STEPS},
 };
+use crate::auth::dry_run::Described;
 
 fn document(statement: &str) -> String {
     format!(r#"{{"Version":"2012-10-17","Statement":{{"Effect":"Allow",{statement}}}}}"#)
 }
 
-fn applies(policy: &Policy, action: Action, arn: &str, context: &[(&str, &str)]) -> bool {
-    let context: Vec<_> =
-        context.iter().map(|(key, value)| (Key::parse(key).unwrap(), value.to_string())).collect();
-    let query = Query { user: Some("bob"), action, arn, context: &context };
-    policy.applying(Effect::Allow, query).next().is_some()
+fn request(context: &[(&str, &str)]) -> Described {
+    Described::parse(context.iter().copied()).unwrap()
 }
 
+fn allows(policy: &Policy, user: &str, action: Action, arn: &str, request: &Described) -> bool {
+    let (user, work) = (Some(user), request.work());
+    let query = Query { user, is_session: false, action, arn, existing_tags: None, request, work };
+    policy.deciding(&query, |_| true).is_some_and(|statement| statement.effect == Effect::Allow)
+}
+
+fn applies(policy: &Policy, action: Action, arn: &str, context: &[(&str, &str)]) -> bool {
+    allows(policy, "bob", action, arn, &request(context))
+}
+
+/// For an upload, or for a listing if it tests a prefix.
 fn holds(condition: &str, context: &[(&str, &str)]) -> bool {
     let text = document(&format!(r#""Action":"*","Resource":"*","Condition":{{{condition}}}"#));
-    applies(&Policy::for_identity(&text).unwrap(), Action::GetObject, "arn:aws:s3:::b/k", context)
+    let action = if condition.contains("prefix") { Action::ListBucket } else { Action::PutObject };
+    applies(&Policy::for_identity(&text).unwrap(), action, "arn:aws:s3:::b/k", context)
 }
 
 #[test]
@@ -92,6 +105,103 @@ fn negated_elements_select_everything_else() {
     assert!(!applies(&policy, Action::PutObject, "arn:aws:s3:::b/private/a/b", &[]));
 }
 
+#[test]
+fn a_variable_is_literal_text_and_has_an_optional_default() {
+    let matches = |pattern: &str, text: &str| {
+        let statement = format!(r#""Action":"*","Resource":"arn:aws:s3:::{pattern}""#);
+        let policy = Policy::for_identity(&document(&statement)).unwrap();
+        allows(&policy, "*", Action::GetObject, &format!("arn:aws:s3:::{text}"), &request(&[]))
+    };
+    assert!(matches("home/${aws:username}/*", "home/*/file"));
+    assert!(!matches("home/${aws:username}/*", "home/bob/file"));
+    assert!(!matches("*${aws:Referer}*", "anything"));
+    assert!(matches("${aws:Referer, 'none'}/${?}${$}", "none/?$"));
+    assert!(!matches("${*}", "text"));
+}
+
+fn policy_of(statements: impl IntoIterator<Item = serde_json::Value>) -> Policy {
+    let statements: Vec<_> = statements.into_iter().collect();
+    let text = serde_json::json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+    assert!(text.len() > 18 << 10, "only {} bytes", text.len());
+    Policy::for_identity(&text).unwrap()
+}
+
+fn statement(effect: &str, keys: &str) -> serde_json::Value {
+    let resource = format!("arn:aws:s3:::company-data/{keys}");
+    serde_json::json!({"Effect": effect, "Action": "s3:DeleteObject", "Resource": resource})
+}
+
+#[test]
+fn a_thousand_keys_under_the_largest_ordinary_policies_take_a_quarter_of_the_work_limit() {
+    let by_team = |team| statement("Allow", &format!("team{team}/*"));
+    let conditional = |condition| {
+        let mut statement = statement("Deny", "*");
+        statement["Condition"] = condition;
+        statement
+    };
+    let networks: Vec<_> = (0..250).map(|number| format!("10.{number}.0.0/16")).collect();
+    let sites: Vec<_> = (0..200).map(|number| format!("https://*.site{number}.test/*")).collect();
+    let mixed = (0..12).flat_map(|number| {
+        [
+            statement("Deny", &format!("*.type{number}")),
+            statement("Deny", &format!("*/archive{number}/*")),
+            statement("Allow", &format!("home/${{aws:username}}/project{number}/*")),
+            conditional(
+                serde_json::json!({"StringEquals": {"aws:username": format!("u{number}")}}),
+            ),
+        ]
+    });
+    let lists = [
+        conditional(serde_json::json!({"NotIpAddress": {"aws:SourceIp": networks}})),
+        conditional(serde_json::json!({"StringNotLike": {"aws:Referer": sites}})),
+    ];
+    let policies = [
+        policy_of((0..200).map(by_team)),
+        policy_of(mixed.chain((0..140).map(by_team))),
+        policy_of(lists.into_iter().chain((0..100).map(by_team))),
+    ];
+    let request =
+        request(&[("aws:SourceIp", "10.249.0.1"), ("aws:Referer", "https://www.site199.test/")]);
+    for number in 0..1_000 {
+        let key = format!("team{}/reports/2026/12/quarterly-report-{number}.pdf", number % 100);
+        let arn = format!("arn:aws:s3:::company-data/{key}");
+        assert!(policies.iter().all(|it| allows(it, "bob", Action::DeleteObject, &arn, &request)));
+    }
+    println!("{} steps", request.work().steps());
+    assert!(request.work().steps() < MAX_STEPS / 4);
+}
+
+#[test]
+fn matching_stops_at_the_work_limit() {
+    let policy =
+        policy_of((0..170).map(|n| statement("Deny", &format!("*${{aws:Referer}}a?a?a?a?a?{n}*"))));
+    let (request, key) = (request(&[("aws:Referer", &"a".repeat(500))]), "a".repeat(1_000));
+    allows(
+        &policy,
+        "bob",
+        Action::DeleteObject,
+        &format!("arn:aws:s3:::company-data/{key}"),
+        &request,
+    );
+    assert_eq!(request.work().aborted(), Some(Abort::OverLimit));
+    assert!(request.work().steps() < MAX_STEPS + 1_000);
+}
+
+#[test]
+fn the_actions_that_earlier_gateways_cannot_load_are_told_apart() {
+    for (name, is_new) in [
+        ("s3:Get*", false),
+        ("s3:GetBucketNotification", false),
+        ("s3:Replicate*", false),
+        ("s3:Describe*", true),
+        ("s3:headbucket", true),
+    ] {
+        let text = document(&format!(r#""Action":"{name}","Resource":"*""#));
+        let policy = Policy::for_identity(&text).unwrap();
+        assert_eq!(validate(&policy), Ok(is_new.then_some(name)));
+    }
+}
+
 const VALID: &str = r#"{"Version":"2012-10-17","Statement":[{"Sid":"","Effect":"Allow",
     "Principal":{"AWS":["arn:aws:iam::1:user/bob"]},"Action":["s3:GetObject"],
     "Resource":["arn:aws:s3:::bucket/${aws:username}/*"],
@@ -124,7 +234,8 @@ fn what_would_be_ignored_or_misread_is_refused_by_name() {
         ("{\"aws:SourceIp\":\"10.0.0.0/8\"}", "{}", "has no key"),
         ("\"Sid\":\"", &format!("\"Sid\":\"{}", "x".repeat(20 << 10)), "the limit"),
     ] {
-        let error = Policy::for_bucket(&VALID.replace(from, to), "bucket").unwrap_err();
+        let policy = Policy::for_bucket(&VALID.replace(from, to), "bucket");
+        let error = policy.and_then(|policy| validate(&policy).map(drop)).unwrap_err();
         assert!(error.contains(message), "{to}: {error}");
     }
     assert!(Policy::for_identity(VALID).unwrap_err().contains("Principal"));
@@ -155,7 +266,7 @@ proptest! {
         let (mut text, at) = (VALID.to_owned(), at.index(VALID.len()));
         text.replace_range(at..VALID.len().min(at + len), &junk);
         if let Ok(policy) = Policy::for_bucket(&text, "bucket") {
-            let context = [("aws:username", "bob"), ("aws:SourceIp", "10.0.0.1")];
+            let context = [("aws:SourceIp", "10.0.0.1")];
             prop_assert!(!applies(&policy, Action::CreateUser, "arn:aws:iam::0:user/x", &context));
         }
     }

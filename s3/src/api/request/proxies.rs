@@ -1,0 +1,152 @@
+//! The client behind trusted reverse proxies. Anyone can send forwarding headers, so those of other peers are
+//! ignored. Pure.
+
+use std::net::{IpAddr, SocketAddr};
+
+use http::HeaderMap;
+use ipnet::IpNet;
+
+/// Each is compared with every hop of every request.
+const MAX_NETWORKS: usize = 1_000;
+/// Of trusted proxies in a row.
+const MAX_HOPS: usize = 32;
+
+/// The peers whose `X-Forwarded-For` and `X-Forwarded-Proto` describe the client. By default there are none.
+#[derive(Clone, Debug, Default)]
+pub struct TrustedProxies(Vec<IpNet>);
+
+/// One end of a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Client {
+    pub(crate) address: IpAddr,
+    pub(crate) is_tls: bool,
+}
+
+impl TrustedProxies {
+    /// From IP addresses and CIDR blocks.
+    pub fn parse<'a>(entries: impl IntoIterator<Item = &'a str>) -> Result<Self, String> {
+        let networks = entries.into_iter().map(parse_network).collect::<Result<Vec<_>, _>>()?;
+        match networks.len() {
+            0..=MAX_NETWORKS => Ok(Self(networks)),
+            _ => Err(format!("at most {MAX_NETWORKS} addresses and CIDR blocks can be trusted")),
+        }
+    }
+
+    fn contains(&self, address: IpAddr) -> bool {
+        self.0.iter().any(|network| network.contains(&address))
+    }
+
+    /// Each proxy appends its own peer, so the client is the last address that is not trusted. What precedes
+    /// that is the client's own claim.
+    ///
+    /// An unreadable address is an error: with the proxy's in its place, a policy might admit the request.
+    pub(crate) fn client(&self, peer: Client, headers: &HeaderMap) -> Result<Client, String> {
+        let mut address = peer.address.to_canonical();
+        if !self.contains(address) {
+            return Ok(Client { address, ..peer });
+        }
+        for (count, hop) in list(headers, "x-forwarded-for").rev().enumerate() {
+            if count == MAX_HOPS {
+                return Err(format!("X-Forwarded-For names more than {MAX_HOPS} trusted proxies"));
+            }
+            address = parse_hop(hop).ok_or(
+                "X-Forwarded-For from a trusted proxy must end with the client's IP address",
+            )?;
+            if !self.contains(address) {
+                break;
+            }
+        }
+        // If a proxy appends to it, a client can add `https`, but not remove `http`.
+        let schemes = list(headers, "x-forwarded-proto");
+        let is_tls = schemes.map(|it| it.eq_ignore_ascii_case(b"https")).reduce(|a, b| a && b);
+        Ok(Client { address, is_tls: is_tls.unwrap_or(peer.is_tls) })
+    }
+}
+
+fn parse_network(text: &str) -> Result<IpNet, String> {
+    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
+    let network = network.map_err(|_| {
+        format!("invalid proxy {text:?}: expected an IP address or a CIDR block such as 10.0.0.0/8")
+    })?;
+    match network.addr().to_canonical() {
+        address if address != network.addr() => {
+            Err(format!("invalid proxy {text:?}: write an IPv4 address as {address}"))
+        }
+        // It is unclear whether one host or the whole network is meant.
+        _ if network.trunc() != network => Err(format!(
+            "invalid proxy {text:?}: write {} for the network, or {} for one host",
+            network.trunc(),
+            network.addr()
+        )),
+        _ => Ok(network),
+    }
+}
+
+/// The entries of all lines of a header.
+fn list<'a>(headers: &'a HeaderMap, name: &str) -> impl DoubleEndedIterator<Item = &'a [u8]> {
+    let lines = headers.get_all(name).into_iter();
+    let entries = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
+    entries.map(<[u8]>::trim_ascii).filter(|entry| !entry.is_empty())
+}
+
+/// Some load balancers add the port.
+fn parse_hop(entry: &[u8]) -> Option<IpAddr> {
+    let text = str::from_utf8(entry).ok()?;
+    let address = text.parse().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
+    Some(address.ok()?.to_canonical())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(peer: &str, hops: &[&str], scheme: &str) -> Result<(String, bool), String> {
+        let mut headers = HeaderMap::new();
+        for line in hops {
+            headers.append("x-forwarded-for", line.parse().unwrap());
+        }
+        headers.insert("x-forwarded-proto", scheme.parse().unwrap());
+        let proxies = TrustedProxies::parse(["10.0.0.0/8", "::1"]).unwrap();
+        let client =
+            proxies.client(Client { address: peer.parse().unwrap(), is_tls: false }, &headers)?;
+        Ok((client.address.to_string(), client.is_tls))
+    }
+
+    #[test]
+    fn the_client_is_the_last_address_that_is_not_trusted() {
+        for (peer, hops, expected) in [
+            ("192.0.2.1", &["10.0.0.1"][..], "192.0.2.1"),
+            ("10.0.0.1", &[], "10.0.0.1"),
+            ("::1", &["192.0.2.1"], "192.0.2.1"),
+            ("::ffff:10.0.0.1", &["::ffff:192.0.2.1"], "192.0.2.1"),
+            ("10.0.0.1", &["junk, 10.0.0.9, 192.0.2.1,10.0.0.2"], "192.0.2.1"),
+            ("10.0.0.1", &["192.0.2.9", "192.0.2.1:4711"], "192.0.2.1"),
+            ("10.0.0.1", &["[2001:db8::1]:4711"], "2001:db8::1"),
+            ("10.0.0.1", &["10.0.0.3, 10.0.0.2"], "10.0.0.3"),
+        ] {
+            assert_eq!(client(peer, hops, ""), Ok((expected.to_owned(), false)), "{hops:?}");
+        }
+        for hops in [&["192.0.2.1, unknown"][..], &["10.0.0.2"; MAX_HOPS + 1]] {
+            assert!(client("10.0.0.1", hops, "").is_err(), "{hops:?}");
+        }
+    }
+
+    #[test]
+    fn a_request_is_secure_only_if_a_trusted_proxy_reports_nothing_but_https() {
+        for (peer, scheme, is_tls) in [
+            ("10.0.0.1", "HTTPS", true),
+            ("10.0.0.1", "https, https", true),
+            ("10.0.0.1", "https, http", false),
+            ("192.0.2.1", "https", false),
+        ] {
+            assert_eq!(client(peer, &[], scheme).unwrap().1, is_tls, "{scheme}");
+        }
+    }
+
+    #[test]
+    fn what_is_not_clearly_an_address_or_a_network_is_refused() {
+        for text in ["nginx", "*", "10.0.0.1:80", "10.0.0.0/33", "10.0.0.1/8", "::ffff:10.0.0.1"] {
+            assert!(TrustedProxies::parse([text]).unwrap_err().contains(text));
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The actions of AWS and MinIO that no request needs here. Published policies name them.
+
+use std::sync::LazyLock;
+
+use super::{action::Action, pattern::Pattern};
+
+/// Gateways of feature level 2 cannot load a policy with any other, so this list is frozen.
+const SINCE_LEVEL_2: &str = "
+    DeleteBucketWebsite ForceDeleteBucket GetAccelerateConfiguration GetAnalyticsConfiguration
+    GetBucketLogging GetBucketNotification GetBucketRequestPayment GetBucketWebsite
+    GetIntelligentTieringConfiguration GetInventoryConfiguration GetMetricsConfiguration
+    GetObjectTorrent GetObjectVersionForReplication GetObjectVersionTorrent
+    GetReplicationConfiguration ListenBucketNotification ListenNotification
+    PutAccelerateConfiguration PutAnalyticsConfiguration PutBucketLogging PutBucketNotification
+    PutBucketRequestPayment PutBucketWebsite PutIntelligentTieringConfiguration
+    PutInventoryConfiguration PutMetricsConfiguration PutReplicationConfiguration ReplicateDelete
+    ReplicateObject ReplicateTags RestoreObject";
+
+/// The rest of AWS's service authorization reference, and of MinIO's list.
+const SINCE_LEVEL_3: &str = "
+    AllowVendedLogDeliveryForResource AssociateAccessGrantsIdentityCenter CreateAccessGrant
+    CreateAccessGrantsInstance CreateAccessGrantsLocation CreateAccessPoint
+    CreateAccessPointForObjectLambda CreateBucketMetadataTableConfiguration CreateJob
+    CreateMultiRegionAccessPoint CreateStorageLensGroup DeleteAccessGrant DeleteAccessGrantsInstance
+    DeleteAccessGrantsInstanceResourcePolicy DeleteAccessGrantsLocation DeleteAccessPoint
+    DeleteAccessPointForObjectLambda DeleteAccessPointPolicy DeleteAccessPointPolicyForObjectLambda
+    DeleteBucketCors DeleteBucketMetadataTableConfiguration DeleteBucketOwnershipControls
+    DeleteJobTagging DeleteMultiRegionAccessPoint DeleteObjectAnnotation
+    DeleteObjectVersionAnnotation DeleteStorageLensConfiguration
+    DeleteStorageLensConfigurationTagging DeleteStorageLensGroup DescribeJob
+    DescribeMultiRegionAccessPointOperation DissociateAccessGrantsIdentityCenter GetAccessGrant
+    GetAccessGrantsInstance GetAccessGrantsInstanceForPrefix GetAccessGrantsInstanceResourcePolicy
+    GetAccessGrantsLocation GetAccessPoint GetAccessPointConfigurationForObjectLambda
+    GetAccessPointForObjectLambda GetAccessPointPolicy GetAccessPointPolicyForObjectLambda
+    GetAccessPointPolicyStatus GetAccessPointPolicyStatusForObjectLambda GetAccountPublicAccessBlock
+    GetBucketAbac GetBucketMetadataTableConfiguration GetDataAccess GetJobTagging
+    GetMultiRegionAccessPoint GetMultiRegionAccessPointPolicy GetMultiRegionAccessPointPolicyStatus
+    GetMultiRegionAccessPointRoutes GetObjectAnnotation GetObjectVersionAnnotation
+    GetObjectVersionAnnotationForReplication GetStorageLensConfiguration
+    GetStorageLensConfigurationTagging GetStorageLensDashboard GetStorageLensGroup HeadBucket
+    InitiateReplication ListAccessGrants ListAccessGrantsInstances ListAccessGrantsLocations
+    ListAccessPoints ListAccessPointsForObjectLambda ListCallerAccessGrants ListJobs
+    ListMultiRegionAccessPoints ListObjectAnnotations ListObjectVersionAnnotations
+    ListStorageLensConfigurations ListStorageLensGroups ListTagsForResource
+    ObjectOwnerOverrideToBucketOwner PauseReplication PutAccessGrantsInstanceResourcePolicy
+    PutAccessPointConfigurationForObjectLambda PutAccessPointPolicy
+    PutAccessPointPolicyForObjectLambda PutAccessPointPublicAccessBlock PutAccountPublicAccessBlock
+    PutBucketAbac PutJobTagging PutMultiRegionAccessPointPolicy PutObjectAnnotation PutObjectFanOut
+    PutObjectVersionAnnotation PutStorageLensConfiguration PutStorageLensConfigurationTagging
+    ReplicateObjectAnnotation ResetBucketReplicationState SubmitMultiRegionAccessPointRoutes
+    TagResource UntagResource UpdateAccessGrantsLocation
+    UpdateBucketMetadataAnnotationTableConfiguration UpdateBucketMetadataInventoryTableConfiguration
+    UpdateBucketMetadataJournalTableConfiguration UpdateJobPriority UpdateJobStatus
+    UpdateObjectEncryption UpdateStorageLensGroup";
+
+/// AWS's managed policies for S3 name this service too.
+const OBJECT_LAMBDA: &str = "s3-object-lambda:";
+
+/// These are named after an implemented operation, which needs another action.
+pub(super) const MISLEADING: [(&str, Action); 3] = [
+    ("s3:DeleteBucketCors", Action::PutBucketCORS),
+    ("s3:DeleteBucketOwnershipControls", Action::PutBucketOwnershipControls),
+    ("s3:HeadBucket", Action::ListBucket),
+];
+
+#[derive(Clone, Copy)]
+pub(super) enum Listed {
+    SinceLevel2,
+    SinceLevel3,
+}
+
+static LOWERCASE_NAMES: LazyLock<Vec<(String, Listed)>> = LazyLock::new(|| {
+    let entries = |list: &'static str, listed| {
+        list.split_whitespace().map(move |name| (format!("s3:{name}").to_lowercase(), listed))
+    };
+    let earlier = entries(SINCE_LEVEL_2, Listed::SinceLevel2);
+    earlier.chain(entries(SINCE_LEVEL_3, Listed::SinceLevel3)).collect()
+});
+
+/// The earliest list with an action that a name with wildcards means.
+pub(super) fn find(name: &str) -> Option<Listed> {
+    let name = name.to_ascii_lowercase();
+    if name.starts_with(OBJECT_LAMBDA) {
+        return Some(Listed::SinceLevel3);
+    }
+    let pattern = Pattern::wildcards(&name);
+    let found = LOWERCASE_NAMES.iter().find(|(known, _)| pattern.matches_plain(known));
+    found.map(|(_, listed)| *listed)
+}

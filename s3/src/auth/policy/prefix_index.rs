@@ -1,0 +1,68 @@
+//! Finds the items whose prefix begins a text, so that a decision does not visit every resource of a policy.
+
+use std::{collections::BTreeMap, iter::successors};
+
+use super::work::Work;
+
+/// Sorted by prefix.
+#[derive(Debug)]
+pub(super) struct PrefixIndex<T>(Vec<Entry<T>>);
+
+#[derive(Debug)]
+struct Entry<T> {
+    prefix: String,
+    /// The longest other prefix that begins this one.
+    parent: Option<usize>,
+    items: Vec<T>,
+}
+
+impl<T> PrefixIndex<T> {
+    pub(super) fn new(items_by_prefix: BTreeMap<&str, Vec<T>>) -> Self {
+        let mut index = Self(Vec::new());
+        for (prefix, items) in items_by_prefix {
+            let begins_it = |at: &usize| prefix.starts_with(&index.0[*at].prefix);
+            let parent = index.ancestry(index.0.len().checked_sub(1)).find(begins_it);
+            index.0.push(Entry { prefix: prefix.to_owned(), parent, items });
+        }
+        index
+    }
+
+    /// Whatever sorts between a text and a prefix of it has that prefix too. So all of them are among the
+    /// ancestors of the last entry that does not sort after the text.
+    pub(super) fn candidates(&self, text: &str, work: &Work) -> impl Iterator<Item = &T> {
+        let end = self.0.partition_point(|entry| {
+            work.spend_comparing(entry.prefix.len());
+            *entry.prefix <= *text
+        });
+        let longest = self.ancestry(end.checked_sub(1)).find(|at| {
+            let prefix = &self.0[*at].prefix;
+            work.spend_comparing(prefix.len());
+            text.starts_with(prefix)
+        });
+        self.ancestry(longest).flat_map(|at| &self.0[at].items)
+    }
+
+    fn ancestry(&self, first: Option<usize>) -> impl Iterator<Item = usize> {
+        successors(first, |at| self.0[*at].parent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::btree_set, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn exactly_the_prefixes_of_a_text_are_found(
+            prefixes in btree_set("[abé]{0,4}", 0..30),
+            text in "[abé]{0,5}",
+        ) {
+            let index = PrefixIndex::new(prefixes.iter().map(|it| (&**it, vec![it])).collect());
+            let found: Vec<_> = index.candidates(&text, &Work::default()).copied().collect();
+            let expected: Vec<_> = prefixes.iter().rev().filter(|it| text.starts_with(*it)).collect();
+            prop_assert_eq!(found, expected);
+        }
+    }
+}

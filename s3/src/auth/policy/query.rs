@@ -1,0 +1,89 @@
+//! What a statement is matched against: one action on one resource, with the values of its condition keys.
+
+use std::borrow::Cow;
+
+use super::{
+    action::Action,
+    arn::user_arn,
+    key::{ANONYMOUS_USER_ID, Context, Key},
+    work::{Abort, MAX_VALUE_BYTES, Work},
+};
+use crate::metadata::rows::Tags;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Query<'a> {
+    /// None for an anonymous request.
+    pub(crate) user: Option<&'a str>,
+    pub(crate) is_session: bool,
+    pub(crate) action: Action,
+    pub(crate) arn: &'a str,
+    pub(crate) existing_tags: Option<&'a Tags>,
+    pub(crate) request: &'a dyn Context,
+    /// The request's.
+    pub(crate) work: &'a Work,
+}
+
+impl<'a> Query<'a> {
+    /// None if the key is absent.
+    pub(super) fn value(&self, key: &Key) -> Option<Cow<'a, str>> {
+        self.work.spend(10);
+        let value = match key {
+            Key::UserName => self.user?.into(),
+            Key::UserId => self.user.unwrap_or(ANONYMOUS_USER_ID).into(),
+            Key::PrincipalArn => {
+                self.work.spend(100);
+                user_arn(self.user?).into()
+            }
+            Key::PrincipalType => Cow::from(match self.user {
+                None => "Anonymous",
+                Some(_) if self.is_session => "AssumedRole",
+                Some(_) => "User",
+            }),
+            Key::ExistingTag(_) | Key::RequestTag(_) => {
+                let mut values = self.values(key);
+                let first = values.next()?;
+                if values.any(|other| other != first) {
+                    self.work.abort(Abort::AmbiguousTag);
+                }
+                first.into()
+            }
+            _ if key.exists_for(self.action) => self.request.value(key)?,
+            _ => return None,
+        };
+        self.is_short(&value).then_some(value)
+    }
+
+    /// Of a key that [has several](Key::has_several_values).
+    pub(super) fn values(&self, key: &Key) -> impl Iterator<Item = &'a str> {
+        let (existing, requested) = match key {
+            _ if !key.exists_for(self.action) => (None, &[][..]),
+            Key::ExistingTag(_) => (self.existing_tags, &[][..]),
+            _ => (None, self.request.request_tags()),
+        };
+        let requested = requested.iter().map(|(name, value)| (name, value));
+        let tags = existing.into_iter().flatten().chain(requested);
+        let values =
+            tags.take_while(|_| self.work.spend(10)).filter_map(move |(name, value)| match key {
+                Key::ExistingTag(wanted) | Key::RequestTag(wanted) => {
+                    equals_ignoring_case(name, wanted, self.work).then_some(&**value)
+                }
+                _ => Some(&**name),
+            });
+        values.filter(|value| self.is_short(value))
+    }
+
+    fn is_short(&self, value: &str) -> bool {
+        if value.len() > MAX_VALUE_BYTES {
+            self.work.abort(Abort::Oversized);
+        }
+        self.work.spend_comparing(value.len())
+    }
+}
+
+pub(super) fn equals_ignoring_case(left: &str, right: &str, work: &Work) -> bool {
+    let bytes = left.len() + right.len();
+    match left.is_ascii() && right.is_ascii() {
+        true => work.spend(6 + bytes / 2) && left.eq_ignore_ascii_case(right),
+        false => work.spend(60 + 20 * bytes) && left.to_lowercase() == right.to_lowercase(),
+    }
+}

@@ -1,0 +1,111 @@
+//! The rules for a new policy beyond its grammar. They keep a mistake in a Deny statement from going unnoticed.
+//!
+//! A stored policy is not held to them, so they can become stricter.
+
+use super::{
+    action::{Action, Target},
+    arn::{IAM_ARN, S3_ARN},
+    document::Policy,
+    foreign_actions::{self, Listed, MISLEADING},
+    pattern::Pattern,
+    statement::{Effect, Statement},
+};
+
+/// Returns an action of the policy that gateways of feature level 2 refuse to load, if there is one.
+pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
+    let mut unknown_at_level_2 = None;
+    for (statement, position) in policy.statements.iter().zip(1..) {
+        let located = |cause| format!("statement {position}: {cause}");
+        unknown_at_level_2 = unknown_at_level_2.or(check_names(statement).map_err(located)?);
+        if statement.effect == Effect::Deny && !statement.action_names.is_negated {
+            check_misleading_names(statement)
+                .and_then(|()| check_resources(statement))
+                .and_then(|()| check_condition_keys(statement))
+                .map_err(located)?;
+        }
+    }
+    Ok(unknown_at_level_2)
+}
+
+fn check_names(statement: &Statement) -> Result<Option<&str>, String> {
+    let (mut unknown_at_level_2, is_on_bucket) = (None, statement.principals.is_some());
+    for (name, actions) in &statement.action_names.items {
+        if actions.iter().any(|action| action.is_s3() || !is_on_bucket) {
+            continue;
+        }
+        match foreign_actions::find(name) {
+            Some(Listed::SinceLevel2) => {}
+            Some(Listed::SinceLevel3) => unknown_at_level_2 = Some(&**name),
+            None => {
+                return Err(format!(
+                    "the action {name:?} is unknown, not implemented, or not for this kind of policy"
+                ));
+            }
+        }
+    }
+    Ok(unknown_at_level_2)
+}
+
+fn check_misleading_names(statement: &Statement) -> Result<(), String> {
+    let names = &statement.action_names.items;
+    for (misleading, needed) in MISLEADING {
+        if !statement.actions.contains(needed)
+            && names.iter().any(|(name, _)| name.eq_ignore_ascii_case(misleading))
+        {
+            return Err(format!("denying {misleading} has no effect: that request needs {needed}"));
+        }
+    }
+    Ok(())
+}
+
+fn check_resources(statement: &Statement) -> Result<(), String> {
+    if statement.resources.is_negated {
+        return Ok(());
+    }
+    let mut targets = vec![Target::Service, Target::Bucket, Target::Object, Target::User];
+    targets.retain(|target| statement.resources.items.iter().any(|it| may_name(it, *target)));
+    for (name, actions) in &statement.action_names.items {
+        if let Some(first) = actions.iter().next()
+            && !actions.iter().any(|action| targets.contains(&action.target()))
+        {
+            let (kind, example) = match first.target() {
+                Target::Service => ("all buckets", "*"),
+                Target::Bucket => ("buckets", "arn:aws:s3:::BUCKET"),
+                Target::Object => ("objects", "arn:aws:s3:::BUCKET/*"),
+                Target::User => ("users", "arn:aws:iam::*:user/NAME"),
+            };
+            return Err(format!(
+                "denying {name} has no effect: it applies to {kind}, so it needs a resource such \
+                 as {example}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn may_name(resource: &Pattern, target: Target) -> bool {
+    let start = resource.literal_start();
+    match target {
+        _ if resource.is_everything() => true,
+        Target::User => start.starts_with(IAM_ARN),
+        _ if !start.starts_with(S3_ARN) => false,
+        Target::Service => resource.matches_plain(&[S3_ARN, "*"].concat()),
+        Target::Bucket => !resource.requires('/'),
+        Target::Object => {
+            !resource.is_fixed() || start.split_once('/').is_some_and(|(_, key)| !key.is_empty())
+        }
+    }
+}
+
+fn check_condition_keys(statement: &Statement) -> Result<(), String> {
+    let actions: Vec<Action> = statement.actions.iter().collect();
+    for condition in statement.conditions.iter().filter(|condition| !condition.if_absent) {
+        if !actions.is_empty() && !actions.iter().any(|action| condition.key.exists_for(*action)) {
+            return Err(format!(
+                "it would deny nothing: none of its actions has the condition key {}",
+                condition.key_name
+            ));
+        }
+    }
+    Ok(())
+}
