@@ -24,7 +24,7 @@ use crate::{
         rows::Quota,
         store::Store,
         usage,
-        users::UserRow,
+        users::{self, UserRow},
     },
     workers::{
         bucket_metrics::{self, BucketUsage},
@@ -54,6 +54,8 @@ pub struct KeyInfo {
     pub secret_key: Option<String>,
     /// None if the key is its own user.
     pub user: Option<String>,
+    /// Whether its user was created by name. The user that a rotation or a policy gives to a key is not.
+    pub has_named_user: bool,
     /// The built-in permissions of its user, as in [`UserInfo::rights`].
     pub rights: Option<Vec<(String, Permission)>>,
     /// When it stops working, in milliseconds since 1970.
@@ -186,7 +188,12 @@ impl AccessAdmin {
     }
 
     async fn describe(&self, (access_key, row): (String, AccessKey)) -> Result<KeyInfo> {
+        let user = match &row.user {
+            Some(name) => users::find(self.0.catalog(), name).await?,
+            None => None,
+        };
         Ok(KeyInfo {
+            has_named_user: user.is_some_and(|user| user.id != 0),
             secret_key: row.secret(&self.0.keyring, &access_key).ok(),
             access_key,
             rights: row.effective_rights(self.0.catalog()).await?,

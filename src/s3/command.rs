@@ -173,7 +173,8 @@ pub(crate) async fn find_endpoint(
     Ok(admin.http()?.url(&gateway, ""))
 }
 
-/// The stored access key with every permission on every bucket that lasts longest.
+/// The stored access key with every permission on every bucket that lasts longest. Never a named user's: its
+/// secret is that person's, and its requests would be logged under that name.
 pub(crate) async fn find_full_access_key(
     catalog: Arc<dyn Catalog>,
     key_file: &KeyFileArgs,
@@ -181,13 +182,14 @@ pub(crate) async fn find_full_access_key(
     let admin = AccessAdmin::new(catalog).with_key_file(key_file.read()?);
     let mut keys = admin.keys().await.map_err(failed)?;
     let everything = ("*".to_owned(), Permission::All);
-    keys.retain(|key| key.is_active && key.rights.iter().flatten().any(|it| *it == everything));
+    keys.retain(|key| key.is_active && !key.has_named_user);
+    keys.retain(|key| key.rights.iter().flatten().any(|it| *it == everything));
     keys.sort_by_key(|key| {
         std::cmp::Reverse((key.secret_key.is_some(), key.expires_ms.unwrap_or(u64::MAX)))
     });
     let Some(KeyInfo { access_key, secret_key, .. }) = keys.into_iter().next() else {
-        let text = "no access key has full permissions: create one with `dulse s3 add-key --bucket '*' \
-         --right all`";
+        let text = "no access key without a user has full permissions: create one with `dulse s3 \
+                    add-key --bucket '*' --right all`";
         return Err(Exit::Failed(text.to_owned()));
     };
     let Some(secret_key) = secret_key else {

@@ -54,20 +54,23 @@ impl Identities {
         Ok(self.is_configured(name) || find_user(store, name).await?.is_some())
     }
 
-    /// The configured key, or else the first user with every permission.
+    /// The configured key, or else the first user with every permission, preferably not a named one.
     pub(crate) async fn administrator(&self, store: &Store) -> Result<String> {
         if let Some(root) = &self.configured {
             return Ok(root.access_key.clone());
         }
         access_keys::ensure_first(store.catalog(), &store.keyring).await?;
+        let mut administrators = Vec::new();
         for (access_key, row) in access_keys::all(store.catalog()).await? {
             if let Some(user) = user_of(store, &access_key, &row).await?
                 && user.is_administrator()
             {
-                return Ok(user.name);
+                administrators.push(user);
             }
         }
-        Err(Error::InvalidRequest("no access key has the permission `all` on every bucket"))
+        let first = administrators.into_iter().min_by_key(|user| user.id != 0);
+        let none = Error::InvalidRequest("no access key has the permission `all` on every bucket");
+        first.map(|user| user.name).ok_or(none)
     }
 
     /// Makes a change of users or keys take effect on this gateway at once.
