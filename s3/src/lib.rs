@@ -33,7 +33,7 @@ pub use metadata::access_keys::{
     Identity, Keys, delete_access_key, list_access_keys, put_access_key,
 };
 pub use metadata::encryption::{
-    activation::{KeyState, KeyStatus, forget_master_key, list_master_keys},
+    activation::{KeyState, KeyStatus, forget_master_key, list_master_keys, replace_master_key},
     key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
 };
 pub use metadata::{

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use dulse_s3::{
     DEFAULT_MASTER_KEY, KeyFile, KeyState, KeyStatus, forget_master_key, list_master_keys,
+    replace_master_key,
 };
 use serde_json::json;
 
@@ -89,6 +90,9 @@ impl AddMasterKeyArgs {
 #[derive(Debug, Args)]
 #[command(before_help = "Example:\n  dulse s3 master-keys")]
 pub(crate) struct MasterKeysArgs {
+    /// Confirm that an active version is lost, so that the gateways' newest of that name takes its place.
+    #[arg(long, value_name = "FINGERPRINT")]
+    replace: Option<String>,
     /// Stop reporting a retired version that is lost. Objects that need it stay unreadable.
     #[arg(long, value_name = "FINGERPRINT")]
     forget: Option<String>,
@@ -101,6 +105,9 @@ pub(crate) struct MasterKeysArgs {
 impl MasterKeysArgs {
     pub(super) async fn run(&self) -> Result<(), Exit> {
         let catalog = self.admin.catalog()?;
+        if let Some(fingerprint) = &self.replace {
+            replace_master_key(&*catalog, fingerprint).await.map_err(failed)?;
+        }
         if let Some(fingerprint) = &self.forget {
             forget_master_key(&*catalog, fingerprint).await.map_err(failed)?;
         }
@@ -110,8 +117,14 @@ impl MasterKeysArgs {
                 "no gateway has registered a master key: that needs --s3-key-file and feature level 2"
             );
         }
-        for key in keys {
-            say(&if self.output.json { json!(key).to_string() } else { describe(&key) });
+        for key in &keys {
+            say(&if self.output.json { json!(key).to_string() } else { describe(key) });
+        }
+        if keys.iter().any(|key| key.state == KeyState::Active && !key.missing_on.is_empty()) {
+            eprintln!(
+                "a gateway without an active version is not ready: give it the cluster's key file. \
+                 If no copy of that version is left, confirm its loss with --replace FINGERPRINT"
+            );
         }
         Ok(())
     }

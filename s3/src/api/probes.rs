@@ -10,7 +10,11 @@ use dulse_shared::net::metrics::Metrics;
 use http::StatusCode;
 
 use super::request::head::Head;
-use crate::{error::Error, gateway::Gateway, metadata::buckets};
+use crate::{
+    error::Error,
+    gateway::Gateway,
+    metadata::{buckets, encryption::activation},
+};
 
 const MINIO_APIS: [&str; 4] =
     ["/minio/admin/", "/minio/kms/", "/minio/metrics/", "/minio/v2/metrics/"];
@@ -65,8 +69,16 @@ pub(super) async fn respond(
 }
 
 async fn readiness(gateway: &Gateway) -> Response {
-    match gateway.store().catalog().get(&[]).await {
-        Ok(_) => StatusCode::OK.into_response(),
+    let store = gateway.store();
+    match activation::active_versions(store.catalog()).await {
+        Ok(active) if active.iter().all(|it| store.keyring.secret_in_file(it).is_ok()) => {
+            StatusCode::OK.into_response()
+        }
+        // The route is public, so only the log names the key.
+        Ok(_) => {
+            let reason = "this gateway lacks an active master key: see `dulse s3 master-keys`\n";
+            (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
+        }
         Err(cause) => {
             tracing::warn!("the S3 readiness check failed: {cause}");
             StatusCode::SERVICE_UNAVAILABLE.into_response()

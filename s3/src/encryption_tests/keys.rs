@@ -107,10 +107,13 @@ async fn a_key_that_leaves_the_file_still_reads_until_a_restart_and_is_reported(
     watcher.poll().await.unwrap();
     cluster.put("old", payload(b"old", Some(&Sse::S3))).await.unwrap();
     fs::remove_file(&file).unwrap();
-    let new = KeyFile::add_version(&file, "default").unwrap();
+    KeyFile::add_version(&file, "default").unwrap();
     watcher.poll().await.unwrap();
     assert_eq!(cluster.get("old", &Sse::S3).await.unwrap(), b"old");
-    assert_eq!(cluster.store().keyring.active("default").unwrap().0, new);
+    assert!(matches!(
+        cluster.store().keyring.active("default"),
+        Err(Error::MasterKeyUnavailable(_))
+    ));
     assert_eq!(findings(cluster.store()).await.unwrap()[0].0, "S3_MASTER_KEY_MISSING");
 }
 

@@ -14,7 +14,7 @@ use crate::{
     metadata::{
         codec::Stored,
         encryption::{
-            activation::{self, Activations, KeyState, Registration},
+            activation::{self, Activations, KeyState, MAX_GATEWAYS, Registration},
             key_file::{KeyFile, KeyVersion},
         },
         keys::Table,
@@ -30,8 +30,6 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 const EXPIRY: Duration = Duration::from_secs(40);
 /// After the feature level was raised, all gateways get this long to notice it and register.
 const UPGRADE_PAUSE: Duration = Duration::from_secs(15);
-/// The registrations that one commit can depend on.
-const MAX_GATEWAYS: usize = 1_000;
 
 pub(crate) struct KeyWatcher {
     storage: Arc<Storage>,

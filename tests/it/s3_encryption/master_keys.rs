@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{KeyFile, LIMIT, ROOT_KEY, SSE_S3, start_with};
 use crate::{
     harness::{Process, Server, eventually, free_port, process},
+    http::get,
     s3_client::{Caller, s3},
     s3_protocol::store::{Store, refused},
 };
@@ -59,6 +60,50 @@ fn a_new_version_is_used_once_every_gateway_has_it_and_no_data_is_rewritten() {
     assert!(refused(other.get("/bucket/old"), 503, "ServiceUnavailable").contains(&first));
     assert_eq!(other.get("/bucket/new").text(), "new");
     assert!(gateway.stderr().contains(&format!("this gateway lacks version {first}")));
+}
+
+fn await_readiness(host: &str, status: u16) {
+    eventually(&format!("/readyz returns {status}"), LIMIT, || {
+        (get(&format!("http://{host}/readyz")).status == status).then_some(())
+    });
+}
+
+#[test]
+fn a_start_with_another_key_file_activates_nothing() {
+    let ((keys, [right]), (other, wrong)) =
+        (KeyFile::with(["default"]), KeyFile::with(["default", "payroll"]));
+    let mut store = start_with(&keys);
+    await_status(&store, &right, "active", &[]);
+    let right_file = fs::read(keys.path()).unwrap();
+    store.server.terminate();
+    fs::copy(other.path(), keys.path()).unwrap();
+    store.server.restart();
+    // The gateway says so after it has considered its keys for activation.
+    eventually("the gateway reports the missing key", LIMIT, || {
+        store.server.stderr().contains(&format!("this gateway lacks version {right}")).then_some(())
+    });
+    wrong.iter().for_each(|fingerprint| await_status(&store, fingerprint, "inactive", &[]));
+    await_readiness(&store.caller.host, 503);
+
+    fs::write(keys.path(), right_file).unwrap();
+    await_readiness(&store.caller.host, 200);
+    await_status(&store, &right, "active", &[]);
+    let (is_success, output) = s3(&store.server, &["master-keys", "--replace", &right]);
+    assert!(!is_success && output.contains("a live gateway has this version"), "{output}");
+    store.ok("PUT /bucket/a", SSE_S3, "text");
+}
+
+#[test]
+fn a_gateway_is_ready_only_with_the_active_master_key() {
+    let ((keys, [active]), (copy, _)) = (KeyFile::with(["default"]), KeyFile::with(["default"]));
+    let store = start_with(&keys);
+    await_status(&store, &active, "active", &[]);
+    let (_gateway, other) = start_gateway(&store, &copy);
+    await_readiness(&other.host, 503);
+    assert_eq!(get(&format!("http://{}/healthz", other.host)).status, 200);
+    await_readiness(&store.caller.host, 200);
+    fs::copy(keys.path(), copy.path()).unwrap();
+    await_readiness(&other.host, 200);
 }
 
 #[test]

@@ -56,6 +56,12 @@ fn secrets_need_the_key_file_and_a_new_file_restores_access_after_its_loss() {
     let message = refused(store.signed("GET /bucket/plain", &[], ""), 503, "ServiceUnavailable");
     assert!(message.contains(&lost), "{message}");
     await_finding(&store.server, true);
+    eventually("the lost key is replaced", LIMIT, || {
+        s3(&store.server, &["master-keys", "--replace", &lost]).0.then_some(())
+    });
+    eventually("the gateway is ready", LIMIT, || {
+        (get(&format!("{}/readyz", store.server.s3_url())).status == 200).then_some(())
+    });
     let new = first_key(&store.server, &["add-key", "--bucket=*", "--right=all", &flag]);
     store.caller = Caller::new(&store.server, &new);
     assert!(s3(&store.server, &["env", &flag]).1.contains(&store.caller.secret_key));

@@ -1,12 +1,13 @@
 //! Which version of each master key new writes use. The catalog holds fingerprints, never keys.
 //!
 //! Each live gateway registers the versions that it has. A version becomes active once all have it, so that
-//! any gateway can read what another has written.
+//! any gateway can read what another has written. While no gateway has an active version, their key file
+//! may be another cluster's, so nothing is activated until an operator confirms the loss.
 
 use dulse_catalog::{Catalog, Problem};
 use serde::{Deserialize, Serialize};
 
-use super::key_file::KeyVersion;
+use super::key_file::{DEFAULT_MASTER_KEY, KeyVersion};
 use crate::{
     error::{Error, Result},
     metadata::{
@@ -16,6 +17,9 @@ use crate::{
         walk::Walk,
     },
 };
+
+/// The registrations that one commit can depend on.
+pub(crate) const MAX_GATEWAYS: usize = 1_000;
 
 /// The row of one run of a gateway.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -57,10 +61,12 @@ impl Activations {
 
     /// Activates the newest version of each key that all gateways have. Pure.
     ///
-    /// A gateway with an outdated file does not bring a retired version back, unless no gateway has the
-    /// active one any more.
+    /// A gateway with an outdated file does not bring a retired version back.
     pub(crate) fn advance(&mut self, gateways: &[Registration]) {
         let Some(first) = gateways.first() else { return };
+        if self.active.iter().any(|version| is_lost(version, gateways)) {
+            return;
+        }
         let is_common =
             |version: &KeyVersion| gateways.iter().all(|it| it.versions.contains(version));
         for version in first.versions.iter().filter(|version| is_common(version)) {
@@ -86,11 +92,46 @@ impl Activations {
         }
     }
 
+    /// Retires an active version that is lost, in favour of the newest of its name that all gateways have.
+    fn replace(&mut self, fingerprint: &str, gateways: &[Registration]) -> Result<()> {
+        let active = self.active.iter().find(|version| version.fingerprint == fingerprint);
+        let lost = active.cloned().ok_or(Error::InvalidRequest(
+            "no active version has this fingerprint: see `dulse s3 master-keys`",
+        ))?;
+        if !is_lost(&lost, gateways) {
+            return Err(Error::InvalidRequest(
+                "a live gateway has this version, so it is not lost: copy that key file to the \
+                 others. A gateway that has died counts for about a minute",
+            ));
+        }
+        let mut versions = gateways.iter().take(1).flat_map(|first| first.versions.iter().rev());
+        let successor = versions.find(|version| {
+            version.name == lost.name && gateways.iter().all(|it| it.versions.contains(version))
+        });
+        match successor {
+            Some(successor) => self.activate(successor),
+            // New secret keys would be stored in plaintext.
+            None if lost.name == DEFAULT_MASTER_KEY => {
+                return Err(Error::InvalidRequest(
+                    "the master key `default` needs a successor: add one with `dulse s3 \
+                     add-master-key`, and start every gateway with that key file",
+                ));
+            }
+            None => self.retired.extend(self.active.extract_if(.., |active| *active == lost)),
+        }
+        self.advance(gateways);
+        Ok(())
+    }
+
     fn activate(&mut self, version: &KeyVersion) {
         self.retired.retain(|retired| retired != version);
         self.retired.extend(self.active.extract_if(.., |active| active.name == version.name));
         self.active.push(version.clone());
     }
+}
+
+fn is_lost(version: &KeyVersion, gateways: &[Registration]) -> bool {
+    !gateways.iter().any(|gateway| gateway.can_read(version))
 }
 
 impl Registration {
@@ -138,6 +179,12 @@ pub(crate) async fn read(catalog: &dyn Catalog) -> Result<(Activations, Vec<Regi
     Ok((activations, gateways.into_iter().map(|row| row.value).collect()))
 }
 
+/// The versions that new writes use.
+pub(crate) async fn active_versions(catalog: &dyn Catalog) -> Result<Vec<KeyVersion>> {
+    let row = codec::get::<Activations>(catalog, Table::MasterKeys.prefix()).await?;
+    Ok(row.map(|row| row.value.active).unwrap_or_default())
+}
+
 /// Records that stored data needs a version, so that a gateway without it is reported.
 pub(crate) async fn note_needed(catalog: &dyn Catalog, version: &KeyVersion) -> Result<()> {
     let mut txn = Transaction::new(catalog);
@@ -180,6 +227,27 @@ pub async fn list_master_keys(catalog: &dyn Catalog) -> Result<Vec<KeyStatus>, P
     Ok(statuses(&activations, &gateways))
 }
 
+/// Confirms that an active version is lost, and retires it. The newest version of the same name that every
+/// gateway has becomes active. Only the key `default` must have one.
+pub async fn replace_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Result<(), Problem> {
+    let mut txn = Transaction::new(catalog);
+    loop {
+        let rows = txn.first::<Registration>(Table::Gateways.prefix(), MAX_GATEWAYS).await?;
+        let gateways: Vec<_> = rows.into_iter().map(|row| row.value).collect();
+        if !(1..MAX_GATEWAYS).contains(&gateways.len()) {
+            let text = "a master key can be replaced only while 1 to 999 gateways are running";
+            return Err(Error::InvalidRequest(text).into());
+        }
+        let row = txn.get::<Activations>(Table::MasterKeys.prefix()).await?;
+        let mut activations = row.map(|row| row.value).unwrap_or_default();
+        activations.replace(fingerprint, &gateways)?;
+        txn.writes.put(Table::MasterKeys.prefix(), &activations)?;
+        if txn.commit().await? {
+            return Ok(());
+        }
+    }
+}
+
 /// Stops reporting a lost version as missing. It changes no object, and the version works again if it is found.
 pub async fn forget_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Result<(), Problem> {
     let mut txn = Transaction::new(catalog);
@@ -190,7 +258,7 @@ pub async fn forget_master_key(catalog: &dyn Catalog, fingerprint: &str) -> Resu
         activations.retired.retain(|version| version.fingerprint != fingerprint);
         if activations.retired.len() == count {
             let text = "no retired version has this fingerprint: see `dulse s3 master-keys`, and \
-                        replace an active one with `dulse s3 add-master-key` first";
+                        replace an active one with --replace first";
             return Err(Error::InvalidRequest(text).into());
         }
         txn.writes.put(Table::MasterKeys.prefix(), &activations)?;
@@ -205,13 +273,17 @@ mod tests {
     use super::*;
 
     /// A version is a letter, which is its key's name, and a digit.
-    fn advance(activations: &mut Activations, files: &[&str]) -> String {
+    fn gateways(files: &[&str]) -> Vec<Registration> {
         let version = |text: &str| KeyVersion { name: text[..1].into(), fingerprint: text.into() };
         let gateway = |file: &&str| Registration {
             versions: file.split_whitespace().map(version).collect(),
             ..Registration::default()
         };
-        activations.advance(&files.iter().map(gateway).collect::<Vec<_>>());
+        files.iter().map(gateway).collect()
+    }
+
+    fn advance(activations: &mut Activations, files: &[&str]) -> String {
+        activations.advance(&gateways(files));
         let mut active: Vec<_> = activations.active.iter().map(|it| &*it.fingerprint).collect();
         active.sort_unstable();
         active.join(" ")
@@ -231,19 +303,49 @@ mod tests {
     fn a_lost_version_that_is_found_and_appended_stays_retired() {
         let activations = &mut Activations::default();
         assert_eq!(advance(activations, &["a1"]), "a1");
-        assert_eq!(advance(activations, &["a2"]), "a2");
+        activations.replace("a1", &gateways(&["a2"])).unwrap();
         assert_eq!(advance(activations, &["a2 a1"]), "a2");
         assert_eq!(advance(activations, &["a2 a3 a1"]), "a3");
     }
 
     #[test]
-    fn a_retired_version_returns_only_if_no_gateway_has_the_active_one() {
+    fn a_retired_version_returns_only_if_the_active_one_is_replaced() {
         let activations = &mut Activations::default();
         assert_eq!(advance(activations, &["a1 a2"]), "a2");
-        assert_eq!(advance(activations, &["a1", "a1 a2"]), "a2");
-        assert_eq!(advance(activations, &[""]), "a2");
+        for files in [&["a1", "a1 a2"][..], &[""], &["a1"]] {
+            assert_eq!(advance(activations, files), "a2");
+        }
+        activations.replace("a2", &gateways(&["a1"])).unwrap();
         assert_eq!(advance(activations, &["a1"]), "a1");
         assert_eq!(advance(activations, &["a1 a2"]), "a2");
         assert_eq!(activations.retired.len(), 1);
+    }
+
+    #[test]
+    fn a_file_without_an_active_version_changes_nothing() {
+        let activations = &mut Activations::default();
+        assert_eq!(advance(activations, &["a1 b1"]), "a1 b1");
+        let before = activations.clone();
+        for files in [&["a2"][..], &["a2 b2 c1", "a2 b2 c1"], &["c1"], &["a1 a2"]] {
+            advance(activations, files);
+            assert_eq!(*activations, before, "{files:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_lost_version_is_replaced_and_only_default_needs_a_successor() {
+        let activations = &mut Activations::default();
+        assert_eq!(advance(activations, &["a1 b1"]), "a1 b1");
+        assert!(activations.replace("a1", &gateways(&["a2", "a1"])).is_err());
+        assert!(activations.replace("a2", &gateways(&["a2"])).is_err());
+        activations.replace("a1", &gateways(&["a2 c1"])).unwrap();
+        assert_eq!(advance(activations, &["a2 c1"]), "a2 b1");
+        activations.replace("b1", &gateways(&["a2 c1"])).unwrap();
+        assert_eq!(advance(activations, &["a2 c1"]), "a2 c1");
+        assert_eq!(activations.retired.len(), 2);
+
+        activations
+            .activate(&KeyVersion { name: DEFAULT_MASTER_KEY.into(), fingerprint: "d1".into() });
+        assert!(activations.replace("d1", &gateways(&["a2 c1"])).is_err());
     }
 }
