@@ -76,7 +76,7 @@ pub(crate) enum Error {
     #[error("catalog row {key:?} has format {format}, which this build cannot read: upgrade it")]
     NewerFormat { key: String, format: u32 },
     #[error(transparent)]
-    Cluster(#[from] Problem),
+    Cluster(Problem),
 }
 
 /// Why a change of users, their keys or their policies was refused.
@@ -108,6 +108,17 @@ impl Error {
 
     pub(crate) fn internal(cause: impl std::fmt::Display) -> Self {
         Problem::new(Code::Internal, cause.to_string()).into()
+    }
+}
+
+/// [`Error::NoSuchBucket`], in a form that a catalog can return.
+pub(crate) fn bucket_gone() -> Problem {
+    Problem::new(Code::Conflict, "the bucket that the request was authorized for was deleted")
+}
+
+impl From<Problem> for Error {
+    fn from(problem: Problem) -> Self {
+        if problem == bucket_gone() { Self::NoSuchBucket } else { Self::Cluster(problem) }
     }
 }
 

@@ -27,15 +27,13 @@ pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response
             return Err(Error::MalformedPolicy(format!("the user {name:?} does not exist")).into());
         }
     }
-    let check = |bucket: &rows::Bucket| {
-        cx.check_same_bucket(bucket)?;
-        match policy.is_public() && bucket.blocks().block_public_policy {
+    let check =
+        |bucket: &rows::Bucket| match policy.is_public() && bucket.blocks().block_public_policy {
             true => Err(Error::BlockedPublicAccess(
                 "access denied: the bucket's public access block forbids public policies",
             )),
             false => Ok(()),
-        }
-    };
+        };
     bucket_policies::set(cx.store(), &cx.head.bucket, Some(&text), check).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -47,8 +45,7 @@ pub(super) async fn policy(cx: &Context) -> S3Result<Response> {
 }
 
 pub(super) async fn delete_policy(cx: &Context) -> S3Result<()> {
-    let check = |bucket: &rows::Bucket| cx.check_same_bucket(bucket);
-    Ok(bucket_policies::set(cx.store(), &cx.head.bucket, None, check).await?)
+    Ok(bucket_policies::set(cx.store(), &cx.head.bucket, None, |_| Ok(())).await?)
 }
 
 pub(super) fn policy_status(cx: &Context) -> GetBucketPolicyStatusOutput {
@@ -144,9 +141,5 @@ pub(super) async fn edit(
     cx: &Context,
     change: impl Fn(&mut rows::Bucket) -> Result<()>,
 ) -> S3Result<()> {
-    let checked = |bucket: &mut rows::Bucket| {
-        cx.check_same_bucket(bucket)?;
-        change(bucket)
-    };
-    Ok(buckets::edit(cx.store(), &cx.head.bucket, checked).await?)
+    Ok(buckets::edit(cx.store(), &cx.head.bucket, change).await?)
 }

@@ -8,7 +8,11 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{
-    request::{head::Head, origin::Origin, routes::Operation},
+    request::{
+        head::Head,
+        origin::Origin,
+        routes::{Access, Operation},
+    },
     response::additions::Additions,
 };
 use crate::{
@@ -18,16 +22,11 @@ use crate::{
     data::ingest::Payload,
     error::{Error, Result},
     gateway::Gateway,
-    metadata::{
-        keys::ObjectPath,
-        objects::CurrentRows,
-        rows::{Bucket, Object},
-        store::Store,
-        xml::Element,
-    },
+    metadata::{keys::ObjectPath, objects::CurrentRows, rows::Object, store::Store, xml::Element},
 };
 
 pub(super) struct Context {
+    /// Once the request is authorized, its store is confined to that bucket.
     pub(super) gateway: Gateway,
     /// Normalized and validated.
     pub(super) head: Head,
@@ -73,13 +72,17 @@ impl Context {
         found.ok_or_else(|| Error::internal("no version was read"))?.as_ref().map_err(Error::clone)
     }
 
-    /// Refuses a later bucket with the name of the one that the request was authorized for.
-    pub(super) fn check_same_bucket(&self, bucket: &Bucket) -> Result<()> {
-        let authorized = &self.grounds.rules.bucket;
-        match (bucket.created_ms, &bucket.owner) == (authorized.created_ms, &authorized.owner) {
-            true => Ok(()),
-            false => Err(Error::NoSuchBucket),
+    /// Leaves the handler no other way to the catalog than one that is confined to the authorized bucket.
+    pub(super) fn confine_to_bucket(&mut self) {
+        // These have no bucket yet, or only read: each version is authorized with the bucket read with it.
+        if matches!(self.operation.access, Access::Signed | Access::NewBucket | Access::Read) {
+            return;
         }
+        let rows = self.grounds.rows.get_mut().as_deref();
+        let revision = rows.and_then(|[bucket, _]| Some(bucket.row.as_ref()?.revision));
+        let store =
+            self.store().confined_to(&self.head.bucket, &self.grounds.rules.bucket, revision);
+        self.gateway.storage = Arc::new(self.gateway.storage.with_store(store));
     }
 
     /// Of PutObjectTagging.

@@ -135,7 +135,7 @@ impl Pipeline {
             additions: Arc::default(),
         };
         if !operation.is_authorized_with_body() {
-            access::check(&mut context).await?;
+            authorize(&mut context).await?;
         }
         Ok(context)
     }
@@ -161,7 +161,7 @@ impl Pipeline {
                 let _reserved = self.documents.reserve(&context.principal, size).await?;
                 context.document = in_time(xml_body::read(content, size)).await?;
                 if context.operation.is_authorized_with_body() {
-                    access::check(&mut context).await?;
+                    authorize(&mut context).await?;
                 }
                 self.dispatcher.call(context).await
             }
@@ -189,4 +189,10 @@ impl Pipeline {
             }
         }
     }
+}
+
+async fn authorize(context: &mut Context) -> S3Result<()> {
+    access::check(context).await?;
+    context.confine_to_bucket();
+    Ok(())
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::{policy::document::Policy, principals::Principal};
 use crate::{
     error::{Error, Result},
-    metadata::{bucket_policies, rows::Bucket, store::Store},
+    metadata::{bucket_policies, bucket_scope::BucketId, rows::Bucket, store::Store},
 };
 
 const MAX_CACHED: usize = 1_000;
@@ -30,7 +30,7 @@ impl BucketRules {
 pub(crate) struct PolicyCache(Mutex<HashMap<String, Arc<Policy>>>);
 
 impl PolicyCache {
-    /// If the policy has to be read, the result may have a later state of the bucket.
+    /// If the policy has to be read, the result may have a later state of the same bucket.
     pub(crate) async fn rules(
         &self,
         store: &Store,
@@ -43,7 +43,10 @@ impl PolicyCache {
         let policy = self.0.lock().get(digest).cloned();
         match policy {
             Some(_) => Ok(BucketRules { bucket, policy }),
-            None => Box::pin(self.load(store, name)).await,
+            None => {
+                let rules = Box::pin(self.load(store, name)).await?;
+                BucketId::of(&bucket).check(&rules.bucket).map(|()| rules)
+            }
         }
     }
 

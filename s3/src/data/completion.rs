@@ -142,7 +142,9 @@ async fn assemble(
     let envelope = closed.value.encryption.as_deref();
     let key = encrypted::unlock(store, *path, envelope, request.customer_key.as_ref())?;
     let mut uploaded = uploads::parts(store, upload_id).await?;
-    encrypted::reveal_parts(&mut uploaded, key.as_ref())?;
+    let needs_checksums = closed.value.checksum.is_some()
+        || request.parts.iter().any(|part| !part.checksums.is_empty());
+    encrypted::reveal_parts(&mut uploaded, key.as_ref(), needs_checksums)?;
     let (parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
     let is_versioned = history.is_versioning_enabled();
     let mut object = Object {
@@ -152,7 +154,7 @@ async fn assemble(
         ..describe(upload_id, &closed.value, &parts)
     };
     request.expected.verify(&object)?;
-    check_quota(&mut store.begin(), &history, &object).await?;
+    check_quota(store, &mut store.begin(), &history, &object).await?;
     let part_table = encrypted::conceal(&mut object, &closed.value, &parts, key.as_ref())?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
@@ -164,7 +166,7 @@ async fn assemble(
         let now = store.now().await?;
         object.metadata = admit(store, &history, &closed.value.metadata, preconditions, now)?;
         let mut version = history.put(&mut txn.writes, object.clone(), now)?;
-        check_quota(&mut txn, &history, &version).await?;
+        check_quota(store, &mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(closed);
         if storage.fids.commit(store, &mut txn, &mut needles).await? {

@@ -8,7 +8,7 @@ use crate::metadata::store::Store;
 pub(crate) struct Storage {
     pub(crate) store: Store,
     pub(crate) needles: Arc<dyn NeedleStore>,
-    pub(crate) fids: Fids,
+    pub(crate) fids: Arc<Fids>,
     pub(crate) downloads: Downloads,
     pub(crate) sizes: Sizes,
 }
@@ -42,7 +42,13 @@ impl Storage {
         gateway: String,
         sizes: Sizes,
     ) -> Self {
-        let fids = Fids::new(gateway, store.random());
+        let fids = Arc::new(Fids::new(gateway, store.random()));
         Self { store, needles, fids, downloads: Downloads::default(), sizes }
+    }
+
+    /// The same storage, through another handle on its catalog.
+    pub(crate) fn with_store(&self, store: Store) -> Self {
+        let (needles, fids) = (self.needles.clone(), self.fids.clone());
+        Self { store, needles, fids, downloads: self.downloads.clone(), sizes: self.sizes }
     }
 }

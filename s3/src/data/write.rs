@@ -9,6 +9,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     metadata::{
+        bucket_scope::BucketId,
         clock::Time,
         encryption::{
             bucket_default, digests,
@@ -54,7 +55,7 @@ pub(crate) async fn put_object(
         encryption,
         ..Object::default()
     };
-    check_quota(&mut store.begin(), &history, &object).await?;
+    check_quota(store, &mut store.begin(), &history, &object).await?;
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object).in_bucket(&history.bucket);
@@ -73,7 +74,7 @@ pub(crate) async fn put_object(
             let now = store.now().await?;
             object.metadata = admit(store, &history, requested, preconditions, now)?;
             let mut version = history.put(&mut txn.writes, object.clone(), now)?;
-            check_quota(&mut txn, &history, &version).await?;
+            check_quota(store, &mut txn, &history, &version).await?;
             on_version(&history.bucket, &version)?;
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
                 digests::reveal_object(&mut version, key.as_ref())?;
@@ -82,12 +83,8 @@ pub(crate) async fn put_object(
             store.turns.wait(contended(&history), &mut turn).await;
             let earlier = history.bucket;
             history = read_history(&mut txn, path, Purpose::Put).await?;
-            // The request was not authorized for a later bucket of the same name.
-            if history.bucket.created_ms != earlier.created_ms
-                || history.bucket.owner != earlier.owner
-            {
-                return Err(Error::NoSuchBucket);
-            }
+            // The needles' records name the earlier bucket.
+            BucketId::of(&earlier).check(&history.bucket)?;
             if follows_default {
                 bucket_default::require_unchanged(&earlier, &history.bucket)?;
             }
@@ -110,12 +107,14 @@ pub(super) fn admit(
 }
 
 pub(super) async fn check_quota(
+    store: &Store,
     txn: &mut Transaction<'_>,
     history: &History<'_>,
     version: &Object,
 ) -> Result<()> {
     let Some(quota) = history.bucket.quota else { return Ok(()) };
-    Box::pin(usage::enforce_quota(txn, history.path.bucket, quota, history.growth(version))).await
+    let growth = history.growth(version);
+    Box::pin(usage::enforce_quota(store, txn, history.path.bucket, quota, growth)).await
 }
 
 /// What writers queue for after a conflict. Near a quota, all writers of a bucket conflict.

@@ -17,7 +17,8 @@ use crate::{
             secret::Blob,
         },
         keys, objects,
-        rows::{Part, Piece},
+        rows::{Part, Piece, Upload},
+        uploads,
     },
     workers::check::check_rows,
 };
@@ -119,13 +120,28 @@ async fn equal_attempts_at_a_part_share_their_etag_but_no_ciphertext() {
 #[tokio::test]
 async fn an_upload_with_checksums_is_completed_only_with_its_customer_key() {
     let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
-    let id = cluster.begin("a", Some(&sse)).await;
-    let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
-    cluster.put_part("a", &id, 1, summed).await;
+    let upload = Upload { checksum: Some(("CRC32".into(), true)), ..Upload::default() };
+    let (id, _) = uploads::create(cluster.store(), path("a"), upload, Some(&sse)).await.unwrap();
+    cluster.put_part("a", &id, 1, payload(b"part", Some(&sse))).await;
     let keyless = cluster.complete("a", &id, listed([1]), None).await;
     assert!(matches!(keyless, Err(Error::InvalidRequest(_))), "{keyless:?}");
     let first = cluster.complete("a", &id, listed([1]), Some(CUSTOMER_KEY)).await.unwrap();
     assert_eq!(cluster.complete("a", &id, listed([1]), Some(CUSTOMER_KEY)).await, Ok(first));
+    assert_eq!(cluster.get("a", &sse).await.unwrap(), b"part");
+}
+
+/// boto3 sends a checksum with every part, whether or not the upload has named an algorithm.
+#[tokio::test]
+async fn an_upload_without_an_algorithm_needs_its_customer_key_only_to_verify_listed_checksums() {
+    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let id = cluster.begin("a", Some(&sse)).await;
+    let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
+    let Part { etag, checksums, .. } = cluster.put_part("a", &id, 1, summed).await;
+    let with_checksum = ListedPart { number: 1, etag: Some(etag.clone()), checksums };
+    let unverifiable = cluster.complete("a", &id, vec![with_checksum], None).await;
+    assert!(matches!(unverifiable, Err(Error::InvalidRequest(_))), "{unverifiable:?}");
+    let part = ListedPart { number: 1, etag: Some(etag), ..ListedPart::default() };
+    cluster.complete("a", &id, vec![part], None).await.unwrap();
     assert_eq!(cluster.get("a", &sse).await.unwrap(), b"part");
 }
 

@@ -79,6 +79,7 @@ pub(crate) async fn delete(store: &Store, name: &str) -> Result<()> {
             txn.writes.delete(bucket.key);
             txn.writes.delete(Table::BucketPolicies.key(name));
             txn.writes.delete(Table::Usage.key(name));
+            txn.writes.delete(keys::large_uploads(name));
         }
         if txn.commit().await? && is_last {
             return Ok(());

@@ -7,6 +7,9 @@ use md5::{Digest, Md5};
 
 use crate::error::{Error, Result};
 
+/// No bucket's name contains a slash, and no counter's key may contain NUL.
+const LARGE_UPLOADS: &str = "/large";
+
 /// The kinds of rows, by the first byte of their keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
@@ -98,6 +101,22 @@ fn field(key: &str, index: usize) -> &str {
 /// The name in the key of a bucket, a user or an access key.
 pub(crate) fn name_of(key: &str) -> &str {
     field(key, 0)
+}
+
+/// The bucket that a row belongs to, if its key says so.
+pub(crate) fn bucket_of(key: &str) -> Option<&str> {
+    use Table::{BucketPolicies, Buckets, Objects, Uploads, Usage, Versions};
+    let name = name_of(key);
+    if Usage.contains(key) {
+        return Some(name.strip_suffix(LARGE_UPLOADS).unwrap_or(name));
+    }
+    let tables = [Buckets, Objects, Versions, Uploads, BucketPolicies];
+    tables.iter().any(|table| table.contains(key)).then_some(name)
+}
+
+/// The counter of the uploads that were large for a bucket's quota.
+pub(crate) fn large_uploads(bucket: &str) -> String {
+    Table::Usage.joined(&[bucket, LARGE_UPLOADS])
 }
 
 pub(crate) fn bucket(name: &str) -> String {

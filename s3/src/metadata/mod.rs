@@ -4,6 +4,7 @@ pub(crate) mod access_keys;
 pub(crate) mod acl;
 pub(crate) mod batches;
 pub(crate) mod bucket_policies;
+pub(crate) mod bucket_scope;
 pub(crate) mod buckets;
 pub(crate) mod clock;
 pub(crate) mod codec;

@@ -3,6 +3,8 @@
 use dulse_catalog::Catalog;
 
 use super::{
+    bucket_scope::BucketId,
+    buckets,
     clock::Time,
     codec::{self, Lookup},
     history::{History, Preconditions, StoredVersion},
@@ -178,7 +180,14 @@ async fn lookup_version(
     let bucket = bucket.decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     let mut candidates = current.decode::<Object>()?.into_iter().chain(noncurrent.decode()?);
     match candidates.find(|version| version.value.version() == id) {
-        None if id == NULL_VERSION => Ok((bucket, search(store, path, 0, &is_null).await?)),
+        None if id == NULL_VERSION => {
+            let found = search(store, path, 0, &is_null).await?;
+            // The search has read later states, and the version is authorized with this bucket.
+            if found.is_some() {
+                BucketId::of(&bucket).check(&buckets::find(store, path.bucket).await?)?;
+            }
+            Ok((bucket, found))
+        }
         found => Ok((bucket, found)),
     }
 }

@@ -1,6 +1,7 @@
 //! A gateway's handle on the catalog, with the other inputs of its decisions: time, feature level, randomness.
 
 use std::{
+    ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -14,10 +15,12 @@ use parking_lot::Mutex;
 use rand::{RngExt, rngs::StdRng};
 
 use super::{
+    bucket_scope::BucketScope,
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
     keys::Table,
     progress::Progress,
+    rows::Bucket,
     transaction::Transaction,
     turns::Turns,
     walk::Walk,
@@ -26,6 +29,11 @@ use crate::error::{Error, Result};
 
 pub(crate) struct Store {
     catalog: Arc<dyn Catalog>,
+    shared: Arc<Shared>,
+}
+
+/// What a gateway's store has in common with those that are confined to a bucket.
+pub(crate) struct Shared {
     pub(crate) clock: Clock,
     /// How long a released needle is kept.
     pub(crate) gc_grace: Duration,
@@ -39,6 +47,14 @@ pub(crate) struct Store {
     pub(crate) progress: Progress,
 }
 
+impl Deref for Store {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
 impl Store {
     /// Gateways that share a clock must have the same `machine`.
     pub(crate) fn new(
@@ -48,8 +64,7 @@ impl Store {
         gc_grace: Duration,
         random: StdRng,
     ) -> Self {
-        Self {
-            catalog,
+        let shared = Shared {
             clock,
             gc_grace,
             machine,
@@ -59,7 +74,14 @@ impl Store {
             turns: Turns::default(),
             keyring: Keyring::default(),
             progress: Progress::default(),
-        }
+        };
+        Self { catalog, shared: Arc::new(shared) }
+    }
+
+    /// The same store behind a [`BucketScope`].
+    pub(crate) fn confined_to(&self, name: &str, bucket: &Bucket, revision: Option<u64>) -> Self {
+        let catalog = Arc::new(BucketScope::new(self.catalog.clone(), name, bucket, revision));
+        Self { catalog, shared: self.shared.clone() }
     }
 
     pub(crate) fn catalog(&self) -> &dyn Catalog {
@@ -117,7 +139,7 @@ impl Store {
     }
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
-        if !self.has_level(FeatureLevel::PROTECTED_S3) {
+        if !self.has_level(FeatureLevel::HIGHEST) {
             self.feature_level.fetch_max(self.catalog.feature_level().await?.0, Ordering::Relaxed);
         }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);

@@ -3,7 +3,7 @@
 //! The commit that adds or removes a version also adds to the counter, which conflicts with nothing. It does
 //! so exactly if the bucket's row, on which it depends, says that the bucket is metered.
 
-use dulse_catalog::{Row, counter};
+use dulse_catalog::{FeatureLevel, Row, counter};
 
 use super::{
     codec,
@@ -14,8 +14,8 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// An upload that takes more than this fraction of what is left of a quota commits only if the counter is
-/// unchanged. Smaller ones do not wait for each other.
+/// An upload that takes more than this fraction of what is left of a quota is large: it commits only if no
+/// other large one has since its check. Smaller ones wait for nothing.
 const UNCHECKED_FRACTION: i64 = 1_024;
 
 /// A bucket's contents, or a change of them. Delete markers and unfinished uploads do not count.
@@ -74,12 +74,15 @@ pub(crate) fn exact(bucket: &Bucket, counter: Option<&Row>) -> Option<Usage> {
 
 /// Refuses a change that takes a bucket beyond its quota. One that frees space is always allowed.
 pub(crate) async fn enforce_quota(
+    store: &Store,
     txn: &mut Transaction<'_>,
     name: &str,
     quota: Quota,
     change: Usage,
 ) -> Result<()> {
-    let [counter] = codec::lookup(txn.catalog, [Table::Usage.key(name)]).await?;
+    let keys = [Table::Usage.key(name), keys::large_uploads(name)];
+    let [counter, large_uploads] = codec::lookup(txn.catalog, keys).await?;
+    let mut is_large = false;
     let usage = Usage::of_counter(counter.row.as_ref());
     for (unit, limit, used, added) in [
         ("bytes", quota.max_bytes, usage.bytes, change.bytes),
@@ -93,9 +96,14 @@ pub(crate) async fn enforce_quota(
                  delete objects or noncurrent versions, or have the quota raised"
             )));
         }
-        if added > left / UNCHECKED_FRACTION {
-            txn.require_unchanged(&counter);
-        }
+        is_large |= added > left / UNCHECKED_FRACTION;
+    }
+    if is_large && store.has_level(FeatureLevel::CONVERGENCE) {
+        txn.require_unchanged(&large_uploads);
+        txn.writes.add(large_uploads.key, &[1]);
+    } else if is_large {
+        // Older gateways do not count their large uploads, so any change of the usage has to conflict.
+        txn.require_unchanged(&counter);
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use dulse_catalog::MemoryCatalog;
+use dulse_catalog::{Catalog, MemoryCatalog};
 use dulse_shared::{clock::Clock, net::server::Answer as _};
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request};
@@ -107,6 +107,7 @@ pub(super) struct Cluster {
     pub(super) admin: AccessAdmin,
     pub(super) clock: Clock,
     pub(super) root: Caller,
+    servers: Arc<Servers>,
     port: S3Port,
 }
 
@@ -121,12 +122,26 @@ impl Cluster {
     pub(super) fn empty() -> Self {
         let (catalog, servers) = (Arc::new(MemoryCatalog::default()), Arc::new(Servers::default()));
         let clock = Clock::manual(Clock::default().wall_ns());
-        let mut config = GatewayConfig::new(catalog.clone(), servers.clone(), servers);
+        Self::open(catalog.clone(), catalog, servers, clock)
+    }
+
+    /// Another gateway of this cluster, which reaches its catalog through `route`.
+    pub(super) fn gateway_through(&self, route: Arc<dyn Catalog>) -> Self {
+        Self::open(self.catalog.clone(), route, self.servers.clone(), self.clock.clone())
+    }
+
+    fn open(
+        catalog: Arc<MemoryCatalog>,
+        route: Arc<dyn Catalog>,
+        servers: Arc<Servers>,
+        clock: Clock,
+    ) -> Self {
+        let mut config = GatewayConfig::new(route, servers.clone(), servers.clone());
         config.keys = Some(Keys { access_key: "root".to_owned(), secret_key: "secret".to_owned() });
         config.clock = clock.clone();
         let (gateway, admin) = (Gateway::open(config), AccessAdmin::new(catalog.clone()));
         let (port, root) = (S3Port::new(gateway.clone(), None), caller("root", "secret", None));
-        Self { catalog, gateway, admin, clock, root, port }
+        Self { catalog, gateway, admin, clock, root, servers, port }
     }
 
     pub(super) async fn send(
@@ -136,6 +151,16 @@ impl Cluster {
         headers: Pairs<'_>,
         body: &str,
     ) -> Answer {
+        self.deliver(self.request(caller, request, headers, body)).await
+    }
+
+    pub(super) fn request(
+        &self,
+        caller: &Caller,
+        request: &str,
+        headers: Pairs<'_>,
+        body: &str,
+    ) -> Request<Body> {
         let (method, target) = request.split_once(' ').unwrap();
         let mut request = Request::builder().method(method).uri(target).header("host", "gateway");
         for (name, value) in headers {
@@ -145,7 +170,7 @@ impl Cluster {
         if let Some(credentials) = caller {
             self.sign(&mut request, credentials, body);
         }
-        self.deliver(request).await
+        request
     }
 
     pub(super) async fn deliver(&self, request: Request<Body>) -> Answer {

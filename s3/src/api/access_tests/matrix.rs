@@ -94,11 +94,11 @@ fn is_allowed(who: Who, subject: Subject) -> bool {
     }
 }
 
-const RETENTION: &str = "<Retention><Mode>GOVERNANCE</Mode>\
+pub(super) const RETENTION: &str = "<Retention><Mode>GOVERNANCE</Mode>\
     <RetainUntilDate>2999-01-01T00:00:00Z</RetainUntilDate></Retention>";
 
 /// The XML bodies, by subresource.
-const SETTINGS: &[(&str, &str)] = &[
+pub(super) const SETTINGS: &[(&str, &str)] = &[
     ("versioning", VERSIONING),
     (
         "object-lock",
@@ -206,22 +206,7 @@ impl Scene {
             Subject::Bucket(operation) => (operation, "/bucket"),
             Subject::Object(operation) => (operation, "/bucket/app/key"),
         };
-        let target = match operation.subresource {
-            "" => path.to_owned(),
-            "list-type" => format!("{path}?list-type=2"),
-            "uploadId" if operation.method == "PUT" => format!("{}&partNumber=2", self.upload),
-            "uploadId" => self.upload.clone(),
-            name => format!("{path}?{name}"),
-        };
-        let headers = [
-            ("x-amz-copy-source", "bucket/app/key"),
-            ("x-amz-metadata-directive", "REPLACE"),
-            ("x-amz-object-attributes", "ETag"),
-            ("x-amz-acl", "private"),
-        ];
-        let headers: Vec<_> =
-            headers.into_iter().filter(|it| operation.takes_header(it.0)).collect();
-        let request = format!("{} {target}", operation.method);
+        let (request, headers) = request_of(operation, path, &self.upload);
         self.cluster.send(&self.caller, &request, &headers, &body_of(operation)).await
     }
 
@@ -244,7 +229,30 @@ impl Scene {
     }
 }
 
-fn body_of(operation: &Operation) -> String {
+/// The method and target of a valid request, and its headers.
+pub(super) fn request_of(
+    operation: &Operation,
+    path: &str,
+    upload: &str,
+) -> (String, Vec<(&'static str, &'static str)>) {
+    let target = match operation.subresource {
+        "" => path.to_owned(),
+        "list-type" => format!("{path}?list-type=2"),
+        "uploadId" if operation.method == "PUT" => format!("{upload}&partNumber=2"),
+        "uploadId" => upload.to_owned(),
+        name => format!("{path}?{name}"),
+    };
+    let headers = [
+        ("x-amz-copy-source", "bucket/app/key"),
+        ("x-amz-metadata-directive", "REPLACE"),
+        ("x-amz-object-attributes", "ETag"),
+        ("x-amz-acl", "private"),
+    ];
+    let headers: Vec<_> = headers.into_iter().filter(|it| operation.takes_header(it.0)).collect();
+    (format!("{} {target}", operation.method), headers)
+}
+
+pub(super) fn body_of(operation: &Operation) -> String {
     match (operation.body, operation.subresource) {
         (BodyKind::None | BodyKind::Copied, _) => String::new(),
         (BodyKind::Data, _) => "data".to_owned(),

@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use super::cluster::{Cluster, FIRST_PART};
+use futures_util::FutureExt;
+
+use super::{
+    cluster::{Answer, Cluster, FIRST_PART},
+    interposed::{Call, Interposed},
+};
 
 async fn usage(cluster: &Cluster) -> [String; 3] {
     let answer = cluster.as_root("GET /bucket?usage", "").await;
@@ -52,6 +57,41 @@ async fn concurrent_uploads_fill_a_quota_exactly() {
     let answers = tokio::task::JoinSet::from_iter(uploads).join_all().await;
     assert_eq!(answers.iter().filter(|answer| answer.status == 200).count(), 20);
     assert_eq!(usage(&cluster).await, ["20", "20", "200"]);
+}
+
+/// Uploads 60 % of the bucket's quota, while another gateway stores `rival_bytes` just before each commit.
+async fn upload_against(cluster: &Arc<Cluster>, rival_bytes: usize) -> Answer {
+    cluster.as_root("PUT /bucket?quota", "<Quota><MaxBytes>100000</MaxBytes></Quota>").await;
+    let other = cluster.clone();
+    let route = Interposed::new(&cluster.catalog, move |call| {
+        let is_upload = matches!(call, Call::Commit(commit)
+            if commit.rows.iter().any(|(key, _)| key == "obucket\0large"));
+        let other = other.clone();
+        async move {
+            if is_upload {
+                let request = format!("PUT /bucket/{}", other.gateway.store().random());
+                other.as_root(&request, &"x".repeat(rival_bytes)).await;
+            }
+        }
+        .boxed()
+    });
+    let gateway = cluster.gateway_through(route);
+    gateway.send(&cluster.root, "PUT /bucket/large", &[], &"x".repeat(60_000)).await
+}
+
+#[tokio::test]
+async fn small_uploads_do_not_starve_a_large_one() {
+    let cluster = Arc::new(Cluster::new().await);
+    upload_against(&cluster, 1).await.ok();
+    assert_eq!(usage(&cluster).await, ["2", "2", "60001"]);
+    assert_eq!(&*cluster.catalog.snapshot()["+bucket/large"].value, "1");
+}
+
+#[tokio::test]
+async fn large_uploads_on_two_gateways_do_not_exceed_a_quota_together() {
+    let cluster = Arc::new(Cluster::new().await);
+    upload_against(&cluster, 50_000).await.refused(403, "QuotaExceeded");
+    assert_eq!(usage(&cluster).await, ["1", "1", "50000"]);
 }
 
 #[tokio::test]

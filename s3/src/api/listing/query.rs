@@ -60,8 +60,9 @@ impl ListQuery<'_> {
         let after = format!("{all}{}", self.after);
         let from = match fold.as_ref().and_then(|fold| fold.prefix_of(&after)) {
             _ if self.after.is_empty() => String::new(),
-            // The marker is a common prefix, which stood for all keys under it.
-            Some(prefix) if prefix == after => behind_all(prefix).unwrap_or_default(),
+            // This common prefix does not sort after the marker. Listing it only if it has keys after the
+            // marker would reveal their names, to a caller who may not list them.
+            Some(prefix) => behind_all(prefix).unwrap_or_default(),
             _ if table == Table::Objects && last.is_some() => after,
             _ => format!("{after}\0{}\0", last.unwrap_or("\u{10ffff}")),
         };
@@ -70,6 +71,12 @@ impl ListQuery<'_> {
             .starting_at(from)
             .folded(fold)
             .page_size(self.limit.unsigned_abs() as usize + 1)
+    }
+
+    /// Whether the marker's key would be listed as itself. The versions of any other are not even read.
+    pub(super) fn shows_marker_key(&self) -> bool {
+        let name = self.after.strip_prefix(self.prefix).filter(|_| !self.after.is_empty());
+        name.is_some_and(|name| self.delimiter.is_none_or(|delimiter| !name.contains(delimiter)))
     }
 
     /// The object key or common prefix in a row's key.

@@ -71,10 +71,11 @@ async fn all_versions(
 ) -> S3Result<ListedVersions> {
     let (store, limit) = (cx.store(), query.limit.unsigned_abs() as usize);
     let bucket = &cx.grounds.rules.bucket;
-    let last = match after_version.filter(|id| !id.is_empty() && !query.after.is_empty()) {
+    let after_version = after_version.filter(|id| !id.is_empty() && !query.after.is_empty());
+    after_version.map_or(Ok(()), objects::check_version_id)?;
+    let last = match after_version.filter(|_| query.shows_marker_key()) {
         Some(NULL_VERSION) => Some(null_stamp(store, query).await?),
-        Some(id) => objects::check_version_id(id).map(|()| Some(id.to_owned()))?,
-        None => None,
+        id => id.map(str::to_owned),
     };
     let entries = read_entries(store, query, bucket, last.as_deref()).await?;
     let mut previous = match &last {

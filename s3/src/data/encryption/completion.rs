@@ -1,6 +1,6 @@
 //! The steps that encryption adds to the completion of a multipart upload.
 //!
-//! Many clients send no SSE-C key with that request. As on AWS, it is required only if parts have checksums.
+//! Many clients send no SSE-C key with that request. It is required only to read the parts' checksums.
 
 use super::part_table::PartTable;
 use crate::{
@@ -29,11 +29,18 @@ pub(crate) fn unlock(
     envelope::unlock(&store.keyring, path, envelope, customer_key)
 }
 
-pub(crate) fn reveal_parts(parts: &mut Parts, key: Option<&DataKey>) -> Result<()> {
+/// The checksums are needed if the object's is computed from them, or if the request lists some.
+pub(crate) fn reveal_parts(
+    parts: &mut Parts,
+    key: Option<&DataKey>,
+    needs_checksums: bool,
+) -> Result<()> {
     for part in parts.values_mut() {
-        if key.is_none() && part.encryption.as_ref().is_some_and(|it| it.digests.is_some()) {
+        let is_sealed = part.encryption.as_ref().is_some_and(|it| it.digests.is_some());
+        if needs_checksums && is_sealed && key.is_none() {
             return Err(Error::InvalidRequest(
-                "the parts of this SSE-C upload have checksums: send the customer key to complete it",
+                "this SSE-C upload has a checksum algorithm, or its parts are listed with checksums: \
+                 send the customer key to complete it",
             ));
         }
         digests::reveal_part(part, key)?;

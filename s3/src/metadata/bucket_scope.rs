@@ -1,0 +1,225 @@
+//! The catalog as one request sees it: confined to the bucket that the request was authorized for.
+//!
+//! A bucket can be deleted and its name reused while a request is in progress. Here, every commit that
+//! changes a bucket's rows depends on the authorized bucket's row, and no read returns rows of its
+//! successor. Both fail with [`Error::NoSuchBucket`] instead. Other rows, such as garbage, pass unchecked.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use dulse_catalog::{
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Item, Page, Problem, Row, Scan,
+};
+use dulse_shared::id::ClusterId;
+use futures_util::future::BoxFuture;
+
+use super::{
+    codec,
+    keys::{self, Table},
+    rows::Bucket,
+};
+use crate::error::{Error, bucket_gone};
+
+/// Attempts at one commit while the bucket's settings keep changing.
+const MAX_ATTEMPTS: usize = 100;
+/// No row has this revision.
+const UNKNOWN: u64 = 0;
+
+/// Tells a bucket from others that had or will have its name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct BucketId {
+    created_ms: u64,
+    owner: String,
+}
+
+impl BucketId {
+    pub(crate) fn of(bucket: &Bucket) -> Self {
+        Self { created_ms: bucket.created_ms, owner: bucket.owner.clone() }
+    }
+
+    /// Fails for another bucket.
+    pub(crate) fn check(&self, bucket: &Bucket) -> Result<(), Error> {
+        let is_same = self.created_ms == bucket.created_ms && self.owner == bucket.owner;
+        if is_same { Ok(()) } else { Err(Error::NoSuchBucket) }
+    }
+}
+
+pub(crate) struct BucketScope {
+    catalog: Arc<dyn Catalog>,
+    row_key: String,
+    id: BucketId,
+    /// A revision at which the row was the authorized bucket's.
+    revision: AtomicU64,
+}
+
+impl BucketScope {
+    /// The `revision` of the bucket's row, if the caller has it, saves a read.
+    pub(crate) fn new(
+        catalog: Arc<dyn Catalog>,
+        name: &str,
+        bucket: &Bucket,
+        revision: Option<u64>,
+    ) -> Self {
+        let revision = AtomicU64::new(revision.unwrap_or(UNKNOWN));
+        Self { catalog, row_key: keys::bucket(name), id: BucketId::of(bucket), revision }
+    }
+
+    fn contains(&self, key: &str) -> bool {
+        keys::bucket_of(key) == Some(keys::name_of(&self.row_key))
+    }
+
+    /// Fails unless the row is the authorized bucket's.
+    fn verify(&self, row: &Row) -> Result<(), Problem> {
+        if row.revision != self.revision.load(Ordering::Relaxed) {
+            self.id.check(&codec::decode(&self.row_key, &row.value)?).map_err(|_| bucket_gone())?;
+            self.revision.store(row.revision, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// The current revision of the authorized bucket's row.
+    async fn read_revision(&self) -> Result<u64, Problem> {
+        let [found] = codec::lookup(&*self.catalog, [self.row_key.clone()]).await?;
+        let row = found.row.ok_or_else(bucket_gone)?;
+        self.verify(&row).map(|()| row.revision)
+    }
+
+    /// Reads the bucket's row from the same state as the others.
+    async fn verified_rows(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
+        let position = keys.iter().position(|key| *key == self.row_key);
+        let mut rows = match position {
+            Some(_) => self.catalog.get(keys).await?,
+            None => self.catalog.get(&[keys, std::slice::from_ref(&self.row_key)].concat()).await?,
+        };
+        if let Some(Some(row)) = rows.get(position.unwrap_or(keys.len())) {
+            self.verify(row)?;
+        }
+        rows.truncate(keys.len());
+        Ok(rows)
+    }
+
+    /// A bucket that exists before and after a scan has existed throughout.
+    async fn verified_page(&self, scan: &Scan) -> Result<Page, Problem> {
+        let page = self.catalog.scan(scan).await?;
+        let is_contained = |item: &Item| match item {
+            Item::Row(key, _) => self.contains(key),
+            Item::Prefix(key) => self.contains(key),
+        };
+        if page.items.iter().any(is_contained) {
+            self.read_revision().await?;
+        }
+        Ok(page)
+    }
+
+    /// A conflict that is due only to the added condition is retried here, so the caller never sees one.
+    async fn commit_verified(&self, commit: &Commit) -> Result<CommitOutcome, Problem> {
+        let mut revision = match self.revision.load(Ordering::Relaxed) {
+            UNKNOWN => self.read_revision().await?,
+            revision => revision,
+        };
+        for _ in 0..MAX_ATTEMPTS {
+            if commit.expect.iter().any(|(key, it)| *it == revision && *key == self.row_key) {
+                return self.catalog.commit(commit).await;
+            }
+            let mut conditional = commit.clone();
+            conditional.expect.push((self.row_key.clone(), revision));
+            let outcome = self.catalog.commit(&conditional).await?;
+            if outcome != CommitOutcome::Conflict {
+                return Ok(outcome);
+            }
+            let current = self.read_revision().await?;
+            if current == revision {
+                break;
+            }
+            revision = current;
+        }
+        Ok(CommitOutcome::Conflict)
+    }
+}
+
+fn refuse<'a, T: 'a>(attempt: &'static str) -> BoxFuture<'a, Result<T, Problem>> {
+    Box::pin(async move { Err(Error::internal(format!("a request may not {attempt}")).into()) })
+}
+
+// A method that was left to its default would silently not reach the back end.
+#[deny(clippy::missing_trait_methods)]
+impl Catalog for BucketScope {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        match keys.iter().any(|key| self.contains(key)) {
+            true => Box::pin(self.verified_rows(keys)),
+            false => self.catalog.get(keys),
+        }
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        Box::pin(self.verified_page(scan))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        let mut written = commit.rows.iter().map(|(key, _)| key);
+        if written.clone().any(|key| keys::bucket_of(key).is_some() && !self.contains(key)) {
+            return refuse("change a bucket that it was not authorized for");
+        }
+        // The key of a part names only its upload.
+        match written.any(|key| self.contains(key) || Table::Parts.contains(key)) {
+            true => Box::pin(self.commit_verified(commit)),
+            false => self.catalog.commit(commit),
+        }
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        refuse("export the catalog")
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        self.catalog.feature_level()
+    }
+
+    fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
+        self.catalog.cluster_id()
+    }
+
+    fn confirm_durable(&self, revisions: Vec<(String, u64)>) -> BoxFuture<'_, bool> {
+        self.catalog.confirm_durable(revisions)
+    }
+
+    fn check_writable(&self) -> Result<(), Problem> {
+        self.catalog.check_writable()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_catalog::MemoryCatalog;
+
+    use super::*;
+    use crate::metadata::transaction::Transaction;
+
+    /// A commit without any condition of its own.
+    async fn write(catalog: &dyn Catalog, key: &str, value: &Bucket) -> Result<bool, Error> {
+        let mut txn = Transaction::new(catalog);
+        txn.writes.put(key.to_owned(), value)?;
+        txn.commit().await
+    }
+
+    #[tokio::test]
+    async fn a_commit_without_conditions_changes_only_the_authorized_bucket() {
+        let (catalog, first) = (Arc::new(MemoryCatalog::default()), Bucket::default());
+        write(&*catalog, "bone", &first).await.unwrap();
+        let scope = BucketScope::new(catalog.clone(), "one", &first, None);
+        assert_eq!(write(&scope, "oone\0a", &first).await, Ok(true));
+        write(&*catalog, "bone", &first).await.unwrap();
+        assert_eq!(write(&scope, "oone\0b", &first).await, Ok(true));
+        assert!(write(&scope, "otwo\0a", &first).await.is_err());
+
+        write(&*catalog, "bone", &Bucket { created_ms: 1, ..first.clone() }).await.unwrap();
+        let before = catalog.snapshot();
+        for key in ["bone", "lone", "+one", "oone\0a", "vone\0a\0v", "uone\0a\0u", "pu\0n"] {
+            assert_eq!(write(&scope, key, &first).await, Err(Error::NoSuchBucket), "{key:?}");
+        }
+        assert_eq!(catalog.snapshot(), before);
+        assert_eq!(write(&scope, "xgarbage", &first).await, Ok(true));
+    }
+}
