@@ -14,6 +14,10 @@ pub(crate) enum Flaw {
     NoBatchFence,
     /// The correction of a usage counter does not depend on the bucket's row.
     UnfencedRecount,
+    /// A rebuild moves an outdated catalog's garbage among the needles that the next one restores.
+    RestorableGarbage,
+    /// Only the catalog knows that an upload was rejected by its commit.
+    RejectedUploadStaysWhole,
 }
 
 thread_local! {

@@ -102,7 +102,8 @@ pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Res
         Err(Error::NoSuchUpload) => return completed_before(store, request).await,
         closed => closed?,
     };
-    let completed = assemble(storage, request, &closed).await;
+    let mut manifests = Vec::new();
+    let completed = assemble(storage, request, &closed, &mut manifests).await;
     if completed.is_err()
         && let Err(error) = uploads::reopen(store, closed).await
     {
@@ -112,7 +113,7 @@ pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Res
             request.path
         );
     }
-    release_on_error(storage, completed).await
+    release_on_error(storage, completed, manifests).await
 }
 
 async fn completed_before(store: &Store, request: &Completion<'_>) -> Result<Object> {
@@ -133,6 +134,7 @@ async fn assemble(
     storage: &Storage,
     request: &Completion<'_>,
     closed: &Stored<Upload>,
+    manifests: &mut Vec<NewNeedle>,
 ) -> Result<Object> {
     let (store, Completion { path, upload_id, preconditions, .. }) = (&storage.store, request);
     let mut txn = store.begin();
@@ -158,7 +160,8 @@ async fn assemble(
     let part_table = encrypted::conceal(&mut object, &closed.value, &parts, key.as_ref())?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
-    let (data, mut needles) = store_manifests(storage, record, &parts, part_table).await?;
+    let (data, needles) = store_manifests(storage, record, &parts, part_table).await?;
+    *manifests = needles;
     let mut object = Object { id: store.object_id(object.stamp), data, ..object };
     let unlisted = release_excess(store, closed, unlisted).await?;
     let mut turn = None;
@@ -169,7 +172,7 @@ async fn assemble(
         check_quota(store, &mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(closed);
-        if storage.fids.commit(store, &mut txn, &mut needles).await? {
+        if storage.fids.commit(store, &mut txn, manifests).await? {
             digests::reveal_object(&mut version, key.as_ref())?;
             return Ok(version);
         }

@@ -5,7 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use dulse_shared::{clock::BootTime, id::Fid};
+use dulse_shared::{
+    clock::BootTime,
+    id::Fid,
+    wire::{Code, Problem},
+};
 use parking_lot::Mutex;
 
 use super::needles::{NeedleStore, Placement};
@@ -54,6 +58,7 @@ enum Stage {
     Written,
     /// A commit that references it was sent, and its outcome is unknown.
     Committing,
+    /// By an object, a part or a garbage entry.
     Referenced,
 }
 
@@ -76,6 +81,31 @@ impl NewNeedle {
     fn batches(&self) -> impl Iterator<Item = Arc<OpenBatch>> {
         self.failed_attempts.iter().chain([self]).map(|needle| needle.batch.clone())
     }
+}
+
+/// Deletes one needle of a complete upload, so that no rebuild can restore it, whatever becomes of the catalog.
+pub(crate) async fn make_incomplete(
+    store: &Store,
+    needles: &dyn NeedleStore,
+    upload: &mut [NewNeedle],
+) -> Result<()> {
+    if upload.first().is_none_or(|needle| needle.stage != Stage::Written) {
+        return Ok(());
+    }
+    // A failed write may still arrive, and take the deleted needle's place.
+    let Some(needle) = upload.iter_mut().find(|needle| needle.failed_attempts.is_empty()) else {
+        let text = "a volume server failed during the upload: try again";
+        return Err(Problem::new(Code::VolumeUnavailable, text).into());
+    };
+    let mut txn = store.begin();
+    txn.require(&needle.batch.fence);
+    Garbage::of_needles(vec![needle.fid])
+        .enqueue(&mut txn.writes, store.now().await?.trusted_ms)?;
+    if !txn.commit().await? {
+        return Err(Error::BatchSealed);
+    }
+    needle.stage = Stage::Referenced;
+    needles.delete(needle.fid).await
 }
 
 impl Drop for NewNeedle {

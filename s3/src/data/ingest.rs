@@ -1,6 +1,9 @@
 //! Streams a request body into needles, several at a time, and verifies its length and checksums.
+//!
+//! The last bytes are held back until the body is verified, so a rebuild never finds all of an invalid one.
 
 use std::{
+    future::poll_fn,
     io,
     pin::Pin,
     sync::Arc,
@@ -95,6 +98,10 @@ struct Source {
     encryptor: Option<Box<Encryptor>>,
     /// How many bytes the pieces have taken.
     position: u64,
+    /// How many they take in all.
+    size: u64,
+    /// The last bytes, while they await the verification.
+    held_back: Option<Bytes>,
 }
 
 /// The body as the client sent it, and its digests so far.
@@ -104,6 +111,21 @@ struct Plaintext {
     pending: Bytes,
     md5: Md5,
     hasher: Hasher,
+    declared: Declared,
+    /// None until the body has ended.
+    verified: Option<Result<Digests>>,
+}
+
+/// The digests that the client sent, as in [`Payload`].
+struct Declared {
+    md5: Option<String>,
+    checksums: Checksums,
+    trailer: Option<Box<dyn FnOnce() -> Result<Checksums> + Send>>,
+}
+
+struct Digests {
+    etag: String,
+    checksums: Checksums,
 }
 
 /// The next bytes of the source, as the body of one needle.
@@ -146,13 +168,22 @@ impl Source {
         at_most: u64,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Option<Bytes>>> {
-        let mut plaintext = |at_most| self.plaintext.poll_bytes(at_most, context);
-        let bytes = ready!(match &mut self.encryptor {
-            Some(encryptor) => encryptor.poll_bytes(at_most, plaintext),
-            None => plaintext(at_most),
-        })?;
-        self.position += bytes.as_ref().map_or(0, Bytes::len) as u64;
-        Poll::Ready(Ok(bytes))
+        if self.held_back.is_none() {
+            let mut plaintext = |at_most| self.plaintext.poll_bytes(at_most, context);
+            let bytes = ready!(match &mut self.encryptor {
+                Some(encryptor) => encryptor.poll_bytes(at_most, plaintext),
+                None => plaintext(at_most),
+            })?;
+            let end = self.position + bytes.as_ref().map_or(0, Bytes::len) as u64;
+            if end < self.size {
+                self.position = end;
+                return Poll::Ready(Ok(bytes));
+            }
+            self.held_back = bytes;
+        }
+        let verified = ready!(self.plaintext.poll_verified(context));
+        self.position = self.size;
+        Poll::Ready(verified.map(|()| self.held_back.take()).map_err(io::Error::other))
     }
 }
 
@@ -174,6 +205,32 @@ impl Plaintext {
         self.hasher.update(&bytes);
         Poll::Ready(Ok(Some(bytes)))
     }
+
+    /// Waits for the end of a body whose declared length was taken, and verifies it.
+    fn poll_verified(&mut self, context: &mut Context<'_>) -> Poll<Result<()>> {
+        let verified = match self.verified.take() {
+            Some(verified) => verified,
+            None => match ready!(self.poll_bytes(1, context)) {
+                Ok(None) => self.verify_digests(),
+                Ok(Some(_)) => Err(invalid_body("the upload is longer than its declared length")),
+                Err(error) => Err(invalid_body(error)),
+            },
+        };
+        Poll::Ready(self.verified.insert(verified).as_ref().map(drop).map_err(Error::clone))
+    }
+
+    fn verify_digests(&mut self) -> Result<Digests> {
+        let md5 = std::mem::replace(&mut self.md5, Md5::new()).finalize();
+        let computed = std::mem::replace(&mut self.hasher, Hasher::new(|_| false)).finish();
+        if let Some(trailer) = self.declared.trailer.take() {
+            checksums::verify(&trailer()?, &computed)?;
+        }
+        if let Some(declared) = &self.declared.md5 {
+            checksums::verify_one("Content-MD5", declared, &BASE64.encode(md5))?;
+        }
+        checksums::verify(&self.declared.checksums, &computed)?;
+        Ok(Digests { etag: checksums::etag(md5), checksums: computed })
+    }
 }
 
 fn invalid_body(cause: impl ToString) -> Error {
@@ -186,35 +243,33 @@ pub(crate) async fn ingest(
     encryptor: Option<Box<Encryptor>>,
     record: &Record,
 ) -> Result<Ingested> {
-    let Payload { body, size, md5: expected_md5, checksums: expected, algorithms, trailer, .. } =
-        payload;
+    let Payload { body, size, md5, checksums, algorithms, trailer, .. } = payload;
     let hasher = Hasher::new(|name| {
-        expected.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)
+        checksums.contains_key(name) || algorithms.iter().any(|wanted| wanted == name)
     });
-    let plaintext = Plaintext { body, pending: Bytes::new(), md5: Md5::new(), hasher };
+    let mut plaintext = Plaintext {
+        body,
+        pending: Bytes::new(),
+        md5: Md5::new(),
+        hasher,
+        declared: Declared { md5, checksums, trailer },
+        verified: None,
+    };
+    if size == 0 {
+        poll_fn(|context| plaintext.poll_verified(context)).await?;
+    }
     // The tags come on top, so that encryption does not add a needle.
     let sizes = [size, storage.sizes.piece_bytes];
     let [size, piece_bytes] = if encryptor.is_some() { sizes.map(stored_size) } else { sizes };
-    let source = Arc::new(Mutex::new(Source { plaintext, encryptor, position: 0 }));
-    let pieces = store_pieces(storage, &source, size, piece_bytes, record).await?;
-    let (data, needles) = pieces.into_iter().unzip();
-
-    let excess =
-        std::future::poll_fn(|context| source.lock().plaintext.poll_bytes(1, context)).await;
-    if excess.map_err(invalid_body)?.is_some() {
-        return Err(invalid_body("the upload is longer than its declared length"));
-    }
-    let Plaintext { md5, hasher, .. } = &mut source.lock().plaintext;
-    let md5 = std::mem::replace(md5, Md5::new()).finalize();
-    let computed = std::mem::replace(hasher, Hasher::new(|_| false)).finish();
-    if let Some(trailer) = trailer {
-        checksums::verify(&trailer()?, &computed)?;
-    }
-    if let Some(expected) = expected_md5 {
-        checksums::verify_one("Content-MD5", &expected, &BASE64.encode(md5))?;
-    }
-    checksums::verify(&expected, &computed)?;
-    Ok(Ingested { data, needles, etag: checksums::etag(md5), checksums: computed })
+    let source = Source { plaintext, encryptor, position: 0, size, held_back: None };
+    let source = Arc::new(Mutex::new(source));
+    let pieces = store_pieces(storage, &source, size, piece_bytes, record).await;
+    // A failed verification also fails the last piece, with an error that does not say why.
+    let digests = source.lock().plaintext.verified.take().transpose()?;
+    let (data, needles) = pieces?.into_iter().unzip();
+    let Digests { etag, checksums } =
+        digests.ok_or_else(|| Error::internal("an upload was stored before it was verified"))?;
+    Ok(Ingested { data, needles, etag, checksums })
 }
 
 /// Even an empty body gets a needle, so that a rebuild finds the object.

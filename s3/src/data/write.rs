@@ -2,6 +2,7 @@
 
 use super::{
     encryption::segments::{BodyId, Encryptor},
+    fids::{NewNeedle, make_incomplete},
     ingest::{Ingested, Payload, ingest},
     record::Record,
     storage::Storage,
@@ -59,10 +60,12 @@ pub(crate) async fn put_object(
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object).in_bucket(&history.bucket);
+    let mut needles = Vec::new();
     let stored = async {
         let body = BodyId::single_part(payload.size);
         let encryptor = key.as_ref().map(|key| Encryptor::new(key, body)).transpose()?;
-        let Ingested { data, mut needles, etag, checksums } =
+        let (data, etag, checksums);
+        Ingested { data, needles, etag, checksums } =
             ingest(storage, payload, encryptor, &record).await?;
         let id = store.object_id(record.object.stamp);
         let mut object = Object { id, data, etag, checksums, ..record.object };
@@ -90,7 +93,7 @@ pub(crate) async fn put_object(
             }
         }
     };
-    release_on_error(storage, stored.await).await
+    release_on_error(storage, stored.await, needles).await
 }
 
 /// Checks that a new version may follow `history`, and returns its metadata. It runs before the body is
@@ -163,7 +166,7 @@ pub(crate) async fn put_part(
             (_, previous) = read_part(&mut txn, path, upload_id, number).await?;
         }
     };
-    release_on_error(storage, stored.await).await
+    release_on_error(storage, stored.await, Vec::new()).await
 }
 
 /// An upload that accepts parts, and the part that it has under this number.
@@ -179,12 +182,25 @@ async fn read_part(
     Ok((upload.ok_or(Error::NoSuchUpload)?.value, part.decode()?.map(|part| part.value)))
 }
 
-/// Releases a rejected upload before the client hears of it, so that no later rebuild can adopt it. If the
-/// cluster itself failed, that is left to the background.
-pub(super) async fn release_on_error<T>(storage: &Storage, result: Result<T>) -> Result<T> {
-    if !matches!(result, Ok(_) | Err(Error::Cluster(_) | Error::OutcomeUnknown(_)))
-        && let Err(error) = storage.fids.release_rejected(&storage.store).await
-    {
+/// Releases a rejected upload. If the cluster itself failed, that is left to the background.
+///
+/// `object` has the needles of an object that was stored whole. The client hears of a rejection only once no
+/// rebuild can restore that; otherwise it is told to try again.
+pub(super) async fn release_on_error<T>(
+    storage: &Storage,
+    result: Result<T>,
+    mut object: Vec<NewNeedle>,
+) -> Result<T> {
+    if matches!(result, Ok(_) | Err(Error::Cluster(_) | Error::OutcomeUnknown(_))) {
+        return result;
+    }
+    #[cfg(test)]
+    if crate::flaw::Flaw::RejectedUploadStaysWhole.is_active() {
+        object.clear();
+    }
+    Box::pin(make_incomplete(&storage.store, &*storage.needles, &mut object)).await?;
+    drop(object);
+    if let Err(error) = storage.fids.release_rejected(&storage.store).await {
         tracing::warn!(
             "S3: cannot free the storage used by a rejected upload, will retry: {error}"
         );
