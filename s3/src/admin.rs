@@ -15,6 +15,8 @@ use crate::{
         quarantine::{self, InProgress, PurgeReport},
         rebuild::{OnConflict, RebuildReport, RebuildRun},
         recount,
+        references::Suspects,
+        retained,
     },
 };
 
@@ -31,17 +33,86 @@ pub struct NeedleInfo {
     pub size: u64,
     /// The `bucket/key` that it was uploaded for, with control characters escaped.
     pub object: String,
+    /// Whether it is known to be deleted, overwritten or rejected, so that a rebuild leaves it alone.
+    pub is_garbage: bool,
 }
 
 impl NeedleInfo {
     fn of(needle: &Needle) -> Self {
-        Self { fid: needle.fid, size: needle.size, object: needle.record.path().to_string() }
+        Self {
+            fid: needle.fid,
+            size: needle.size,
+            object: needle.record.path().to_string(),
+            is_garbage: false,
+        }
     }
 }
 
 impl fmt::Display for NeedleInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, {} bytes of {}", self.fid, self.size, self.object)
+    }
+}
+
+/// What a scan does with the needles that the catalog does not know.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum OrphanAction {
+    /// Nothing, like [`Admin::orphans`].
+    Report,
+    /// Like [`Admin::quarantine`].
+    Quarantine,
+    /// Like [`Admin::quarantine_for_rebuild`].
+    QuarantineForRebuild,
+}
+
+/// A search for orphans. It defers its decisions, so that many pages share one read of the garbage queue.
+pub struct OrphanScan<'a, F> {
+    gateway: &'a Gateway,
+    action: OrphanAction,
+    visit: F,
+    suspects: Suspects,
+    found: u64,
+}
+
+impl<F: FnMut(NeedleInfo)> OrphanScan<'_, F> {
+    /// Takes the next page of needles. Plain files are ignored.
+    pub async fn add(&mut self, needles: Vec<ListedNeedle>) -> Result<(), Problem> {
+        let storage = &self.gateway.storage;
+        if self.action != OrphanAction::Report {
+            restore::require_finished(&mut storage.store.begin()).await?;
+        }
+        let in_progress = match self.action {
+            OrphanAction::Report | OrphanAction::Quarantine => InProgress::Skip,
+            OrphanAction::QuarantineForRebuild => InProgress::Fence,
+        };
+        quarantine::add_suspects(storage, &mut self.suspects, parse(needles), in_progress).await?;
+        if self.suspects.is_full() {
+            self.decide().await?;
+        }
+        Ok(())
+    }
+
+    /// Decides the remaining needles, and returns the number of all orphans.
+    pub async fn finish(mut self) -> Result<u64, Problem> {
+        self.decide().await?;
+        Ok(self.found)
+    }
+
+    async fn finish_with(mut self, needles: Vec<ListedNeedle>) -> Result<u64, Problem> {
+        self.add(needles).await?;
+        self.finish().await
+    }
+
+    async fn decide(&mut self) -> Result<()> {
+        while let Some(orphans) = self.suspects.next_page(&self.gateway.storage).await? {
+            self.found += orphans.len() as u64;
+            orphans.iter().map(NeedleInfo::of).for_each(&mut self.visit);
+            if self.action != OrphanAction::Report {
+                quarantine::add(self.gateway.store(), orphans).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -54,6 +125,12 @@ impl Admin {
         Self(gateway)
     }
 
+    /// Begins a search for orphans among all needles, which calls `visit` for each one. The methods for a
+    /// single page read the whole garbage queue each time.
+    pub fn scan<F: FnMut(NeedleInfo)>(&self, action: OrphanAction, visit: F) -> OrphanScan<'_, F> {
+        OrphanScan { gateway: &self.0, action, visit, suspects: Suspects::default(), found: 0 }
+    }
+
     /// Those of the needles that the catalog does not know at all. Plain files are ignored.
     pub async fn orphans(&self, needles: Vec<ListedNeedle>) -> Result<Vec<NeedleInfo>, Problem> {
         let orphans =
@@ -63,24 +140,12 @@ impl Admin {
 
     /// Quarantines the orphans among the needles, and returns their number.
     pub async fn quarantine(&self, needles: Vec<ListedNeedle>) -> Result<u64, Problem> {
-        Ok(self.quarantine_with(needles, InProgress::Skip).await?)
+        self.scan(OrphanAction::Quarantine, drop).finish_with(needles).await
     }
 
     /// Like [`Self::quarantine`], but does not wait for uploads that seem to be in progress: they fail with 503.
     pub async fn quarantine_for_rebuild(&self, needles: Vec<ListedNeedle>) -> Result<u64, Problem> {
-        Ok(self.quarantine_with(needles, InProgress::Fence).await?)
-    }
-
-    async fn quarantine_with(
-        &self,
-        needles: Vec<ListedNeedle>,
-        in_progress: InProgress,
-    ) -> Result<u64> {
-        restore::require_finished(&mut self.0.store().begin()).await?;
-        let orphans = quarantine::orphans(&self.0.storage, parse(needles), in_progress).await?;
-        let count = orphans.len() as u64;
-        quarantine::add(self.0.store(), orphans).await?;
-        Ok(count)
+        self.scan(OrphanAction::QuarantineForRebuild, drop).finish_with(needles).await
     }
 
     /// Calls `visit` for each needle in quarantine.
@@ -89,7 +154,9 @@ impl Admin {
         while let Some(row) = walk.next().await? {
             visit(NeedleInfo::of(&row.value));
         }
-        Ok(())
+        let visit =
+            |needle: &Needle| visit(NeedleInfo { is_garbage: true, ..NeedleInfo::of(needle) });
+        Ok(retained::list(&self.0.storage, visit).await?)
     }
 
     /// Turns quarantined needles back into objects, once all needles were passed to

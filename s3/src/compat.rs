@@ -16,7 +16,7 @@ use crate::{
     data::http_needles::HttpTransport,
     gateway::{Gateway, GatewayConfig},
     metadata::access_keys::{Identity, Keys, delete_access_key, list_access_keys, put_access_key},
-    workers::{quarantine::PAGE_NEEDLES, rebuild::OnConflict},
+    workers::{rebuild::OnConflict, references::PAGE_NEEDLES},
 };
 
 /// Superseded by [`dulse_catalog::Catalog`], whose contract applies.

@@ -21,7 +21,7 @@ mod simulation;
 mod workers;
 
 pub use access_admin::{AccessAdmin, KeyInfo, Question, UserInfo, Verdict};
-pub use admin::{Admin, NeedleInfo, check_rows, gc_lease_holder};
+pub use admin::{Admin, NeedleInfo, OrphanAction, OrphanScan, check_rows, gc_lease_holder};
 pub use api::{AccessLog, PortConfig, S3Port, TrustedProxies, check_bucket_name};
 pub use compat::{
     Catalog, Cluster, GatewaySettings, Orphans, Rebuild, gateway_on_duty, identities,

@@ -4,16 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use clap::Subcommand;
 use dulse_catalog::Catalog;
-use dulse_s3::{
-    AccessAdmin, KeyInfo, Keys, OnConflict, Permission, gc_lease_holder, list_access_keys,
-};
+use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_access_keys};
 use tokio::net::TcpStream;
 
 use super::{
     S3AdminArgs,
     catalog::{self, CatalogCommand},
     keys::{self, KeyCommand},
-    maintenance::{DataArgs, failed, say},
+    maintenance::{DataArgs, RebuildArgs, failed, say},
     master_keys::{AddMasterKeyArgs, KeyFileArgs, MasterKeysArgs},
     usage::{self, UsageCommand},
     users::{self, UserCommand},
@@ -66,15 +64,12 @@ pub(crate) enum S3Command {
     /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is one.
     ///
     /// It deletes nothing and can be repeated. Objects return private, with the tags and locks of their
-    /// upload. Recently deleted objects may return. Bucket settings, delete markers and access keys do not.
+    /// upload. Objects whose deletion the catalog has lost may return. Bucket settings, delete markers and
+    /// access keys do not.
     #[command(before_help = "Example:\n  dulse s3 rebuild")]
     Rebuild {
-        /// Also adopt uploads that conflict with the catalog's version, though they may have been rejected.
-        #[arg(long)]
-        replace: bool,
-        /// Let this bucket receive the objects of another bucket that had its name. Its owner can then read them.
-        #[arg(long, value_name = "BUCKET")]
-        into_bucket: Vec<String>,
+        #[command(flatten)]
+        options: RebuildArgs,
         #[command(flatten)]
         key_file: KeyFileArgs,
         #[command(flatten)]
@@ -119,9 +114,8 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
             }
             maintenance.check().await?;
         }
-        S3Command::Rebuild { replace, into_bucket, key_file, data } => {
-            let on_conflict = if replace { OnConflict::Replace } else { OnConflict::Keep };
-            data.connect_with(key_file.read()?).await?.rebuild(on_conflict, into_bucket).await?;
+        S3Command::Rebuild { options, key_file, data } => {
+            data.connect_with(key_file.read()?).await?.rebuild(options).await?;
         }
         S3Command::Purge { yes: true, data } => data.connect().await?.purge().await?,
         S3Command::Purge { yes: false, data } => data.connect().await?.preview_purge().await?,

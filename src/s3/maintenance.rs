@@ -4,12 +4,11 @@ use std::{cell::Cell, collections::BTreeSet, io::Write};
 
 use clap::Args;
 use dulse_client::{Client, ClientError, S3Catalog, backup::inventory};
-use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, OnConflict, RebuildReport, check_rows};
-use dulse_shared::{
-    id::{Fid, VolumeId},
-    size::ByteSize,
-    wire::Problem,
+use dulse_s3::{
+    Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OnConflict, OrphanAction, RebuildReport,
+    check_bucket_name, check_rows,
 };
+use dulse_shared::{id::VolumeId, size::ByteSize, wire::Problem};
 
 use super::{S3AdminArgs, progress::with_progress, remote};
 use crate::{
@@ -39,12 +38,40 @@ impl DataArgs {
     }
 }
 
+/// What a rebuild restores.
+#[derive(Debug, Args)]
+pub(crate) struct RebuildArgs {
+    /// Also adopt uploads that conflict with the catalog's version, though they may never have been acknowledged.
+    #[arg(long)]
+    replace: bool,
+    /// Let this bucket receive the objects of another bucket that had its name. Its owner can then read them.
+    #[arg(long, value_name = "BUCKET")]
+    into_bucket: Vec<String>,
+    /// Also restore the deleted and overwritten uploads in quarantine whose keys begin with this prefix.
+    #[arg(long, value_name = "BUCKET[/PREFIX]", value_parser = parse_prefix)]
+    undelete: Vec<(String, String)>,
+    /// End the pause of an outdated catalog as it is. The uploads that it lacks stay in quarantine, as deleted.
+    #[arg(long, conflicts_with_all = ["replace", "into_bucket", "undelete"])]
+    restore_nothing: bool,
+}
+
+fn parse_prefix(text: &str) -> Result<(String, String), String> {
+    let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
+    check_bucket_name(bucket)?;
+    Ok((bucket.to_owned(), prefix.to_owned()))
+}
+
 /// A gateway that works for one command.
 pub(super) struct Maintenance {
     client: Client,
     catalog: S3Catalog,
     gateway: Gateway,
     admin: Admin,
+}
+
+struct Scanned {
+    needles: usize,
+    orphans: u64,
 }
 
 /// Quarantines every needle that the catalog does not know, and returns their number.
@@ -78,7 +105,7 @@ impl Maintenance {
     }
 
     pub(super) async fn quarantine(&self) -> Result<u64, Exit> {
-        self.sum_over_needles(async |page| self.admin.quarantine(page).await).await
+        Ok(self.scan(OrphanAction::Quarantine, drop).await?.orphans)
     }
 
     /// Prints the faulty rows. Returns the number of all rows, and of those.
@@ -97,14 +124,8 @@ impl Maintenance {
 
     pub(super) async fn check(&self) -> Result<(), Exit> {
         let (rows, mut faults) = self.check_rows().await?;
-        let mut needles = 0;
-        let orphans = self.sum_over_needles(async |page| {
-            needles += page.len();
-            let orphans = self.admin.orphans(page).await?;
-            orphans.iter().for_each(|needle| say(&format!("unreferenced: {needle}")));
-            Ok(orphans.len() as u64)
-        });
-        let orphans = orphans.await?;
+        let print = |needle| say(&format!("unreferenced: {needle}"));
+        let Scanned { needles, orphans } = self.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
         say(&format!(
@@ -120,22 +141,25 @@ impl Maintenance {
         if faults == 0 { Ok(()) } else { Err(Exit::Told) }
     }
 
-    pub(super) async fn rebuild(
-        &self,
-        on_conflict: OnConflict,
-        into_buckets: Vec<String>,
-    ) -> Result<(), Exit> {
+    pub(super) async fn rebuild(&self, options: RebuildArgs) -> Result<(), Exit> {
         if let Some(salvage) = self.catalog.salvage().await.map_err(unreachable_cluster)? {
             say(&salvage.to_string());
         }
+        let on_conflict = if options.replace { OnConflict::Replace } else { OnConflict::Keep };
         let mut run = self.admin.begin_rebuild(on_conflict).await.map_err(failed)?;
         let unavailable = self.unavailable_volumes().await?;
-        (run.into_buckets, run.is_partial) = (into_buckets, !unavailable.is_empty());
-        self.sum_over_needles(async |page| self.admin.quarantine_for_rebuild(page).await).await?;
+        run.is_partial = !unavailable.is_empty();
+        run.into_buckets = options.into_bucket;
+        run.undelete = options.undelete;
+        run.restores_nothing = options.restore_nothing;
+        self.scan(OrphanAction::QuarantineForRebuild, drop).await?;
         let report = self
             .over_rows("rebuilt from", self.admin.finish_rebuild(&run))
             .await
             .map_err(failed)?;
+        if !run.undelete.is_empty() {
+            say(&format!("{} deleted or overwritten uploads match --undelete", report.undeleted));
+        }
         print_objects(&report);
         print_lost_settings(&report);
         let (_, faults) = self.check_rows().await?;
@@ -174,7 +198,8 @@ impl Maintenance {
         say(&format!("{} needles were released to garbage collection", report.released));
         if report.locked > 0 {
             say(&format!(
-                "{} needles stay in quarantine under object lock; `dulse s3 rebuild` restores their objects",
+                "{} needles stay in quarantine under object lock; `dulse s3 rebuild` restores their objects, \
+                 deleted ones with `--undelete BUCKET/PREFIX`",
                 report.locked
             ));
         }
@@ -214,7 +239,8 @@ impl Maintenance {
         let (mut count, mut bytes) = (0, 0);
         let listed = self.admin.list_quarantine(|needle| {
             (count, bytes) = (count + 1, bytes + needle.size);
-            say(&format!("quarantined: {needle}"));
+            let note = if needle.is_garbage { " (deleted or overwritten)" } else { "" };
+            say(&format!("quarantined: {needle}{note}"));
         });
         listed.await.map_err(failed)?;
         if count > 0 {
@@ -232,17 +258,18 @@ impl Maintenance {
         .await
     }
 
-    /// Passes all needles of S3's collection to `visit`, a page at a time, and adds up its results.
-    async fn sum_over_needles(
+    /// Searches all needles of S3's collection for orphans, a page at a time.
+    async fn scan(
         &self,
-        mut visit: impl AsyncFnMut(Vec<(Fid, u64, String)>) -> Result<u64, Problem>,
-    ) -> Result<u64, Exit> {
+        action: OrphanAction,
+        visit: impl FnMut(NeedleInfo),
+    ) -> Result<Scanned, Exit> {
         // Masters without a cluster list no volumes, which must not pass for success.
         self.catalog.rows(&[]).await.map_err(unreachable_cluster)?;
         let volumes = self.held_volumes().await?;
         let (position, needles) = (Cell::new(0), Cell::new(0));
         let scan = async {
-            let mut sum = 0;
+            let mut orphans = self.admin.scan(action, visit);
             for volume in &volumes {
                 position.set(position.get() + 1);
                 let mut first = None;
@@ -253,14 +280,15 @@ impl Maintenance {
                         .await
                         .map_err(unreachable_cluster)?;
                     needles.set(needles.get() + page.needles.len());
-                    sum += visit(page.needles).await.map_err(failed)?;
+                    orphans.add(page.needles).await.map_err(failed)?;
                     first = page.next;
                     if first.is_none() {
                         break;
                     }
                 }
             }
-            Ok(sum)
+            let orphans = orphans.finish().await.map_err(failed)?;
+            Ok(Scanned { needles: needles.get(), orphans })
         };
         let describe = || {
             format!(
@@ -287,11 +315,18 @@ fn print_objects(report: &RebuildReport) {
     if report.skipped > 0 {
         say(&format!("{} overwritten or incomplete uploads stay in quarantine", report.skipped));
     }
+    if report.declined > 0 {
+        say(&format!(
+            "{} uploads stay in quarantine as deleted: `dulse s3 rebuild --undelete BUCKET/PREFIX` \
+             restores them",
+            report.declined
+        ));
+    }
     say(&format!("{} objects were restored", report.adopted));
     if !report.conflicts.is_empty() {
         eprintln!(
-            "{} conflicting uploads were not restored, because they may have been rejected; if the \
-             catalog was outdated, `dulse s3 rebuild --replace` restores them",
+            "{} conflicting uploads were not restored, because they may never have been \
+             acknowledged; if the catalog was outdated, `dulse s3 rebuild --replace` restores them",
             report.conflicts.len() as u64 + report.more_conflicts
         );
     }
@@ -314,8 +349,8 @@ fn print_lost_settings(report: &RebuildReport) {
     }
     if report.quarantined_garbage > 0 {
         say(&format!(
-            "{} deleted, overwritten or rejected uploads are in quarantine: if objects are missing, \
-             rebuild again; otherwise run `dulse s3 purge`",
+            "{} deleted, overwritten or rejected uploads are in quarantine: `dulse s3 purge` frees \
+             their space, and `dulse s3 rebuild --undelete BUCKET/PREFIX` restores objects from them",
             report.quarantined_garbage
         ));
     }
@@ -333,18 +368,21 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
     for (bucket, count) in &report.bucket_conflicts {
         steps.push(format!(
             "{count} objects stay in quarantine, because they belong to another bucket named {bucket}: if the current \
-             owner may read them, add `--into-bucket {bucket}`; otherwise delete the current bucket first"
+             owner may read them, add `--into-bucket {bucket}`; to restore their own bucket, delete the current \
+             one first; to do without them, run `dulse s3 rebuild --restore-nothing`"
         ));
     }
     for id in unavailable {
         steps.push(format!(
-            "volume {id} is unavailable: start its server, or restore or delete it, then rebuild again"
+            "volume {id} is unavailable: start its server or restore it, or if it is lost for good run \
+             `dulse volume delete {id}`; then rebuild again"
         ));
     }
     if faults > 0 {
         steps.push(format!(
             "{faults} objects, versions or parts lack their data: upload again or delete those that \
-             `dulse s3 rebuild --replace` does not repair"
+             `dulse s3 rebuild --replace` does not repair, or add `--undelete BUCKET/PREFIX` to go back \
+             to an overwritten version in quarantine"
         ));
     }
     if report.skipped_open_batches {
@@ -353,12 +391,24 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
         steps.push(step.to_owned());
     }
     if report.is_outdated {
-        steps.push(
-            "lifecycle rules and garbage collection stay paused until a rebuild with --replace has left no such object"
-                .to_owned(),
-        );
+        steps.push(pause_step(report, unavailable).to_owned());
     }
     steps
+}
+
+fn pause_step(report: &RebuildReport, unavailable: &[VolumeId]) -> &'static str {
+    if report.skipped_open_batches || !unavailable.is_empty() {
+        "lifecycle rules and garbage collection stay paused until a rebuild has seen every upload"
+    } else if report.conflicts.is_empty()
+        && report.bucket_conflicts.is_empty()
+        && report.failures.is_empty()
+    {
+        "lifecycle rules and garbage collection stay paused, because a rollback was reported during \
+         this rebuild: rebuild again"
+    } else {
+        "lifecycle rules and garbage collection stay paused until a rebuild has restored these objects; \
+         `dulse s3 rebuild --restore-nothing` ends the pause without restoring or deleting any"
+    }
 }
 
 pub(super) fn failed(problem: Problem) -> Exit {

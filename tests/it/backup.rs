@@ -5,6 +5,7 @@ mod formats;
 mod interruption;
 mod lost_masters;
 mod lost_volume;
+mod repeated_rebuilds;
 mod restore;
 mod s3_state;
 mod verification;

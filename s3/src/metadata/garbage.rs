@@ -1,7 +1,7 @@
 //! The garbage queue. A needle is deleted only through an entry here, which is written by the same commit
 //! that removes its last reference.
-
-use std::collections::HashSet;
+//!
+//! A retained entry is never due. Its needles count as quarantined, but stay garbage to every rebuild.
 
 use dulse_shared::id::Fid;
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::error::Result;
 
-/// Entries only ever move forward in this order, so a scan of both misses none.
+/// Entries move forward in this order, unless one that failed before is retained.
 pub(crate) const QUEUES: [Table; 2] = [Table::Garbage, Table::GarbageRetries];
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -50,22 +50,36 @@ impl Garbage {
         Self { upload, ..Self::of_needles(fids(&object.data)) }
     }
 
+    fn name(&self) -> Option<String> {
+        self.needles.first().map(Fid::to_string).or_else(|| self.upload.clone())
+    }
+
     pub(crate) fn enqueue(&self, writes: &mut Writes, due_ms: u64) -> Result<()> {
-        let name = self.needles.first().map(Fid::to_string).or_else(|| self.upload.clone());
         let queue = if self.retry.is_some() { Table::GarbageRetries } else { Table::Garbage };
-        name.map_or(Ok(()), |name| writes.put(keys::garbage(queue, due_ms, &name), self))
+        self.name().map_or(Ok(()), |name| writes.put(keys::garbage(queue, due_ms, &name), self))
+    }
+
+    /// Enqueues it for a purge to delete. `sizes` are those of its needles, its parts' included.
+    pub(crate) fn retain(self, writes: &mut Writes, sizes: &[u64]) -> Result<()> {
+        let Some(name) = self.name() else { return Ok(()) };
+        let key = keys::retained_entry(&name, sizes.len(), sizes.iter().sum());
+        writes.put(key, &Self { retry: None, ..self })
+    }
+
+    /// Enqueues what was retained. It joins the retries, because a scan would miss it if it moved back.
+    pub(crate) fn release(self, writes: &mut Writes, due_ms: u64) -> Result<()> {
+        let retry = Some(Retry { failures: 0, first_due_ms: due_ms });
+        Self { retry, ..self }.enqueue(writes, due_ms)
     }
 }
 
-/// Removes from `fids` those that an entry names.
-pub(crate) async fn remove_queued(store: &Store, fids: &mut HashSet<Fid>) -> Result<()> {
-    let remove = |garbage: &Garbage| {
-        for fid in &garbage.needles {
-            fids.remove(fid);
-        }
-        fids.is_empty()
+/// Visits each entry at least once. This reads the whole queue, so callers ask about many needles at a time.
+pub(crate) async fn for_each(store: &Store, mut visit: impl FnMut(&Garbage)) -> Result<()> {
+    let visit = |garbage: &Garbage| {
+        visit(garbage);
+        false
     };
-    any(store, remove).await.map(drop)
+    any(store, visit).await.map(drop)
 }
 
 /// Whether the parts of an upload await deletion.
@@ -74,8 +88,9 @@ pub(crate) async fn has_upload(store: &Store, upload_id: &str) -> Result<bool> {
 }
 
 async fn any(store: &Store, mut matches: impl FnMut(&Garbage) -> bool) -> Result<bool> {
-    for queue in QUEUES {
-        let mut walk = store.walk(queue.prefix());
+    // The retained entries again, for those that have left the retries meanwhile.
+    for prefix in QUEUES.map(Table::prefix).into_iter().chain([keys::retained_garbage()]) {
+        let mut walk = store.walk(prefix);
         while let Some(entry) = walk.next().await? {
             if matches(&entry.value) {
                 return Ok(true);

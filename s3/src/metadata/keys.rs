@@ -172,6 +172,25 @@ pub(crate) fn due_ms_of(garbage_key: &str) -> u64 {
     field(garbage_key, 0).parse().unwrap_or(u64::MAX)
 }
 
+/// The due time of garbage that only a purge deletes.
+pub(crate) const NEVER_MS: u64 = 999_999_999_999_999;
+
+/// The prefix of the retained entries, which end the first garbage queue.
+pub(crate) fn retained_garbage() -> String {
+    garbage(Table::Garbage, NEVER_MS, "")
+}
+
+/// The key tells how much the entry retains, so that counting reads no needle.
+pub(crate) fn retained_entry(name: &str, needles: usize, bytes: u64) -> String {
+    format!("{}{name}\0{needles}\0{bytes}", retained_garbage())
+}
+
+/// The number of needles, and their total size.
+pub(crate) fn extent_of(retained_key: &str) -> (u64, u64) {
+    let number = |index| field(retained_key, index).parse().unwrap_or_default();
+    (number(2), number(3))
+}
+
 /// The hash keeps one object's needles together, in keys short enough to claim all in one commit.
 pub(crate) fn quarantine(path: ObjectPath<'_>, fid: Fid) -> String {
     let hash = u128::from_be_bytes(Md5::digest(object(path)).into()) >> 64;

@@ -117,10 +117,11 @@ impl Catalog for Network {
         Box::pin(self.call(|world| {
             let scan =
                 Scan { limit: scan.limit.min(world.random.random_range(1..12)), ..scan.clone() };
-            Ok(Page {
-                now_ms: world.now_ms(),
-                ..world.catalog.scan(&scan).now_or_never().unwrap()?
-            })
+            let page = world.catalog.scan(&scan).now_or_never().unwrap()?;
+            if Table::Garbage.contains(&scan.from) {
+                world.garbage_rows_read += page.items.len() as u64;
+            }
+            Ok(Page { now_ms: world.now_ms(), ..page })
         }))
     }
 

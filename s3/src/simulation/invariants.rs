@@ -112,7 +112,13 @@ pub(super) fn assert_no_garbage(
     excused: &HashSet<Fid>,
 ) {
     let (_, mut known) = contents(catalog, needles);
-    for (key, row) in catalog.snapshot() {
+    let (mut rows, mut retained_uploads) = (catalog.snapshot(), HashSet::new());
+    for (key, row) in rows.extract_if(.., |key, _| key.starts_with(&keys::retained_garbage())) {
+        let garbage: Garbage = decode(&key, &row.value).unwrap();
+        known.extend(garbage.needles);
+        retained_uploads.extend(garbage.upload);
+    }
+    for (key, row) in rows {
         let pending = [
             Table::Garbage,
             Table::GarbageRetries,
@@ -128,6 +134,9 @@ pub(super) fn assert_no_garbage(
             known.insert(decode::<Needle>(&key, &row.value).unwrap().fid);
         } else if Table::Parts.contains(&key) {
             let part: Part = decode(&key, &row.value).unwrap();
+            if retained_uploads.contains(keys::part_of(&key).0) {
+                known.extend(fids(&part.data));
+            }
             assert!(known.contains(&part.data[0].fid), "violation: {key:?} has no owner");
         }
     }

@@ -34,7 +34,9 @@ use crate::{
         lifecycle,
         quarantine::{self, InProgress},
         rebuild::{OnConflict, RebuildReport, RebuildRun},
-        recount, sealing,
+        recount,
+        references::Suspects,
+        sealing,
     },
 };
 
@@ -42,6 +44,8 @@ pub(super) const DAY: Duration = Duration::from_millis(DAY_MS);
 pub(super) const GRACE: Duration = Duration::from_secs(15 * 60);
 const GATEWAYS: usize = 3;
 const REQUESTS: usize = 60;
+/// Needles in one page of a volume's listing.
+const LISTED_NEEDLES: usize = 20;
 /// Tasks that are not paused.
 const MAX_RUNNABLE: usize = 6;
 
@@ -84,15 +88,29 @@ impl Process {
     }
 
     pub(super) async fn rebuild(&self, on_conflict: OnConflict) -> Result<RebuildReport> {
-        let run = RebuildRun::begin(&self.storage.store, on_conflict).await?;
+        self.rebuild_with(on_conflict, |_| {}).await
+    }
+
+    pub(super) async fn rebuild_with(
+        &self,
+        on_conflict: OnConflict,
+        configure: impl FnOnce(&mut RebuildRun),
+    ) -> Result<RebuildReport> {
+        let mut run = RebuildRun::begin(&self.storage.store, on_conflict).await?;
+        configure(&mut run);
         self.quarantine_orphans(InProgress::Fence).await?;
         run.finish(&self.storage).await
     }
 
     async fn quarantine_orphans(&self, in_progress: InProgress) -> Result<()> {
-        let orphans =
-            quarantine::orphans(&self.storage, self.network.list_needles(), in_progress).await?;
-        quarantine::add(&self.storage.store, orphans).await
+        let (storage, mut suspects) = (&self.storage, Suspects::default());
+        for page in self.network.list_needles().chunks(LISTED_NEEDLES) {
+            quarantine::add_suspects(storage, &mut suspects, page.to_vec(), in_progress).await?;
+        }
+        while let Some(orphans) = suspects.next_page(storage).await? {
+            quarantine::add(&storage.store, orphans).await?;
+        }
+        Ok(())
     }
 
     async fn maintain(&self) -> Result<()> {

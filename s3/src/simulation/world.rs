@@ -72,6 +72,9 @@ pub(super) struct World {
     pub(super) calls: Vec<Call>,
     /// How often each interesting thing happened.
     pub(super) coverage: BTreeMap<&'static str, u64>,
+    /// How many commits were applied.
+    pub(super) commits: u64,
+    pub(super) garbage_rows_read: u64,
     referenced: HashSet<Fid>,
     ever_visible: HashSet<String>,
     /// Bodies that only a rebuild has made visible, and the needles that it used.
@@ -96,6 +99,8 @@ impl World {
             model: Model::default(),
             calls: Vec::new(),
             coverage: BTreeMap::new(),
+            commits: 0,
+            garbage_rows_read: 0,
             referenced: HashSet::new(),
             ever_visible: HashSet::new(),
             adopted: BTreeMap::new(),
@@ -139,12 +144,16 @@ impl World {
 
     pub(super) fn commit(&mut self, actor: Actor, commit: &Commit) -> CommitOutcome {
         let outcome = self.catalog.commit(commit).now_or_never().unwrap().unwrap();
+        self.commits += u64::from(outcome == CommitOutcome::Committed);
         if outcome != CommitOutcome::Committed || actor == Actor::Scenario {
             return outcome;
         }
         let writes = |table: Table| commit.rows.iter().any(|(key, _)| table.contains(key));
+        let releases = |(key, _): &(String, _)| {
+            Table::Garbage.contains(key) && !key.starts_with(&keys::retained_garbage())
+        };
         assert!(
-            actor != Actor::Rebuild || !writes(Table::Garbage),
+            actor != Actor::Rebuild || !commit.rows.iter().any(releases),
             "violation: a rebuild released a needle"
         );
         for (key, value) in

@@ -1,6 +1,9 @@
 //! Checks that every object and part has its needles, and that those say the same.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use dulse_catalog::Row;
 
@@ -9,7 +12,8 @@ use crate::{
     data::{record::Record, storage::Storage},
     error::Result,
     metadata::{
-        codec, garbage,
+        codec,
+        garbage::{self, Garbage},
         keys::{self, ObjectPath, Table},
         rows::{Object, Part, Piece},
         store::Store,
@@ -64,7 +68,7 @@ async fn report_parts(
     report: &mut impl FnMut(String),
 ) -> Result<()> {
     let mut by_upload: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (key, faults) in parts {
+    for (key, faults) in without_garbage(store, parts).await? {
         let (id, number) = keys::part_of(&key);
         let finding = format!("part {number} of upload {id}: {faults}");
         by_upload.entry(id.to_owned()).or_default().push(finding);
@@ -87,6 +91,23 @@ async fn report_parts(
     }
     by_upload.into_values().flatten().for_each(report);
     Ok(())
+}
+
+/// The collector deletes a part's needles before its row, and that before the garbage entry.
+async fn without_garbage(store: &Store, mut parts: Vec<Finding>) -> Result<Vec<Finding>> {
+    if parts.is_empty() {
+        return Ok(parts);
+    }
+    let upload_of = |(key, _): &Finding| keys::part_of(key).0.to_owned();
+    let mut live: HashSet<String> = parts.iter().map(upload_of).collect();
+    let remove = |garbage: &Garbage| garbage.upload.iter().for_each(|id| _ = live.remove(id));
+    garbage::for_each(store, remove).await?;
+    parts.retain(|finding| live.contains(&upload_of(finding)));
+    let with_row = async |finding: Finding| {
+        let [found] = codec::lookup(store.catalog(), [finding.0.to_string()]).await?;
+        Ok(found.row.map(|_| finding))
+    };
+    filter_map(parts, with_row).await
 }
 
 async fn check_row(storage: &Storage, key: Arc<str>, row: Row) -> Result<Option<Finding>> {
@@ -119,13 +140,8 @@ async fn object_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<St
 async fn part_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<String>> {
     let (part, (upload_id, number)) = (codec::decode::<Part>(key, &row.value)?, keys::part_of(key));
     let owner = Some((upload_id.to_owned(), number));
-    let faults = needle_faults(storage, &part.data, |record, offset| {
-        record.part == owner && record.offset == offset
-    })
-    .await;
-    // The collector deletes a part's needles before its row.
-    let is_garbage = !faults.is_empty() && garbage::has_upload(&storage.store, upload_id).await?;
-    Ok(if is_garbage { Vec::new() } else { faults })
+    let belongs = |record: &Record, offset| record.part == owner && record.offset == offset;
+    Ok(needle_faults(storage, &part.data, belongs).await)
 }
 
 async fn needle_faults(

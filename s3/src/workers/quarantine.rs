@@ -1,14 +1,18 @@
 //! Quarantine: needles that no row references, kept because the catalog may be the one that is wrong.
 //!
 //! A needle leaves quarantine only by a commit that claims its row: a rebuild's or a purge's. A row may be
-//! stale, so both first confirm that its needle is still unreferenced.
+//! stale, so both first confirm that its needle is still unreferenced. What is known to be garbage has no
+//! row here: see [`super::retained`].
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use dulse_catalog::{FeatureLevel, Item};
 use dulse_shared::id::Fid;
 
-use super::references::{filter_map, unreferenced};
+use super::{
+    references::{self, NEEDLES_PER_SCAN, PAGE_NEEDLES, Suspects, filter_map},
+    retained,
+};
 use crate::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
@@ -24,9 +28,6 @@ use crate::{
         walk::Walk,
     },
 };
-
-/// Needles that share one scan of the garbage queue.
-pub(crate) const PAGE_NEEDLES: usize = 1_000;
 
 pub(crate) type Quarantined = Stored<Needle>;
 
@@ -60,31 +61,57 @@ pub(crate) async fn orphans(
     needles: Vec<Needle>,
     in_progress: InProgress,
 ) -> Result<Vec<Needle>> {
-    let store = &storage.store;
-    let mut suspects = unreferenced(storage, needles).await?;
-    if suspects.is_empty() {
-        return Ok(suspects);
+    let (mut suspects, mut orphans) = (Suspects::default(), Vec::new());
+    add_suspects(storage, &mut suspects, needles, in_progress).await?;
+    while let Some(page) = suspects.next_page(storage).await? {
+        orphans.extend(page);
     }
-    let tables: &[Table] = match in_progress {
-        InProgress::Skip => &[Table::OpenBatches, Table::SealedBatches],
-        InProgress::Fence => &[Table::OpenBatches],
-    };
-    let can_fence = in_progress == InProgress::Fence && are_seals_enforced(store).await?;
-    for table in tables {
-        for Stored { value: batch, .. } in store.walk(table.prefix()).all::<Batch>().await? {
-            if !can_fence {
-                suspects.retain(|needle| !batch.contains(needle.fid));
-            } else if suspects.iter().any(|needle| batch.contains(needle.fid)) {
-                batches::seal(store, &batch).await?;
-            }
-        }
-    }
+    Ok(orphans)
+}
+
+/// Adds those of `needles` that may be [`orphans`].
+pub(crate) async fn add_suspects(
+    storage: &Storage,
+    suspects: &mut Suspects,
+    needles: Vec<Needle>,
+    in_progress: InProgress,
+) -> Result<()> {
     let outside = async |needle: Needle| {
-        let [found] = codec::lookup(store.catalog(), [key_of(&needle)]).await?;
+        let [found] = codec::lookup(storage.store.catalog(), [key_of(&needle)]).await?;
         Ok(found.row.is_none().then_some(needle))
     };
-    // Again, because an upload may have committed before its batch ended.
-    unreferenced(storage, filter_map(suspects, outside).await?).await
+    let needles = filter_map(references::without_row(storage, needles).await?, outside).await?;
+    if needles.is_empty() {
+        return Ok(());
+    }
+    // This looks for their rows again, because an upload may have committed before its batch ended.
+    suspects.add(storage, outside_uploads(storage, needles, in_progress).await?).await
+}
+
+/// Those of `needles` that no upload can commit any more.
+async fn outside_uploads(
+    storage: &Storage,
+    mut needles: Vec<Needle>,
+    in_progress: InProgress,
+) -> Result<Vec<Needle>> {
+    let store = &storage.store;
+    let mut batches = store.walk(Table::OpenBatches.prefix()).all::<Batch>().await?;
+    if in_progress == InProgress::Skip {
+        batches.extend(store.walk(Table::SealedBatches.prefix()).all().await?);
+    }
+    let is_in_batch = |needle: &mut Needle| batches.iter().any(|it| it.value.contains(needle.fid));
+    let recent: Vec<Needle> = needles.extract_if(.., is_in_batch).collect();
+    if in_progress == InProgress::Fence && !recent.is_empty() && are_seals_enforced(store).await? {
+        // Garbage is no reason to fail uploads. Few pages have needles of open batches, and scan for it.
+        let recent = references::unreferenced(storage, recent).await?;
+        for Stored { value: batch, .. } in &batches {
+            if recent.iter().any(|needle| batch.contains(needle.fid)) {
+                batches::seal(store, batch).await?;
+            }
+        }
+        needles.extend(recent);
+    }
+    Ok(needles)
 }
 
 pub(super) async fn are_seals_enforced(store: &Store) -> Result<bool> {
@@ -93,8 +120,7 @@ pub(super) async fn are_seals_enforced(store: &Store) -> Result<bool> {
 
 /// Quarantines needles whose rows were removed without releasing them.
 pub(super) async fn add_detached(storage: &Storage, fids: Vec<Fid>) -> Result<()> {
-    let needles = filter_map(fids, |fid| storage.needles.describe(fid)).await?;
-    add(&storage.store, unreferenced(storage, needles).await?).await
+    add(&storage.store, retained::readable(storage, fids).await?).await
 }
 
 /// Quarantines unreferenced needles whose batches are no longer open.
@@ -109,31 +135,95 @@ pub(crate) async fn add(store: &Store, needles: Vec<Needle>) -> Result<()> {
     filter_map(needles, add).await.map(drop)
 }
 
-/// The next rows whose needles are still unreferenced, with all rows of an object in the same page. Stale
-/// rows are deleted.
-pub(crate) async fn next_confirmed(
-    storage: &Storage,
-    walk: &mut Walk<'_>,
-) -> Result<Option<Vec<Quarantined>>> {
+/// A walk over the rows whose needles are still unreferenced. It deletes the stale ones.
+///
+/// It looks ahead at many rows, so that they share one scan of the garbage queue. The result holds while a
+/// row is unchanged, because whatever references or releases its needle claims it.
+pub(crate) struct Confirmed<'a> {
+    storage: &'a Storage,
+    ahead: Walk<'a>,
+    /// Follows over the rows that were examined.
+    behind: Option<Walk<'a>>,
+    /// Their revisions. A row that was written since is left to the next walk.
+    examined: HashMap<Fid, u64>,
+    unreferenced: HashSet<Fid>,
+}
+
+impl<'a> Confirmed<'a> {
+    pub(crate) fn new(storage: &'a Storage) -> Self {
+        Self {
+            storage,
+            ahead: storage.store.walk(Table::Quarantine.prefix()),
+            behind: None,
+            examined: HashMap::new(),
+            unreferenced: HashSet::new(),
+        }
+    }
+
+    /// All rows of an object are in the same page.
+    pub(crate) async fn next_page(&mut self) -> Result<Option<Vec<Quarantined>>> {
+        loop {
+            if let Some(behind) = &mut self.behind
+                && let Some(rows) = next_groups(behind).await?
+            {
+                return self.confirm(rows).await.map(Some);
+            }
+            self.behind = self.look_ahead().await?;
+            if self.behind.is_none() {
+                return Ok(None);
+            }
+        }
+    }
+
+    /// Returns a walk over the rows that it has examined, if there were any.
+    async fn look_ahead(&mut self) -> Result<Option<Walk<'a>>> {
+        let (store, mut suspects) = (&self.storage.store, HashSet::new());
+        let (mut first, mut last) = (None, String::new());
+        self.examined.clear();
+        while self.examined.len() < NEEDLES_PER_SCAN
+            && let Some(rows) = next_groups(&mut self.ahead).await?
+        {
+            let mut needles = Vec::new();
+            for Stored { key, revision, value } in rows {
+                first.get_or_insert_with(|| key.clone());
+                last = key;
+                self.examined.insert(value.fid, revision);
+                needles.push(value);
+            }
+            let without_row = references::without_row(self.storage, needles).await?;
+            suspects.extend(without_row.iter().map(|needle| needle.fid));
+        }
+        self.unreferenced = references::unqueued(store, suspects).await?;
+        let rows = store.walk(Table::Quarantine.prefix()).ending_before(last + "\0");
+        Ok(first.map(|first| rows.starting_at(first)))
+    }
+
+    async fn confirm(&self, mut rows: Vec<Quarantined>) -> Result<Vec<Quarantined>> {
+        let storage = self.storage;
+        storage.store.progress.maintenance_rows.inc_by(rows.len() as u64);
+        rows.retain(|row| self.examined.get(&row.value.fid) == Some(&row.revision));
+        let keep_or_delete = async |row: Quarantined| {
+            let fid = row.value.fid;
+            if self.unreferenced.contains(&fid) && references::exists(storage, fid).await? {
+                return Ok(Some(row));
+            }
+            let mut txn = storage.store.begin();
+            txn.claim(&row);
+            txn.commit().await.map(|_| None)
+        };
+        filter_map(rows, keep_or_delete).await
+    }
+}
+
+/// The next page of rows, which splits no object.
+async fn next_groups(walk: &mut Walk<'_>) -> Result<Option<Vec<Quarantined>>> {
     let mut rows = walk.take::<Needle>(PAGE_NEEDLES).await?;
     let Some(last) = rows.last().map(|row| row.key.clone()) else { return Ok(None) };
     while matches!(walk.peek().await?, Some(Item::Row(key, _)) if keys::is_same_quarantine_group(key, &last))
     {
         rows.extend(walk.next().await?);
     }
-    storage.store.progress.maintenance_rows.inc_by(rows.len() as u64);
-    let confirmed =
-        unreferenced(storage, rows.iter().map(|row| row.value.clone()).collect()).await?;
-    let confirmed: HashSet<_> = confirmed.iter().map(|needle| needle.fid).collect();
-    let keep_or_delete = async |row: Quarantined| {
-        if confirmed.contains(&row.value.fid) {
-            return Ok(Some(row));
-        }
-        let mut txn = storage.store.begin();
-        txn.claim(&row);
-        txn.commit().await.map(|_| None)
-    };
-    filter_map(rows, keep_or_delete).await.map(Some)
+    Ok(Some(rows))
 }
 
 /// The result of a purge.
@@ -165,26 +255,40 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
         Garbage::of_needles(vec![row.value.fid]).enqueue(&mut txn.writes, now.garbage_due_ms)?;
         Ok(txn.commit().await?.then_some(()))
     };
-    let (mut walk, mut report) = (store.walk(Table::Quarantine.prefix()), PurgeReport::default());
-    while let Some(rows) = next_confirmed(storage, &mut walk).await? {
-        let (locked, unlocked) = split_locked(rows, now);
+    let (mut report, mut locks) = (PurgeReport::default(), Locks::new(now));
+    retained::purge(storage, &mut locks, &mut report).await?;
+    let mut confirmed = Confirmed::new(storage);
+    while let Some(rows) = confirmed.next_page().await? {
+        rows.iter().for_each(|row| locks.note(&row.value));
+        let (locked, unlocked): (Vec<_>, _) =
+            rows.into_iter().partition(|row| locks.covers(&row.value));
         report.locked += locked.len() as u64;
         report.released += filter_map(unlocked, release).await?.len() as u64;
     }
     Ok(report)
 }
 
-/// The locked needles and the others. A part's lock is in the record of its manifest.
-fn split_locked(rows: Vec<Quarantined>, now: Time) -> (Vec<Quarantined>, Vec<Quarantined>) {
-    let is_locked = |row: &Quarantined| {
-        let metadata = &row.value.record.object.metadata;
-        object_lock::check_deletable(metadata, Governance::Enforce, now).is_err()
-    };
-    let locked = rows.iter().filter(|row| is_locked(row));
-    let uploads: HashSet<String> = locked
-        .filter_map(|row| Some(row.value.record.object.upload.as_ref()?.id.clone()))
-        .collect();
-    rows.into_iter().partition(|row| {
-        is_locked(row) || row.value.record.part.as_ref().is_some_and(|(id, _)| uploads.contains(id))
-    })
+/// The object locks that uploads were made with. A part's is in the record of its manifest.
+pub(super) struct Locks {
+    now: Time,
+    uploads: HashSet<String>,
+}
+
+impl Locks {
+    fn new(now: Time) -> Self {
+        Self { now, uploads: HashSet::new() }
+    }
+
+    /// A manifest must be noted before its parts are asked about.
+    pub(super) fn note(&mut self, needle: &Needle) {
+        if let Some(upload) = needle.record.object.upload.as_ref().filter(|_| self.covers(needle)) {
+            self.uploads.insert(upload.id.clone());
+        }
+    }
+
+    pub(super) fn covers(&self, Needle { record, .. }: &Needle) -> bool {
+        object_lock::check_deletable(&record.object.metadata, Governance::Enforce, self.now)
+            .is_err()
+            || record.part.as_ref().is_some_and(|(id, _)| self.uploads.contains(id))
+    }
 }

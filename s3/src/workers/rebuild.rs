@@ -1,45 +1,30 @@
-//! Rebuilds catalog rows from the records of quarantined needles. It never releases a needle.
+//! Rebuilds catalog rows from the records of quarantined needles. It never has a needle deleted.
 //!
-//! A needle's record does not say whether its upload was accepted. So a candidate that would displace an
-//! existing version stays in quarantine unless the operator asks for it.
+//! A needle's record does not say whether its upload was acknowledged. So a candidate that would displace an
+//! existing version stays in quarantine unless the operator asks for it. Whatever a rebuild finds to be
+//! garbage it retains as such, so that repeating it changes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::TryStreamExt;
-use md5::{Digest, Md5};
-
 use super::{
-    quarantine::{self, Quarantined},
+    quarantine::{self, Confirmed, Quarantined},
+    rebuild_adoption::{self, Candidate, Outcome},
     rebuild_buckets::{self, Needs},
-    rebuild_outdated,
-    rebuild_parts::{self, MultipartPlan},
-    recount,
+    rebuild_outdated, recount,
     references::filter_map,
+    retained,
 };
 use crate::{
-    data::{
-        checksums,
-        encryption::{read::read_plaintext, segments},
-        record::Record,
-        storage::Storage,
-    },
+    data::{needles::Needle, record::Record, storage::Storage},
     error::{Error, Result},
     metadata::{
-        acl::Acl,
         codec::{self, Stored},
-        encryption::{
-            activation, digests,
-            envelope::{self, DataKey},
-        },
-        history::History,
-        keys::{self, ObjectPath, Table},
-        object_lock::{self, Governance},
-        objects::{Purpose, read_history},
+        garbage::{Garbage, QUEUES},
+        keys::{self, Table},
         outdated::{self, Marker},
         restore,
-        rows::{Bucket, Object, Piece, fids},
+        rows::Bucket,
         store::Store,
-        transaction::Transaction,
     },
 };
 
@@ -54,7 +39,6 @@ pub enum OnConflict {
 
 /// The most conflicts, and the most failures, that a report names.
 const MAX_NAMED: usize = 10_000;
-const MAX_ADOPTION_ATTEMPTS: usize = 3;
 
 /// The result of a rebuild.
 #[derive(Default, Debug)]
@@ -78,8 +62,13 @@ pub struct RebuildReport {
     pub created_buckets: BTreeSet<String>,
     /// Buckets whose lifecycle rules were disabled because the catalog was outdated.
     pub disabled_lifecycles: Vec<String>,
-    /// Deleted, overwritten or rejected uploads that an outdated catalog had released.
+    /// Deleted, overwritten or rejected uploads that an outdated catalog had released. They stay in
+    /// quarantine, and no rebuild restores them unless they are undeleted.
     pub quarantined_garbage: u64,
+    /// Deleted or overwritten uploads that [`RebuildRun::undelete`] made candidates again.
+    pub undeleted: u64,
+    /// Candidates that [`RebuildRun::restores_nothing`] left in quarantine as if they were deleted.
+    pub declined: u64,
     /// Whether recent uploads were left out because the cluster is at feature level 1.
     pub skipped_open_batches: bool,
     /// Whether the catalog was marked as outdated.
@@ -110,27 +99,12 @@ impl RebuildReport {
             Ok(Outcome::BucketConflict(bucket)) => {
                 *self.bucket_conflicts.entry(bucket).or_default() += 1
             }
-            Ok(Outcome::Skipped) => self.skipped += 1,
+            Ok(Outcome::Incomplete | Outcome::Superseded) => self.skipped += 1,
+            Ok(Outcome::Declined) => self.declined += 1,
             Err(_) if self.failures.len() >= MAX_NAMED => self.more_failures += 1,
             Err(error) => self.failures.push(format!("{name}: {error}")),
         }
     }
-}
-
-enum Outcome {
-    Adopted,
-    Conflict,
-    BucketConflict(String),
-    Skipped,
-}
-
-/// The quarantined needles of one upload attempt.
-#[derive(Clone)]
-struct Candidate<'a> {
-    path: ObjectPath<'a>,
-    object: Object,
-    /// By offset. A needle that was written twice has the same bytes both times.
-    needles: BTreeMap<u64, &'a Quarantined>,
 }
 
 /// One rebuild. It begins before the volumes are scanned.
@@ -142,6 +116,10 @@ pub struct RebuildRun {
     pub into_buckets: Vec<String>,
     /// Whether the scan missed a volume. An outdated catalog then stays paused.
     pub is_partial: bool,
+    /// Buckets and key prefixes whose deleted and overwritten uploads in quarantine are candidates again.
+    pub undelete: Vec<(String, String)>,
+    /// Whether all candidates stay in quarantine as if they were deleted. That ends a pause too.
+    pub restores_nothing: bool,
     marker: Option<Stored<Marker>>,
     skips_open_batches: bool,
 }
@@ -152,6 +130,8 @@ impl RebuildRun {
             on_conflict,
             into_buckets: Vec::new(),
             is_partial: false,
+            undelete: Vec::new(),
+            restores_nothing: false,
             marker: outdated::marker(store.catalog()).await?,
             skips_open_batches: !quarantine::are_seals_enforced(store).await?
                 && store.walk(Table::OpenBatches.prefix()).peek().await?.is_some(),
@@ -176,13 +156,24 @@ impl RebuildRun {
                 result => result?,
             }
         }
-        adopt_quarantined(storage, self, &mut report).await?;
+        report.undeleted = self.undelete(storage).await?;
+        let mut confirmed = Confirmed::new(storage);
+        while let Some(rows) = confirmed.next_page().await? {
+            self.decide_page(storage, rows, &mut report).await?;
+        }
         if let Some(marker) = &self.marker {
             report.disabled_lifecycles = rebuild_outdated::disable_lifecycle(store).await?;
             if !self.skips_open_batches && !self.is_partial && !report.has_left_objects() {
-                // After the adoptions: most of it was rightly deleted or rejected.
-                report.quarantined_garbage =
-                    rebuild_outdated::rescue_garbage(storage, |_| true).await?;
+                #[cfg(test)]
+                if crate::flaw::Flaw::RestorableGarbage.is_active() {
+                    rebuild_outdated::rescue_garbage(
+                        storage,
+                        &QUEUES.map(Table::prefix),
+                        |_, _| true,
+                    )
+                    .await?;
+                }
+                report.quarantined_garbage = retained::retain_queued(storage).await?;
                 rebuild_outdated::remove_marker(store, marker).await?;
             }
         }
@@ -193,16 +184,58 @@ impl RebuildRun {
     }
 
     /// Another bucket of the same name may have another owner. One that a rebuild created has none.
-    fn may_enter(&self, bucket: &Bucket, record: &Record) -> bool {
+    pub(super) fn may_enter(&self, bucket: &Bucket, record: &Record) -> bool {
         record.is_of(bucket)
             || bucket.owner.is_empty()
             || self.into_buckets.contains(&record.bucket)
     }
 
+    async fn undelete(&self, storage: &Storage) -> Result<u64> {
+        if self.undelete.is_empty() {
+            return Ok(0);
+        }
+        let is_named = |Needle { record, .. }: &Needle| {
+            let mut named = self.undelete.iter();
+            named.any(|(bucket, prefix)| record.bucket == *bucket && record.key.starts_with(prefix))
+        };
+        // Unless it is paused, the collector may be deleting the other garbage.
+        let prefixes = match self.marker {
+            Some(_) => QUEUES.map(Table::prefix).to_vec(),
+            None => vec![keys::retained_garbage()],
+        };
+        let matches = |_: &Garbage, needles: &[Needle]| needles.iter().any(is_named);
+        rebuild_outdated::rescue_garbage(storage, &prefixes, matches).await
+    }
+
+    async fn decide_page(
+        &self,
+        storage: &Storage,
+        rows: Vec<Quarantined>,
+        report: &mut RebuildReport,
+    ) -> Result<()> {
+        let mut by_key: BTreeMap<String, Vec<Quarantined>> = BTreeMap::new();
+        for row in rows {
+            by_key.entry(keys::object(row.value.record.path())).or_default().push(row);
+        }
+        let mut keys: Vec<Vec<Candidate<'_>>> =
+            by_key.values().map(|rows| Candidate::newest_first(rows)).collect();
+        if !self.restores_nothing {
+            keys = filter_map(keys, |key| rebuild_adoption::assemble_key(storage, key)).await?;
+            let complete = keys.iter().flatten().filter_map(Candidate::record_if_complete);
+            let created = self.prepare_buckets(&storage.store, complete.collect()).await?;
+            report.created_buckets.extend(created);
+        }
+        let outcomes = filter_map(keys, |key| rebuild_adoption::decide_key(storage, key, self));
+        for (name, outcome) in outcomes.await?.into_iter().flatten() {
+            report.record(name, outcome);
+        }
+        Ok(())
+    }
+
     /// Runs before the adoptions, with which a change of their bucket would conflict.
-    async fn prepare_buckets(&self, store: &Store, rows: &[Quarantined]) -> Result<Vec<String>> {
+    async fn prepare_buckets(&self, store: &Store, records: Vec<&Record>) -> Result<Vec<String>> {
         let mut by_bucket: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
-        for record in rows.iter().map(|row| &row.value.record).filter(|it| it.part.is_none()) {
+        for record in records {
             by_bucket.entry(&record.bucket).or_default().push(record);
         }
         let mut created = Vec::new();
@@ -218,241 +251,6 @@ impl RebuildRun {
         }
         Ok(created)
     }
-}
-
-async fn adopt_quarantined(
-    storage: &Storage,
-    run: &RebuildRun,
-    report: &mut RebuildReport,
-) -> Result<()> {
-    let mut walk = storage.store.walk(Table::Quarantine.prefix());
-    while let Some(rows) = quarantine::next_confirmed(storage, &mut walk).await? {
-        report.created_buckets.extend(run.prepare_buckets(&storage.store, &rows).await?);
-        let mut by_key: BTreeMap<String, Vec<Quarantined>> = BTreeMap::new();
-        for row in rows {
-            by_key.entry(keys::object(row.value.record.path())).or_default().push(row);
-        }
-        let adopt_all =
-            async |rows: Vec<Quarantined>| Ok(Some(adopt_key(storage, &rows, run).await));
-        for (name, outcome) in
-            filter_map(by_key.into_values().collect(), adopt_all).await?.into_iter().flatten()
-        {
-            report.record(name, outcome);
-        }
-    }
-    Ok(())
-}
-
-/// Newest first, so that older versions go below it and overwritten ones are skipped.
-async fn adopt_key(
-    storage: &Storage,
-    rows: &[Quarantined],
-    run: &RebuildRun,
-) -> Vec<(String, Result<Outcome>)> {
-    let mut candidates: BTreeMap<u64, Candidate<'_>> = BTreeMap::new();
-    for row in rows.iter().filter(|row| row.value.record.part.is_none()) {
-        let record = &row.value.record;
-        let new = || Candidate {
-            path: record.path(),
-            object: record.object.clone(),
-            needles: BTreeMap::new(),
-        };
-        candidates
-            .entry(record.object.stamp)
-            .or_insert_with(new)
-            .needles
-            .insert(record.offset, row);
-    }
-    let mut outcomes = Vec::new();
-    while let Some((_, candidate)) = candidates.pop_last() {
-        let name = candidate.path.to_string();
-        let mut outcome = adopt(storage, candidate.clone(), rows, run).await;
-        // Counting a recreated bucket's usage changes its row, on which the steps of an adoption depend.
-        for _ in 1..MAX_ADOPTION_ATTEMPTS {
-            if matches!(outcome, Err(Error::Contention)) {
-                outcome = adopt(storage, candidate.clone(), rows, run).await;
-            }
-        }
-        // After a passing failure, an older version must not take the newer one's place.
-        let must_wait = outcome.as_ref().is_err_and(|error| !error.is_corruption());
-        outcomes.push((name, outcome));
-        if must_wait {
-            break;
-        }
-    }
-    outcomes
-}
-
-async fn adopt(
-    storage: &Storage,
-    mut candidate: Candidate<'_>,
-    siblings: &[Quarantined],
-    run: &RebuildRun,
-) -> Result<Outcome> {
-    let store = &storage.store;
-    let Some(chunks) = candidate.assemble(storage).await? else { return Ok(Outcome::Skipped) };
-    let record_stamp = candidate.object.stamp;
-    let mut txn = store.begin();
-    let mut history = match candidate.position(storage, &mut txn, run).await? {
-        Ok(history) => history,
-        Err(outcome) => return Ok(outcome),
-    };
-    let (path, object, mut upload_row) = (candidate.path, &mut candidate.object, None);
-    if let Some(upload) = &object.upload {
-        let envelope = object.encryption.clone();
-        match MultipartPlan::new(storage, path, &upload.id, envelope, &chunks, siblings).await? {
-            None => return Ok(Outcome::Skipped),
-            Some(plan) if plan.is_still_open() && run.on_conflict == OnConflict::Keep => {
-                return Ok(Outcome::Conflict);
-            }
-            Some(plan) => upload_row = Some(plan.restore_parts(store).await?),
-        }
-    } else {
-        restore_etag(storage, path, object).await?;
-    }
-    if let Some(version) = object.encryption.as_ref().and_then(|envelope| envelope.master_key()) {
-        activation::note_needed(store.catalog(), version).await?;
-    }
-    let now = store.now().await?;
-    object.id = store.object_id(record_stamp);
-    // The ACL may have been revoked after the upload.
-    object.metadata.acl = Acl::Private;
-    loop {
-        let replaced = history.insert(&mut txn.writes, &candidate.object)?;
-        if let Some(replaced) = replaced {
-            object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
-        }
-        upload_row.iter().for_each(|row| txn.claim(row));
-        candidate.needles.values().for_each(|row| txn.claim(row));
-        if txn.commit().await? {
-            if let Some(replaced) = replaced {
-                quarantine_replaced(storage, replaced).await?;
-            }
-            return Ok(Outcome::Adopted);
-        }
-        // Counting a recreated bucket's usage changes its row.
-        candidate.object.stamp = record_stamp;
-        history =
-            candidate.position(storage, &mut txn, run).await?.map_err(|_| Error::Contention)?;
-    }
-}
-
-impl<'a> Candidate<'a> {
-    /// Fills in the object's needles, and returns those that its manifests list. None if any is missing.
-    async fn assemble(&mut self, storage: &Storage) -> Result<Option<Vec<Piece>>> {
-        let (mut chunks, mut end) = (Vec::new(), 0);
-        for (offset, row) in &self.needles {
-            if *offset != end {
-                return Ok(None);
-            }
-            let (fid, mut size) = (row.value.fid, row.value.size);
-            if row.value.record.is_manifest() {
-                let mut manifest = storage.needles.manifest(fid).await?;
-                size = manifest
-                    .arrange()
-                    .ok_or_else(|| Error::Corrupt(format!("the manifest {fid} has a gap")))?;
-                let listed = manifest.chunks.into_iter().flatten();
-                chunks.extend(listed.map(|chunk| Piece { fid: chunk.fid, size: chunk.size }));
-            }
-            self.object.data.push(Piece { fid, size });
-            end += size;
-        }
-        let is_complete = match (&self.object.encryption, &self.object.upload) {
-            (None, _) => end == self.object.size,
-            (Some(_), None) => end == segments::stored_size(self.object.size),
-            // Each needle holds whole segments.
-            (Some(_), Some(_)) => {
-                chunks.iter().map(|chunk| segments::plaintext_size(chunk.size)).sum::<u64>()
-                    == self.object.size
-            }
-        };
-        Ok(is_complete.then_some(chunks))
-    }
-
-    /// The history to insert the candidate into, or why it stays out.
-    async fn position(
-        &mut self,
-        storage: &Storage,
-        txn: &mut Transaction<'_>,
-        run: &RebuildRun,
-    ) -> Result<Result<History<'a>, Outcome>> {
-        let Object { stamp, is_versioned, .. } = self.object;
-        let purpose = if is_versioned { Purpose::Put } else { Purpose::InsertNull };
-        let history = read_history(txn, self.path, purpose).await?;
-        if !self.needles.values().all(|row| run.may_enter(&history.bucket, &row.value.record)) {
-            return Ok(Err(Outcome::BucketConflict(self.path.bucket.to_owned())));
-        }
-        if is_versioned && history.bucket.versioning.is_none() {
-            return Err(Error::Contention);
-        }
-        let newest = history.newest().map(|newest| newest.value.stamp);
-        let null = history.null.as_ref().filter(|_| !is_versioned).map(|null| &null.value);
-        let is_taken = newest == Some(stamp)
-            || txn.get::<Object>(keys::version(self.path, stamp)).await?.is_some();
-        if let Some(null) = null.filter(|null| null.stamp >= stamp) {
-            if !lacks_data(storage, null).await? {
-                return Ok(Err(Outcome::Skipped));
-            }
-            // A record has the time at which its upload began, so a slow one overwrites a later stamp.
-            self.object.stamp = null.stamp;
-        } else if is_taken {
-            return Ok(Err(Outcome::Skipped));
-        }
-        let displaces = null.is_some() || newest.is_some_and(|newest| newest < stamp);
-        Ok(if displaces && run.on_conflict == OnConflict::Keep {
-            Err(Outcome::Conflict)
-        } else {
-            Ok(history)
-        })
-    }
-}
-
-async fn lacks_data(storage: &Storage, object: &Object) -> Result<bool> {
-    let found = filter_map(fids(&object.data), |fid| storage.needles.describe(fid)).await?;
-    Ok(found.len() < object.data.len())
-}
-
-/// An encrypted object is adopted even without its key, and then keeps its opaque ETag.
-async fn restore_etag(storage: &Storage, path: ObjectPath<'_>, object: &mut Object) -> Result<()> {
-    let Some(envelope) = object.encryption.as_deref() else {
-        object.etag = compute_etag(storage, path, object, None).await?;
-        return Ok(());
-    };
-    let with_master_key = Some(envelope).filter(|envelope| envelope.master_key().is_some());
-    match envelope::unlock(&storage.store.keyring, path, with_master_key, None) {
-        Ok(Some(key)) => {
-            object.etag = compute_etag(storage, path, object, Some(&key)).await?;
-            digests::conceal_object(object, &key)?;
-        }
-        Ok(None) | Err(Error::MasterKeyUnavailable(_)) => {
-            object.etag = digests::opaque_object_etag(envelope, None);
-        }
-        Err(error) => return Err(error),
-    }
-    Ok(())
-}
-
-async fn compute_etag(
-    storage: &Storage,
-    path: ObjectPath<'_>,
-    object: &Object,
-    key: Option<&DataKey>,
-) -> Result<String> {
-    let mut body =
-        read_plaintext(storage, path, object, key, 0..object.size).await?.into_data_stream();
-    let mut md5 = Md5::new();
-    while let Some(bytes) = body.try_next().await.map_err(Error::internal)? {
-        md5.update(&bytes);
-    }
-    Ok(checksums::etag(md5.finalize().into()))
-}
-
-async fn quarantine_replaced(storage: &Storage, replaced: &Object) -> Result<()> {
-    let mut fids = fids(&replaced.data);
-    if let Some(upload) = &replaced.upload {
-        fids.extend(rebuild_parts::detach_parts(&storage.store, &upload.id).await?);
-    }
-    quarantine::add_detached(storage, fids).await
 }
 
 #[cfg(test)]

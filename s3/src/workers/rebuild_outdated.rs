@@ -1,8 +1,9 @@
-//! Removes what an outdated catalog could destroy data with: its stale uploads, garbage and lifecycle rules.
+//! Removes what an outdated catalog could destroy data with: its stale uploads and lifecycle rules.
 //!
-//! Each step runs while the marker pauses garbage collection, and can be repeated.
+//! Each step can be repeated, and touches only garbage that is retained or that the marker keeps from being
+//! collected.
 
-use super::{quarantine, rebuild_parts, references::filter_map};
+use super::{quarantine, rebuild_parts, references::PAGE_NEEDLES, retained};
 use crate::{
     data::{needles::Needle, storage::Storage},
     error::{Error, Result},
@@ -33,23 +34,26 @@ pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> 
         }
     }
     // Including those that clients have aborted or sent again.
-    rescue_garbage(storage, |needle| needle.record.part.is_some()).await.map(drop)
+    let has_only_parts = |garbage: &Garbage, needles: &[Needle]| match needles.first() {
+        Some(needle) => needle.record.part.is_some(),
+        None => garbage.needles.is_empty(),
+    };
+    rescue_garbage(storage, &QUEUES.map(Table::prefix), has_only_parts).await.map(drop)
 }
 
-/// Moves the garbage entries whose needles all match into quarantine, and returns how many.
-pub(super) async fn rescue_garbage(storage: &Storage, matches: fn(&Needle) -> bool) -> Result<u64> {
+/// Turns the garbage entries with these prefixes into orphans if they match, and returns how many.
+/// `matches` also gets the readable needles that an entry itself names.
+pub(super) async fn rescue_garbage(
+    storage: &Storage,
+    prefixes: &[String],
+    matches: impl Fn(&Garbage, &[Needle]) -> bool,
+) -> Result<u64> {
     let (store, mut rescued) = (&storage.store, 0);
-    for queue in QUEUES {
-        let (mut entries, mut detached) = (store.walk(queue.prefix()), Vec::new());
+    for prefix in prefixes {
+        let (mut entries, mut detached) = (store.walk(prefix.clone()), Vec::new());
         while let Some(entry) = entries.next::<Garbage>().await? {
-            let describe = |fid| async move {
-                match storage.needles.describe(fid).await {
-                    Err(error) if error.is_corruption() => Ok(None),
-                    found => found,
-                }
-            };
-            let needles = filter_map(entry.value.needles.clone(), describe).await?;
-            if !needles.iter().all(matches) {
+            let needles = retained::readable(storage, entry.value.needles.clone()).await?;
+            if !matches(&entry.value, &needles) {
                 continue;
             }
             detached.extend(needles.iter().map(|needle| needle.fid));
@@ -61,7 +65,7 @@ pub(super) async fn rescue_garbage(storage: &Storage, matches: fn(&Needle) -> bo
             rebuild_parts::commit_once(&mut txn).await?;
             rescued += 1;
             // After an interruption they are unreferenced, and the next scan finds them.
-            if detached.len() >= quarantine::PAGE_NEEDLES {
+            if detached.len() >= PAGE_NEEDLES {
                 quarantine::add_detached(storage, std::mem::take(&mut detached)).await?;
             }
         }

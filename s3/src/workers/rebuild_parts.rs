@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use dulse_shared::id::Fid;
 
-use super::quarantine::Quarantined;
+use super::quarantine::{self, Quarantined};
 use crate::{
     data::{encryption::segments, storage::Storage},
     error::{Error, Result},
@@ -36,8 +36,15 @@ pub(super) struct MultipartPlan<'a> {
     wanted: BTreeMap<u32, (Part, Vec<&'a Quarantined>)>,
 }
 
+/// Why a manifest cannot have its parts.
+pub(super) enum Obstacle {
+    /// Another completion of the same upload is a version.
+    Owned,
+    /// One is garbage, or is neither in quarantine nor in a part row.
+    Missing,
+}
+
 impl<'a> MultipartPlan<'a> {
-    /// None unless each of `chunks` is in quarantine or in a part row that no other version owns.
     pub(super) async fn new(
         storage: &'a Storage,
         path: ObjectPath<'a>,
@@ -45,17 +52,18 @@ impl<'a> MultipartPlan<'a> {
         encryption: Option<Box<Envelope>>,
         chunks: &[Piece],
         quarantined: &'a [Quarantined],
-    ) -> Result<Option<Self>> {
+    ) -> Result<Result<Self, Obstacle>> {
         let store = &storage.store;
         let mut closing = store.begin();
         objects::read_history(&mut closing, path, objects::Purpose::Put).await?;
         // In the order in which parts change hands: upload, object, garbage.
         let upload = codec::get(store.catalog(), keys::upload(path, upload_id)).await?;
         let is_owner = |object: &Object| object.is_from_upload(upload_id);
-        if objects::search(store, path, 0, &is_owner).await?.is_some()
-            || garbage::has_upload(store, upload_id).await?
-        {
-            return Ok(None);
+        if objects::search(store, path, 0, &is_owner).await?.is_some() {
+            return Ok(Err(Obstacle::Owned));
+        }
+        if garbage::has_upload(store, upload_id).await? {
+            return Ok(Err(Obstacle::Missing));
         }
         let existing = uploads::parts(store, upload_id).await?;
         let mut sources: HashMap<Fid, (u32, Option<&Quarantined>)> = HashMap::new();
@@ -71,7 +79,9 @@ impl<'a> MultipartPlan<'a> {
         }
         let mut wanted: BTreeMap<u32, (Part, Vec<&Quarantined>)> = BTreeMap::new();
         for chunk in chunks {
-            let Some((number, row)) = sources.get(&chunk.fid) else { return Ok(None) };
+            let Some((number, row)) = sources.get(&chunk.fid) else {
+                return Ok(Err(Obstacle::Missing));
+            };
             let (part, rows) = wanted.entry(*number).or_default();
             part.size += if encryption.is_some() {
                 segments::plaintext_size(chunk.size)
@@ -81,7 +91,7 @@ impl<'a> MultipartPlan<'a> {
             part.data.push(*chunk);
             rows.extend(row);
         }
-        Ok(Some(Self { path, upload_id, encryption, upload, existing, closing, wanted }))
+        Ok(Ok(Self { path, upload_id, encryption, upload, existing, closing, wanted }))
     }
 
     /// Whether the catalog has the upload as a client's, which may still be using it.
@@ -90,15 +100,17 @@ impl<'a> MultipartPlan<'a> {
     }
 
     /// Returns the closed upload's row, which the object's commit must claim. The needles of other parts
-    /// become unreferenced, but are not released.
-    pub(super) async fn restore_parts(mut self, store: &Store) -> Result<Stored<Upload>> {
+    /// go into quarantine.
+    pub(super) async fn restore_parts(mut self, storage: &Storage) -> Result<Stored<Upload>> {
+        let store = &storage.store;
         let closed = self.close(store).await?;
-        for number in self.existing.keys() {
+        for (number, part) in &self.existing {
             if !self.wanted.contains_key(number) {
                 let mut txn = store.begin();
                 txn.require(&closed);
                 txn.writes.delete(keys::part(self.upload_id, *number));
                 commit_once(&mut txn).await?;
+                quarantine::add_detached(storage, fids(&part.data)).await?;
             }
         }
         for (number, (part, rows)) in &self.wanted {

@@ -2,43 +2,121 @@
 //!
 //! A needle moves one way: referenced, queued as garbage, deleted. The checks follow that order, so one that
 //! moves meanwhile is still seen. The answer is final only for a needle whose batch is no longer open.
+//!
+//! Nothing finds a needle's garbage entry but a scan of the queue, so many needles share one.
 
-use std::collections::HashSet;
+use std::{
+    collections::{HashSet, VecDeque},
+    mem,
+};
 
 use dulse_shared::id::Fid;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use crate::{
     data::{needles::Needle, storage::Storage},
-    error::{Error, Result},
+    error::Result,
     metadata::{
-        codec, garbage,
+        codec,
+        garbage::{self, Garbage},
         keys::{self, ObjectPath},
         objects,
         rows::{Part, Piece},
+        store::Store,
     },
 };
 
 pub(crate) const CONCURRENT_LOOKUPS: usize = 32;
 
-/// Those of `needles` that still exist and that no row names.
+/// The most needles that share one scan of the garbage queue. Each waits for it in a few dozen bytes.
+pub(crate) const NEEDLES_PER_SCAN: usize = 1_000_000;
+/// Needles that are held with their records.
+pub(crate) const PAGE_NEEDLES: usize = 1_000;
+
+/// Those of `needles` that still exist and that no row names. For more than a few pages, use [`Suspects`].
 pub(crate) async fn unreferenced(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
-    let without_row = async |needle: Needle| {
-        Ok::<_, Error>((!is_referenced(storage, &needle).await?).then_some(needle))
-    };
-    let mut suspects = filter_map(needles, without_row).await?;
-    if suspects.is_empty() {
-        return Ok(suspects);
-    }
-    let mut fids: HashSet<Fid> = suspects.iter().map(|needle| needle.fid).collect();
-    garbage::remove_queued(&storage.store, &mut fids).await?;
-    suspects.retain(|needle| fids.contains(&needle.fid));
-    let existing = async |needle: Needle| match storage.needles.describe(needle.fid).await {
-        // It is there, although it cannot be read.
-        Err(error) if error.is_corruption() => Ok(Some(needle)),
-        found => Ok(found?.map(|_| needle)),
-    };
+    let mut suspects = without_row(storage, needles).await?;
+    let unqueued = unqueued(&storage.store, suspects.iter().map(|it| it.fid).collect()).await?;
+    suspects.retain(|needle| unqueued.contains(&needle.fid));
+    let existing = async |needle: Needle| Ok(exists(storage, needle.fid).await?.then_some(needle));
     filter_map(suspects, existing).await
+}
+
+/// The first check: those of `needles` that no object or part has.
+pub(crate) async fn without_row(storage: &Storage, needles: Vec<Needle>) -> Result<Vec<Needle>> {
+    let check =
+        async |needle: Needle| Ok((!is_referenced(storage, &needle).await?).then_some(needle));
+    filter_map(needles, check).await
+}
+
+/// The second check: those of `fids` that no garbage entry names.
+pub(crate) async fn unqueued(store: &Store, mut fids: HashSet<Fid>) -> Result<HashSet<Fid>> {
+    if !fids.is_empty() {
+        let remove =
+            |garbage: &Garbage| garbage.needles.iter().for_each(|fid| _ = fids.remove(fid));
+        garbage::for_each(store, remove).await?;
+    }
+    Ok(fids)
+}
+
+/// The third check. A needle that cannot be read is there all the same.
+pub(crate) async fn exists(storage: &Storage, fid: Fid) -> Result<bool> {
+    match storage.needles.describe(fid).await {
+        Err(error) if error.is_corruption() => Ok(true),
+        found => Ok(found?.is_some()),
+    }
+}
+
+/// [`unreferenced`] for the needles of many pages, with one scan of the garbage queue.
+#[derive(Default)]
+pub(crate) struct Suspects {
+    without_row: Vec<Suspect>,
+    unqueued: VecDeque<Suspect>,
+}
+
+struct Suspect {
+    fid: Fid,
+    /// The record is kept only if it cannot be read again.
+    unreadable: Option<Box<Needle>>,
+}
+
+impl Suspects {
+    pub(crate) async fn add(&mut self, storage: &Storage, needles: Vec<Needle>) -> Result<()> {
+        let suspect = async |needle: Needle| {
+            let fid = needle.fid;
+            match storage.needles.describe(fid).await {
+                Err(error) if error.is_corruption() => {
+                    Ok(Some(Suspect { fid, unreadable: Some(Box::new(needle)) }))
+                }
+                found => Ok(found?.map(|_| Suspect { fid, unreadable: None })),
+            }
+        };
+        self.without_row.extend(filter_map(without_row(storage, needles).await?, suspect).await?);
+        Ok(())
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.without_row.len() >= NEEDLES_PER_SCAN
+    }
+
+    /// Takes out the next unreferenced needles. None once all that were added are decided.
+    pub(crate) async fn next_page(&mut self, storage: &Storage) -> Result<Option<Vec<Needle>>> {
+        let fids = self.without_row.iter().map(|suspect| suspect.fid).collect();
+        let unqueued = unqueued(&storage.store, fids).await?;
+        let suspects = mem::take(&mut self.without_row).into_iter();
+        self.unqueued.extend(suspects.filter(|suspect| unqueued.contains(&suspect.fid)));
+        let page: Vec<_> = self.unqueued.drain(..self.unqueued.len().min(PAGE_NEEDLES)).collect();
+        if page.is_empty() {
+            return Ok(None);
+        }
+        let existing = async |suspect: Suspect| match storage.needles.describe(suspect.fid).await {
+            Err(error) if error.is_corruption() => {
+                suspect.unreadable.map(|needle| Some(*needle)).ok_or(error)
+            }
+            found => found,
+        };
+        filter_map(page, existing).await.map(Some)
+    }
 }
 
 /// Maps items concurrently and in order, and keeps the results that are `Some`.

@@ -41,6 +41,14 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
         status.quarantined_needles += 1;
         status.quarantined_bytes += size.value.parse().unwrap_or(0);
     }
+    let mut retained = store.walk(keys::retained_garbage());
+    while status.quarantined_needles < MAX_COUNTED
+        && let Some((key, _)) = retained.next_row().await?
+    {
+        let (needles, bytes) = keys::extent_of(&key);
+        status.quarantined_needles += needles;
+        status.quarantined_bytes += bytes;
+    }
     status.findings = findings(store, &status).await?;
     if status != read(store).await? {
         let mut txn = store.begin();
@@ -64,8 +72,8 @@ async fn measure_backlog(store: &Store, status: &mut S3Status) -> Result<()> {
             let Some((key, row)) = walk.next_row().await? else { break };
             // The collector reports an invalid entry; here it only counts.
             let entry: Garbage = codec::decode(&key, &row.value).unwrap_or_default();
-            if !holds.iter().any(|hold| hold.value.covers(&entry)) {
-                let due_ms = entry.retry.map_or(keys::due_ms_of(&key), |retry| retry.first_due_ms);
+            let due_ms = entry.retry.map_or(keys::due_ms_of(&key), |retry| retry.first_due_ms);
+            if due_ms <= now_ms && !holds.iter().any(|hold| hold.value.covers(&entry)) {
                 status.gc_backlog += 1;
                 status.gc_backlog_age_secs =
                     status.gc_backlog_age_secs.max(now_ms.saturating_sub(due_ms) / 1_000);

@@ -1,5 +1,7 @@
 //! What a lost or outdated catalog, and its rebuild, must not destroy.
 
+mod repetition;
+
 use dulse_shared::wire::{FeatureLevel, OUTDATED_KEY};
 
 use super::*;
@@ -355,19 +357,6 @@ fn a_part_that_is_sent_again_to_a_stale_upload_keeps_the_completed_object() {
     cluster.rebuild(OnConflict::Replace);
     cluster.purge_and_settle();
     assert_eq!(cluster.get(A).unwrap(), "one two");
-}
-
-#[test]
-fn what_an_outdated_catalog_released_waits_in_quarantine() {
-    let cluster = Simulation::new(UNVERSIONED);
-    cluster.change(A, put("kept")).unwrap();
-    cluster.mark_outdated();
-    cluster.change(A, Operation::Delete).unwrap();
-    assert!(!cluster.rebuild(OnConflict::Replace).is_outdated);
-    cluster.settle(2, 3 * DAY);
-    cluster.get(A).unwrap_err();
-    cluster.rebuild(OnConflict::Keep);
-    assert_eq!(cluster.get(A).unwrap(), "kept");
 }
 
 #[test]

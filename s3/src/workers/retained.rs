@@ -1,0 +1,134 @@
+//! Retained garbage: the part of the quarantine that no rebuild restores unless the operator names it.
+//!
+//! An outdated catalog may have released what a lost lock protected, or a key's only surviving version, so
+//! its garbage is not deleted. It stays in the garbage queue, never due, and so is never taken for an orphan.
+
+use dulse_shared::id::Fid;
+
+use super::{
+    quarantine::{Locks, PurgeReport, Quarantined},
+    rebuild_parts::commit_once,
+    references::{exists, filter_map},
+};
+use crate::{
+    data::{needles::Needle, storage::Storage},
+    error::Result,
+    metadata::{
+        codec::Stored,
+        garbage::{Garbage, QUEUES},
+        keys,
+        rows::fids,
+        transaction::{Transaction, Writes},
+        uploads,
+    },
+};
+
+/// Entries whose needles are held with their records.
+const PAGE_ENTRIES: usize = 100;
+
+/// The needles with these fids, without the missing and the corrupt ones.
+pub(super) async fn readable(storage: &Storage, fids: Vec<Fid>) -> Result<Vec<Needle>> {
+    let describe = async |fid| match storage.needles.describe(fid).await {
+        Err(error) if error.is_corruption() => Ok(None),
+        found => found,
+    };
+    filter_map(fids, describe).await
+}
+
+/// The readable needles of an entry, its parts' last.
+pub(super) async fn contents(storage: &Storage, garbage: &Garbage) -> Result<Vec<Needle>> {
+    let mut all = garbage.needles.clone();
+    if let Some(upload_id) = &garbage.upload {
+        let parts = uploads::parts(&storage.store, upload_id).await?;
+        all.extend(parts.values().flat_map(|part| fids(&part.data)));
+    }
+    readable(storage, all).await
+}
+
+/// Adds an entry to a commit that removes the last reference to its needles. Returns whether any is left.
+pub(super) async fn stage(
+    storage: &Storage,
+    writes: &mut Writes,
+    garbage: Garbage,
+) -> Result<bool> {
+    let sizes: Vec<u64> = contents(storage, &garbage).await?.iter().map(|it| it.size).collect();
+    let mut is_left = !sizes.is_empty();
+    // One that cannot be read now may be repaired.
+    for fid in &garbage.needles {
+        is_left = is_left || exists(storage, *fid).await?;
+    }
+    garbage.retain(writes, &sizes)?;
+    Ok(is_left)
+}
+
+/// Adds to a transaction that the needles of these rows are garbage.
+pub(super) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Quarantined]) -> Result<()> {
+    rows.iter().for_each(|row| txn.claim(row));
+    let (fids, sizes): (_, Vec<u64>) = rows.iter().map(|it| (it.value.fid, it.value.size)).unzip();
+    Garbage::of_needles(fids).retain(&mut txn.writes, &sizes)
+}
+
+/// Retains the entries that still have needles, and returns their number. Garbage collection must be paused.
+pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
+    let retain = async |entry: Stored<Garbage>| {
+        let mut txn = storage.store.begin();
+        txn.claim(&entry);
+        match stage(storage, &mut txn.writes, entry.value).await? {
+            true => commit_once(&mut txn).await.map(Some),
+            false => Ok(None),
+        }
+    };
+    let mut count = 0;
+    for queue in QUEUES {
+        let end = keys::garbage(queue, keys::NEVER_MS, "");
+        let mut entries = storage.store.walk(queue.prefix()).ending_before(end);
+        while entries.peek().await?.is_some() {
+            let page = entries.take(PAGE_ENTRIES).await?;
+            storage.store.progress.maintenance_rows.inc_by(page.len() as u64);
+            count += filter_map(page, retain).await?.len() as u64;
+        }
+    }
+    Ok(count)
+}
+
+/// Calls `visit` for each retained needle.
+pub(crate) async fn list(storage: &Storage, mut visit: impl FnMut(&Needle)) -> Result<()> {
+    let mut entries = storage.store.walk(keys::retained_garbage());
+    while entries.peek().await?.is_some() {
+        let describe =
+            async |entry: Stored<Garbage>| contents(storage, &entry.value).await.map(Some);
+        let page = filter_map(entries.take(PAGE_ENTRIES).await?, describe).await?;
+        page.iter().flatten().for_each(&mut visit);
+    }
+    Ok(())
+}
+
+/// Releases the retained entries to the garbage collector, except those under object lock.
+pub(super) async fn purge(
+    storage: &Storage,
+    locks: &mut Locks,
+    report: &mut PurgeReport,
+) -> Result<()> {
+    let store = &storage.store;
+    let describe = async |entry: Stored<Garbage>| {
+        let needles = contents(storage, &entry.value).await?;
+        Ok(Some((entry, needles)))
+    };
+    let release = async |(entry, needles): (Stored<Garbage>, Vec<Needle>)| {
+        let mut txn = store.begin();
+        txn.claim(&entry);
+        entry.value.release(&mut txn.writes, store.now().await?.garbage_due_ms)?;
+        Ok(txn.commit().await?.then_some(needles.len() as u64))
+    };
+    let mut entries = store.walk(keys::retained_garbage());
+    while entries.peek().await?.is_some() {
+        let page = filter_map(entries.take(PAGE_ENTRIES).await?, describe).await?;
+        store.progress.maintenance_rows.inc_by(page.len() as u64);
+        page.iter().flat_map(|(_, needles)| needles).for_each(|needle| locks.note(needle));
+        let (locked, unlocked): (Vec<_>, _) =
+            page.into_iter().partition(|(_, needles)| needles.iter().any(|it| locks.covers(it)));
+        report.locked += locked.iter().map(|(_, needles)| needles.len() as u64).sum::<u64>();
+        report.released += filter_map(unlocked, release).await?.iter().sum::<u64>();
+    }
+    Ok(())
+}
