@@ -3,7 +3,9 @@
 
 mod backends;
 mod invariants;
+mod ledger;
 mod model;
+mod rebuilds;
 mod requests;
 mod runs;
 mod scenarios;

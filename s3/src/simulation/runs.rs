@@ -2,21 +2,34 @@
 
 use std::{collections::BTreeMap, ops::Range, panic::catch_unwind};
 
-use super::scheduler::Simulation;
+use super::{rebuilds::Rebuilds, scheduler::Simulation};
 use crate::flaw::Flaw;
 
 const DEFAULT_SEEDS: Range<u64> = 0..500;
 /// Any change to the code reshuffles the runs, so the search for a defect has a margin.
 const DEFECT_SEEDS: Range<u64> = 0..5_000;
 
+type Coverage = BTreeMap<&'static str, u64>;
+type Run = fn(u64) -> Coverage;
+
+/// Each seed gives one run of each kind.
+const RUNS: [Run; 2] = [against_the_model, with_rebuilds];
+
+fn against_the_model(seed: u64) -> Coverage {
+    let mut simulation = Simulation::new(seed);
+    simulation.run();
+    simulation.world().coverage.clone()
+}
+
+fn with_rebuilds(seed: u64) -> Coverage {
+    let mut history = Rebuilds::new(seed);
+    history.run();
+    history.cluster.world().coverage.clone()
+}
+
 /// What happened in a run, or its first violation.
-fn run(seed: u64) -> Result<BTreeMap<&'static str, u64>, String> {
-    let run = || {
-        let mut simulation = Simulation::new(seed);
-        simulation.run();
-        simulation.world().coverage.clone()
-    };
-    catch_unwind(run).map_err(|panic| {
+fn attempt(run: Run, seed: u64) -> Result<Coverage, String> {
+    catch_unwind(|| run(seed)).map_err(|panic| {
         panic.downcast::<String>().map_or_else(
             |panic| panic.downcast_ref::<&str>().copied().unwrap_or_default().to_owned(),
             |message| *message,
@@ -31,15 +44,15 @@ fn no_seed_violates_an_invariant() {
         first.parse().unwrap()..end.parse().unwrap()
     });
     let mut total = BTreeMap::<_, u64>::new();
-    for seed in seeds.clone() {
-        let coverage =
-            run(seed).unwrap_or_else(|_| panic!("repeat with DULSE_S3_SEEDS={seed}..{}", seed + 1));
+    for (seed, run) in seeds.clone().flat_map(|seed| RUNS.map(|run| (seed, run))) {
+        let coverage = attempt(run, seed)
+            .unwrap_or_else(|_| panic!("repeat with DULSE_S3_SEEDS={seed}..{}", seed + 1));
         coverage.into_iter().for_each(|(event, count)| *total.entry(event).or_default() += count);
     }
     println!("seeds {seeds:?}: no violation; {total:?}");
     if seeds == DEFAULT_SEEDS {
         assert!(
-            total.len() == 11 && total.values().all(|count| *count >= 20),
+            total.len() == 13 && total.values().all(|count| *count >= 20),
             "too little is covered"
         );
     }
@@ -56,10 +69,14 @@ fn a_seed_always_gives_the_same_run() {
 }
 
 fn assert_found(flaw: Flaw, symptom: &str) {
+    assert_found_by(against_the_model, flaw, symptom);
+}
+
+fn assert_found_by(run: Run, flaw: Flaw, symptom: &str) {
     flaw.activate();
     let found = DEFECT_SEEDS
         .into_iter()
-        .find(|seed| run(*seed).is_err_and(|message| message.contains(symptom)));
+        .find(|seed| attempt(run, *seed).is_err_and(|message| message.contains(symptom)));
     println!("{flaw:?} is found by seed {}", found.expect("no seed finds the defect"));
 }
 
@@ -86,4 +103,14 @@ fn a_usage_correction_that_is_applied_twice_is_found() {
 #[test]
 fn a_missing_batch_fence_is_found() {
     assert_found(Flaw::NoBatchFence, "needle");
+}
+
+#[test]
+fn garbage_that_a_second_rebuild_restores_is_found() {
+    assert_found_by(with_rebuilds, Flaw::RestorableGarbage, "garbage was restored");
+}
+
+#[test]
+fn a_rejection_that_a_rollback_undoes_is_found() {
+    assert_found_by(with_rebuilds, Flaw::RejectedUploadStaysWhole, "the rejected upload");
 }
