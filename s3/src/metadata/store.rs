@@ -140,7 +140,14 @@ impl Store {
 
     async fn observe(&self, txn: &mut Transaction<'_>) -> Result<Option<ClockRow>> {
         if !self.has_level(FeatureLevel::HIGHEST) {
-            self.feature_level.fetch_max(self.catalog.feature_level().await?.0, Ordering::Relaxed);
+            match self.catalog.feature_level().await {
+                Ok(level) => _ = self.feature_level.fetch_max(level.0, Ordering::Relaxed),
+                // A database works without the masters, and time must go on meanwhile.
+                Err(error) if self.has_level(FeatureLevel::PROTECTED_S3) => {
+                    tracing::debug!("S3: cannot read the feature level: {error}");
+                }
+                Err(error) => return Err(error.into()),
+            }
         }
         let row = txn.get::<ClockRow>(Table::Clock.prefix()).await?.map(|row| row.value);
         let masters_ms = if row.is_none() { self.masters_clock_ms().await? } else { None };
