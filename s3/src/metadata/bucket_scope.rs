@@ -27,6 +27,10 @@ const MAX_ATTEMPTS: usize = 100;
 /// No row has this revision.
 const UNKNOWN: u64 = 0;
 
+/// One of the catalog's two ways to commit.
+type SendCommit =
+    for<'a> fn(&'a dyn Catalog, &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>>;
+
 /// Tells a bucket from others that had or will have its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct BucketId {
@@ -113,19 +117,39 @@ impl BucketScope {
         Ok(page)
     }
 
+    fn commit_confined<'a>(
+        &'a self,
+        commit: &'a Commit,
+        send: SendCommit,
+    ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        let mut written = commit.rows.iter().map(|(key, _)| key);
+        if written.clone().any(|key| keys::bucket_of(key).is_some() && !self.contains(key)) {
+            return refuse("change a bucket that it was not authorized for");
+        }
+        // The key of a part names only its upload.
+        match written.any(|key| self.contains(key) || Table::Parts.contains(key)) {
+            true => Box::pin(self.commit_verified(commit, send)),
+            false => send(&*self.catalog, commit),
+        }
+    }
+
     /// A conflict that is due only to the added condition is retried here, so the caller never sees one.
-    async fn commit_verified(&self, commit: &Commit) -> Result<CommitOutcome, Problem> {
+    async fn commit_verified(
+        &self,
+        commit: &Commit,
+        send: SendCommit,
+    ) -> Result<CommitOutcome, Problem> {
         let mut revision = match self.revision.load(Ordering::Relaxed) {
             UNKNOWN => self.read_revision().await?,
             revision => revision,
         };
         for _ in 0..MAX_ATTEMPTS {
             if commit.expect.iter().any(|(key, it)| *it == revision && *key == self.row_key) {
-                return self.catalog.commit(commit).await;
+                return send(&*self.catalog, commit).await;
             }
             let mut conditional = commit.clone();
             conditional.expect.push((self.row_key.clone(), revision));
-            let outcome = self.catalog.commit(&conditional).await?;
+            let outcome = send(&*self.catalog, &conditional).await?;
             if outcome != CommitOutcome::Conflict {
                 return Ok(outcome);
             }
@@ -158,15 +182,14 @@ impl Catalog for BucketScope {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
-        let mut written = commit.rows.iter().map(|(key, _)| key);
-        if written.clone().any(|key| keys::bucket_of(key).is_some() && !self.contains(key)) {
-            return refuse("change a bucket that it was not authorized for");
-        }
-        // The key of a part names only its upload.
-        match written.any(|key| self.contains(key) || Table::Parts.contains(key)) {
-            true => Box::pin(self.commit_verified(commit)),
-            false => self.catalog.commit(commit),
-        }
+        self.commit_confined(commit, |catalog, commit| catalog.commit(commit))
+    }
+
+    fn commit_anchored<'a>(
+        &'a self,
+        commit: &'a Commit,
+    ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        self.commit_confined(commit, |catalog, commit| catalog.commit_anchored(commit))
     }
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
