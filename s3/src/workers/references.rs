@@ -157,7 +157,11 @@ async fn is_in_manifest(
         objects::search(&storage.store, path, 0, &|object| object.is_from_upload(upload_id))
             .await?;
     for piece in owner.map(|owner| owner.value.data).unwrap_or_default() {
-        let manifest = storage.needles.manifest(piece.fid).await?;
+        let manifest = match storage.needles.manifest(piece.fid).await {
+            // An outdated catalog has objects that were deleted and collected since.
+            Err(_) if !exists(storage, piece.fid).await? => continue,
+            manifest => manifest?,
+        };
         if manifest.chunks.iter().flatten().any(|chunk| chunk.fid == fid) {
             return Ok(true);
         }

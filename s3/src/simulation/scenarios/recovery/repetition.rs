@@ -269,6 +269,16 @@ fn an_upload_that_a_rebuild_may_have_restored_is_not_reported_as_rejected() {
 }
 
 #[test]
+fn a_stray_part_of_an_object_whose_manifest_is_gone_does_not_prolong_the_pause() {
+    let cluster = Simulation::new(UNVERSIONED);
+    cluster.change(A, cluster.upload_parts(A, &["part"])).unwrap();
+    cluster.world().needles.retain(|_, (record, _)| !record.is_manifest());
+    let copy = cluster.world().needles.values().next().cloned().unwrap();
+    cluster.world().needles.insert("999,0100000000".parse().unwrap(), copy);
+    assert!(!cluster.rebuild_outdated().is_outdated);
+}
+
+#[test]
 fn a_rebuild_and_a_purge_read_the_garbage_queue_a_fixed_number_of_times() {
     const ENTRIES: u32 = 1_000;
     const ORPHANS: u32 = 6_000;
