@@ -123,12 +123,18 @@ fn upgrade(name: &str) {
     expected.verify(&servers[0]);
     assert_eq!(feature_level(&servers[0]), RELEASE_LEVEL);
     expected.write(&servers[0], "before");
+    let root = Caller::new(&servers[0], &expected.keys["root"]);
+    assert!(try_new_action(&root).text().contains("finalize-upgrade"));
 
     eventually("the upgrade is finalized", LIMIT, || {
         admin(&["cluster", "finalize-upgrade"]).status.success().then_some(())
     });
     assert!(feature_level(&servers[0]) > RELEASE_LEVEL);
     expected.write(&servers[0], "after");
+    eventually("the action is accepted", LIMIT, || {
+        (try_new_action(&root).status == 204).then_some(())
+    });
+    assert_eq!(root.send(Method::DELETE, "/encrypted?policy", &[], Vec::new()).status, 204);
     sleep(WATCH);
     expected.verify(&servers[0]);
 
@@ -147,6 +153,17 @@ fn upgrade(name: &str) {
     assert_eq!(users.collect::<Vec<_>>(), expected.users);
     let checked = admin(&["s3", "check"]);
     assert!(checked.status.success(), "{checked:?}");
+}
+
+/// Sets a bucket policy that the release cannot load.
+fn try_new_action(caller: &Caller) -> Answer {
+    let statement = r#"{"Effect":"Allow","Principal":"*","Action":"s3:Describe*","Resource":"*"}"#;
+    caller.send(
+        Method::PUT,
+        "/encrypted?policy",
+        &[],
+        format!(r#"{{"Statement":{statement}}}"#).into(),
+    )
 }
 
 fn ask(server: &Server, path: &str) -> Value {

@@ -1,6 +1,6 @@
 //! Sets of actions. Wildcards are expanded when a policy is parsed, so that a request only tests a bit.
 
-use std::sync::LazyLock;
+use std::{collections::HashMap, sync::LazyLock};
 
 use super::{action::Action, pattern::Pattern};
 
@@ -12,14 +12,22 @@ pub(super) struct ActionSet(u128);
 
 const _: () = assert!(Action::ALL.len() <= u128::BITS as usize);
 
-impl ActionSet {
-    /// Those that a name with wildcards means. Names are not case-sensitive.
-    pub(super) fn named(name: &str) -> Self {
-        let pattern = Pattern::wildcards(&name.to_ascii_lowercase());
-        let known = Action::ALL.iter().zip(&*LOWERCASE_NAMES);
-        known.filter(|(_, name)| pattern.matches_plain(name)).map(|(action, _)| *action).collect()
-    }
+/// The names in one policy, so that each is expanded once.
+#[derive(Default)]
+pub(super) struct Expansions(HashMap<String, ActionSet>);
 
+impl Expansions {
+    /// The actions that a name with wildcards means. Names are not case-sensitive.
+    pub(super) fn expand(&mut self, name: &str) -> ActionSet {
+        *self.0.entry(name.to_ascii_lowercase()).or_insert_with_key(|name| {
+            let pattern = Pattern::wildcards(name);
+            let known = Action::ALL.iter().zip(&*LOWERCASE_NAMES);
+            known.filter(|(_, name)| pattern.matches_plain(name)).map(|(it, _)| *it).collect()
+        })
+    }
+}
+
+impl ActionSet {
     pub(super) fn union(self, other: Self) -> Self {
         Self(self.0 | other.0)
     }

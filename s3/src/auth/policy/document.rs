@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
+    action_set::Expansions,
     arn::S3_ARN,
     json::{Json, refuse_remaining},
     pattern::Pattern,
@@ -72,8 +73,9 @@ impl Policy {
         let statements = members.remove("Statement");
         refuse_remaining(&members)?;
         let statements = statements.ok_or("Statement is required")?.into_list("Statement")?;
+        let mut expansions = Expansions::default();
         let parse = |(json, position)| {
-            let statement = Statement::parse(json, position);
+            let statement = Statement::parse(json, position, &mut expansions);
             let checked = statement.and_then(|statement| check(&statement).map(|()| statement));
             checked.map_err(|cause| format!("statement {position}: {cause}"))
         };

@@ -104,7 +104,10 @@ impl Pattern {
 
     /// For short texts that no request supplies.
     pub(super) fn matches_plain(&self, text: &str) -> bool {
-        self.run(text, None, &Work::default())
+        match self.is_fixed() {
+            true => self.literal_start() == text,
+            false => self.run(text, None, &Work::default()),
+        }
     }
 
     /// A pattern with a variable that has no value matches nothing.

@@ -55,6 +55,7 @@ impl<'a> Query<'a> {
 
     /// Of a key that [has several](Key::has_several_values).
     pub(super) fn values(&self, key: &Key) -> impl Iterator<Item = &'a str> {
+        self.work.spend(20);
         let (existing, requested) = match key {
             _ if !key.exists_for(self.action) => (None, &[][..]),
             Key::ExistingTag(_) => (self.existing_tags, &[][..]),

@@ -2,7 +2,7 @@
 
 use super::{
     action::Action,
-    action_set::ActionSet,
+    action_set::{ActionSet, Expansions},
     arn::{S3_ARN, in_own_account, split_iam, user_arn},
     condition::Condition,
     json::{Json, Members, refuse_remaining},
@@ -44,7 +44,7 @@ impl<T> Selection<T> {
     fn parse(
         members: &mut Members,
         name: &str,
-        parse: impl Fn(Json) -> Result<Vec<T>, String>,
+        parse: impl FnOnce(Json) -> Result<Vec<T>, String>,
     ) -> Result<Option<Self>, String> {
         match (members.remove(name), members.remove(&format!("Not{name}"))) {
             (Some(_), Some(_)) => Err(format!("{name} and Not{name} cannot be combined")),
@@ -56,7 +56,11 @@ impl<T> Selection<T> {
 }
 
 impl Statement {
-    pub(super) fn parse(json: Json, position: usize) -> Result<Self, String> {
+    pub(super) fn parse(
+        json: Json,
+        position: usize,
+        expansions: &mut Expansions,
+    ) -> Result<Self, String> {
         let mut members = json.into_object("a statement")?;
         let label = match members.remove("Sid").map(|sid| sid.into_text("Sid")).transpose()? {
             Some(sid) if !sid.is_empty() => format!("{position} ({sid:?})"),
@@ -71,7 +75,8 @@ impl Statement {
         if effect == Effect::Allow && principals.as_ref().is_some_and(|it| it.is_negated) {
             return Err("NotPrincipal requires the effect Deny".to_owned());
         }
-        let action_names = Selection::parse(&mut members, "Action", parse_actions)?;
+        let action_names =
+            Selection::parse(&mut members, "Action", |json| parse_actions(json, expansions))?;
         let resources = Selection::parse(&mut members, "Resource", parse_resources)?;
         let conditions = members.remove("Condition").map(|json| parse_conditions(json, effect));
         let conditions = conditions.transpose()?.unwrap_or_default();
@@ -137,9 +142,12 @@ fn covered_actions(
     }
 }
 
-fn parse_actions(json: Json) -> Result<Vec<(String, ActionSet)>, String> {
+fn parse_actions(
+    json: Json,
+    expansions: &mut Expansions,
+) -> Result<Vec<(String, ActionSet)>, String> {
     let expand = |name: String| {
-        let actions = ActionSet::named(&name);
+        let actions = expansions.expand(&name);
         (name, actions)
     };
     Ok(json.into_texts("Action")?.into_iter().map(expand).collect())

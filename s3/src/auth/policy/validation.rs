@@ -2,6 +2,8 @@
 //!
 //! A stored policy is not held to them, so they can become stricter.
 
+use std::collections::BTreeSet;
+
 use super::{
     action::{Action, Target},
     arn::{IAM_ARN, S3_ARN},
@@ -11,12 +13,23 @@ use super::{
     statement::{Effect, Statement},
 };
 
+/// Each is matched against every known action when the policy is loaded.
+const MAX_WILDCARD_ACTIONS: usize = 100;
+
 /// Returns an action of the policy that gateways of feature level 2 refuse to load, if there is one.
 pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
-    let mut unknown_at_level_2 = None;
+    let names = policy.statements.iter().flat_map(|statement| &statement.action_names.items);
+    let wildcards = names.map(|(name, _)| name).filter(|name| name.contains(['*', '?']));
+    if wildcards.collect::<BTreeSet<_>>().len() > MAX_WILDCARD_ACTIONS {
+        return Err(format!(
+            "it has more than {MAX_WILDCARD_ACTIONS} different actions with wildcards"
+        ));
+    }
+    let (mut unknown_at_level_2, mut checked) = (None, BTreeSet::new());
     for (statement, position) in policy.statements.iter().zip(1..) {
         let located = |cause| format!("statement {position}: {cause}");
-        unknown_at_level_2 = unknown_at_level_2.or(check_names(statement).map_err(located)?);
+        let unknown = check_names(statement, &mut checked).map_err(located)?;
+        unknown_at_level_2 = unknown_at_level_2.or(unknown);
         if statement.effect == Effect::Deny && !statement.action_names.is_negated {
             check_misleading_names(statement)
                 .and_then(|()| check_resources(statement))
@@ -27,10 +40,13 @@ pub(crate) fn validate(policy: &Policy) -> Result<Option<&str>, String> {
     Ok(unknown_at_level_2)
 }
 
-fn check_names(statement: &Statement) -> Result<Option<&str>, String> {
+fn check_names<'a>(
+    statement: &'a Statement,
+    checked: &mut BTreeSet<&'a str>,
+) -> Result<Option<&'a str>, String> {
     let (mut unknown_at_level_2, is_on_bucket) = (None, statement.principals.is_some());
     for (name, actions) in &statement.action_names.items {
-        if actions.iter().any(|action| action.is_s3() || !is_on_bucket) {
+        if !checked.insert(name) || actions.iter().any(|action| action.is_s3() || !is_on_bucket) {
             continue;
         }
         match foreign_actions::find(name) {

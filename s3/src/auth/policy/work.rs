@@ -1,7 +1,8 @@
 //! The limit on the work of all decisions of one request.
 //!
-//! Every loop that a policy or a request can lengthen spends steps here. A step is about a nanosecond in the
-//! worst case. Once the evaluation is aborted, matches return anything, so every decision must be a denial.
+//! Every loop that a policy or a request can lengthen spends steps here. The weights aim at a nanosecond
+//! per step at most, which `scripts/check s3-policy-limit` tests. Once the evaluation is aborted, matches
+//! return anything, so every decision must be a denial.
 
 use std::{
     collections::BTreeMap,
@@ -14,8 +15,8 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Keeps a request from holding a thread for more than about 10 ms.
-pub(crate) const MAX_STEPS: usize = 10_000_000;
+/// Leaves more than half of 20 ms for parsing the policies, and for the request itself.
+pub(crate) const MAX_STEPS: usize = 8_000_000;
 /// Of a header or a parameter that a policy tests.
 pub(crate) const MAX_VALUE_BYTES: usize = 4 << 10;
 /// A request with one ordinary decision ends sooner, and would only pay for the cache.
