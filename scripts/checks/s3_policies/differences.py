@@ -54,6 +54,16 @@ class Difference(Enum):
         "the key is absent",
         "IAM User Guide, AWS global condition context keys (reference_policies_condition-keys), aws:username",
     )
+    EMPTY_USER_ID = (
+        "in an anonymous request, aws:userid is empty",
+        "it is `anonymous`",
+        "IAM User Guide, Variables and tags (reference_policies_variables), Principal key values",
+    )
+    TAG_NAME_CASE = (
+        "the name of a tag in a condition key is case-sensitive",
+        "it is not",
+        "IAM User Guide, Condition element (reference_policies_elements_condition)",
+    )
     FORWARDED_ADDRESS = (
         "aws:SourceIp is whatever the client sends in X-Forwarded-For",
         "it is the requester's address; the page does not mention the header",

@@ -47,6 +47,7 @@ GLOBAL_KEYS = (
     ConditionKey("aws:SourceIp", ("IpAddress", "NotIpAddress"), NETWORKS),
     ConditionKey("aws:Referer", STRING, (*REFERERS, "https://example.com/*", "https://example.???/", "*")),
     ConditionKey("aws:username", STRING, ("alice", "ALICE", "bob", "a*")),
+    ConditionKey("aws:userid", STRING, ("alice", "anonymous", "a*")),
     ConditionKey("aws:SecureTransport", ("Bool",), ("true", "false"), 1),
     ConditionKey(
         "aws:CurrentTime", ("DateLessThan", "DateGreaterThan"), ("2001-01-01T00:00:00Z", "2201-01-01T00:00:00Z"), 1
@@ -60,6 +61,7 @@ LISTING_KEYS = (
 EXISTING_TAG_KEYS = (
     ConditionKey("s3:ExistingObjectTag/class", STRING, ("public", "secret", "p*")),
     ConditionKey("s3:ExistingObjectTag/team", STRING, ("red", "blue")),
+    ConditionKey("s3:ExistingObjectTag/Team", STRING, ("red", "blue")),
 )
 REQUEST_TAG_KEYS = (
     ConditionKey("s3:RequestObjectTag/class", STRING, ("public", "secret", "p*")),

@@ -114,6 +114,10 @@ class _Evaluation:
         return [value for value in values if USERNAME_VARIABLE not in value]
 
     def holds(self, name: str, condition_key: str, wanted: list[str]) -> bool:
+        # The request's own tags have lowercase names.
+        family, slash, tag = condition_key.partition("/")
+        if Difference.TAG_NAME_CASE not in self.differences:
+            condition_key = family + slash + tag.lower()
         actual = self.context().get(condition_key, [])
         if name == "Null":
             return wanted == ["false" if actual else "true"]
@@ -140,6 +144,8 @@ class _Evaluation:
             values["aws:Referer"] = headers.get("Referer", "")
         if self.is_signed or Difference.EMPTY_USERNAME in self.differences:
             values["aws:username"] = USER if self.is_signed else ""
+        anonymous_id = "" if Difference.EMPTY_USER_ID in self.differences else "anonymous"
+        values["aws:userid"] = USER if self.is_signed else anonymous_id
         existing, requested = self.existing_tags(), self.requested_tags()
         values |= {f"s3:ExistingObjectTag/{name}": value for name, value in existing.items()}
         values |= {f"s3:RequestObjectTag/{name}": value for name, value in requested.items()}
