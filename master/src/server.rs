@@ -28,7 +28,7 @@ use dulse_shared::{
 use crate::{
     assign::Assigner,
     catalog::CatalogService,
-    cluster::{Cluster, rollback, upgrade},
+    cluster::{Cluster, upgrade},
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
     convergence::{self, Settings},
@@ -169,7 +169,7 @@ impl Master {
     /// Lets another master lead, before this one stops.
     pub async fn leave(&self) {
         self.raft.leave().await;
-        rollback::await_witness(&self.http.cluster).await;
+        self.catalog.await_witness().await;
     }
 
     /// Closes the agreed state. The tasks were stopped and drained before.

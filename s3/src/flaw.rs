@@ -18,6 +18,12 @@ pub(crate) enum Flaw {
     RestorableGarbage,
     /// Only the catalog knows that an upload was rejected by its commit.
     RejectedUploadStaysWhole,
+    /// A database keeps no copy of the masters' lineage, so it serves a clone of them too.
+    DatabaseAdmitsClones,
+    /// No store notices that the volumes were rolled back, alone or with the masters.
+    OnlyCatalogsRollBack,
+    /// A change that makes deletion less eager is acknowledged before another store knows of it.
+    AcknowledgeBeforeAnchor,
 }
 
 thread_local! {

@@ -54,6 +54,9 @@ pub(crate) enum CatalogCommand {
     ///
     /// Prefer a backup of the database. Stop the clients first, and run `dulse s3 rebuild --replace`
     /// afterwards: until then nothing is garbage collected.
+    ///
+    /// It also takes back a database that has diverged from the masters. Any other cluster that uses this
+    /// database is then refused, so never run it on a clone with the original's --catalog-url.
     #[command(before_help = "Example:\n  dulse s3 catalog replace --with postgres --yes")]
     Replace {
         /// The back end to use from now on.
@@ -175,6 +178,10 @@ fn print_status(status: &CatalogStatus) {
     }
     let content = match status.database {
         None => return,
+        Some(_) if status.has_diverged => {
+            "a history that the masters lack, because they are a clone or were rolled back: see `dulse s3 \
+             catalog replace --help`"
+        }
         Some(DatabaseContent::Current) => "the current catalog",
         Some(DatabaseContent::Outdated) => {
             "the current catalog, which is outdated: run `dulse s3 rebuild --replace`"

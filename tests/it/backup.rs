@@ -1,6 +1,6 @@
 //! A running cluster is copied, everything is lost, and the copy is served.
 
-mod commands;
+pub mod commands;
 mod formats;
 mod interruption;
 mod lost_masters;

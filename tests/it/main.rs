@@ -64,6 +64,7 @@ mod s3_encryption;
 mod s3_env;
 mod s3_garbage;
 mod s3_lifecycle;
+mod s3_lineage;
 mod s3_locality;
 mod s3_only;
 mod s3_postgres;

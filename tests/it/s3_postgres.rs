@@ -12,12 +12,12 @@ use crate::{
     test_database::{new_schema, sql},
 };
 
-const LIMIT: Duration = Duration::from_secs(60);
-const URL: &str = "DULSE_CATALOG_URL";
+pub const LIMIT: Duration = Duration::from_secs(60);
+pub const URL: &str = "DULSE_CATALOG_URL";
 /// Selects the embedded catalog.
-const NO_URL: &str = "";
+pub const NO_URL: &str = "";
 
-fn server(url: &str) -> ServerBuilder {
+pub fn server(url: &str) -> ServerBuilder {
     Server::builder().env(URL, url).flag("--s3-gc-grace=1s")
 }
 
@@ -27,7 +27,7 @@ fn text(output: &Output) -> String {
 
 /// What `dulse s3 …` prints, having exited with this code.
 #[track_caller]
-fn s3(server: &Server, url: &str, words: &str, code: i32) -> String {
+pub fn s3(server: &Server, url: &str, words: &str, code: i32) -> String {
     let mut command = dulse();
     command.arg("s3").args(words.split(' ')).env("DULSE_MASTER", server.master_address());
     let output = run(command.env(URL, url));
@@ -35,13 +35,13 @@ fn s3(server: &Server, url: &str, words: &str, code: i32) -> String {
     text(&output)
 }
 
-fn caller(server: &Server, url: &str) -> Caller {
+pub fn caller(server: &Server, url: &str) -> Caller {
     let keys = s3(server, url, "keys --json", 0);
     Caller::new(server, &serde_json::from_str(keys.lines().next().unwrap()).unwrap())
 }
 
 #[track_caller]
-fn await_finding(server: &Server, code: &str, is_expected: bool) {
+pub fn await_finding(server: &Server, code: &str, is_expected: bool) {
     eventually(code, LIMIT, || {
         let health = get(&format!("{}/cluster/health", server.master_url())).text();
         (health.contains(code) == is_expected).then_some(())
@@ -128,12 +128,12 @@ fn a_rolled_back_database_deletes_no_needle_and_a_rebuild_restores_what_it_lost(
     let caller = caller(&server, &url);
     caller.put("/bucket", Vec::new());
     caller.put("/bucket/old", b"old".to_vec());
-    let epoch = || sql(&url, "SELECT value FROM dulse_rows WHERE key = '#epoch'");
+    let epoch = || sql(&url, "SELECT value FROM dulse_rows WHERE key = '#link'");
     sql(&url, "CREATE TABLE dump AS SELECT * FROM dulse_rows");
     let parts = [vec![7; PART_BYTES], vec![8; 10]];
     caller.put_parts("/bucket/lost", &parts);
-    // The masters have the first of two new epochs.
-    for _ in 0..2 {
+    // An anchor changes the row twice, and the masters get their copy in between.
+    for _ in 0..3 {
         let before = epoch();
         eventually("the next epoch", LIMIT, || (epoch() != before).then_some(()));
     }

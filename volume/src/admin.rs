@@ -12,9 +12,9 @@ use dulse_shared::{
     id::VolumeId,
     net::feature_level::caller_level,
     wire::{
-        Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, Problem, ScrubReport,
-        ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport, VolumeReport,
-        WithSettings,
+        Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, LineageOffer, LineageReply,
+        Problem, ScrubReport, ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport,
+        VolumeReport, WithSettings,
     },
 };
 use serde::Deserialize;
@@ -24,7 +24,7 @@ use crate::{
     maintenance::Maintenance,
     masters::Masters,
     reader::on_blocking_pool,
-    store::{Store, StoreError},
+    store::{Store, StoreError, StoredLineage},
 };
 
 /// The routes of the cluster port.
@@ -47,6 +47,7 @@ pub(crate) fn cluster_routes(
     Router::new()
         .route("/admin/identity", get(async move || Json(identity)))
         .route(ServerLevels::ROUTE, get(levels))
+        .route(LineageOffer::ROUTE, post(store_lineage))
         .route("/admin/volume/create", post(create_volume))
         .with_state(store)
         .merge(jobs)
@@ -56,6 +57,17 @@ pub(crate) fn cluster_routes(
 
 async fn levels(State(store): State<Store>) -> Json<ServerLevels> {
     Json(ServerLevels { active: store.level().active(), supported: FeatureLevel::HIGHEST })
+}
+
+async fn store_lineage(
+    State(store): State<Store>,
+    Json(offer): Json<LineageOffer>,
+) -> Result<Json<LineageReply>, Problem> {
+    if (store.cluster(), store.server()) != (Some(offer.cluster), offer.server) {
+        return Err(Problem::new(Code::NotReady, "the lineage is meant for another volume server"));
+    }
+    let reply = on_blocking_pool(move || Ok(StoredLineage::of(&store).consider(&offer))).await;
+    reply.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }
 
 async fn start_scrub(

@@ -9,6 +9,7 @@ mod holdings;
 mod level;
 mod restore;
 mod side_by_side;
+mod stored_lineage;
 mod stubs;
 mod witness;
 
@@ -34,6 +35,7 @@ pub use self::{
 use self::{level::StoredLevel, side_by_side::side_by_side};
 pub(crate) use self::{
     restore::IncomingVolume,
+    stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},
     witness::Witness,
 };
@@ -64,6 +66,7 @@ struct Inner {
     dirs: Vec<Arc<DataDir>>,
     level: StoredLevel,
     witness: Witness,
+    lineage: StoredLineage,
     opener: Opener,
     /// Those that the masters have not agreed on included.
     volumes: RwLock<BTreeMap<VolumeId, Arc<Volume>>>,
@@ -124,9 +127,11 @@ impl Store {
     pub fn open(dirs: Vec<DataDir>, opener: Opener) -> Result<Self, DataDirError> {
         let dirs: Vec<Arc<DataDir>> = dirs.into_iter().map(Arc::new).collect();
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
+        let witness = Witness::open(&dirs);
         let store = Self(Arc::new(Inner {
             level: StoredLevel::of(&dirs),
-            witness: Witness::open(&dirs),
+            lineage: StoredLineage::open(&dirs, witness.latest().is_some()),
+            witness,
             dirs,
             opener,
             volumes: RwLock::default(),

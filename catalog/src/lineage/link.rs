@@ -105,6 +105,22 @@ impl<'a> Link<'a> {
         self.compare().await.map(drop)
     }
 
+    /// Like [`Self::require_owner`], which then fails for every clone of the masters that exists now. It
+    /// leaves the markers alone, so the database need not be current.
+    pub async fn exclude_clones(&self) -> Result<(), Problem> {
+        for _ in 0..MAX_ATTEMPTS {
+            let Compared { masters, database, .. } = self.compare().await?;
+            let extended = self.extended(&masters.records, &masters.records.other);
+            let copied = Records { other: extended.own.clone(), ..database.records.clone() };
+            if self.masters.write(&masters, &extended, Commit::default()).await?
+                && self.database.write(&database, &copied, Commit::default()).await?
+            {
+                return Ok(());
+            }
+        }
+        Err(contended())
+    }
+
     /// Refuses masters that have diverged. Marks the database as outdated if it has lost epochs, or if the
     /// masters have that marker. Returns whether it did.
     pub async fn verify(&self) -> Result<bool, Problem> {

@@ -174,3 +174,90 @@ fn evidence(reply: &Option<LineageReply>) -> Option<&Lineage> {
 fn superseded() -> Problem {
     Problem::new(Code::NoLeader, "another leader has extended the S3 catalog's lineage: try again")
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::{MemoryCatalog, lineage::marker_revision};
+
+    struct OneServer(Mutex<Lineage>);
+
+    impl VolumeServers for OneServer {
+        fn offer(&self, offer: LineageOffer) -> BoxFuture<'_, Option<LineageReply>> {
+            let mut held = self.0.lock();
+            let reply = offer.refusal(&held).unwrap_or_else(|| {
+                *held = offer.lineage;
+                LineageReply::Stored
+            });
+            Box::pin(async { Some(reply) })
+        }
+
+        fn has_s3_data(&self) -> BoxFuture<'_, Result<bool, Problem>> {
+            Box::pin(async { Ok(true) })
+        }
+
+        fn report_rollback(&self, _: ServerId, _: &LineageReply) -> BoxFuture<'_, ()> {
+            Box::pin(async {})
+        }
+
+        fn token(&self) -> u64 {
+            Lineage::random_token()
+        }
+    }
+
+    /// The fixture's masters, whose epochs have the tokens 1, 2 and 3. Server 1 has stored them all.
+    async fn stored_masters() -> MemoryCatalog {
+        let fixture = include_str!("../../../tests/fixtures/catalog-local-rows.json");
+        let mut fixture: serde_json::Value = serde_json::from_str(fixture).unwrap();
+        let rows: BTreeMap<String, Option<Arc<str>>> =
+            serde_json::from_value(fixture["level 3"]["masters"].take()).unwrap();
+        let (masters, rows) = (MemoryCatalog::default(), rows.into_iter().collect());
+        assert!(try_commit(&masters, &Commit { rows, ..Commit::default() }).await.unwrap());
+        masters
+    }
+
+    fn holding(tokens: &[u64]) -> OneServer {
+        OneServer(Mutex::new(
+            tokens.iter().fold(Lineage::default(), |it, token| it.advanced(*token)),
+        ))
+    }
+
+    async fn read<'a>(
+        masters: &'a MemoryCatalog,
+        server: &'a OneServer,
+        id: u128,
+    ) -> Witnesses<'a> {
+        Witnesses::read(masters, server, 1.into(), &[id.into()]).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_server_that_is_ahead_behind_or_on_another_branch_is_reported_once() {
+        for (tokens, is_rollback) in
+            [(&[1, 2, 3][..], false), (&[1, 2, 3, 4], true), (&[1, 2], true), (&[1, 2, 9], true)]
+        {
+            let (masters, server) = (stored_masters().await, holding(tokens));
+            read(&masters, &server, 1).await.anchor().await.unwrap();
+            let marker = marker_revision(&masters).await.unwrap();
+            assert_eq!(marker.is_some(), is_rollback, "{tokens:?}");
+            read(&masters, &server, 1).await.anchor().await.unwrap();
+            assert_eq!(marker_revision(&masters).await.unwrap(), marker);
+        }
+    }
+
+    #[tokio::test]
+    async fn neither_a_long_absence_nor_a_deposed_leader_raises_an_alarm() {
+        let (masters, absent, present) =
+            (stored_masters().await, holding(&[1, 2, 3]), holding(&[]));
+        let mut deposed = read(&masters, &present, 2).await;
+        for _ in 0..300 {
+            read(&masters, &present, 2).await.anchor().await.unwrap();
+        }
+        assert_eq!(deposed.anchor().await, Err(superseded()));
+        read(&masters, &absent, 1).await.anchor().await.unwrap();
+        assert_eq!(marker_revision(&masters).await, Ok(None));
+    }
+}

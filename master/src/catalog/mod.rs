@@ -12,6 +12,7 @@ mod commit_size;
 mod corruption;
 mod file;
 mod forwarder;
+mod lineage;
 mod merge;
 mod persist;
 mod routes;

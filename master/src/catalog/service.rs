@@ -22,6 +22,7 @@ use super::{
     commit_queue::CommitQueue,
     corruption::is_corrupt,
     forwarder::{Forwarder, READ_LIMIT},
+    lineage::LineageKeeper,
 };
 use crate::{
     cluster::{Cluster, rollback},
@@ -39,6 +40,7 @@ struct Parts {
     peers: PeerClient,
     queue: CommitQueue,
     forwarder: Forwarder,
+    lineage: Arc<LineageKeeper>,
 }
 
 impl CatalogService {
@@ -50,7 +52,8 @@ impl CatalogService {
     ) -> Self {
         let queue = CommitQueue::start(raft.clone(), tasks);
         let forwarder = Forwarder::new(cluster.clone(), peers.clone(), tasks);
-        Self(Arc::new(Parts { raft, cluster, peers, queue, forwarder }))
+        let lineage = LineageKeeper::start(raft.clone(), cluster.clone(), peers.clone(), tasks);
+        Self(Arc::new(Parts { raft, cluster, peers, queue, forwarder, lineage }))
     }
 
     /// The rows that have these keys, in their order, all from one state.
@@ -98,13 +101,36 @@ impl CatalogService {
     pub(super) async fn rows_here(&self, keys: &[String]) -> Result<Vec<Option<Row>>, Problem> {
         self.confirm().await?;
         if keys.iter().any(|key| key == OUTDATED_KEY) {
-            rollback::require_verified(&self.0.cluster)?;
+            self.prepare_deletions().await?;
         }
         self.0.raft.catalog.rows(keys).map_err(|error| self.read_failed(&error))
     }
 
+    /// Fails while a rollback could still be unnoticed.
+    async fn prepare_deletions(&self) -> Result<(), Problem> {
+        if !self.0.lineage.is_in_force() {
+            return rollback::require_verified(&self.0.cluster);
+        }
+        let anchored = Box::pin(self.0.lineage.anchor()).await;
+        anchored.map_err(|problem| match self.0.raft.catalog.damage() {
+            Some(reason) => self.damaged(&reason),
+            None => problem,
+        })
+    }
+
+    /// Before a leader stops without a successor, lets the volume servers see its last commits.
+    pub(crate) async fn await_witness(&self) {
+        match self.0.lineage.is_in_force() {
+            true => self.0.lineage.anchor_last_commits().await,
+            false => rollback::await_witness(&self.0.cluster).await,
+        }
+    }
+
     pub(super) async fn scan_here(&self, scan: Scan) -> Result<Page, Problem> {
         self.confirm().await?;
+        if scan.from == OUTDATED_KEY {
+            Box::pin(self.0.lineage.ask_new_servers()).await;
+        }
         let scanned = self.0.raft.catalog.blocking(move |catalog| catalog.scan(&scan)).await;
         let page = scanned.map_err(|error| self.read_failed(&error))?;
         Ok(Page { now_ms: self.0.cluster.wall_ms(), ..page })
@@ -116,7 +142,9 @@ impl CatalogService {
             return Err(self.damaged(&reason));
         }
         rollback::tenure(&self.0.cluster);
-        self.0.queue.submit(commit).await
+        let held = self.0.queue.submit(commit).await;
+        self.0.lineage.note_change();
+        held
     }
 
     pub(super) async fn export_here(&self) -> Result<Body, Problem> {

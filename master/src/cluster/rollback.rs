@@ -1,4 +1,5 @@
-//! Notices that the masters' state is older than the volumes: an old copy of their directories, or a recovery.
+//! What follows a rollback of the masters, and how one is detected below feature level 3. From that level on,
+//! `catalog/lineage.rs` detects it, and servers keep their last position only in case the masters go back.
 //!
 //! A leader has applied all that its predecessors committed. So if a volume server saw the catalog at a later
 //! entry than the one at which this leader took over, history was lost. The catalog is then marked as outdated
@@ -8,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    wire::{CatalogPosition, Code, Commit, OUTDATED_KEY, Problem},
+    wire::{CatalogPosition, Code, Commit, FeatureLevel, OUTDATED_KEY, Problem},
 };
 use parking_lot::Mutex;
 
@@ -38,6 +39,12 @@ pub(crate) struct Tenure {
     witnessed: Option<u64>,
 }
 
+impl Tenure {
+    fn has_lost(self, seen: CatalogPosition) -> bool {
+        seen.tenure != self.id && seen.index > self.inherited
+    }
+}
+
 /// None unless this master leads. The first call of a term must precede its first catalog commit.
 pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
     let term = cluster.log.confirmed_term()?;
@@ -52,7 +59,7 @@ pub(crate) fn tenure(cluster: &Cluster) -> Option<Tenure> {
 /// Compares a server's position with the log. Returns the tenure if the server may get a new position.
 pub(crate) async fn examine(cluster: &Cluster, seen: Option<CatalogPosition>) -> Option<Tenure> {
     let tenure = tenure(cluster)?;
-    if seen.is_some_and(|seen| seen.tenure != tenure.id && seen.index > tenure.inherited)
+    if seen.is_some_and(|seen| tenure.has_lost(seen))
         && let Err(error) = record_rollback(cluster).await
     {
         tracing::warn!("cannot mark the S3 catalog as outdated: {error}");
@@ -70,9 +77,14 @@ async fn record_rollback(cluster: &Cluster) -> Result<(), Problem> {
             "the S3 catalog is older than the volumes, so lifecycle rules and garbage collection are \
              paused: run `dulse s3 rebuild --replace`"
         );
-        skip_volume_ids(cluster, cluster.log.read(|state| state.next_volume_id)).await?;
+        skip_lost_volume_ids(cluster).await?;
     }
     Ok(())
+}
+
+/// After a rollback of the masters, whose lost history may have created volumes.
+pub(crate) async fn skip_lost_volume_ids(cluster: &Cluster) -> Result<(), Problem> {
+    skip_volume_ids(cluster, cluster.log.read(|state| state.next_volume_id)).await
 }
 
 /// Unconditional, so that a salvage keeps it and a rebuild that began earlier cannot remove it.
@@ -87,15 +99,19 @@ pub(crate) fn position_for(
     cluster: &Cluster,
     tenure: Tenure,
     server: ServerId,
-    has_position: bool,
+    seen: Option<CatalogPosition>,
 ) -> Option<CatalogPosition> {
+    let has_lineage = cluster.feature_level() >= FeatureLevel::CONVERGENCE;
+    if has_lineage && !seen.is_some_and(|seen| tenure.has_lost(seen)) {
+        return None;
+    }
     let (index, has_s3) = cluster.look(|state, topology| {
         let mut volumes = topology.server(server)?.volumes.values();
         Some((state.catalog, volumes.any(|volume| volume.collection.is_s3())))
     })?;
     let mut latest = cluster.tenure.0.lock();
     let latest =
-        latest.as_mut().filter(|latest| latest.id == tenure.id && (has_s3 || has_position))?;
+        latest.as_mut().filter(|latest| latest.id == tenure.id && (has_s3 || seen.is_some()))?;
     if has_s3 {
         latest.witnessed = Some(index);
     }

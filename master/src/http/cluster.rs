@@ -202,8 +202,8 @@ async fn heartbeat(
     level.admit(format_args!("volume server {}", heartbeat.url), caller_level(&headers))?;
     // Before its volumes are picked: assign must not hand out a key that one of them has.
     state.assigner.keys.keep_above(heartbeat.max_key);
-    let (server, has_position) = (heartbeat.server, seen.is_ok());
-    let tenure = rollback::examine(&state.cluster, seen.ok().map(|seen| seen.0)).await;
+    let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
+    let tenure = rollback::examine(&state.cluster, seen).await;
     let message = state.cluster.heartbeat(heartbeat).await?;
     let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
     state.cluster.update_topology(|topology, _| ((), topology.note_file_systems(server, devices)));
@@ -211,8 +211,8 @@ async fn heartbeat(
         state.cluster.log.read(|state| (state.feature_level, state.codes_by_default));
     let codes_by_default = (feature_level >= FeatureLevel::CONVERGENCE).then_some(codes_by_default);
     let message = WithLevel { message, feature_level };
-    let catalog_position = tenure
-        .and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, has_position));
+    let catalog_position =
+        tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, seen));
     Ok(Json(WithSettings::new(WithPosition { message, catalog_position }, codes_by_default)))
 }
 

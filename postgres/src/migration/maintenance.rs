@@ -3,18 +3,17 @@
 
 use dulse_catalog::{
     Catalog, Problem,
+    lineage::{LINK_KEY, marker_row},
     placement::{Placement, State},
 };
-use dulse_shared::clock::Clock;
+use dulse_shared::{clock::Clock, wire::OUTDATED_KEY};
 use serde::Serialize;
 
 use super::{
     copy::Target,
     steps::{Backend, Migration, PROGRESS_INTERVAL, Progress, refused, resumable},
 };
-use crate::selection::{
-    EPOCH_KEY, Recorded, detect_rollback, is_marked, marker_row, require_feature_level,
-};
+use crate::selection::{EPOCH_KEY, Recorded, is_marked, require_feature_level};
 
 /// Where a cluster's catalog is.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -27,6 +26,8 @@ pub struct CatalogStatus {
     pub migrating_to: Option<Backend>,
     /// What the given database has. None if none was given.
     pub database: Option<DatabaseContent>,
+    /// Whether that database saw a history that the masters lack: they are a clone, or were rolled back.
+    pub has_diverged: bool,
 }
 
 /// What a database of this cluster has.
@@ -57,9 +58,11 @@ impl Migration {
                 _ => None,
             },
             database: None,
+            has_diverged: false,
         };
         if self.database.is_some() {
             let now = self.placements().await?;
+            status.has_diverged = self.backends(now)?.has_diverged().await?;
             status.database = Some(match now.database.state() {
                 None => DatabaseContent::Empty,
                 Some(State::Receiving) => DatabaseContent::PartialCopy,
@@ -105,12 +108,14 @@ impl Migration {
         {
             return Ok(false);
         }
+        self.backends(now)?.require_owner().await?;
         // Even if it is not frozen yet, so that a migration that is about to do that fails.
         set_state(self.database()?, now.database, State::Current).await?;
         set_state(&*self.masters, now.masters, State::Retired).await.map(|_| true)
     }
 
-    /// Makes a back end current as it is, and marks it as outdated: a rebuild then adds what it lacks.
+    /// Makes a back end current as it is, and marks it as outdated: a rebuild then adds what it lacks. A
+    /// database gets a new id, so that any other masters that used it are refused.
     pub async fn replace(&self, with: Backend) -> Result<(), Problem> {
         let masters = &*self.masters;
         let is_current = || refused("that is the cluster's current catalog already");
@@ -126,7 +131,9 @@ impl Migration {
             return recorded.change(masters, current, vec![marker_row(), no_epoch]).await.map(drop);
         }
         let (now, database) = (self.placements().await?, self.database()?);
-        if now.database_in_use().is_some_and(State::is_authoritative) {
+        if now.database_in_use().is_some_and(State::is_authoritative)
+            && !self.backends(now)?.has_diverged().await?
+        {
             return Err(is_current());
         }
         database.create_schema().await?;
@@ -136,7 +143,9 @@ impl Migration {
             database: rand::random(),
             migration: 0,
         };
-        now.database.change(database, current, vec![marker_row()]).await?;
+        now.database
+            .change(database, current, vec![marker_row(), (LINK_KEY.to_owned(), None)])
+            .await?;
         now.masters
             .change(masters, Placement { state: State::Retired, ..current }, vec![no_epoch])
             .await
@@ -150,12 +159,14 @@ impl Migration {
 
     async fn find_retired(&self) -> Result<(Backend, Target<'_>), Problem> {
         let now = self.placements().await?;
+        self.backends(now)?.require_owner().await?;
+        // The masters compare themselves with the volume servers, or fail.
+        self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
         let masters = Target { catalog: &*self.masters, placement: now.masters };
         let database = Target { catalog: self.database()?, placement: now.database };
         let (current, retired) = match (now.masters.state(), now.database.state()) {
             (Some(State::Retired), _) if now.database_in_use() == Some(State::Current) => {
-                detect_rollback((masters.catalog, now.masters), (database.catalog, now.database))
-                    .await?;
+                self.backends(now)?.verify().await?;
                 (database, (Backend::Embedded, masters))
             }
             (Some(State::Current), Some(State::Retired | State::Receiving)) => {

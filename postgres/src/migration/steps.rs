@@ -8,6 +8,7 @@ use std::{
 
 use dulse_catalog::{
     Catalog, Problem,
+    lineage::marker_row,
     placement::{Placement, State},
 };
 use dulse_shared::{clock::Clock, id::ClusterId, wire::Code};
@@ -18,8 +19,7 @@ use super::{copy::Target, digest::digest};
 use crate::{
     Database,
     selection::{
-        EPOCH_KEY, Recorded, detect_rollback, is_empty, is_foreign, is_marked, marker_row,
-        require_feature_level,
+        Backends, EPOCH_KEY, Recorded, is_empty, is_foreign, is_marked, require_feature_level,
     },
 };
 
@@ -152,6 +152,11 @@ impl Migration {
         Ok(Placements { cluster, masters, database })
     }
 
+    pub(super) fn backends(&self, now: Placements) -> Result<Backends<'_>, Problem> {
+        let masters = (&*self.masters, now.masters);
+        Ok(Backends { masters, database: (self.database()?, now.database) })
+    }
+
     /// Moves the catalog. Returns None if it is there already.
     pub async fn migrate(
         &self,
@@ -172,6 +177,7 @@ impl Migration {
                 None => return Ok(None),
             },
         };
+        self.backends(self.placements().await?)?.exclude_clones().await?;
         let cursor = Cursor::read(target).await?;
         let migrated = match (source.placement.state(), cursor) {
             (Some(State::Frozen), cursor) => {
@@ -196,7 +202,7 @@ impl Migration {
         to: Backend,
         now: Placements,
     ) -> Result<Option<Placement>, Problem> {
-        let (masters, database) = (&*self.masters, self.database()?);
+        let (backends, database) = (self.backends(now)?, self.database()?);
         let in_use = now.database_in_use().filter(|state| state.is_authoritative());
         let id = match (to, now.masters.database_in_use(), in_use) {
             (_, Some(_), None) => {
@@ -215,7 +221,7 @@ impl Migration {
                 ));
             }
             (Backend::Embedded, Some(id), _) => {
-                detect_rollback((masters, now.masters), (database, now.database)).await?;
+                backends.verify().await?;
                 id
             }
             (Backend::Postgres, None, _) => {
@@ -227,6 +233,7 @@ impl Migration {
                          database, or see `dulse s3 catalog replace --help`",
                     ));
                 }
+                backends.require_owner().await?;
                 rand::random()
             }
         };

@@ -1,5 +1,7 @@
 //! Establishes that a database is the one that the masters name. A new cluster claims a blank one.
 
+use std::sync::Arc;
+
 use dulse_catalog::{
     Catalog, Commit, CommitOutcome, FeatureLevel, Problem,
     placement::{Placement, State},
@@ -7,9 +9,10 @@ use dulse_catalog::{
 use dulse_shared::id::ClusterId;
 
 use super::{
+    epoch_counter::EPOCH_KEY,
+    lineage::Backends,
     placement::{Recorded, data_ranges, is_empty, placement_row},
     refusal::{self, REFUSED},
-    rollback::EPOCH_KEY,
 };
 use crate::Database;
 
@@ -77,19 +80,29 @@ async fn claim(masters: &dyn Catalog, database: &dyn Database) -> Result<(), Pro
         database.create_schema().await?;
         let new =
             Placement { state: State::Current, cluster, database: rand::random(), migration: 0 };
-        write_if_unused(database, new).await?;
+        write_if_unused(database, new, Vec::new()).await?;
     }
-    match Recorded::read(database).await?.placement {
+    let recorded = Recorded::read(database).await?;
+    match recorded.placement {
         Some(found) if found.cluster != cluster => Err(refusal::is_foreign()),
         Some(found) if found.state == State::Current => {
-            write_if_unused(masters, Placement { state: State::Retired, ..found }).await
+            let backends = Backends {
+                masters: (masters, Recorded::default()),
+                database: (database, recorded),
+            };
+            let rows = backends.link().takeover_rows().await?;
+            write_if_unused(masters, Placement { state: State::Retired, ..found }, rows).await
         }
         _ => Err(refusal::is_not_current()),
     }
 }
 
-async fn write_if_unused(catalog: &dyn Catalog, placement: Placement) -> Result<(), Problem> {
-    let rows = vec![placement_row(placement)?, (EPOCH_KEY.to_owned(), None)];
+async fn write_if_unused(
+    catalog: &dyn Catalog,
+    placement: Placement,
+    mut rows: Vec<(String, Option<Arc<str>>)>,
+) -> Result<(), Problem> {
+    rows.extend([placement_row(placement)?, (EPOCH_KEY.to_owned(), None)]);
     let commit = Commit { expect_none: data_ranges(), ..Recorded::default().guarding(rows) };
     match catalog.commit(&commit).await? {
         // The caller reads what the winner wrote.

@@ -7,11 +7,12 @@ use std::sync::{
 
 use dulse_catalog::{
     Catalog, Commit, CommitOutcome, Export, FeatureLevel, Page, Problem, Row, Scan,
+    lineage::{SharedRounds, commit_anchored},
     placement::{self, PLACEMENT_KEY, State},
 };
 use dulse_shared::{
     id::ClusterId,
-    wire::{Code, OUTDATED_KEY, S3Status},
+    wire::{Code, Lineage, OUTDATED_KEY, S3Status},
 };
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -19,7 +20,12 @@ use futures_util::{
 };
 use parking_lot::RwLock;
 
-use super::{binding::Binding, placement::Recorded, refusal, rollback};
+use super::{
+    binding::Binding,
+    lineage::{Backends, has_lineages},
+    placement::Recorded,
+    refusal,
+};
 use crate::Database;
 
 /// A row that is written only to wait for the standby.
@@ -35,8 +41,14 @@ pub struct SelectedCatalog {
     binding: RwLock<Option<Binding>>,
     /// The placement row as it was last admitted.
     admitted: RwLock<Option<Recorded>>,
-    /// Whether a commit was sent since the epoch last advanced.
+    /// Whether a commit was sent since the last anchor.
     has_written: AtomicBool,
+    /// Whether the cluster is known to be at a level that has lineages.
+    has_lineages: AtomicBool,
+    /// Whether the database was anchored since it was last refused.
+    has_anchored: AtomicBool,
+    anchors: SharedRounds,
+    first_anchors: SharedRounds,
 }
 
 impl SelectedCatalog {
@@ -48,6 +60,10 @@ impl SelectedCatalog {
             binding: RwLock::default(),
             admitted: RwLock::default(),
             has_written: AtomicBool::new(false),
+            has_lineages: AtomicBool::new(false),
+            has_anchored: AtomicBool::new(false),
+            anchors: SharedRounds::default(),
+            first_anchors: SharedRounds::default(),
         }
     }
 
@@ -60,30 +76,41 @@ impl SelectedCatalog {
         verified.map(drop)
     }
 
-    async fn verify_with(&self, advances_epoch: bool) -> Result<Recorded, Problem> {
+    async fn verify_with(&self, anchors: bool) -> Result<Recorded, Problem> {
         let Some(database) = self.database.as_deref() else { return self.refresh().await };
-        let binding = Binding::read(&*self.masters, database).await.inspect_err(|problem| {
+        self.verify_database(database, anchors).await.inspect_err(|problem| {
             // While the masters are merely unavailable, what they said last still holds.
             if problem.code == refusal::REFUSED {
                 *self.binding.write() = None;
+                self.has_anchored.store(false, Ordering::Relaxed);
             }
-        })?;
+        })
+    }
+
+    async fn verify_database(
+        &self,
+        database: &dyn Database,
+        anchors: bool,
+    ) -> Result<Recorded, Problem> {
+        let binding = Binding::read(&*self.masters, database).await?;
         // Otherwise calls would go on with a database that the masters no longer name.
         self.binding.write().take_if(|known| known.database != binding.database);
         let found = Recorded::read(database).await?;
         let state = binding.admit(found)?;
-        let (masters, database) =
-            ((&*self.masters, binding.masters), (database as &dyn Catalog, found));
-        match advances_epoch && state == State::Current {
-            true => rollback::advance(masters, database).await?,
-            false => rollback::detect_rollback(masters, database).await?,
+        let backends =
+            Backends { masters: (&*self.masters, binding.masters), database: (database, found) };
+        if anchors && state == State::Current {
+            backends.anchor().await?;
+            self.has_anchored.store(true, Ordering::Relaxed);
+        } else {
+            backends.verify().await?;
         }
         (*self.binding.write(), *self.admitted.write()) = (Some(binding), Some(found));
         Ok(found)
     }
 
     /// The selected back end. A database is verified before its first use.
-    async fn backend(&self) -> Result<&dyn Catalog, Problem> {
+    pub(super) async fn backend(&self) -> Result<&dyn Catalog, Problem> {
         let Some(database) = self.database.as_deref() else { return Ok(&*self.masters) };
         if self.binding.read().is_none() {
             Box::pin(self.verify_with(false)).await?;
@@ -131,12 +158,24 @@ impl SelectedCatalog {
 
     /// Workers read the marker of an outdated catalog before each round of deletions.
     async fn prepare_deletions(&self) -> Result<(), Problem> {
-        if self.database.is_some() {
-            // Fails while the masters cannot tell whether they were rolled back themselves.
-            self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
+        let round = async {
+            if self.database.is_some() {
+                // The masters compare themselves with the volume servers, or fail.
+                self.masters.get(&[OUTDATED_KEY.to_owned()]).await?;
+            }
+            // While a migration runs, downloads cannot renew their holds.
+            require_writable(self.verify_with(true).await?)
+        };
+        self.anchors.run(round).await
+    }
+
+    /// A clone and its original are the same until one of them anchors, so that must precede any write.
+    async fn anchor_before_first_write(&self) -> Result<(), Problem> {
+        if self.database.is_none() || self.has_anchored.load(Ordering::Relaxed) {
+            return Ok(());
         }
-        // While a migration runs, downloads cannot renew their holds.
-        require_writable(self.verify_with(true).await?)
+        let round = async { require_writable(self.verify_with(true).await?) };
+        Box::pin(self.first_anchors.run(round)).await
     }
 
     /// A conflict is reported only if the caller's own conditions failed.
@@ -150,6 +189,7 @@ impl SelectedCatalog {
         loop {
             if !commit.rows.is_empty() {
                 require_writable(placement)?;
+                self.anchor_before_first_write().await?;
             }
             let mut guarded = commit.clone();
             guarded.expect.push(placement.condition());
@@ -215,6 +255,20 @@ impl Catalog for SelectedCatalog {
             true => self.masters.commit(commit),
             false => Box::pin(self.commit_guarded(commit)),
         }
+    }
+
+    fn commit_anchored<'a>(
+        &'a self,
+        commit: &'a Commit,
+    ) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        Box::pin(async move {
+            if !self.has_lineages.load(Ordering::Relaxed) && !has_lineages(&*self.masters).await? {
+                return self.commit(commit).await;
+            }
+            self.has_lineages.store(true, Ordering::Relaxed);
+            let anchor = async { self.get(&[OUTDATED_KEY.to_owned()]).await.map(drop) };
+            commit_anchored(self, commit, Lineage::random_token(), anchor).await
+        })
     }
 
     fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {

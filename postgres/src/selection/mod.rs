@@ -5,13 +5,15 @@
 
 mod binding;
 mod catalog;
+mod epoch_counter;
+mod lineage;
 mod placement;
 mod refusal;
-mod rollback;
 mod watch;
 
 pub(crate) use binding::{FEATURE_LEVEL, require_feature_level};
 pub use catalog::SelectedCatalog;
+pub(crate) use epoch_counter::EPOCH_KEY;
+pub(crate) use lineage::{Backends, is_marked};
 pub(crate) use placement::{Recorded, is_empty, is_local};
 pub(crate) use refusal::is_foreign;
-pub(crate) use rollback::{EPOCH_KEY, detect_rollback, is_marked, marker_row};

@@ -4,18 +4,21 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_catalog::{
     Commit, Problem, Scan,
+    lineage::ReceiptSweeper,
     placement::{FAULT_KEY, Fault},
 };
 use dulse_shared::{net::tasks::Tasks, wire::Code};
 
 use super::{catalog::SelectedCatalog, refusal::REFUSED};
 
-/// A rollback that loses only the commits of the last interval is not detected.
+/// A rollback that loses only the unanchored commits of the last interval is not detected.
 const DATABASE_INTERVAL: Duration = Duration::from_secs(1);
 /// Here the verification serves only the report.
 const EMBEDDED_INTERVAL: Duration = Duration::from_secs(5);
 /// For the last verification, of commits just before a stop.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
+/// Far longer than a request keeps its receipt.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 struct Watcher {
     catalog: Arc<SelectedCatalog>,
@@ -29,6 +32,7 @@ struct Watcher {
 impl SelectedCatalog {
     /// Verifies the catalog of the gateway with this `host:port` until `tasks` stop.
     pub fn spawn_watcher(self: Arc<Self>, gateway: String, tasks: &Tasks) {
+        self.clone().spawn_sweeper(tasks);
         let has_database = self.database.is_some();
         let interval = if has_database { DATABASE_INTERVAL } else { EMBEDDED_INTERVAL };
         let mut watcher = Watcher { catalog: self, gateway, fault: None, may_be_reported: true };
@@ -42,6 +46,21 @@ impl SelectedCatalog {
             }
             if has_database {
                 drop(tokio::time::timeout(STOP_LIMIT, watcher.catalog.verify()).await);
+            }
+        });
+    }
+
+    fn spawn_sweeper(self: Arc<Self>, tasks: &Tasks) {
+        let inner = tasks.clone();
+        tasks.spawn("catalog receipts", async move {
+            let mut sweeper = ReceiptSweeper::default();
+            while inner.pause(SWEEP_INTERVAL).await {
+                let sweep = async { sweeper.sweep(self.backend().await?).await };
+                if let Err(error) = sweep.await {
+                    tracing::debug!(
+                        "S3: cannot delete the receipts of interrupted requests: {error}"
+                    );
+                }
             }
         });
     }

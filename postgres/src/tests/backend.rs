@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicI64, AtomicU32, Ordering},
     },
 };
 
@@ -24,6 +24,7 @@ pub(super) type Rows = BTreeMap<String, String>;
 pub(super) struct Backend {
     pub(super) rows: MemoryCatalog,
     cluster: ClusterId,
+    level: AtomicU32,
     /// Calls that succeed before all fail. The first commit that fails is applied all the same.
     calls_left: Arc<AtomicI64>,
 }
@@ -93,7 +94,7 @@ impl Catalog for Backend {
     }
 
     fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
-        self.rows.feature_level()
+        Box::pin(async { Ok(FeatureLevel(self.level.load(Ordering::Relaxed))) })
     }
 
     fn cluster_id(&self) -> BoxFuture<'_, Result<ClusterId, Problem>> {
@@ -114,15 +115,31 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn new() -> Self {
-        let (cluster, calls_left) = (ClusterId::random(), Arc::new(AtomicI64::new(i64::MAX)));
+        Self::with_id(ClusterId::random())
+    }
+
+    pub(super) fn with_id(cluster: ClusterId) -> Self {
+        let calls_left = Arc::new(AtomicI64::new(i64::MAX));
         let backend = || {
             Arc::new(Backend {
                 rows: MemoryCatalog::default(),
                 cluster,
+                level: AtomicU32::new(FeatureLevel::HIGHEST.0),
                 calls_left: calls_left.clone(),
             })
         };
         Self { masters: backend(), database: backend() }
+    }
+
+    /// A copy of the masters that uses the same database.
+    pub(super) async fn clone_masters(&self) -> Self {
+        let clone = Self { database: self.database.clone(), ..Self::with_id(self.masters.cluster) };
+        clone.masters.restore(&self.masters.all()).await;
+        clone
+    }
+
+    pub(super) fn set_level(&self, level: FeatureLevel) {
+        self.masters.level.store(level.0, Ordering::Relaxed);
     }
 
     pub(super) fn fail_after(&self, calls: i64) {

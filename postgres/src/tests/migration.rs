@@ -115,7 +115,7 @@ async fn every_write_that_is_acknowledged_while_a_migration_begins_arrives() {
             }
             acknowledged
         };
-        source.verify().await.unwrap();
+        put(&source, "first", "").await.unwrap();
         let (acknowledged, migrated) = join(writer, migrate(&cluster, to)).await;
         migrated.unwrap();
         let rows = rows_of(&cluster, to);

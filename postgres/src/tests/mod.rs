@@ -2,5 +2,6 @@
 
 mod backend;
 mod database;
+mod lineage;
 mod migration;
 mod selection;

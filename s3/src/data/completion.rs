@@ -137,7 +137,8 @@ async fn assemble(
     manifests: &mut Vec<NewNeedle>,
 ) -> Result<Object> {
     let (store, Completion { path, upload_id, preconditions, .. }) = (&storage.store, request);
-    let mut txn = store.begin();
+    // If the upload came back, its abort would delete the object's parts.
+    let mut txn = store.begin().anchored();
     let mut history = read_history(&mut txn, *path, Purpose::Put).await?;
     let now = store.now().await?;
     let metadata = admit(store, &history, &closed.value.metadata, preconditions, now)?;

@@ -54,7 +54,7 @@ pub(crate) async fn set(
     text: Option<&str>,
     check: impl Fn(&Bucket) -> Result<()>,
 ) -> Result<()> {
-    let mut txn = store.begin();
+    let mut txn = store.begin().anchored();
     loop {
         let stored = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
         check(&stored.value)?;

@@ -63,7 +63,7 @@ pub(crate) async fn create(store: &Store, name: &str, bucket: &Bucket) -> Result
 
 /// Deletes an empty bucket and aborts its multipart uploads, so that no later bucket inherits them.
 pub(crate) async fn delete(store: &Store, name: &str) -> Result<()> {
-    let mut txn = store.begin();
+    let mut txn = store.begin().anchored();
     loop {
         let bucket = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
         for table in [Table::Objects, Table::Versions] {
@@ -92,13 +92,15 @@ pub(crate) async fn edit(
     name: &str,
     change: impl Fn(&mut Bucket) -> Result<()>,
 ) -> Result<()> {
-    let mut txn = store.begin();
+    let mut txn = store.begin().anchored();
     loop {
         let stored = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
         let mut bucket = stored.value.clone();
         change(&mut bucket)?;
-        txn.writes.put(stored.key, &bucket)?;
-        if bucket == stored.value || txn.commit().await? {
+        if bucket != stored.value {
+            txn.writes.put(stored.key, &bucket)?;
+        }
+        if txn.commit().await? {
             return Ok(());
         }
     }

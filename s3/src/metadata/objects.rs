@@ -9,6 +9,7 @@ use super::{
     codec::{self, Lookup},
     history::{History, Preconditions, StoredVersion},
     keys::{self, ObjectPath},
+    lifecycle,
     object_lock::{self, Governance},
     rows::{Bucket, NULL_VERSION, Object, ObjectMetadata},
     store::Store,
@@ -257,7 +258,13 @@ pub(crate) async fn delete_version(
 ) -> Result<Option<Object>> {
     let (mut txn, mut turn) = (store.begin(), None);
     loop {
-        let Some(version) = find_version(store, path, id).await? else { return Ok(None) };
+        let (bucket, Some(version)) = lookup_version(store, path, id).await? else {
+            return Ok(None);
+        };
+        // An older version may become current, or one of those that a rule keeps.
+        if bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING) {
+            txn = txn.anchored();
+        }
         preconditions.check(Some(&version), &store.keyring)?;
         stage_removal(&mut txn, &version, governance, store.now().await?).await?;
         if txn.commit().await? {
@@ -287,14 +294,16 @@ pub(crate) async fn edit<E: From<Error>>(
     id: Option<&str>,
     change: impl Fn(&mut ObjectMetadata) -> Result<(), E>,
 ) -> Result<Object, E> {
-    let (mut txn, mut turn) = (store.begin(), None);
+    let (mut txn, mut turn) = (store.begin().anchored(), None);
     loop {
         let version = find(store, path, id).await?;
         let mut object = version.value.clone();
         change(&mut object.metadata)?;
         txn.require(&version);
-        txn.writes.put(version.key, &object)?;
-        if object == version.value || txn.commit().await? {
+        if object != version.value {
+            txn.writes.put(version.key, &object)?;
+        }
+        if txn.commit().await? {
             return Ok(object);
         }
         store.turns.wait(path, &mut turn).await;

@@ -1,4 +1,4 @@
-//! The marker of a catalog that is older than the volumes. The masters write it, and a rebuild removes it.
+//! The marker of a catalog whose lineage differs from the volumes'. A rebuild removes it.
 //!
 //! Such a catalog may have lifecycle rules that were removed and uploads that were completed since, so no
 //! needle is deleted on its word.
@@ -14,8 +14,8 @@ use super::{
 };
 use crate::error::Result;
 
-pub(crate) const MESSAGE: &str = "the S3 catalog is older than the volumes, so lifecycle rules, garbage \
-    collection and purges are paused: run `dulse s3 rebuild --replace`";
+pub(crate) const MESSAGE: &str = "the S3 catalog is older than the volumes or has diverged from them, so \
+    lifecycle rules, garbage collection and purges are paused: run `dulse s3 rebuild --replace`";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Marker {
@@ -31,7 +31,7 @@ pub(crate) async fn marker(catalog: &dyn Catalog) -> Result<Option<Stored<Marker
     Walk::new(catalog, OUTDATED_KEY.to_owned()).next().await
 }
 
-/// Whether background work may delete. An error while a new leader cannot tell yet.
+/// Whether background work may delete. The lookup anchors the catalog, and fails while it cannot.
 pub(crate) async fn is_current(catalog: &dyn Catalog) -> Result<bool> {
     let [marker] = codec::lookup(catalog, [OUTDATED_KEY.to_owned()]).await?;
     Ok(marker.row.is_none())

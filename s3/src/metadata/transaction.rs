@@ -51,11 +51,25 @@ pub(crate) struct Transaction<'a> {
     pub(crate) writes: Writes,
     conditions: Commit,
     conflicts: usize,
+    is_anchored: bool,
 }
 
 impl<'a> Transaction<'a> {
     pub(crate) fn new(catalog: &'a dyn Catalog) -> Self {
-        Self { catalog, writes: Writes::default(), conditions: Commit::default(), conflicts: 0 }
+        Self {
+            catalog,
+            writes: Writes::default(),
+            conditions: Commit::default(),
+            conflicts: 0,
+            is_anchored: false,
+        }
+    }
+
+    /// For a change that can make deletion less eager: each commit succeeds only once a rollback that loses
+    /// it would be detected. A request that finds its change made already must still commit, since the
+    /// attempt that made it may have failed before that point.
+    pub(crate) fn anchored(self) -> Self {
+        Self { is_anchored: true, ..self }
     }
 
     pub(crate) async fn lookup<const N: usize>(
@@ -120,7 +134,11 @@ impl<'a> Transaction<'a> {
     pub(crate) async fn commit(&mut self) -> Result<bool> {
         let rows = mem::take(&mut self.writes).0.into_iter().collect();
         let commit = Commit { rows, ..mem::take(&mut self.conditions) };
-        match self.catalog.commit(&commit).await? {
+        let outcome = match self.is_anchored {
+            true => self.catalog.commit_anchored(&commit).await?,
+            false => self.catalog.commit(&commit).await?,
+        };
+        match outcome {
             CommitOutcome::Committed => Ok(true),
             CommitOutcome::Conflict => {
                 self.conflicts += 1;
@@ -146,6 +164,16 @@ impl<'a> Transaction<'a> {
         let values = found.iter().map(|row| row.as_ref().map(|row| &row.value));
         let revisions = found.iter().map(|row| row.as_ref().map_or(0, |row| row.revision));
         values.eq(rows().map(|(_, value)| value.as_ref()))
-            && self.catalog.confirm_durable(keys.into_iter().zip(revisions).collect()).await
+            && self.confirm(keys.into_iter().zip(revisions).collect()).await
+    }
+
+    /// Whether rows that were read back are as safe as those of an acknowledged commit.
+    async fn confirm(&self, expect: Vec<(String, u64)>) -> bool {
+        if !self.catalog.confirm_durable(expect.clone()).await {
+            return false;
+        }
+        let barrier = Commit { expect, ..Commit::default() };
+        !self.is_anchored
+            || self.catalog.commit_anchored(&barrier).await == Ok(CommitOutcome::Committed)
     }
 }

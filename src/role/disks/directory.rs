@@ -116,7 +116,7 @@ fn holds_no_data(name: &str) -> bool {
     let name = name.strip_suffix(".new").unwrap_or(name);
     let own = [REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
     own.contains(&name)
-        || ["catalog.position", "scrub.json"].contains(&name)
+        || ["catalog.lineage", "catalog.position", "scrub.json"].contains(&name)
         || name.ends_with(".dulse")
 }
 

@@ -12,6 +12,7 @@ use crate::{
     http::get,
     needles::Needles,
     s3_client::{Caller, s3},
+    test_database::catalog_url,
 };
 
 fn copy_master(server: &mut Server) -> TempDir {
@@ -64,6 +65,9 @@ fn an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomplete() {
     let old = copy_master(&mut server);
     files.put(&server, b"in a volume that the copy does not know");
     roll_back(&mut server, &old);
+    if catalog_url(&server).is_some() {
+        administer(&server, "s3 catalog replace --with postgres --yes");
+    }
     let assigned = get(&format!("{}/dir/assign?collection=new", server.master_url()));
     assert_eq!(assigned.status, 200, "{}", assigned.text());
     let dir = tempfile::tempdir().unwrap();
@@ -102,13 +106,13 @@ fn a_lifecycle_rule_of_an_old_master_directory_is_not_applied() {
 }
 
 #[test]
-fn a_recovery_pauses_purges_even_without_a_catalog_position() {
+fn a_recovery_pauses_purges_even_without_a_stored_lineage() {
     let mut server = Server::builder().start();
     store_cat(&server, b"meow");
     let (volumes, master) = (server.volume_address(), server.master_address());
     server.terminate();
     fs::remove_dir_all(server.dir().join("master")).unwrap();
-    fs::remove_file(server.dir().join("catalog.position")).unwrap();
+    fs::remove_file(server.dir().join("catalog.lineage")).unwrap();
     server.spawn();
     let recover = ["cluster", "recover", "--from", &volumes, "--master", &master];
     eventually("the recovery", LIMIT, || run(dulse().args(recover)).status.success().then_some(()));

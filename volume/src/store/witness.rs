@@ -1,4 +1,5 @@
-//! The S3 catalog's position as a leader last reported it, kept in every data directory.
+//! The S3 catalog's position as a leader last reported it, kept in every data directory. From
+//! feature level 3 it stays as it is, and shows only a rollback of the masters to a lower level.
 //!
 //! The file is version, tenure, index and their CRC32C, little-endian. It is overwritten in place and never synced: an
 //! older or invalid one only hides a rollback of the masters to that moment.

@@ -1,4 +1,4 @@
-//! Notices a database that was rolled back: by a restore, or by a failover to an asynchronous standby.
+//! Notices a database that was rolled back, below feature level 3.
 //!
 //! A counter, the epoch, advances in the database and then in the masters. It is read in the opposite order,
 //! so a database that is behind has lost commits. It is then marked as outdated, in the same commit that
@@ -6,17 +6,22 @@
 
 use std::sync::Arc;
 
-use dulse_catalog::{Catalog, CommitOutcome, Problem, Row, Scan, placement::PLACEMENT_KEY};
+use dulse_catalog::{
+    CommitOutcome, Problem, Row,
+    lineage::{marker_revision, marker_row},
+    placement::PLACEMENT_KEY,
+};
 use dulse_shared::wire::{Code, OUTDATED_KEY};
 
-use super::{placement::Recorded, refusal};
+use super::{
+    lineage::{Admitted, log_rollback},
+    placement::Recorded,
+    refusal,
+};
 
 pub(crate) const EPOCH_KEY: &str = "#epoch";
 /// Attempts while other gateways change the epoch.
 const MAX_ATTEMPTS: usize = 20;
-
-/// A back end, with the placement row that was admitted for it.
-pub(super) type Admitted<'a> = (&'a dyn Catalog, Recorded);
 
 /// The epoch of one back end.
 #[derive(Clone, Copy)]
@@ -58,31 +63,8 @@ impl Epoch {
     }
 }
 
-/// The write that marks a catalog as outdated. Health reports it even if the catalog is empty.
-pub(crate) fn marker_row() -> (String, Option<Arc<str>>) {
-    (OUTDATED_KEY.to_owned(), Some(r#"{"is_urgent":true}"#.into()))
-}
-
-/// The revision of a catalog's marker. A scan, because masters refuse a lookup until volume servers report.
-async fn marker(catalog: &dyn Catalog) -> Result<Option<u64>, Problem> {
-    let scan = Scan {
-        from: OUTDATED_KEY.to_owned(),
-        to: format!("{OUTDATED_KEY}\0"),
-        limit: 1,
-        ..Scan::default()
-    };
-    Ok(catalog.scan(&scan).await?.items.into_iter().find_map(|item| match item {
-        dulse_catalog::Item::Row(_, row) => Some(row.revision),
-        dulse_catalog::Item::Prefix(_) => None,
-    }))
-}
-
-pub(crate) async fn is_marked(catalog: &dyn Catalog) -> Result<bool, Problem> {
-    Ok(marker(catalog).await?.is_some())
-}
-
 /// Marks the database as outdated if it is behind the masters, or if they have lost their own history.
-pub(crate) async fn detect_rollback(
+pub(super) async fn detect_rollback(
     masters: Admitted<'_>,
     database: Admitted<'_>,
 ) -> Result<(), Problem> {
@@ -92,17 +74,15 @@ pub(crate) async fn detect_rollback(
 /// Returns the database's epoch, which is no longer behind.
 async fn compare(masters: Admitted<'_>, database: Admitted<'_>) -> Result<Epoch, Problem> {
     for _ in 0..MAX_ATTEMPTS {
-        let (witnessed, masters_marker) = (Epoch::read(masters).await?, marker(masters.0).await?);
+        let (witnessed, masters_marker) =
+            (Epoch::read(masters).await?, marker_revision(masters.0).await?);
         let found = Epoch::read(database).await?;
         if found.value >= witnessed.value && masters_marker.is_none() {
             return Ok(found);
         }
         let epoch = found.value.max(witnessed.value) + 1;
         if found.replace(database, epoch, Some(marker_row())).await? {
-            tracing::error!(
-                "the S3 catalog's database or the masters were rolled back, so lifecycle rules and garbage \
-                 collection are paused: run `dulse s3 rebuild --replace`"
-            );
+            log_rollback();
             witness(masters, epoch).await?;
             if let Some(revision) = masters_marker {
                 let mut handed_over = masters.1.guarding(vec![(OUTDATED_KEY.to_owned(), None)]);

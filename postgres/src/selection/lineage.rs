@@ -1,0 +1,94 @@
+//! Compares the masters with their database: by their [`Link`], or by the epoch counter until they have one.
+
+use dulse_catalog::{
+    Catalog, FeatureLevel, Problem,
+    lineage::{Link, LinkEnd, marker_revision},
+};
+use dulse_shared::wire::Lineage;
+
+use super::{epoch_counter, placement::Recorded, refusal::REFUSED};
+
+/// A back end, with the placement row that was admitted for it.
+pub(crate) type Admitted<'a> = (&'a dyn Catalog, Recorded);
+
+/// The two back ends of a cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct Backends<'a> {
+    pub(crate) masters: Admitted<'a>,
+    pub(crate) database: Admitted<'a>,
+}
+
+impl<'a> Backends<'a> {
+    pub(super) fn link(self) -> Link<'a> {
+        let end = |(catalog, placement): Admitted<'a>| LinkEnd::new(catalog, placement.revision);
+        let id = self.database.1.placement.map_or(0, |placement| placement.database);
+        Link::new(end(self.masters), end(self.database), id, &Lineage::random_token)
+    }
+
+    /// Refuses masters that have diverged from the database. It writes nothing.
+    pub(crate) async fn require_owner(self) -> Result<(), Problem> {
+        match self.database.1.placement {
+            Some(_) => self.link().require_owner().await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn has_diverged(self) -> Result<bool, Problem> {
+        match self.require_owner().await {
+            Err(problem) if problem.code == REFUSED => Ok(true),
+            result => result.map(|()| false),
+        }
+    }
+
+    /// Refuses masters that have diverged, and makes every existing clone of them diverge.
+    pub(crate) async fn exclude_clones(self) -> Result<(), Problem> {
+        match has_lineages(self.masters.0).await? {
+            true => self.link().exclude_clones().await,
+            false => self.require_owner().await,
+        }
+    }
+
+    /// For a database that is current: also marks it as outdated if it has lost commits, or if the masters
+    /// have that marker.
+    pub(crate) async fn verify(self) -> Result<(), Problem> {
+        if self.compare_counters().await? && self.link().verify().await? {
+            log_rollback();
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::verify`]. Afterwards, a rollback to any time before the call is detected.
+    pub(super) async fn anchor(self) -> Result<(), Problem> {
+        if !self.compare_counters().await? {
+            return epoch_counter::advance(self.masters, self.database).await;
+        }
+        if self.link().anchor().await? {
+            log_rollback();
+        }
+        Ok(())
+    }
+
+    /// The counters count until the link has its first epoch. Returns whether the link is to be used.
+    async fn compare_counters(self) -> Result<bool, Problem> {
+        if self.link().is_established().await? {
+            return Ok(true);
+        }
+        epoch_counter::detect_rollback(self.masters, self.database).await?;
+        has_lineages(self.masters.0).await
+    }
+}
+
+pub(super) async fn has_lineages(masters: &dyn Catalog) -> Result<bool, Problem> {
+    Ok(masters.feature_level().await? >= FeatureLevel::CONVERGENCE)
+}
+
+pub(crate) async fn is_marked(catalog: &dyn Catalog) -> Result<bool, Problem> {
+    Ok(marker_revision(catalog).await?.is_some())
+}
+
+pub(super) fn log_rollback() {
+    tracing::error!(
+        "the S3 catalog's database, the masters or a volume server was rolled back, so lifecycle rules and \
+         garbage collection are paused: run `dulse s3 rebuild --replace`"
+    );
+}

@@ -1,0 +1,181 @@
+//! Clones and rollbacks of the masters or the database are detected, and an upgrade is taken for neither.
+
+use std::collections::BTreeMap;
+
+use dulse_catalog::{
+    Catalog, CommitOutcome, FeatureLevel,
+    placement::{FAULT_KEY, Fault},
+};
+use dulse_shared::wire::OUTDATED_KEY;
+use futures_util::future::join_all;
+
+use super::backend::{Cluster, Rows, assert_refused, may_delete, put, value, writing};
+use crate::{Backend, SelectedCatalog};
+
+const DIVERGED: &str = "has diverged";
+
+async fn in_use() -> (Cluster, SelectedCatalog) {
+    let cluster = Cluster::new();
+    let gateway = cluster.with_url();
+    put(&gateway, "a", "original").await.unwrap();
+    assert!(may_delete(&gateway).await);
+    (cluster, gateway)
+}
+
+async fn rebuild(gateway: &SelectedCatalog) {
+    assert!(!may_delete(gateway).await);
+    drop(gateway.commit(&writing(OUTDATED_KEY, None)).await.unwrap());
+    assert!(may_delete(gateway).await);
+}
+
+#[tokio::test]
+async fn a_clone_that_the_original_has_left_behind_changes_nothing() {
+    let (original, gateway) = in_use().await;
+    let clone = original.clone_masters().await;
+    assert!(may_delete(&gateway).await);
+    let before = original.database.all();
+    assert_refused(&clone.with_url(), DIVERGED).await;
+    let commands = clone.migration();
+    assert!(commands.status().await.unwrap().has_diverged);
+    assert!(commands.migrate(Backend::Embedded, &drop).await.is_err());
+    assert!(commands.prune(&drop).await.is_err());
+
+    commands.replace(Backend::Embedded).await.unwrap();
+    rebuild(&clone.without_url()).await;
+    assert!(commands.prune(&drop).await.is_err());
+    assert_eq!(original.database.all(), before);
+    assert!(may_delete(&gateway).await);
+}
+
+#[tokio::test]
+async fn the_original_deletes_nothing_on_the_word_of_a_clone_and_can_take_its_database_back() {
+    let (original, running) = in_use().await;
+    let clone = original.clone_masters().await;
+    let staging = clone.with_url();
+    put(&staging, "a", "the clone's").await.unwrap();
+    assert!(!may_delete(&running).await);
+    assert_refused(&running, DIVERGED).await;
+    assert_refused(&original.with_url(), DIVERGED).await;
+
+    original.migration().replace(Backend::Postgres).await.unwrap();
+    assert_refused(&staging, "current S3 catalog").await;
+    assert!(clone.migration().migrate(Backend::Embedded, &drop).await.is_err());
+    rebuild(&running).await;
+}
+
+#[tokio::test]
+async fn of_clones_that_start_together_only_one_writes() {
+    let (original, _) = in_use().await;
+    let clone = original.clone_masters().await;
+    let gateways = [original.with_url(), clone.with_url()];
+    let results = join_all(gateways.iter().map(|gateway| put(gateway, "b", ""))).await;
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1, "{results:?}");
+}
+
+#[tokio::test]
+async fn a_clone_does_not_prune_the_target_of_the_originals_migration() {
+    for calls in 0.. {
+        let original = Cluster::new();
+        put(&original.without_url(), "a", "").await.unwrap();
+        let clone = original.clone_masters().await;
+        original.fail_after(calls);
+        let is_finished = original.migration().migrate(Backend::Postgres, &drop).await.is_ok();
+        original.fail_after(i64::MAX);
+        if !original.database.data().is_empty() {
+            assert!(clone.migration().prune(&drop).await.is_err(), "after {calls} calls");
+            assert!(clone.migration().migrate(Backend::Postgres, &drop).await.is_err());
+        }
+        if is_finished {
+            return assert_eq!(original.database.data().len(), 1);
+        }
+    }
+}
+
+#[tokio::test]
+async fn masters_on_a_snapshot_delete_nothing_until_the_database_is_taken_back_and_rebuilt() {
+    let (cluster, gateway) = in_use().await;
+    let snapshot = cluster.masters.all();
+    put(&gateway, "a", "overwritten").await.unwrap();
+    gateway.verify().await.unwrap();
+    cluster.masters.restore(&snapshot).await;
+    let restarted = cluster.with_url();
+    assert_refused(&restarted, DIVERGED).await;
+    cluster.migration().replace(Backend::Postgres).await.unwrap();
+    assert_eq!(value(&restarted, "a").await.unwrap().as_deref(), Some("overwritten"));
+    rebuild(&restarted).await;
+}
+
+#[tokio::test]
+async fn a_failover_that_loses_an_anchored_commit_is_detected_at_once() {
+    let (cluster, gateway) = in_use().await;
+    let standby = cluster.database.all();
+    let outcome = gateway.commit_anchored(&writing("a", None)).await;
+    assert_eq!(outcome, Ok(CommitOutcome::Committed));
+    cluster.database.restore(&standby).await;
+    rebuild(&cluster.with_url()).await;
+}
+
+#[tokio::test]
+async fn an_anchored_commit_that_is_interrupted_at_any_call_pauses_nothing() {
+    for calls in 0.. {
+        let (cluster, gateway) = in_use().await;
+        cluster.fail_after(calls);
+        let outcome = gateway.commit_anchored(&writing("a", None)).await;
+        cluster.fail_after(i64::MAX);
+        assert!(may_delete(&cluster.with_url()).await, "after {calls} calls");
+        match outcome {
+            Ok(CommitOutcome::Committed) => return assert!(calls > 10),
+            Err(_) => assert!(cluster.database.data().contains_key("a")),
+            Ok(outcome) => assert_ne!(outcome, CommitOutcome::Conflict),
+        }
+    }
+}
+
+#[tokio::test]
+async fn level_2_gets_no_new_rows_and_its_rollbacks_are_detected_across_the_upgrade() {
+    for upgrades_first in [false, true] {
+        let cluster = Cluster::new();
+        cluster.set_level(FeatureLevel::PROTECTED_S3);
+        let gateway = cluster.with_url();
+        drop(gateway.commit_anchored(&writing("a", Some(""))).await.unwrap());
+        let dump = cluster.database.all();
+        assert!(may_delete(&gateway).await);
+        assert!(cluster.database.all().keys().eq(["#epoch", "#placement", "a"]));
+        assert!(cluster.masters.all().keys().eq(["#epoch", "#placement"]));
+
+        cluster.set_level(FeatureLevel::CONVERGENCE);
+        assert!(!upgrades_first || may_delete(&gateway).await);
+        cluster.database.restore(&dump).await;
+        rebuild(&gateway).await;
+    }
+}
+
+/// The masters and the database of one of the fixture's clusters.
+async fn stored(name: &str) -> Cluster {
+    let fixture = include_str!("../../../tests/fixtures/catalog-local-rows.json");
+    let fixture: BTreeMap<String, BTreeMap<String, Rows>> = serde_json::from_str(fixture).unwrap();
+    let cluster = Cluster::with_id(0xc1.into());
+    cluster.masters.restore(&fixture[name]["masters"]).await;
+    cluster.database.restore(&fixture[name]["database"]).await;
+    cluster
+}
+
+#[tokio::test]
+async fn the_stored_rows_of_each_level_keep_their_meaning() {
+    for (name, record) in [("level 2", "#epoch"), ("level 3", "#link")] {
+        assert!(may_delete(&stored(name).await.with_url()).await, "{name}");
+        let cluster = stored(name).await;
+        drop(cluster.database.commit(&writing(record, None)).await.unwrap());
+        assert!(!may_delete(&cluster.with_url()).await, "{name}");
+    }
+    let fault = &stored("level 2").await.masters.all()[FAULT_KEY];
+    assert_eq!(
+        serde_json::to_string(&serde_json::from_str::<Fault>(fault).unwrap()).unwrap(),
+        *fault
+    );
+
+    let cluster = stored("level 2, migrating").await;
+    let migrated = cluster.migration().migrate(Backend::Postgres, &drop).await.unwrap().unwrap();
+    assert_eq!(migrated.rows, 42);
+    assert!(may_delete(&cluster.with_url()).await);
+}
