@@ -256,7 +256,7 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
         Ok(txn.commit().await?.then_some(()))
     };
     let (mut report, mut locks) = (PurgeReport::default(), Locks::new(now));
-    retained::purge(storage, &mut locks, &mut report).await?;
+    purge_retained(storage, &mut locks, &mut report).await?;
     let mut confirmed = Confirmed::new(storage);
     while let Some(rows) = confirmed.next_page().await? {
         rows.iter().for_each(|row| locks.note(&row.value));
@@ -268,8 +268,38 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
     Ok(report)
 }
 
+/// Releases the retained entries to the garbage collector, except those under object lock.
+async fn purge_retained(
+    storage: &Storage,
+    locks: &mut Locks,
+    report: &mut PurgeReport,
+) -> Result<()> {
+    let store = &storage.store;
+    let describe = async |entry: Stored<Garbage>| {
+        let needles = retained::contents(storage, &entry.value).await?;
+        Ok(Some((entry, needles)))
+    };
+    let release = async |(entry, needles): (Stored<Garbage>, Vec<Needle>)| {
+        let mut txn = store.begin();
+        txn.claim(&entry);
+        entry.value.release(&mut txn.writes, store.now().await?.garbage_due_ms)?;
+        Ok(txn.commit().await?.then_some(needles.len() as u64))
+    };
+    let mut entries = store.walk(keys::retained_garbage());
+    while entries.peek().await?.is_some() {
+        let page = filter_map(entries.take(retained::PAGE_ENTRIES).await?, describe).await?;
+        store.progress.maintenance_rows.inc_by(page.len() as u64);
+        page.iter().flat_map(|(_, needles)| needles).for_each(|needle| locks.note(needle));
+        let (locked, unlocked): (Vec<_>, _) =
+            page.into_iter().partition(|(_, needles)| needles.iter().any(|it| locks.covers(it)));
+        report.locked += locked.iter().map(|(_, needles)| needles.len() as u64).sum::<u64>();
+        report.released += filter_map(unlocked, release).await?.iter().sum::<u64>();
+    }
+    Ok(())
+}
+
 /// The object locks that uploads were made with. A part's is in the record of its manifest.
-pub(super) struct Locks {
+struct Locks {
     now: Time,
     uploads: HashSet<String>,
 }
@@ -280,13 +310,13 @@ impl Locks {
     }
 
     /// A manifest must be noted before its parts are asked about.
-    pub(super) fn note(&mut self, needle: &Needle) {
+    fn note(&mut self, needle: &Needle) {
         if let Some(upload) = needle.record.object.upload.as_ref().filter(|_| self.covers(needle)) {
             self.uploads.insert(upload.id.clone());
         }
     }
 
-    pub(super) fn covers(&self, Needle { record, .. }: &Needle) -> bool {
+    fn covers(&self, Needle { record, .. }: &Needle) -> bool {
         object_lock::check_deletable(&record.object.metadata, Governance::Enforce, self.now)
             .is_err()
             || record.part.as_ref().is_some_and(|(id, _)| self.uploads.contains(id))

@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use super::rebuild_adoption::OnConflict;
 use super::{
     quarantine::{self, Confirmed, Quarantined},
-    rebuild_adoption::{self, Candidate, Outcome},
+    rebuild_adoption::{self, Candidate, Choices, Outcome},
     rebuild_buckets::{self, Needs},
     rebuild_outdated, recount,
     references::filter_map,
@@ -23,19 +24,9 @@ use crate::{
         keys::{self, Table},
         outdated::{self, Marker},
         restore,
-        rows::Bucket,
         store::Store,
     },
 };
-
-/// What a rebuild does with a candidate that is newer than the catalog's version, or outlived its data.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum OnConflict {
-    /// Report it, and leave it in quarantine.
-    Keep,
-    /// Adopt it. A version that it replaces goes into quarantine.
-    Replace,
-}
 
 /// The most conflicts, and the most failures, that a report names.
 const MAX_NAMED: usize = 10_000;
@@ -183,11 +174,12 @@ impl RebuildRun {
         Ok(report)
     }
 
-    /// Another bucket of the same name may have another owner. One that a rebuild created has none.
-    pub(super) fn may_enter(&self, bucket: &Bucket, record: &Record) -> bool {
-        record.is_of(bucket)
-            || bucket.owner.is_empty()
-            || self.into_buckets.contains(&record.bucket)
+    fn choices(&self) -> Choices<'_> {
+        Choices {
+            on_conflict: self.on_conflict,
+            into_buckets: &self.into_buckets,
+            restores_nothing: self.restores_nothing,
+        }
     }
 
     async fn undelete(&self, storage: &Storage) -> Result<u64> {
@@ -225,7 +217,8 @@ impl RebuildRun {
             let created = self.prepare_buckets(&storage.store, complete.collect()).await?;
             report.created_buckets.extend(created);
         }
-        let outcomes = filter_map(keys, |key| rebuild_adoption::decide_key(storage, key, self));
+        let outcomes =
+            filter_map(keys, |key| rebuild_adoption::decide_key(storage, key, self.choices()));
         for (name, outcome) in outcomes.await?.into_iter().flatten() {
             report.record(name, outcome);
         }
@@ -241,7 +234,7 @@ impl RebuildRun {
         let mut created = Vec::new();
         for (name, mut records) in by_bucket {
             if let Some(bucket) = codec::get(store.catalog(), keys::bucket(name)).await? {
-                records.retain(|record| self.may_enter(&bucket.value, record));
+                records.retain(|record| self.choices().may_enter(&bucket.value, record));
             }
             if let Some(needs) = records.iter().map(|record| Needs::of(&record.object)).max()
                 && rebuild_buckets::ensure(store, name, needs).await?

@@ -8,7 +8,6 @@ use md5::{Digest, Md5};
 
 use super::{
     quarantine::Quarantined,
-    rebuild::{OnConflict, RebuildRun},
     rebuild_parts::{MultipartPlan, Obstacle, commit_once},
     references::{self, filter_map},
     retained,
@@ -32,12 +31,38 @@ use crate::{
         keys::{self, ObjectPath},
         object_lock::{self, Governance},
         objects::{Purpose, read_history},
-        rows::{Object, Piece, fids},
+        rows::{Bucket, Object, Piece, fids},
         transaction::Transaction,
     },
 };
 
 const MAX_ADOPTION_ATTEMPTS: usize = 3;
+
+/// What a rebuild does with a candidate that is newer than the catalog's version, or outlived its data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OnConflict {
+    /// Report it, and leave it in quarantine.
+    Keep,
+    /// Adopt it. A version that it replaces goes into quarantine.
+    Replace,
+}
+
+/// What the operator has asked of a rebuild.
+#[derive(Clone, Copy)]
+pub(super) struct Choices<'a> {
+    pub(super) on_conflict: OnConflict,
+    pub(super) into_buckets: &'a [String],
+    pub(super) restores_nothing: bool,
+}
+
+impl Choices<'_> {
+    /// Another bucket of the same name may have another owner. One that a rebuild created has none.
+    pub(super) fn may_enter(self, bucket: &Bucket, record: &Record) -> bool {
+        record.is_of(bucket)
+            || bucket.owner.is_empty()
+            || self.into_buckets.contains(&record.bucket)
+    }
+}
 
 pub(super) enum Outcome {
     Adopted,
@@ -80,15 +105,15 @@ pub(super) async fn assemble_key<'a>(
 pub(super) async fn decide_key(
     storage: &Storage,
     candidates: Vec<Candidate<'_>>,
-    run: &RebuildRun,
+    choices: Choices<'_>,
 ) -> Result<Option<Vec<(String, Result<Outcome>)>>> {
     let mut outcomes = Vec::new();
     for candidate in candidates {
-        let mut outcome = candidate.clone().decide(storage, run).await;
+        let mut outcome = candidate.clone().decide(storage, choices).await;
         // Counting a recreated bucket's usage changes its row, on which the steps of an adoption depend.
         for _ in 1..MAX_ADOPTION_ATTEMPTS {
             if matches!(outcome, Err(Error::Contention)) {
-                outcome = candidate.clone().decide(storage, run).await;
+                outcome = candidate.clone().decide(storage, choices).await;
             }
         }
         // After a passing failure, an older version must not take the newer one's place.
@@ -126,11 +151,11 @@ impl<'a> Candidate<'a> {
         first.map(|row| &row.value.record)
     }
 
-    async fn decide(mut self, storage: &Storage, run: &RebuildRun) -> Result<Outcome> {
+    async fn decide(mut self, storage: &Storage, choices: Choices<'_>) -> Result<Outcome> {
         let outcome = match self.chunks.clone()? {
-            _ if run.restores_nothing => Outcome::Declined,
+            _ if choices.restores_nothing => Outcome::Declined,
             None => Outcome::Incomplete,
-            Some(chunks) => self.adopt(storage, &chunks, run).await?,
+            Some(chunks) => self.adopt(storage, &chunks, choices).await?,
         };
         // Or a later rebuild would restore it, once what stands in its way is deleted.
         if matches!(outcome, Outcome::Superseded | Outcome::Declined) {
@@ -146,12 +171,12 @@ impl<'a> Candidate<'a> {
         &mut self,
         storage: &Storage,
         chunks: &[Piece],
-        run: &RebuildRun,
+        choices: Choices<'_>,
     ) -> Result<Outcome> {
         let store = &storage.store;
         let record_stamp = self.object.stamp;
         let mut txn = store.begin();
-        let mut history = match self.position(storage, &mut txn, run).await? {
+        let mut history = match self.position(storage, &mut txn, choices).await? {
             Ok(history) => history,
             Err(outcome) => return Ok(outcome),
         };
@@ -163,7 +188,7 @@ impl<'a> Candidate<'a> {
             {
                 Err(Obstacle::Owned) => return Ok(Outcome::Superseded),
                 Err(Obstacle::Missing) => return Ok(Outcome::Incomplete),
-                Ok(plan) if plan.is_still_open() && run.on_conflict == OnConflict::Keep => {
+                Ok(plan) if plan.is_still_open() && choices.on_conflict == OnConflict::Keep => {
                     return Ok(Outcome::Conflict);
                 }
                 Ok(plan) => upload_row = Some(plan.restore_parts(storage).await?),
@@ -193,7 +218,7 @@ impl<'a> Candidate<'a> {
             // Counting a recreated bucket's usage changes its row.
             self.object.stamp = record_stamp;
             history =
-                self.position(storage, &mut txn, run).await?.map_err(|_| Error::Contention)?;
+                self.position(storage, &mut txn, choices).await?.map_err(|_| Error::Contention)?;
         }
     }
 
@@ -240,12 +265,12 @@ impl<'a> Candidate<'a> {
         &mut self,
         storage: &Storage,
         txn: &mut Transaction<'_>,
-        run: &RebuildRun,
+        choices: Choices<'_>,
     ) -> Result<Result<History<'a>, Outcome>> {
         let Object { stamp, is_versioned, .. } = self.object;
         let purpose = if is_versioned { Purpose::Put } else { Purpose::InsertNull };
         let history = read_history(txn, self.path, purpose).await?;
-        if !self.needles.values().all(|row| run.may_enter(&history.bucket, &row.value.record)) {
+        if !self.needles.values().all(|row| choices.may_enter(&history.bucket, &row.value.record)) {
             return Ok(Err(Outcome::BucketConflict(self.path.bucket.to_owned())));
         }
         if is_versioned && history.bucket.versioning.is_none() {
@@ -265,7 +290,7 @@ impl<'a> Candidate<'a> {
             return Ok(Err(Outcome::Superseded));
         }
         let displaces = null.is_some() || newest.is_some_and(|newest| newest < stamp);
-        Ok(if displaces && run.on_conflict == OnConflict::Keep {
+        Ok(if displaces && choices.on_conflict == OnConflict::Keep {
             Err(Outcome::Conflict)
         } else {
             Ok(history)

@@ -5,14 +5,10 @@
 
 use dulse_shared::id::Fid;
 
-use super::{
-    quarantine::{Locks, PurgeReport, Quarantined},
-    rebuild_parts::commit_once,
-    references::{exists, filter_map},
-};
+use super::references::{exists, filter_map};
 use crate::{
     data::{needles::Needle, storage::Storage},
-    error::Result,
+    error::{Error, Result},
     metadata::{
         codec::Stored,
         garbage::{Garbage, QUEUES},
@@ -24,7 +20,7 @@ use crate::{
 };
 
 /// Entries whose needles are held with their records.
-const PAGE_ENTRIES: usize = 100;
+pub(super) const PAGE_ENTRIES: usize = 100;
 
 /// The needles with these fids, without the missing and the corrupt ones.
 pub(super) async fn readable(storage: &Storage, fids: Vec<Fid>) -> Result<Vec<Needle>> {
@@ -61,8 +57,8 @@ pub(super) async fn stage(
     Ok(is_left)
 }
 
-/// Adds to a transaction that the needles of these rows are garbage.
-pub(super) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Quarantined]) -> Result<()> {
+/// Adds to a transaction that the needles of these quarantine rows are garbage.
+pub(super) fn stage_rows(txn: &mut Transaction<'_>, rows: &[&Stored<Needle>]) -> Result<()> {
     rows.iter().for_each(|row| txn.claim(row));
     let (fids, sizes): (_, Vec<u64>) = rows.iter().map(|it| (it.value.fid, it.value.size)).unzip();
     Garbage::of_needles(fids).retain(&mut txn.writes, &sizes)
@@ -73,10 +69,10 @@ pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
     let retain = async |entry: Stored<Garbage>| {
         let mut txn = storage.store.begin();
         txn.claim(&entry);
-        match stage(storage, &mut txn.writes, entry.value).await? {
-            true => commit_once(&mut txn).await.map(Some),
-            false => Ok(None),
+        if !stage(storage, &mut txn.writes, entry.value).await? {
+            return Ok(None);
         }
+        if txn.commit().await? { Ok(Some(())) } else { Err(Error::Contention) }
     };
     let mut count = 0;
     for queue in QUEUES {
@@ -99,36 +95,6 @@ pub(crate) async fn list(storage: &Storage, mut visit: impl FnMut(&Needle)) -> R
             async |entry: Stored<Garbage>| contents(storage, &entry.value).await.map(Some);
         let page = filter_map(entries.take(PAGE_ENTRIES).await?, describe).await?;
         page.iter().flatten().for_each(&mut visit);
-    }
-    Ok(())
-}
-
-/// Releases the retained entries to the garbage collector, except those under object lock.
-pub(super) async fn purge(
-    storage: &Storage,
-    locks: &mut Locks,
-    report: &mut PurgeReport,
-) -> Result<()> {
-    let store = &storage.store;
-    let describe = async |entry: Stored<Garbage>| {
-        let needles = contents(storage, &entry.value).await?;
-        Ok(Some((entry, needles)))
-    };
-    let release = async |(entry, needles): (Stored<Garbage>, Vec<Needle>)| {
-        let mut txn = store.begin();
-        txn.claim(&entry);
-        entry.value.release(&mut txn.writes, store.now().await?.garbage_due_ms)?;
-        Ok(txn.commit().await?.then_some(needles.len() as u64))
-    };
-    let mut entries = store.walk(keys::retained_garbage());
-    while entries.peek().await?.is_some() {
-        let page = filter_map(entries.take(PAGE_ENTRIES).await?, describe).await?;
-        store.progress.maintenance_rows.inc_by(page.len() as u64);
-        page.iter().flat_map(|(_, needles)| needles).for_each(|needle| locks.note(needle));
-        let (locked, unlocked): (Vec<_>, _) =
-            page.into_iter().partition(|(_, needles)| needles.iter().any(|it| locks.covers(it)));
-        report.locked += locked.iter().map(|(_, needles)| needles.len() as u64).sum::<u64>();
-        report.released += filter_map(unlocked, release).await?.iter().sum::<u64>();
     }
     Ok(())
 }
