@@ -1,5 +1,6 @@
 //! Scripted histories on the simulated cluster, for faults that random runs do not include.
 
+mod expiry;
 mod recovery;
 
 use std::{

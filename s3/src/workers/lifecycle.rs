@@ -1,11 +1,12 @@
 //! Applies lifecycle rules: expires objects, noncurrent versions, delete markers and multipart uploads.
 //!
 //! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
-//! left to the next pass.
+//! left to the next pass. Different keys are handled concurrently, so that their commits share round trips.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use dulse_catalog::Row;
+use futures_util::{StreamExt, stream::FuturesUnordered};
 
 use crate::{
     error::{Error, Result},
@@ -24,6 +25,15 @@ use crate::{
         walk::Walk,
     },
 };
+
+/// Keys in progress. Clients wait behind their calls for a database connection.
+const CONCURRENT_KEYS: usize = 64;
+/// Rows that are held in memory.
+const CHUNK_ROWS: usize = 400;
+
+type Rows = Vec<(Arc<str>, Row)>;
+/// The surviving newer versions of a key, nearest first.
+type Newer = VecDeque<StoredVersion>;
 
 /// One pass over all buckets. A bucket or row that fails does not hold up the others.
 pub(crate) async fn expire(store: &Store) -> Result<()> {
@@ -62,10 +72,18 @@ impl Pass<'_> {
         Some(self.store.walk(table.in_bucket(keys::name_of(&self.bucket.key)) + prefix))
     }
 
-    async fn next_row(&self, walk: &mut Walk<'_>) -> Result<Option<(Arc<str>, Row)>> {
-        let row = walk.next_row().await?;
-        self.store.progress.lifecycle_rows.inc_by(row.is_some().into());
-        Ok(row)
+    /// Empty at the end. An error is left to the next call, so that the rows before it are handled.
+    async fn next_chunk(&self, walk: &mut Walk<'_>) -> Result<Rows> {
+        let mut rows = Rows::new();
+        while rows.len() < CHUNK_ROWS {
+            match walk.next_row().await {
+                Ok(Some(row)) => rows.push(row),
+                Err(error) if rows.is_empty() => return Err(error),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        self.store.progress.lifecycle_rows.inc_by(rows.len() as u64);
+        Ok(rows)
     }
 
     fn begin(&self) -> Transaction<'_> {
@@ -85,14 +103,15 @@ impl Pass<'_> {
             return Ok(());
         };
         let mut result = Ok(());
-        while let Some((key, row)) = self.next_row(&mut walk).await? {
-            let expired = async { self.expire_object(&Stored::decode(&key, &row)?).await };
-            result = result.and(expired.await);
+        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+            let jobs = rows.iter().map(|(key, row)| self.expire_object(key, row)).collect();
+            result = result.and(concurrently(jobs).await);
         }
         result
     }
 
-    async fn expire_object(&self, current: &StoredVersion) -> Result<()> {
+    async fn expire_object(&self, key: &str, row: &Row) -> Result<()> {
+        let current = &StoredVersion::decode(key, row)?;
         let now = self.store.now().await?;
         let is_due = |rule: &Rule| rule.expires_current(&current.value, now.earliest_ms());
         if self.find_rule(current, is_due).is_none() {
@@ -112,23 +131,37 @@ impl Pass<'_> {
         let Some(mut walk) = self.walk(Table::Versions, Rule::acts_on_noncurrent) else {
             return Ok(());
         };
+        let (mut unfinished, mut result) = (Newer::new(), Ok(()));
+        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+            let keys: Vec<_> = rows
+                .chunk_by(|one, other| ObjectPath::of_row(&one.0) == ObjectPath::of_row(&other.0))
+                .collect();
+            // The first key may have begun in the previous chunk.
+            let mut newer = vec![unfinished];
+            newer.resize_with(keys.len(), Newer::new);
+            let jobs = keys.into_iter().zip(&mut newer);
+            let jobs = jobs.map(|(rows, newer)| self.expire_versions(rows, newer)).collect();
+            result = result.and(concurrently(jobs).await);
+            unfinished = newer.pop().unwrap_or_default();
+        }
+        result
+    }
+
+    /// Consecutive versions of one key, newest first.
+    async fn expire_versions(&self, rows: &[(Arc<str>, Row)], newer: &mut Newer) -> Result<()> {
         let most_kept =
             self.rules.iter().map(|rule| rule.newer_noncurrent_versions).max().unwrap_or(0);
-        // The surviving newer versions of the same key, nearest first.
-        let mut newer = VecDeque::<StoredVersion>::new();
         let mut result = Ok(());
-        while let Some((key, row)) = self.next_row(&mut walk).await? {
+        for (key, row) in rows {
             // A version that fails is not counted as newer, which only keeps the older ones longer.
             let expired = async {
-                let version = StoredVersion::decode(&key, &row)?;
+                let version = StoredVersion::decode(key, row)?;
                 let path = ObjectPath::of_row(&version.key);
                 if newer.front().is_none_or(|newer| ObjectPath::of_row(&newer.key) != path) {
-                    newer = codec::get(self.store.catalog(), keys::object(path))
-                        .await?
-                        .into_iter()
-                        .collect();
+                    let current = codec::get(self.store.catalog(), keys::object(path)).await?;
+                    *newer = current.into_iter().collect();
                 }
-                if !self.expire_version(&version, &newer).await? {
+                if !self.expire_version(&version, newer).await? {
                     newer.truncate(most_kept);
                     newer.push_front(version);
                 }
@@ -140,11 +173,7 @@ impl Pass<'_> {
     }
 
     /// Returns whether the version was deleted.
-    async fn expire_version(
-        &self,
-        version: &StoredVersion,
-        newer: &VecDeque<StoredVersion>,
-    ) -> Result<bool> {
+    async fn expire_version(&self, version: &StoredVersion, newer: &Newer) -> Result<bool> {
         let (mut txn, now) = (self.begin(), self.store.now().await?);
         if let Some(successor) = newer.front() {
             let since_ms = successor.value.stored_ms();
@@ -174,14 +203,15 @@ impl Pass<'_> {
             return Ok(());
         };
         let mut result = Ok(());
-        while let Some((key, row)) = self.next_row(&mut walk).await? {
-            let aborted = async { self.abort_upload(&Stored::decode(&key, &row)?).await };
-            result = result.and(aborted.await);
+        while let rows @ [_, ..] = self.next_chunk(&mut walk).await?.as_slice() {
+            let jobs = rows.iter().map(|(key, row)| self.abort_upload(key, row)).collect();
+            result = result.and(concurrently(jobs).await);
         }
         result
     }
 
-    async fn abort_upload(&self, upload: &Stored<Upload>) -> Result<()> {
+    async fn abort_upload(&self, key: &str, row: &Row) -> Result<()> {
+        let upload = &Stored::<Upload>::decode(key, row)?;
         let (key, now) = (ObjectPath::of_row(&upload.key).key, self.store.now().await?);
         let is_due =
             |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
@@ -191,6 +221,18 @@ impl Pass<'_> {
             txn.commit().await?;
         }
         Ok(())
+    }
+}
+
+/// Runs all jobs, and returns the first error.
+async fn concurrently(jobs: Vec<impl Future<Output = Result<()>>>) -> Result<()> {
+    let (mut jobs, mut running, mut result) = (jobs.into_iter(), FuturesUnordered::new(), Ok(()));
+    loop {
+        running.extend(jobs.by_ref().take(CONCURRENT_KEYS - running.len()));
+        match running.next().await {
+            Some(finished) => result = result.and(finished),
+            None => return result,
+        }
     }
 }
 
