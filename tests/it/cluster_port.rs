@@ -44,6 +44,7 @@ const MASTER_ROUTES: &[Route] = &[
     (Method::POST, "/heartbeat"),
     (Method::GET, "/watch"),
     (Method::GET, "/lookup"),
+    (Method::GET, "/volume-servers"),
     (Method::GET, "/admin/masters"),
     (Method::POST, "/admin/masters"),
     (Method::POST, "/admin/copies"),

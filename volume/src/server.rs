@@ -159,6 +159,7 @@ impl VolumeServer {
             max_needle_bytes: config.max_needle_bytes,
         });
         let requests = RequestMetrics::register(&metrics, "volume");
+        tasks.spawn("server directory", port.clone().follow_directory());
         let door = port.for_gateways();
         server.door = Some(door.clone());
         let port = server.routes.insert(port.with_s3_only(options.s3_only));

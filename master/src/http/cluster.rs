@@ -62,6 +62,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
         .route("/watch", get(watch))
         .route("/lookup", get(lookup::lookup_for_peer))
+        .route("/volume-servers", get(lookup::volume_servers))
         .merge(super::backup::routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
         .route("/heartbeat", post(heartbeat).layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES)))

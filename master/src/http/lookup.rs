@@ -15,7 +15,7 @@ use dulse_shared::{
         gateway::Caller,
         token::{TokenKeys, bearer},
     },
-    wire::{Code, Epoch, Location, LookupResponse, PeerLocation, PeerLookup, Problem},
+    wire::{Code, Epoch, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup, Problem},
 };
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::Serialize;
@@ -99,6 +99,18 @@ pub(super) async fn lookup_for_peer(
     });
     locations.shuffle(&mut rand::rng());
     Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
+}
+
+/// All volume servers, dead ones included. They search each other for a volume while no master answers.
+pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<Neighbour>> {
+    Json(state.cluster.look(|_, topology| {
+        let servers = topology.servers().map(|server| Neighbour {
+            server: server.id,
+            url: server.url.clone(),
+            cluster_url: server.cluster_url.clone(),
+        });
+        servers.collect()
+    }))
 }
 
 /// Redirects any method to a live member's address for clients, path and query kept.

@@ -14,13 +14,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use dulse_shared::{
-    id::Fid,
+    id::{Fid, VolumeId},
     net::{
         gateway::{Caller, ServerPorts},
         peer::PeerError,
     },
     wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
 };
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use http_body_util::BodyExt;
 use tokio::{
     sync::oneshot,
@@ -47,6 +48,30 @@ const READ_LIMIT: Duration = Duration::from_secs(3);
 /// A write is answered so long after its last byte was sent, and later if it has many.
 const WRITE_LIMIT: Duration = Duration::from_secs(15);
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
+
+/// Servers that are asked at a time for a volume that no master can locate.
+const SEARCH_WIDTH: usize = 16;
+
+/// Why the servers of a volume are unknown.
+enum LookupError {
+    /// A master says that none is available.
+    Unavailable(Problem),
+    NoMaster(VolumeId),
+}
+
+impl From<LookupError> for Problem {
+    fn from(error: LookupError) -> Self {
+        match error {
+            LookupError::Unavailable(problem) => problem,
+            LookupError::NoMaster(id) => Self::new(
+                Code::VolumeUnavailable,
+                format!(
+                    "volume {id} is not on this server, and no master is reachable: retry later"
+                ),
+            ),
+        }
+    }
+}
 
 /// Where a write belongs, if that is another server.
 pub(super) async fn place_of_write(
@@ -99,7 +124,13 @@ pub(super) async fn read_from_holder(
     {
         return Ok(Some(answer));
     }
-    let holders = if mode == ReadMode::Local { Vec::new() } else { find(state, request).await? };
+    let found = if mode == ReadMode::Local { Ok(Vec::new()) } else { find(state, request).await };
+    if let (ReadMode::Proxy, Err(LookupError::NoMaster(volume))) = (mode, &found)
+        && let Some(answer) = search(state, request, *volume).await
+    {
+        return Ok(Some(answer));
+    }
+    let holders = found?;
     let Some(first) = holders.first() else {
         return Ok(None);
     };
@@ -131,6 +162,25 @@ async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Re
     answer
 }
 
+/// Asks the server that last served the volume, and then all others. Only a success is believed.
+async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option<Response> {
+    let last = state.holders.last(volume);
+    let all = state.directory.servers();
+    for servers in std::iter::once(last.as_slice()).chain(all.chunks(SEARCH_WIDTH)) {
+        let mut answers = FuturesUnordered::new();
+        for server in servers {
+            answers.push(ask_others(state, request, std::iter::once(server.clone())));
+        }
+        while let Some(answer) = answers.next().await {
+            if let Some((server, answer)) = answer.filter(|(_, it)| it.status().is_success()) {
+                state.holders.note(volume, server, state.settings.clock.boot());
+                return Some(answer);
+            }
+        }
+    }
+    None
+}
+
 /// An image may have to wait for a worker before its first byte.
 fn read_limit(request: &Parts) -> Duration {
     match Transform::parse(Query::new(request.uri.query())) {
@@ -140,7 +190,7 @@ fn read_limit(request: &Parts) -> Duration {
 }
 
 /// Other servers that have the volume, by the word of a master.
-async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, Problem> {
+async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, LookupError> {
     let settings = &state.settings;
     let id = fid_of(request).map(|fid| fid.volume);
     let id = id.filter(|id| settings.store.unserved_reason(*id).is_none());
@@ -148,6 +198,7 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
         return Ok(Vec::new());
     };
     let path = format!("/lookup?volumeId={id}");
+    let unavailable = |text| LookupError::Unavailable(Problem::new(Code::VolumeUnavailable, text));
     for master in settings.masters.answering() {
         let answer: Result<PeerLookup, PeerError> =
             settings.links.peers.fetch(&master.cluster(), &path, LOOKUP_LIMIT).await;
@@ -156,7 +207,7 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
                 found.locations.retain(|at| at.public.url != settings.url);
                 if found.locations.is_empty() {
                     let text = format!("volume {id} has no available replica: see `dulse status`");
-                    return Err(Problem::new(Code::VolumeUnavailable, text));
+                    return Err(unavailable(text));
                 }
                 return Ok(found.locations);
             }
@@ -164,14 +215,12 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
                 return Ok(Vec::new());
             }
             Err(PeerError::Refused { code: Some(Code::VolumeUnavailable), message, .. }) => {
-                return Err(Problem::new(Code::VolumeUnavailable, message));
+                return Err(unavailable(message));
             }
             Err(error) => tracing::debug!("lookup of volume {id} failed: {error}"),
         }
     }
-    let text =
-        format!("volume {id} is not on this server, and no master is reachable: retry later");
-    Err(Problem::new(Code::VolumeUnavailable, text))
+    Err(LookupError::NoMaster(id))
 }
 
 /// A needle that is damaged here, as another copy has it; then it is mended too.
@@ -239,7 +288,7 @@ async fn send(
     }
 }
 
-fn neighbour_ports(server: Neighbour) -> ServerPorts {
+pub(super) fn neighbour_ports(server: Neighbour) -> ServerPorts {
     ServerPorts { public: server.url, cluster: Some(server.cluster_url) }
 }
 

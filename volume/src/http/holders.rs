@@ -23,6 +23,11 @@ impl Holders {
         (now.since(*noted) < TTL).then(|| server.clone())
     }
 
+    /// Whatever its age.
+    pub(super) fn last(&self, volume: VolumeId) -> Option<ServerPorts> {
+        self.0.lock().get(&volume).map(|(_, server)| server.clone())
+    }
+
     pub(super) fn note(&self, volume: VolumeId, server: ServerPorts, now: BootTime) {
         let mut entries = self.0.lock();
         if entries.len() >= MAX_ENTRIES {

@@ -7,6 +7,7 @@
 mod byte_ranges;
 mod content_headers;
 mod delete;
+mod directory;
 mod error;
 mod forward;
 pub(crate) mod gunzip;

@@ -19,7 +19,7 @@ use dulse_shared::{
     traffic::TrafficCounter,
 };
 
-use super::{holders::Holders, upload::UploadBudget};
+use super::{directory::Directory, holders::Holders, upload::UploadBudget};
 use crate::{
     config::ReadMode, copies::Links, maintenance::Maintenance, masters::Masters, store::Store,
 };
@@ -69,6 +69,7 @@ pub struct PublicPort {
     /// Calls other servers for a gateway.
     pub(super) gateway: Arc<GatewayClient>,
     pub(super) holders: Arc<Holders>,
+    pub(super) directory: Arc<Directory>,
     /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
     pub(super) caller: Caller,
     /// Whether public callers are refused all needles.
@@ -82,8 +83,18 @@ impl PublicPort {
         let started = settings.clock.boot();
         let http = PeerClient::for_public_ports(settings.authorities.as_ref());
         let gateway = Arc::new(GatewayClient::new(http.clone(), settings.links.peers.clone()));
-        let (holders, caller) = (Arc::default(), Caller::Public);
-        Self { settings, uploads, started, http, gateway, holders, caller, s3_only: false }
+        let (holders, directory, caller) = (Arc::default(), Arc::default(), Caller::Public);
+        Self {
+            settings,
+            uploads,
+            started,
+            http,
+            gateway,
+            holders,
+            directory,
+            caller,
+            s3_only: false,
+        }
     }
 
     pub(crate) fn with_s3_only(self, s3_only: bool) -> Self {

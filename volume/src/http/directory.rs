@@ -1,0 +1,66 @@
+//! The cluster's other volume servers, as a master last listed them. Reads search them while no master answers.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_shared::{net::gateway::ServerPorts, wire::Neighbour};
+use parking_lot::Mutex;
+
+use super::state::{HttpSettings, PublicPort};
+
+const ROUTE: &str = "/volume-servers";
+const FETCH_LIMIT: Duration = Duration::from_secs(3);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// So that the masters of a cluster of any size get at most 20 such requests per second.
+const INTERVAL_PER_SERVER: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(super) struct Directory(Mutex<Arc<[ServerPorts]>>);
+
+impl Directory {
+    pub(super) fn servers(&self) -> Arc<[ServerPorts]> {
+        self.0.lock().clone()
+    }
+
+    /// A master that has just started knows only some servers, so those that it omits are kept for a round.
+    fn replace(&self, listed: &[ServerPorts], listed_before: Vec<ServerPorts>) {
+        let mut servers: Vec<_> = listed.iter().cloned().chain(listed_before).collect();
+        servers.sort_by(|one, other| one.public.cmp(&other.public));
+        servers.dedup_by(|one, other| one.public == other.public);
+        *self.0.lock() = servers.into();
+    }
+}
+
+impl PublicPort {
+    /// Keeps the directory up to date until the process stops.
+    pub(crate) async fn follow_directory(self) {
+        let (tasks, mut listed) = (&self.settings.tasks, Vec::new());
+        loop {
+            let fetched = tokio::select! {
+                () = tasks.stopped() => return,
+                fetched = fetch(&self.settings) => fetched,
+            };
+            if let Some(fetched) = fetched {
+                let before = std::mem::replace(&mut listed, fetched);
+                self.directory.replace(&listed, before);
+            }
+            if !tasks.pause(MIN_INTERVAL.max(INTERVAL_PER_SERVER * listed.len() as u32)).await {
+                return;
+            }
+        }
+    }
+}
+
+async fn fetch(settings: &HttpSettings) -> Option<Vec<ServerPorts>> {
+    for master in settings.masters.answering() {
+        let peers = &settings.links.peers;
+        match peers.fetch::<Vec<Neighbour>>(&master.cluster(), ROUTE, FETCH_LIMIT).await {
+            Ok(servers) => {
+                let others = servers.into_iter().filter(|server| server.url != settings.url);
+                return Some(others.map(super::forward::neighbour_ports).collect());
+            }
+            // Masters of feature level 2 lack the route.
+            Err(error) => tracing::debug!("cannot list the volume servers: {error}"),
+        }
+    }
+    None
+}
