@@ -1,6 +1,12 @@
 //! A gateway: its configuration, and the state that its requests and workers share.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use dulse_catalog::Catalog;
 use dulse_shared::{
@@ -95,6 +101,7 @@ pub struct Gateway {
     has_unique_name: bool,
     has_bucket_metrics: bool,
     has_started: watch::Sender<bool>,
+    is_starting: Arc<AtomicBool>,
 }
 
 impl Gateway {
@@ -121,6 +128,7 @@ impl Gateway {
             has_unique_name: config.has_unique_name,
             has_bucket_metrics: config.has_bucket_metrics,
             has_started: watch::Sender::new(false),
+            is_starting: Arc::default(),
         }
     }
 
@@ -144,6 +152,15 @@ impl Gateway {
         if timeout(START_LIMIT, has_started.wait_for(|it| *it)).await.is_err() {
             tracing::info!("S3: the catalog is not available yet");
         }
+    }
+
+    /// While it is starting, a gateway answers S3 requests and readiness checks with 503.
+    pub fn set_starting(&self, is_starting: bool) {
+        self.is_starting.store(is_starting, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_starting(&self) -> bool {
+        self.is_starting.load(Ordering::Relaxed)
     }
 
     /// Creates a private bucket unless one with this name exists. The name must pass [`crate::check_bucket_name`].

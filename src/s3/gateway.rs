@@ -41,6 +41,8 @@ use crate::{
 
 /// Between attempts to create a bucket while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// If its buckets take longer, a gateway opens its port without them.
+const START_LIMIT: Duration = Duration::from_secs(5);
 
 /// Where S3 is answered, and to whom.
 #[derive(Debug, Args)]
@@ -259,11 +261,7 @@ async fn serve(
     config.catalog = catalog;
     let gateway = Gateway::open(config);
     gateway.spawn_workers(metrics, tasks);
-    // Before the port answers, so that a passing health check implies the master keys and the buckets.
-    gateway.started().await;
-    for name in &settings.buckets {
-        create_bucket(&gateway, name).await?;
-    }
+    start(&gateway, settings.buckets, tasks).await?;
     let (address, requests) = (port.address, RequestMetrics::register(metrics, "s3"));
     let mut config = settings.config;
     config.is_tls = at.tls.is_some();
@@ -275,12 +273,38 @@ async fn serve(
     Ok(address)
 }
 
-async fn create_bucket(gateway: &Gateway, name: &str) -> Result<(), Exit> {
+/// Precedes the first answer, so that a passing health check implies the master keys and the buckets. If the
+/// catalog is unavailable, it goes on in the background, and requests get 503 meanwhile.
+async fn start(gateway: &Gateway, buckets: Vec<String>, tasks: &Tasks) -> Result<(), Exit> {
+    gateway.set_starting(true);
+    let gateway = gateway.clone();
+    let mut starting = Box::pin(async move {
+        gateway.started().await;
+        for name in &buckets {
+            create_bucket(&gateway, name).await?;
+        }
+        gateway.set_starting(false);
+        Ok(())
+    });
+    if let Ok(result) = tokio::time::timeout(START_LIMIT, &mut starting).await {
+        return result.map_err(Exit::Failed);
+    }
+    let inner = tasks.clone();
+    tasks.spawn_contained(async move {
+        tokio::select! {
+            () = inner.stopped() => {}
+            result = starting => result.unwrap_or_else(|reason| inner.fail(reason)),
+        }
+    });
+    Ok(())
+}
+
+async fn create_bucket(gateway: &Gateway, name: &str) -> Result<(), String> {
     while let Err(problem) = gateway.ensure_bucket(name).await {
         let text = format!("cannot create bucket {name}: {problem}");
         // A conflict is another gateway that starts with the same list.
         if !matches!(problem.code.status(), 409 | 500..) {
-            return Err(Exit::Failed(text));
+            return Err(text);
         }
         tracing::warn!("{text}; retrying");
         tokio::time::sleep(RETRY_PAUSE).await;

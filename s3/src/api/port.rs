@@ -129,6 +129,12 @@ impl S3Port {
                  could intercept other users' requests"
             ));
         }
+        if self.pipeline.gateway.is_starting() {
+            return Err(s3_error!(
+                ServiceUnavailable,
+                "the gateway is starting, and waits for its catalog: try again"
+            ));
+        }
         if head.method == Method::OPTIONS {
             entry.operation = "Preflight";
             return Box::pin(cors::preflight(&self.pipeline.gateway, &head)).await;

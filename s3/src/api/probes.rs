@@ -62,7 +62,10 @@ pub(super) async fn respond(
         "/readyz"
         | "/minio/health/ready"
         | "/minio/health/cluster"
-        | "/minio/health/cluster/read" => Some(readiness(gateway).await),
+        | "/minio/health/cluster/read" => Some(match gateway.is_starting() {
+            true => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+            false => readiness(gateway).await,
+        }),
         "/metrics" => metrics.map(Metrics::response),
         _ => None,
     }
