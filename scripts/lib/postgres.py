@@ -1,8 +1,9 @@
-"""Runs the distribution's PostgreSQL server on a loopback port.
+"""Runs the distribution's PostgreSQL server, and its PgBouncer, on loopback ports.
 
     python3 scripts/lib/postgres.py COMMAND [ARGUMENT...]
 
-starts a temporary server, runs COMMAND with its superuser URL in DULSE_TEST_POSTGRES, and exits with COMMAND's code.
+starts a temporary server with PgBouncer in front of it, runs COMMAND, and exits with COMMAND's code. COMMAND gets the
+superuser's URL in DULSE_TEST_POSTGRES, and the one through PgBouncer in DULSE_TEST_PGBOUNCER.
 """
 
 import contextlib
@@ -180,6 +181,61 @@ class _Standby(Postgres):
         return self
 
 
+class PgBouncer:
+    """Pools transactions for all databases and users of `server`, while the context is open."""
+
+    def __init__(self, server: Postgres) -> None:
+        self.server = server
+        self.port: int = free_port()
+        self.log_path = server.directory / "pgbouncer.log"
+
+    def __enter__(self) -> Self:
+        if not (binary := shutil.which("pgbouncer", path=f"{os.environ.get('PATH', '')}:/usr/sbin")):
+            raise ScriptError("pgbouncer was not found: install the package pgbouncer")
+        with self.log_path.open("ab") as log:
+            command = [binary, str(self._write_settings())]
+            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **_as_owner())
+        probe = [program("psql"), "-Xqw", "--command=SELECT", self.url()]
+        deadline = time.monotonic() + READY_LIMIT_S
+        while subprocess.run(probe, capture_output=True, check=False).returncode:
+            if self._process.poll() is not None or time.monotonic() > deadline:
+                self.__exit__()
+                raise ScriptError(f"PgBouncer did not start:\n{self.log_path.read_text(errors='replace')[-2000:]}")
+            time.sleep(0.05)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._process.kill()
+        self._process.wait()
+
+    def url(self, database: str = "postgres") -> str:
+        return f"postgres://{self.server.credentials}@127.0.0.1:{self.port}/{database}?sslmode=disable"
+
+    def _write_settings(self) -> Path:
+        settings, users = self.server.directory / "pgbouncer.ini", self.server.directory / "pgbouncer.users"
+        user, password = self.server.credentials.split(":")
+        users.touch(0o600)
+        users.write_text(f'"{user}" "{password}"\n')
+        lines = [
+            "[databases]",
+            f"* = host=127.0.0.1 port={self.server.port} auth_user={user}",
+            "[pgbouncer]",
+            "listen_addr = 127.0.0.1",
+            f"listen_port = {self.port}",
+            "unix_socket_dir =",
+            "auth_type = scram-sha-256",
+            f"auth_file = {users}",
+            "pool_mode = transaction",
+            "max_client_conn = 500",
+            # A client's next transaction gets another connection, so any reliance on session state shows.
+            "server_round_robin = 1",
+        ]
+        settings.write_text("\n".join(lines) + "\n")
+        for path in (settings, users):
+            _give_to_owner(path)
+        return settings
+
+
 def program(name: str) -> str:
     """The path of a PostgreSQL program: from the newest Debian package, or else from PATH."""
     packaged = Path("/usr/lib/postgresql").glob("*/bin/initdb")
@@ -241,8 +297,11 @@ def _children(parent: int) -> list[int]:
 def main(command: list[str]) -> int:
     with (
         tempfile.TemporaryDirectory(prefix="dulse-postgres.") as directory,
-        Postgres(Path(directory), {"max_connections": "300"}) as server,
-        subprocess.Popen(command, env=os.environ | {"DULSE_TEST_POSTGRES": server.url()}) as child,
+        Postgres(Path(directory)) as server,
+        PgBouncer(server) as pooler,
+        subprocess.Popen(
+            command, env=os.environ | {"DULSE_TEST_POSTGRES": server.url(), "DULSE_TEST_PGBOUNCER": pooler.url()}
+        ) as child,
     ):
         for number in (signal.SIGINT, signal.SIGTERM):
             signal.signal(number, lambda received, _: child.send_signal(received))

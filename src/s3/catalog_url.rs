@@ -57,8 +57,16 @@ impl CatalogArgs {
             }
         };
         let invalid = |cause: String| Exit::Usage(format!("invalid {source}: {cause}"));
-        let url = DatabaseUrl::parse(&text, |name| env::var(name).ok()).map_err(invalid)?;
-        Ok(Some(Arc::new(PostgresCatalog::new(url).map_err(invalid)?)))
+        let url = parse(&text).map_err(invalid)?;
+        // A pipe can be read only once.
+        let database = match file.filter(|file| file.is_file()).cloned() {
+            Some(file) => PostgresCatalog::with_reload(url, move || {
+                let text = text_file::read(&file).map_err(|error| error.to_string());
+                text.and_then(|text| parse(&text))
+            }),
+            None => PostgresCatalog::new(url),
+        };
+        Ok(Some(Arc::new(database.map_err(invalid)?)))
     }
 
     /// The catalog of the cluster that `admin` reaches.
@@ -66,6 +74,10 @@ impl CatalogArgs {
         let masters = Arc::new(S3Catalog::from(admin.connect()?));
         Ok(Arc::new(SelectedCatalog::new(masters, self.database()?)))
     }
+}
+
+fn parse(text: &str) -> Result<DatabaseUrl, String> {
+    DatabaseUrl::parse(text, |name| env::var(name).ok())
 }
 
 /// What a command needs to reach the masters and the catalog.

@@ -68,6 +68,7 @@ mod s3_lineage;
 mod s3_locality;
 mod s3_only;
 mod s3_postgres;
+mod s3_postgres_operation;
 mod s3_protocol;
 mod s3_rebuild;
 mod s3_status;

@@ -1,4 +1,5 @@
 //! With `DULSE_TEST_POSTGRES` set to a URL, every test cluster keeps its catalog in a schema of that database.
+//! With `DULSE_TEST_PGBOUNCER` too, dulse connects to that URL instead, which must lead to the same database.
 //!
 //! A cluster is known by its masters' ports, so its gateways and commands get the URL by their `--master`.
 
@@ -11,6 +12,7 @@ use std::{
 use crate::harness::{Server, dulse};
 
 const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
+const POOLER_VARIABLE: &str = "DULSE_TEST_PGBOUNCER";
 
 /// The URL of each cluster, by its data directory or list of peers, and by its masters' ports.
 static URLS: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
@@ -20,14 +22,20 @@ pub fn new_schema() -> String {
     let server = std::env::var("DULSE_TEST_POSTGRES").expect("set DULSE_TEST_POSTGRES to a URL");
     let name = format!("dulse_test_{:016x}", rand::random::<u64>());
     sql(&server, &format!("CREATE SCHEMA {name}"));
+    let server = std::env::var(POOLER_VARIABLE).unwrap_or(server);
     let separator = if server.contains('?') { '&' } else { '?' };
     format!("{server}{separator}options=-c%20search_path%3D{name}")
 }
 
 /// Runs statements in one transaction, and returns the rows of the last.
 pub fn sql(url: &str, statements: &str) -> String {
+    // A pooler refuses psql's way of selecting the schema.
+    let url = match [POOLER_VARIABLE, "DULSE_TEST_POSTGRES"].map(std::env::var) {
+        [Ok(pooler), Ok(server)] => url.replace(&pooler, &server),
+        _ => url.to_owned(),
+    };
     let output =
-        Command::new("psql").args(["-XqAtw", "--command", statements, url]).output().unwrap();
+        Command::new("psql").args(["-XqAtw", "--command", statements, &url]).output().unwrap();
     assert!(output.status.success(), "{statements}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }

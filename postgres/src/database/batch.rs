@@ -38,10 +38,43 @@ pub(super) struct Batch<'a> {
 /// The new value of each stored row, in key order, so that transactions rarely deadlock.
 pub(super) type Writes = BTreeMap<String, Option<Arc<str>>>;
 
+/// Writes as the parameters of statements.
+#[derive(Default)]
+pub(super) struct Columns<'a> {
+    pub(super) revision: i64,
+    pub(super) keys: Vec<&'a [u8]>,
+    pub(super) checksums: Vec<i64>,
+    pub(super) values: Vec<&'a [u8]>,
+    pub(super) deleted_keys: Vec<&'a [u8]>,
+}
+
 impl Batch<'_> {
     pub(super) fn reads(self) -> Reads {
+        self.reads_of(self.commits.iter())
+    }
+
+    /// What must be unchanged when the batch is written. A conflict was true when it was read, and stays so.
+    pub(super) fn dependencies(self, holds: &[bool]) -> Reads {
+        self.reads_of(self.commits.iter().zip(holds).filter(|(_, holds)| **holds).map(|it| it.0))
+    }
+
+    pub(super) fn columns(self, writes: &Writes) -> Columns<'_> {
+        let mut columns = Columns { revision: self.revision.cast_signed(), ..Columns::default() };
+        for (key, value) in writes {
+            let Some(value) = value else {
+                columns.deleted_keys.push(key.as_bytes());
+                continue;
+            };
+            columns.keys.push(key.as_bytes());
+            columns.checksums.push(stored::checksum(key, self.revision, value));
+            columns.values.push(value.as_bytes());
+        }
+        columns
+    }
+
+    fn reads_of<'a>(self, commits: impl Iterator<Item = &'a Commit>) -> Reads {
         let mut reads = Reads::default();
-        for commit in self.commits {
+        for commit in commits {
             reads.keys.extend(commit.expect.iter().flat_map(|(key, _)| stored_keys(key)));
             let added = commit
                 .rows

@@ -14,12 +14,16 @@ use dulse_shared::{
     wire::Code,
 };
 use futures_util::future::BoxFuture;
-use tokio::time::timeout;
+use parking_lot::Mutex;
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
     commit::{Committer, Outcome},
-    failure::{Retries, unavailable},
+    connector::Reload,
+    engine::Engine,
+    failure::{Failure, Retries, unavailable},
     pool::{NO_RESPONSE, Pool, in_time},
+    protocol::Protocol,
     read, schema,
     url::DatabaseUrl,
 };
@@ -43,6 +47,12 @@ const COMMIT_LIMITS: Limits = Limits {
 pub trait Database: Catalog {
     /// Creates it unless it exists. Until then, calls fail with [`Code::NotFound`].
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>>;
+
+    /// Changes to the newest schema that the feature level of `masters` permits, which older gateways then
+    /// cannot use. Only for a database that is known to be theirs. A failure is logged, and changes nothing.
+    fn upgrade_schema<'a>(&'a self, _masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
+        Box::pin(async {})
+    }
 }
 
 /// Rows in a table, whoever owns them. Gateways use it through [`crate::SelectedCatalog`].
@@ -50,12 +60,29 @@ pub struct PostgresCatalog {
     pool: Pool,
     lookups: Batcher<Vec<String>, Result<Vec<Option<Row>>, Problem>>,
     commits: Batcher<Commit, Outcome>,
+    /// Held during an upgrade of the schema.
+    upgrading: Semaphore,
+    /// Why the last one failed.
+    upgrade_error: Mutex<Option<Problem>>,
 }
 
 impl PostgresCatalog {
     /// Connects on first use, and again after every failure. Fails if a certificate cannot be read.
     pub fn new(url: DatabaseUrl) -> Result<Self, String> {
-        let (pool, tasks) = (Pool::new(url)?, Tasks::new());
+        Self::open(url, None)
+    }
+
+    /// Like [`Self::new`], but calls `reload` for each new connection, so that credentials can change. A URL
+    /// that cannot be read or that names another database is logged, and the previous one is used.
+    pub fn with_reload(
+        url: DatabaseUrl,
+        reload: impl Fn() -> Result<DatabaseUrl, String> + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        Self::open(url, Some(Box::new(reload)))
+    }
+
+    fn open(url: DatabaseUrl, reload: Option<Box<Reload>>) -> Result<Self, String> {
+        let (pool, tasks) = (Pool::new(url, reload)?, Tasks::new());
         let (for_lookups, committer) = (pool.clone(), Arc::new(Committer::new(pool.clone())));
         let look_up = move |lookups: Vec<Vec<String>>| {
             let pool = for_lookups.clone();
@@ -77,12 +104,38 @@ impl PostgresCatalog {
             pool,
             lookups: Batcher::new(LOOKUP_LIMITS, &tasks, look_up),
             commits: Batcher::new(COMMIT_LIMITS, &tasks, apply),
+            upgrading: Semaphore::new(1),
+            upgrade_error: Mutex::default(),
         })
     }
 
+    async fn is_upgradable(&self) -> Result<bool, Failure> {
+        let lease = self.pool.lease().await?;
+        let kind = (lease.protocol, lease.engine);
+        lease.finish(Ok(kind == (Protocol::Serializable, Engine::Postgres)))
+    }
+
+    async fn upgrade(&self, masters: &dyn Catalog) -> Result<(), Problem> {
+        if !self.is_upgradable().await?
+            || masters.feature_level().await? < FeatureLevel::CONVERGENCE
+        {
+            return Ok(());
+        }
+        let lease = self.pool.lease().await?;
+        let upgraded = in_time(schema::upgrade(&lease)).await;
+        match lease.finish(upgraded) {
+            Ok(()) => tracing::info!("S3: the catalog's database now has schema version 2"),
+            // Another process was faster.
+            Err(Failure::SchemaChanged(_)) => {}
+            Err(failure) => return Err(failure.into()),
+        }
+        self.pool.close_idle();
+        Ok(())
+    }
+
     #[cfg(test)]
-    pub(crate) async fn execute(&self, sql: &str) {
-        self.pool.connect().await.unwrap().client.batch_execute(sql).await.unwrap();
+    pub(crate) async fn connect(&self) -> super::connection::Connection {
+        self.pool.connect().await.unwrap()
     }
 }
 
@@ -168,10 +221,21 @@ impl Database for PostgresCatalog {
     fn create_schema(&self) -> BoxFuture<'_, Result<(), Problem>> {
         Box::pin(async {
             let (connection, mut retries) = (self.pool.connect().await?, Retries::default());
-            while let Err(failure) = in_time(schema::create(&connection.client)).await {
+            while let Err(failure) = in_time(schema::create(&connection)).await {
                 retries.after(failure).await?;
             }
             Ok(())
+        })
+    }
+
+    fn upgrade_schema<'a>(&'a self, masters: &'a dyn Catalog) -> BoxFuture<'a, ()> {
+        Box::pin(async {
+            let Ok(_upgrading) = self.upgrading.try_acquire() else { return };
+            let error = self.upgrade(masters).await.err();
+            let previous = std::mem::replace(&mut *self.upgrade_error.lock(), error.clone());
+            if let Some(error) = error.filter(|error| previous.as_ref() != Some(error)) {
+                tracing::warn!("S3: cannot upgrade the database's schema, and will retry: {error}");
+            }
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Applies a batch of commits in one transaction, with two round trips: one reads, the other writes.
+//! Applies a batch of commits with two round trips: one reads, the other writes.
 //!
 //! A transaction is repeated only if it is known to have been rolled back, or never to have been committed.
 
@@ -6,20 +6,29 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use dulse_catalog::{Commit, CommitOutcome, Problem};
 use dulse_shared::wire::Code;
-use futures_util::future::join3;
+use futures_util::future::{join, join3};
 use tokio::time::timeout;
+use tokio_postgres::types::Type;
 
 use super::{
-    batch::{Batch, Found, Reads, Writes},
+    batch::{Batch, Columns, Found, Reads},
     failure::{Failure, Retries, describe, unavailable},
+    locked_write,
     pool::{NO_RESPONSE, Pool, RESPONSE_LIMIT, in_time},
-    session::Session,
+    protocol::Protocol,
+    read::in_transaction,
+    session::{Parameter, Session, Unlogged},
     stored::{self, SHARDS},
 };
 
 /// A commit that is acknowledged must survive a crash, whatever the server's default.
-const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE;
-    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
+const BE_DURABLE: &str = "SELECT set_config('synchronous_commit', 'on', true)
+    WHERE current_setting('synchronous_commit') = 'off'";
+const PUT: &str = "INSERT INTO dulse_rows (key, revision, checksum, value)
+    SELECT w.k, $1, w.c, w.v FROM unnest($2, $3, $4) AS w (k, c, v)
+    ON CONFLICT (key) DO UPDATE
+    SET revision = excluded.revision, checksum = excluded.checksum, value = excluded.value";
+const DELETE: &str = "DELETE FROM dulse_rows WHERE key = ANY ($1)";
 
 pub(super) type Outcome = Result<CommitOutcome, Problem>;
 
@@ -79,33 +88,76 @@ impl Committer {
 
     /// Sets `holds` to whether each commit's conditions held, before anything is written.
     async fn attempt(&self, batch: Batch<'_>, holds: &mut Vec<bool>) -> Result<(), Failure> {
-        let (lease, reads) = (self.pool.lease().await?, batch.reads());
-        let result = match in_time(begin(&lease, &reads)).await {
-            Ok(found) => {
-                let writes;
-                (*holds, writes) = batch.decide(&reads, &found);
-                let written = timeout(RESPONSE_LIMIT, write(&lease, batch.revision, &writes)).await;
-                match written.unwrap_or_else(|_| Err(Failure::Unknown(NO_RESPONSE.to_owned()))) {
-                    Err(Failure::Unknown(cause)) if writes.is_empty() => {
-                        Err(Failure::Connection(cause))
-                    }
-                    result => result,
-                }
-            }
-            Err(failure) => Err(failure),
+        let lease = self.pool.lease().await?;
+        let result = match lease.protocol {
+            Protocol::Serializable => attempt_serializable(&lease, batch, holds).await,
+            Protocol::Locking => attempt_locking(&lease, batch, holds).await,
         };
         lease.finish(result)
     }
 }
 
-async fn begin(session: &Session, reads: &Reads) -> Result<Found, Failure> {
-    let client = session.client();
-    let begin = client.batch_execute(BEGIN);
+/// The read and the write are separate transactions.
+async fn attempt_locking(
+    session: &Session,
+    batch: Batch<'_>,
+    holds: &mut Vec<bool>,
+) -> Result<(), Failure> {
+    let reads = batch.reads();
+    let found = in_transaction(session, find(session, &reads)).await?;
+    let writes;
+    (*holds, writes) = batch.decide(&reads, &found);
+    if writes.is_empty() {
+        return Ok(());
+    }
+    let (begin, columns) = (begin(session), batch.columns(&writes));
+    let dependencies = (&batch.dependencies(holds), &found);
+    durably(session, locked_write::write(session, &begin, dependencies, &columns)).await
+}
+
+async fn attempt_serializable(
+    session: &Session,
+    batch: Batch<'_>,
+    holds: &mut Vec<bool>,
+) -> Result<(), Failure> {
+    let reads = batch.reads();
+    let found = in_time(begin_and_find(session, &reads)).await?;
+    let writes;
+    (*holds, writes) = batch.decide(&reads, &found);
+    match durably(session, write_and_commit(session, &batch.columns(&writes))).await {
+        Err(Failure::Unknown(cause)) if writes.is_empty() => Err(Failure::Connection(cause)),
+        result => result,
+    }
+}
+
+fn begin(session: &Session) -> String {
+    session.begin(session.protocol.write_mode()) + BE_DURABLE
+}
+
+/// Succeeds only if `commit` does so in time, and the standby has it.
+async fn durably(
+    session: &Session,
+    commit: impl Future<Output = Result<(), Failure>>,
+) -> Result<(), Failure> {
+    timeout(RESPONSE_LIMIT, commit)
+        .await
+        .map_err(|_| Failure::Unknown(NO_RESPONSE.to_owned()))??;
+    match session.has_skipped_standby() {
+        true => Err(Failure::Unknown("the wait for the standby was cancelled".to_owned())),
+        false => Ok(()),
+    }
+}
+
+async fn find(session: &Session, reads: &Reads) -> Result<Found, Failure> {
     let keys: Vec<&[u8]> = reads.keys.iter().map(String::as_bytes).collect();
-    let (began, rows, occupied) =
-        join3(begin, session.rows(&keys), session.occupied(&reads.ranges)).await;
+    let (rows, occupied) = join(session.rows(&keys), session.occupied(&reads.ranges)).await;
+    Ok(Found { rows: rows?, occupied: occupied? })
+}
+
+async fn begin_and_find(session: &Session, reads: &Reads) -> Result<Found, Failure> {
+    let client = &session.client;
+    let (began, found) = join(client.batch_execute(&begin(session)), find(session, reads)).await;
     began?;
-    let found = rows.and_then(|rows| Ok(Found { rows, occupied: occupied? }));
     if matches!(found, Err(Failure::Serialization)) {
         client.batch_execute("ROLLBACK").await?;
     }
@@ -113,20 +165,19 @@ async fn begin(session: &Session, reads: &Reads) -> Result<Found, Failure> {
 }
 
 /// COMMIT follows the writes without waiting for them. After a failed write it rolls back, and succeeds.
-async fn write(session: &Session, revision: u64, writes: &Writes) -> Result<(), Failure> {
-    let (mut puts, mut deletes) = (Vec::new(), Vec::new());
-    for (key, value) in writes {
-        match value {
-            Some(value) => puts.push((key.as_str(), &**value)),
-            None => deletes.push(key.as_bytes()),
-        }
-    }
-    let commit = session.client().batch_execute("COMMIT");
-    match join3(session.put(revision, &puts), session.delete(&deletes), commit).await {
+async fn write_and_commit(session: &Session, columns: &Columns<'_>) -> Result<(), Failure> {
+    let (client, values) = (&session.client, Unlogged(&columns.values));
+    let rows: [Parameter<'_>; 4] = [
+        (&columns.revision, Type::INT8),
+        (&columns.keys, Type::BYTEA_ARRAY),
+        (&columns.checksums, Type::INT8_ARRAY),
+        (&values, Type::BYTEA_ARRAY),
+    ];
+    let deleted: [Parameter<'_>; 1] = [(&columns.deleted_keys, Type::BYTEA_ARRAY)];
+    let put = execute_unless(columns.keys.is_empty(), session, PUT, &rows);
+    let delete = execute_unless(columns.deleted_keys.is_empty(), session, DELETE, &deleted);
+    match join3(put, delete, client.batch_execute("COMMIT")).await {
         (put, delete, Ok(())) => match put.and(delete) {
-            Ok(()) if session.has_skipped_standby() => {
-                Err(Failure::Unknown("the wait for the standby was cancelled".to_owned()))
-            }
             Ok(()) => Ok(()),
             Err(error) if error.as_db_error().is_some() => Err(error.into()),
             // The server may not know of this failure.
@@ -140,4 +191,16 @@ async fn write(session: &Session, revision: u64, writes: &Writes) -> Result<(), 
             }
         }
     }
+}
+
+async fn execute_unless(
+    is_needless: bool,
+    session: &Session,
+    sql: &str,
+    parameters: &[Parameter<'_>],
+) -> Result<(), tokio_postgres::Error> {
+    if is_needless {
+        return Ok(());
+    }
+    session.client.execute_typed(sql, parameters).await.map(drop)
 }

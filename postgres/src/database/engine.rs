@@ -1,4 +1,4 @@
-//! Which engine a server runs, for the two places where portable SQL is not enough.
+//! Which engine a server runs, for the places where portable SQL is not enough.
 
 use tokio_postgres::{Client, Error};
 
@@ -11,7 +11,7 @@ pub(super) enum Engine {
 
 impl Engine {
     pub(super) async fn of(client: &Client) -> Result<Self, Error> {
-        let version: String = client.query_one("SELECT version()", &[]).await?.try_get(0)?;
+        let version: String = client.query_typed_one("SELECT version()", &[]).await?.try_get(0)?;
         Ok(match version {
             _ if version.contains("CockroachDB") => Self::Cockroach,
             _ if version.contains("-YB-") => Self::Yugabyte,

@@ -12,16 +12,22 @@ use super::tls;
 const MAX_SERIALIZATION_FAILURES: u32 = 30;
 /// The second connection is a new one.
 const MAX_LOST_CONNECTIONS: u32 = 2;
+/// Sessions that were in use during the change return to the pool, and each may fail one attempt.
+const MAX_SCHEMA_CHANGES: u32 = 10;
 /// Pauses are random, and their bound doubles from a millisecond this often.
 const MAX_DOUBLINGS: u32 = 7;
 
 /// After any but [`Self::Unknown`], the transaction was not applied.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The server rolled it back in favour of another.
+    /// It lost against another, and is rolled back.
     Serialization,
     /// The connection is lost, or its server is no longer the primary.
     Connection(String),
+    /// The server accepts no further connection.
+    ConnectionLimit(String),
+    /// The database has changed to another protocol since the connection was opened.
+    SchemaChanged(String),
     /// Another attempt would not help.
     Final(Problem),
     /// COMMIT may have been executed.
@@ -31,13 +37,15 @@ pub(super) enum Failure {
 impl From<tokio_postgres::Error> for Failure {
     fn from(error: tokio_postgres::Error) -> Self {
         let Some(reported) = error.as_db_error() else { return Self::Connection(describe(&error)) };
-        let is_fatal =
-            matches!(reported.parsed_severity(), Some(Severity::Fatal | Severity::Panic));
+        // A pooler reports a lost server in class 08.
+        let is_fatal = reported.code().code().starts_with("08")
+            || matches!(reported.parsed_severity(), Some(Severity::Fatal | Severity::Panic));
         match *reported.code() {
             SqlState::T_R_SERIALIZATION_FAILURE | SqlState::T_R_DEADLOCK_DETECTED => {
                 Self::Serialization
             }
             SqlState::UNDEFINED_TABLE => Self::Final(no_catalog()),
+            SqlState::UNDEFINED_COLUMN => Self::SchemaChanged(describe(&error)),
             SqlState::READ_ONLY_SQL_TRANSACTION => Self::Connection(describe(&error)),
             SqlState::INSUFFICIENT_PRIVILEGE if !is_fatal => Self::Final(unavailable(format!(
                 "{}: the user should own the database",
@@ -56,7 +64,9 @@ impl From<Failure> for Problem {
                 Code::Overloaded,
                 "too many transactions compete in the catalog's database: try again",
             ),
-            Failure::Connection(cause) => unavailable(cause),
+            Failure::Connection(cause)
+            | Failure::ConnectionLimit(cause)
+            | Failure::SchemaChanged(cause) => unavailable(cause),
             Failure::Final(problem) => problem,
             Failure::Unknown(cause) => unknown_outcome(unavailable(cause)),
         }
@@ -68,6 +78,7 @@ impl From<Failure> for Problem {
 pub(super) struct Retries {
     serialization_failures: u32,
     lost_connections: u32,
+    schema_changes: u32,
 }
 
 impl Retries {
@@ -85,6 +96,10 @@ impl Retries {
             }
             Failure::Connection(_) if self.lost_connections < MAX_LOST_CONNECTIONS => {
                 self.lost_connections += 1;
+                Ok(())
+            }
+            Failure::SchemaChanged(_) if self.schema_changes < MAX_SCHEMA_CHANGES => {
+                self.schema_changes += 1;
                 Ok(())
             }
             failure => Err(failure.into()),

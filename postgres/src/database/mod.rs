@@ -1,16 +1,21 @@
 //! The catalog contract on any engine that speaks PostgreSQL's protocol.
 //!
-//! Every transaction is serializable, reads included. A weaker read could see a commit and miss an earlier
-//! one that is still being applied, which would defeat fences such as the seal of a fid batch.
+//! Once a reader has seen a commit, no other commit may be applied whose conditions that one broke. Otherwise
+//! fences such as the seal of a fid batch would not hold. Each [`protocol::Protocol`] ensures that in its way.
 
 mod batch;
 mod catalog;
 mod commit;
+mod connection;
+mod connector;
 mod engine;
 mod failure;
+mod locked_write;
 mod pool;
+mod protocol;
 mod read;
 mod schema;
+mod search_path;
 mod session;
 mod stored;
 mod tls;

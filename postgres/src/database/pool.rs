@@ -1,128 +1,205 @@
-//! The connections to whichever host is the primary. One returns to the pool only outside a transaction.
+//! A process's connections. One returns to the pool only outside a transaction.
+//!
+//! The pool adapts to the server's connection limits. After a refusal, callers share the connections that
+//! exist. At the limit of the role or the database, it closes one, so that another process can connect.
 
 use std::{
     ops::Deref,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
-use deadpool::managed::{self, Metrics, Object, PoolError, RecycleError, RecycleResult};
-use tokio::time::timeout;
-use tokio_postgres::config::LoadBalanceHosts;
+use deadpool::managed::{self, Object, PoolError};
+use dulse_shared::net::tasks::Tasks;
+use parking_lot::Mutex;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
-    failure::{Failure, describe, unavailable},
-    session::{Connection, Session},
-    url::{self, DatabaseUrl},
+    connection::Connection,
+    connector::{Connector, Reload},
+    failure::{Failure, unavailable},
+    session::Session,
+    url::DatabaseUrl,
 };
 
 /// For one exchange with the server, which may wait for its standby. A black hole looks the same.
 pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 pub(super) const NO_RESPONSE: &str = "it did not respond in time";
-
-pub(super) struct Connector {
-    url: DatabaseUrl,
-    /// The host that accepted the last connection.
-    primary: AtomicUsize,
-}
-
-impl Connector {
-    async fn connect(&self) -> Result<Connection, Failure> {
-        let tls = self.url.tls.connector().map_err(|cause| Failure::Final(unavailable(cause)))?;
-        let hosts = &self.url.hosts;
-        let first =
-            match hosts.iter().any(|it| it.get_load_balance_hosts() == LoadBalanceHosts::Random) {
-                true => rand::random_range(0..hosts.len()),
-                false => self.primary.load(Ordering::Relaxed),
-            };
-        let mut causes = Vec::new();
-        for (index, host) in hosts.iter().enumerate().cycle().skip(first).take(hosts.len()) {
-            let cause = match timeout(
-                url::connect_timeout(host),
-                Connection::open(host, tls.clone()),
-            )
-            .await
-            {
-                Ok(Ok(connection)) => {
-                    self.primary.store(index, Ordering::Relaxed);
-                    return Ok(connection);
-                }
-                Ok(Err(error)) => describe(&error),
-                Err(_) => NO_RESPONSE.to_owned(),
-            };
-            causes.push(format!("{}: {cause}", url::address(host)));
-        }
-        causes.sort();
-        Err(Failure::Final(unavailable(causes.join("; "))))
-    }
-}
-
-impl managed::Manager for Connector {
-    type Type = Session;
-    type Error = Failure;
-
-    async fn create(&self) -> Result<Session, Failure> {
-        in_time(Session::prepare(self.connect().await?)).await
-    }
-
-    async fn recycle(&self, session: &mut Session, _: &Metrics) -> RecycleResult<Failure> {
-        match session.client().is_closed() || session.may_be_in_transaction {
-            true => Err(RecycleError::message("the connection is unusable")),
-            false => Ok(()),
-        }
-    }
-}
+/// Between attempts to connect to a server that is at a connection limit.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(100);
+/// A pool that is in use grows or shrinks by one connection this often.
+const RESIZE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Pool(managed::Pool<Connector>);
+pub(super) struct Pool(Arc<Shared>);
+
+struct Shared {
+    sessions: managed::Pool<Connector>,
+    /// One for each session that may be in use.
+    permits: Arc<Semaphore>,
+    /// The number of permits, at least 1.
+    size: AtomicUsize,
+    /// None while a resize runs.
+    next_resize: Mutex<Option<Instant>>,
+}
 
 impl Pool {
     /// Connects when a connection is first needed.
-    pub(super) fn new(url: DatabaseUrl) -> Result<Self, String> {
+    pub(super) fn new(url: DatabaseUrl, reload: Option<Box<Reload>>) -> Result<Self, String> {
         url.tls.connector()?;
         let size = url.pool_size;
-        let connector = Connector { url, primary: AtomicUsize::new(0) };
-        managed::Pool::builder(connector)
-            .max_size(size)
-            .build()
-            .map(Self)
-            .map_err(|error| error.to_string())
+        let sessions = managed::Pool::builder(Connector::new(url, reload)).max_size(size).build();
+        Ok(Self(Arc::new(Shared {
+            sessions: sessions.map_err(|error| error.to_string())?,
+            permits: Arc::new(Semaphore::new(size)),
+            size: AtomicUsize::new(size),
+            next_resize: Mutex::new(Some(Instant::now())),
+        })))
     }
 
     pub(super) async fn lease(&self) -> Result<Lease, Failure> {
-        match self.0.get().await {
-            Ok(mut session) => {
-                session.may_be_in_transaction = true;
-                Ok(Lease { session, pool: self.clone() })
+        self.spawn_resize_if_due();
+        self.wait_for_session().await
+    }
+
+    async fn wait_for_session(&self) -> Result<Lease, Failure> {
+        let closed = || Failure::Final(unavailable("the connection pool is closed"));
+        let deadline = Instant::now() + RESPONSE_LIMIT;
+        loop {
+            let permit = self.0.permits.clone().acquire_owned().await.map_err(|_| closed())?;
+            match self.0.sessions.get().await {
+                Ok(mut session) => {
+                    session.may_be_in_transaction = true;
+                    return Ok(Lease { session, permit: Some(permit), pool: self.clone() });
+                }
+                Err(PoolError::Backend(Failure::ConnectionLimit(_)))
+                    if Instant::now() < deadline =>
+                {
+                    if let Err(_last_permit) = self.shrink(permit) {
+                        sleep(REFUSAL_PAUSE).await;
+                    }
+                }
+                Err(PoolError::Backend(failure)) => return Err(failure),
+                Err(_) => return Err(closed()),
             }
-            Err(PoolError::Backend(failure)) => Err(failure),
-            Err(_) => Err(Failure::Final(unavailable("the connection pool is closed"))),
         }
     }
 
     /// A connection outside the pool, which needs no tables.
     pub(super) async fn connect(&self) -> Result<Connection, Failure> {
-        self.0.manager().connect().await
+        let deadline = Instant::now() + RESPONSE_LIMIT;
+        loop {
+            match self.0.sessions.manager().connect().await {
+                Err(Failure::ConnectionLimit(_)) if Instant::now() < deadline => {
+                    self.close_idle();
+                    sleep(REFUSAL_PAUSE).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    pub(super) fn close_idle(&self) {
+        drop(self.0.sessions.retain(|_, _| false));
+    }
+
+    /// Withdraws a permit, unless it is the last.
+    fn shrink(&self, permit: OwnedSemaphorePermit) -> Result<(), OwnedSemaphorePermit> {
+        let smaller = |size: usize| (size > 1).then(|| size - 1);
+        match self.0.size.fetch_update(Ordering::Relaxed, Ordering::Relaxed, smaller) {
+            Ok(_) => permit.forget(),
+            Err(_) => return Err(permit),
+        }
+        Ok(())
+    }
+
+    fn is_shrunk(&self) -> bool {
+        self.0.size.load(Ordering::Relaxed) < self.0.sessions.status().max_size
+    }
+
+    fn has_several_connections(&self) -> bool {
+        self.0.sessions.status().size > 1
+    }
+
+    fn spawn_resize_if_due(&self) {
+        let is_due = |due: &mut Instant| {
+            *due <= Instant::now() && (self.has_several_connections() || self.is_shrunk())
+        };
+        if self.0.next_resize.lock().take_if(is_due).is_none() {
+            return;
+        }
+        let resize = Resize(self.clone());
+        Tasks::new().spawn_contained(async move {
+            // Requests meet the same fault, and report it.
+            if let Err(failure) = resize.run().await {
+                tracing::debug!("cannot read the database's connection limits: {failure:?}");
+            }
+        });
+    }
+}
+
+/// Schedules the next one when it is dropped.
+struct Resize(Pool);
+
+impl Resize {
+    /// Aims at leaving one connection to others.
+    async fn run(&self) -> Result<(), Failure> {
+        let pool = &self.0;
+        let mut lease = pool.wait_for_session().await?;
+        let free = in_time(lease.free_connections()).await;
+        match free {
+            Ok(Some(..=0)) if pool.has_several_connections() => {
+                drop(lease.permit.take().map(|permit| pool.shrink(permit)));
+                // An unfinished lease closes its connection. The pool must not count it any longer.
+                drop(lease);
+                drop(pool.0.sessions.retain(|session, _| !session.may_be_in_transaction));
+                return Ok(());
+            }
+            Ok(None | Some(2..)) if pool.is_shrunk() => {
+                pool.0.size.fetch_add(1, Ordering::Relaxed);
+                pool.0.permits.add_permits(1);
+            }
+            _ => {}
+        }
+        lease.finish(free).map(drop)
+    }
+}
+
+impl Drop for Resize {
+    fn drop(&mut self) {
+        *self.0.0.next_resize.lock() = Some(Instant::now() + RESIZE_INTERVAL);
     }
 }
 
 /// A session in use. Unless it is finished, as when its request is cancelled, its connection is closed.
 pub(super) struct Lease {
     session: Object<Connector>,
+    permit: Option<OwnedSemaphorePermit>,
     pool: Pool,
 }
 
 impl Lease {
+    /// For a long use, during which other callers must not wait for this session.
+    pub(super) fn release_permit(&mut self) {
+        self.permit = None;
+    }
+
     /// Ends the use, after a transaction that ended with `result`.
     pub(super) fn finish<T>(mut self, result: Result<T, Failure>) -> Result<T, Failure> {
         match &result {
             Ok(_) | Err(Failure::Serialization) => self.session.may_be_in_transaction = false,
             // The idle ones lead to the same server.
-            Err(Failure::Connection(_) | Failure::Unknown(_)) => {
-                drop(self.pool.0.retain(|_, _| false))
+            Err(Failure::Connection(_) | Failure::Unknown(_) | Failure::SchemaChanged(_)) => {
+                self.pool.close_idle();
             }
-            Err(Failure::Final(_)) => {}
+            Err(Failure::Final(_) | Failure::ConnectionLimit(_)) => {}
         }
         result
     }
@@ -131,7 +208,7 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         if self.session.may_be_in_transaction {
-            self.session.close();
+            self.session.connection.close();
         }
     }
 }

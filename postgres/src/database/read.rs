@@ -5,21 +5,21 @@ use std::{
     sync::Arc,
 };
 
-use dulse_catalog::{Export, Item, Page, Problem, Row, Scan, counter};
+use dulse_catalog::{Export, Fold, Item, Page, Problem, Row, Scan, counter};
 use dulse_shared::wire::behind_all;
 use futures_util::{StreamExt, TryStreamExt, future::join3, stream};
-use tokio_postgres::error::SqlState;
 
 use super::{
+    engine::Engine,
     failure::{Failure, Retries},
     pool::{Lease, Pool, in_time},
-    session::Session,
+    protocol::Protocol,
+    session::{Rows, Session},
     stored::{self, SHARDS},
 };
 
-const BEGIN: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY";
 /// Waits for a snapshot that no transaction can invalidate, and then needs no predicate locks.
-const BEGIN_DEFERRED: &str = "BEGIN ISOLATION LEVEL SERIALIZABLE, READ ONLY, DEFERRABLE";
+const DEFERRED_MODE: &str = "SERIALIZABLE, READ ONLY, DEFERRABLE";
 /// An export waits for its reader.
 const ALLOW_PAUSES: &str = "SET LOCAL idle_in_transaction_session_timeout = 0";
 /// Follows every key that S3 writes.
@@ -27,11 +27,7 @@ const END: &str = "\u{10ffff}\u{10ffff}";
 
 /// A full listing and one more row.
 const MAX_PAGE_ROWS: usize = 1_001;
-/// A folded scan fetches few rows at first, because all may have one prefix.
-const FIRST_FOLDED_ROWS: usize = 32;
 const EXPORT_ROWS: usize = 500;
-
-type Rows = Vec<(Arc<str>, Row)>;
 
 /// Consecutive rows of a range.
 struct Chunk {
@@ -39,15 +35,16 @@ struct Chunk {
     is_last: bool,
 }
 
-/// The driver sends statements in the order in which they are first polled.
-async fn in_transaction<T>(
+/// The driver sends statements in the order in which they are first polled, so `read` must send all of its
+/// own in its first poll.
+pub(super) async fn in_transaction<T>(
     session: &Session,
     read: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let client = session.client();
+    let (client, begin) = (&session.client, session.begin(session.protocol.read_mode()));
     in_time(async {
         let (began, result, ended) =
-            join3(client.batch_execute(BEGIN), read, client.batch_execute("COMMIT")).await;
+            join3(client.batch_execute(&begin), read, client.batch_execute("COMMIT")).await;
         began?;
         let result = result?;
         Ok(ended.map(|()| result)?)
@@ -85,19 +82,17 @@ async fn fetch_rows(pool: &Pool, keys: &[&[u8]]) -> Result<HashMap<Arc<str>, Row
 pub(super) async fn scan(pool: &Pool, scan: &Scan) -> Result<Page, Problem> {
     let limit = scan.limit.min(MAX_PAGE_ROWS);
     let (mut items, mut next) = (Vec::new(), Some(scan.from.clone()));
-    let mut wanted = if scan.fold.is_some() { FIRST_FOLDED_ROWS } else { limit };
     while items.len() < limit
         && let Some(from) = next.take().filter(|from| *from < scan.to)
     {
-        let (before, mut retries) = (items.len(), Retries::default());
+        let mut retries = Retries::default();
         let chunk = loop {
-            match fetch_chunk(pool, &from, scan, wanted.min(limit - before)).await {
+            match fetch_chunk(pool, &from, scan, limit - items.len()).await {
                 Ok(chunk) => break chunk,
                 Err(failure) => retries.after(failure).await?,
             }
         };
         next = fold_into(&mut items, chunk, scan);
-        wanted = 2 * (items.len() - before);
     }
     Ok(Page { items, next, ..Page::default() })
 }
@@ -109,8 +104,8 @@ async fn fetch_chunk(
     wanted: usize,
 ) -> Result<Chunk, Failure> {
     let lease = pool.lease().await?;
-    let result =
-        in_transaction(&lease, chunk(&lease, (from, &scan.to), wanted, scan.only_heads)).await;
+    let chunk = chunk(&lease, (from, &scan.to), wanted, scan.fold.as_ref(), scan.only_heads);
+    let result = in_transaction(&lease, chunk).await;
     lease.finish(result)
 }
 
@@ -129,16 +124,20 @@ fn fold_into(items: &mut Vec<Item>, chunk: Chunk, scan: &Scan) -> Option<String>
     }
 }
 
-/// At most `wanted` rows, and at least one unless the range is empty.
+/// At most `wanted` rows, and at least one unless the range is empty. Rows that `fold` hides may be left out.
 async fn chunk(
     session: &Session,
     (from, to): (&str, &str),
     wanted: usize,
+    fold: Option<&Fold>,
     only_heads: bool,
 ) -> Result<Chunk, Failure> {
-    let limit = wanted + if stored::may_have_counters(from, to) { usize::from(SHARDS) } else { 0 };
+    let (limit, fold) = match stored::may_have_counters(from, to) {
+        true => (wanted + usize::from(SHARDS), None),
+        false => (wanted, fold),
+    };
     let (from, to) = (stored::stored_bound(from), stored::stored_bound(to));
-    let fetched = session.range((&from, &to), limit, only_heads).await?;
+    let fetched = session.range((&from, &to), limit, fold, only_heads).await?;
     let is_cut = fetched.len() == limit;
     let mut rows = Rows::with_capacity(fetched.len());
     for (key, row) in fetched {
@@ -172,11 +171,11 @@ pub(super) async fn export(pool: &Pool) -> Result<Export, Problem> {
     let chunks = stream::try_unfold(Some((lease, first)), |state| async move {
         let Some((lease, Chunk { rows, is_last })) = state else { return Ok(None) };
         let Some((last, _)) = rows.last().filter(|_| !is_last) else {
-            let ended = in_time(async { Ok(lease.client().batch_execute("COMMIT").await?) }).await;
+            let ended = in_time(async { Ok(lease.client.batch_execute("COMMIT").await?) }).await;
             return lease.finish(ended).map(|()| Some((rows, None)));
         };
         let from = format!("{last}\0");
-        let next = in_time(chunk(&lease, (&from, END), EXPORT_ROWS, false)).await?;
+        let next = in_time(chunk(&lease, (&from, END), EXPORT_ROWS, None, false)).await?;
         Ok(Some((rows, Some((lease, next)))))
     });
     let chunks = chunks.map_err(Problem::from);
@@ -185,18 +184,16 @@ pub(super) async fn export(pool: &Pool) -> Result<Export, Problem> {
 
 /// The first chunk fixes the snapshot.
 async fn begin_export(pool: &Pool) -> Result<(Lease, Chunk), Failure> {
-    let lease = pool.lease().await?;
+    let mut lease = pool.lease().await?;
+    lease.release_permit();
+    let mode = match (lease.protocol, lease.engine) {
+        // CockroachDB's reads never fail a writer, and need no such wait.
+        (Protocol::Serializable, Engine::Postgres | Engine::Yugabyte) => DEFERRED_MODE,
+        (protocol, _) => protocol.read_mode(),
+    };
     let first = in_time(async {
-        let client = lease.client();
-        match client.batch_execute(BEGIN_DEFERRED).await {
-            // CockroachDB, whose reads never fail a writer and need no such wait.
-            Err(error) if error.code() == Some(&SqlState::FEATURE_NOT_SUPPORTED) => {
-                client.batch_execute(BEGIN).await?;
-            }
-            began => began?,
-        }
-        client.batch_execute(ALLOW_PAUSES).await?;
-        chunk(&lease, ("", END), EXPORT_ROWS, false).await
+        lease.client.batch_execute(&(lease.begin(mode) + ALLOW_PAUSES)).await?;
+        chunk(&lease, ("", END), EXPORT_ROWS, None, false).await
     });
     let first = first.await?;
     Ok((lease, first))

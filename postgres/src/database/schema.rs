@@ -1,14 +1,14 @@
-//! The tables, and their migrations. Each statement can be repeated, because several gateways may run it,
-//! and because distributed engines change schemas outside of transactions.
+//! The tables, and their two versions. Each statement that creates them can be repeated, because several
+//! gateways may run it, and because distributed engines change schemas outside of transactions.
 
 use dulse_catalog::Problem;
 use dulse_shared::wire::Code;
-use tokio_postgres::{Client, error::SqlState};
+use tokio_postgres::{SimpleQueryMessage, error::SqlState};
 
-use super::{engine::Engine, failure::Failure};
+use super::{connection::Connection, engine::Engine, failure::Failure, protocol::Protocol};
 
-/// The statements that lead to each version, from 1.
-const MIGRATIONS: [&[&str]; 1] = [&[
+const NEWEST_VERSION: i64 = 2;
+const CREATE_VERSION_1: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS dulse_rows (
         key bytea NOT NULL,
         revision int8 NOT NULL,
@@ -17,55 +17,81 @@ const MIGRATIONS: [&[&str]; 1] = [&[
         PRIMARY KEY (key)
     )",
     "CREATE TABLE IF NOT EXISTS dulse_schema (version int8 PRIMARY KEY)",
-]];
+    "INSERT INTO dulse_schema (version) VALUES (1) ON CONFLICT DO NOTHING",
+];
+/// The renaming waits for the transactions that use the table. New ones wait for it, so it soon gives up.
+const UPGRADE_TO_VERSION_2: &str = "SET LOCAL lock_timeout = '250ms';
+    ALTER TABLE dulse_rows RENAME COLUMN checksum TO crc32c;
+    INSERT INTO dulse_schema (version) VALUES (2) ON CONFLICT DO NOTHING";
 const READ_VERSION: &str = "SELECT coalesce(max(version), 0) FROM dulse_schema";
-const ADD_VERSION: &str = "INSERT INTO dulse_schema (version) VALUES ($1) ON CONFLICT DO NOTHING";
+const READ_COLUMNS: &str = "SELECT * FROM dulse_rows LIMIT 0";
 /// YugabyteDB would otherwise hash the key, and could not scan a range. PostgreSQL has no such syntax.
 const RANGE_SHARDED: (&str, &str) = ("PRIMARY KEY (key)", "PRIMARY KEY (key ASC)");
 
 /// Creates the tables unless they exist.
-pub(super) async fn create(client: &Client) -> Result<(), Failure> {
-    match version(client).await {
-        Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => migrate(client, 0).await,
-        version => migrate(client, version?).await,
+pub(super) async fn create(connection: &Connection) -> Result<(), Failure> {
+    match connection.execute(READ_VERSION).await {
+        Err(error) if error.code() == Some(&SqlState::UNDEFINED_TABLE) => {}
+        messages => match supported_version(&messages?)? {
+            0 => {}
+            _ => return Ok(()),
+        },
     }
-}
-
-/// Brings existing tables to this build's version. It creates none: a restore may be about to do that.
-pub(super) async fn upgrade(client: &Client) -> Result<(), Failure> {
-    match version(client).await? {
-        0 => Ok(()),
-        version => migrate(client, version).await,
-    }
-}
-
-async fn version(client: &Client) -> Result<i64, tokio_postgres::Error> {
-    client.query_one(READ_VERSION, &[]).await?.try_get(0)
-}
-
-async fn migrate(client: &Client, current: i64) -> Result<(), Failure> {
-    let newest = MIGRATIONS.len() as i64;
-    if current > newest {
-        return Err(Failure::Final(Problem::new(
-            Code::Conflict,
-            format!(
-                "the database has schema version {current}, and this build supports {newest}: upgrade dulse"
-            ),
-        )));
-    }
-    for (version, statements) in (1_i64..).zip(MIGRATIONS).filter(|(version, _)| *version > current)
-    {
-        let engine = Engine::of(client).await?;
-        for statement in statements {
-            let statement = match engine {
-                Engine::Yugabyte => statement.replace(RANGE_SHARDED.0, RANGE_SHARDED.1),
-                _ => (*statement).to_owned(),
-            };
-            client.batch_execute(&statement).await.map_err(as_race)?;
-        }
-        client.execute(ADD_VERSION, &[&version]).await?;
+    let engine = Engine::of(&connection.client).await?;
+    for statement in CREATE_VERSION_1 {
+        let statement = match engine {
+            Engine::Yugabyte => statement.replace(RANGE_SHARDED.0, RANGE_SHARDED.1),
+            _ => statement.to_owned(),
+        };
+        connection.execute(&statement).await.map_err(as_race)?;
     }
     Ok(())
+}
+
+/// The protocol of existing tables. It creates none: a restore may be about to do that.
+pub(super) async fn protocol(connection: &Connection) -> Result<Protocol, Failure> {
+    let messages = connection.execute(&format!("{READ_VERSION}; {READ_COLUMNS}")).await?;
+    supported_version(&messages)?;
+    let is_renamed = messages.iter().any(|message| match message {
+        SimpleQueryMessage::RowDescription(columns) => {
+            columns.iter().any(|column| column.name() == Protocol::Locking.checksum_column())
+        }
+        _ => false,
+    });
+    Ok(if is_renamed { Protocol::Locking } else { Protocol::Serializable })
+}
+
+/// Changes from [`Protocol::Serializable`] to [`Protocol::Locking`], which older gateways cannot use.
+pub(super) async fn upgrade(connection: &Connection) -> Result<(), Failure> {
+    Ok(connection.execute(UPGRADE_TO_VERSION_2).await.map(drop)?)
+}
+
+/// The first value of the first row, unless it is NULL.
+pub(super) fn first_number(messages: &[SimpleQueryMessage]) -> Option<i64> {
+    let row = messages.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => Some(row),
+        _ => None,
+    });
+    row?.try_get(0).ok()??.parse().ok()
+}
+
+fn supported_version(messages: &[SimpleQueryMessage]) -> Result<i64, Failure> {
+    match first_number(messages).unwrap_or(0) {
+        version @ ..=NEWEST_VERSION => Ok(version),
+        version => Err(Failure::Final(Problem::new(
+            Code::Conflict,
+            format!(
+                "the database has schema version {version}, and this build supports {NEWEST_VERSION}: \
+                 upgrade dulse"
+            ),
+        ))),
+    }
+}
+
+pub(super) fn needs_postgres() -> Problem {
+    let message = "the database has schema version 2, which needs PostgreSQL itself: move the catalog to \
+                   another engine with `dulse s3 catalog migrate`, not with a dump";
+    Problem::new(Code::Conflict, message)
 }
 
 /// `IF NOT EXISTS` does not see a table that another session is creating. YugabyteDB has no code for that.

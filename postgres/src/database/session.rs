@@ -1,158 +1,115 @@
-//! One connection to the primary, and the statements that it runs. Transactions are the callers' concern.
+//! A connection to a database that has the tables, and the statements that it runs. Transactions are the
+//! callers' concern.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    future::poll_fn,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{collections::HashMap, fmt, ops::Deref, sync::Arc};
 
 use bytes::BytesMut;
-use dulse_catalog::Row;
-use dulse_shared::net::tasks::Tasks;
-use futures_util::{
-    TryStreamExt,
-    future::{join_all, try_join4},
-};
-use tokio::sync::oneshot;
-use tokio_postgres::{
-    AsyncMessage, Client, Config, Statement,
-    types::{IsNull, ToSql, Type, to_sql_checked},
-};
-use tokio_postgres_rustls::MakeRustlsConnect;
+use dulse_catalog::{Fold, Row};
+use futures_util::{TryStreamExt, future::join_all};
+use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 
-use super::{engine::Engine, failure::Failure, schema, stored};
+use super::{
+    connection::Connection, engine::Engine, failure::Failure, protocol::Protocol, schema, stored,
+};
 
-const GET: &str =
-    "SELECT key, revision, checksum, value FROM dulse_rows WHERE key = ANY ($1::bytea[])";
-const RANGE: &str = "SELECT key, revision, checksum, value FROM dulse_rows
-    WHERE key >= $1::bytea AND key < $2::bytea ORDER BY key LIMIT $3::int8";
-const PUT: &str = "INSERT INTO dulse_rows (key, revision, checksum, value)
-    SELECT w.k, $1::int8, w.c, w.v FROM unnest($2::bytea[], $3::int8[], $4::bytea[]) AS w (k, c, v)
-    ON CONFLICT (key) DO UPDATE
-    SET revision = excluded.revision, checksum = excluded.checksum, value = excluded.value";
-const DELETE: &str = "DELETE FROM dulse_rows WHERE key = ANY ($1::bytea[])";
+// `{checksum}` stands for the protocol's name of that column.
+const GET: &str = "SELECT key, revision, {checksum}, value FROM dulse_rows WHERE key = ANY ($1)";
+const RANGE: &str = "SELECT key, revision, {checksum}, value FROM dulse_rows
+    WHERE key >= $1 AND key < $2 ORDER BY key LIMIT $3";
+/// Like [`RANGE`], but skips the rest of each common prefix, as `Fold::prefix_of` defines it: $4 is the
+/// delimiter, and $5 the position of the name in the key. No text has the byte FF, or begins with 80 to BF.
+const FOLDED_RANGE: &str = r"WITH RECURSIVE walk (key, revision, checksum, value, number) AS (
+        (SELECT key, revision, {checksum}, value, 1::int8 FROM dulse_rows
+            WHERE key >= $1 AND key < $2 ORDER BY key LIMIT 1)
+        UNION ALL
+        SELECT successor.*, walk.number + 1 FROM walk,
+            LATERAL (SELECT substring(walk.key FROM $5) AS name) AS n,
+            LATERAL (SELECT position($4 IN name) AS found, position(E'\\x00'::bytea IN name) AS nul) AS p,
+            LATERAL (SELECT key, revision, {checksum}, value FROM dulse_rows
+                WHERE key < $2 AND key >= CASE
+                    WHEN name <> ''::bytea AND (name < E'\\x80'::bytea OR name >= E'\\xc0'::bytea)
+                        AND found > 0 AND (nul = 0 OR nul >= found + length($4))
+                    THEN substring(walk.key FROM 1 FOR $5 + found + length($4) - 2) || E'\\xff'::bytea
+                    ELSE walk.key || E'\\x00'::bytea END
+                ORDER BY key LIMIT 1) AS successor
+        WHERE walk.number < $3
+    ) SELECT key, revision, checksum, value FROM walk ORDER BY number";
+const FIRST_OF_EACH: &str = "SELECT first.*, number
+    FROM unnest($1, $2) WITH ORDINALITY AS bounds (low, high, number),
+        LATERAL (SELECT key, revision, {checksum}, value FROM dulse_rows
+            WHERE key >= low AND key < high ORDER BY key LIMIT 1) AS first";
+/// The number of further connections that the limits of the role and the database permit, or NULL.
+const FREE_CONNECTIONS: &str = "SELECT least(
+        CASE WHEN rolconnlimit >= 0
+            THEN rolconnlimit - (SELECT count(*) FROM pg_stat_activity WHERE usesysid = r.oid) END,
+        CASE WHEN datconnlimit >= 0
+            THEN datconnlimit - (SELECT count(usesysid) FROM pg_stat_activity WHERE datid = d.oid) END)
+    FROM pg_roles AS r, pg_database AS d
+    WHERE rolname = session_user AND NOT rolsuper AND datname = current_database()";
 
 /// An engine may lack any of them.
-const TUNING: [&str; 6] = [
-    // A plan that was cached while the table was small must suit it when it is large.
-    "SET enable_seqscan = off",
-    "SET enable_bitmapscan = off",
-    "SET jit = off",
-    "SET client_min_messages = warning",
+const TUNING: [(&str, &str); 7] = [
+    // Statistics from when the table was small must not lead to a scan of it when it is large.
+    ("enable_seqscan", "off"),
+    ("enable_bitmapscan", "off"),
+    ("jit", "off"),
+    ("client_min_messages", "warning"),
     // The server lets go of what a gateway has given up on.
-    "SET statement_timeout = '10s'",
-    "SET idle_in_transaction_session_timeout = '30s'",
+    ("statement_timeout", "'10s'"),
+    ("idle_in_transaction_session_timeout", "'10s'"),
+    // Saves estimating each key of an array.
+    (PLAN_MODE, "force_generic_plan"),
 ];
+/// CockroachDB's generic plans could not use a limit or an array of keys.
+const PLAN_MODE: &str = "plan_cache_mode";
 
-/// Saves planning each statement. CockroachDB's generic plans could not use a limit or an array of keys.
-const GENERIC_PLANS: &str = "SET plan_cache_mode = force_generic_plan";
-const CUSTOM_PLANS: &str = "SET plan_cache_mode = force_custom_plan";
-
-/// If its wait for the standby is cancelled, COMMIT succeeds with a warning from this file of the server.
-/// The warning has no code, and its text is translated.
-const STANDBY_WAIT_SOURCE: &str = "syncrep.c";
-
-/// A connection without prepared statements. Dropping it closes it, even while a statement runs.
-pub(super) struct Connection {
-    pub(super) client: Client,
-    keeps_open: Option<oneshot::Sender<()>>,
-    skipped_standby: Arc<AtomicBool>,
-}
-
-impl Connection {
-    pub(super) async fn open(
-        config: &Config,
-        tls: MakeRustlsConnect,
-    ) -> Result<Self, tokio_postgres::Error> {
-        let (client, mut driver) = config.connect(tls).await?;
-        let (keeps_open, dropped) = oneshot::channel();
-        let skipped_standby = Arc::new(AtomicBool::new(false));
-        let warned = skipped_standby.clone();
-        // Its errors reach the statements.
-        let drive = async move {
-            while let Some(Ok(message)) = poll_fn(|cx| driver.poll_message(cx)).await {
-                if matches!(message, AsyncMessage::Notice(it) if it.file() == Some(STANDBY_WAIT_SOURCE))
-                {
-                    warned.store(true, Ordering::SeqCst);
-                }
-            }
-        };
-        // In no set that stops with the process: requests that are being drained still need it.
-        Tasks::new().spawn_contained(async move {
-            tokio::select! {
-                biased;
-                () = drive => {}
-                _ = dropped => {}
-            }
-        });
-        Ok(Self { client, keeps_open: Some(keeps_open), skipped_standby })
-    }
-}
+pub(super) type Rows = Vec<(Arc<str>, Row)>;
+pub(super) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 pub(super) struct Session {
-    connection: Connection,
-    get: Statement,
-    range: Statement,
-    put: Statement,
-    delete: Statement,
+    pub(super) connection: Connection,
+    pub(super) engine: Engine,
+    pub(super) protocol: Protocol,
     pub(super) may_be_in_transaction: bool,
 }
 
+impl Deref for Session {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}
+
 impl Session {
-    pub(super) async fn prepare(connection: Connection) -> Result<Self, Failure> {
-        let client = &connection.client;
-        schema::upgrade(client).await?;
-        let plans = if Engine::of(client).await? == Engine::Cockroach {
-            CUSTOM_PLANS
-        } else {
-            GENERIC_PLANS
-        };
-        for setting in TUNING.into_iter().chain([plans]) {
-            if let Err(error) = client.batch_execute(setting).await {
-                tracing::debug!("the database refused `{setting}`: {error}");
+    pub(super) async fn start(mut connection: Connection) -> Result<Self, Failure> {
+        let protocol = schema::protocol(&connection).await?;
+        let engine = Engine::of(&connection.client).await?;
+        if protocol == Protocol::Locking && engine != Engine::Postgres {
+            return Err(Failure::Final(schema::needs_postgres()));
+        }
+        let names = TUNING.map(|(name, _)| name);
+        let known = "SELECT name FROM pg_settings WHERE name = ANY ($1)";
+        let known =
+            connection.client.query_typed(known, &[(&&names[..], Type::TEXT_ARRAY)]).await?;
+        for (name, value) in TUNING {
+            let is_known = known.iter().any(|row| row.try_get(0).is_ok_and(|it: &str| it == name));
+            if is_known && (engine, name) != (Engine::Cockroach, PLAN_MODE) {
+                connection.settings += &format!("SET LOCAL {name} = {value}; ");
             }
         }
-        let [get, range, put, delete] = [GET, RANGE, PUT, DELETE].map(|sql| client.prepare(sql));
-        let (get, range, put, delete) = try_join4(get, range, put, delete).await?;
-        Ok(Self { connection, get, range, put, delete, may_be_in_transaction: false })
+        Ok(Self { connection, engine, protocol, may_be_in_transaction: false })
     }
 
-    pub(super) fn close(&mut self) {
-        self.connection.keeps_open = None;
-    }
-
-    /// Whether a COMMIT on this connection has succeeded without its standby.
-    pub(super) fn has_skipped_standby(&self) -> bool {
-        self.connection.skipped_standby.load(Ordering::SeqCst)
-    }
-
-    pub(super) fn client(&self) -> &Client {
-        &self.connection.client
-    }
-
-    /// The stored rows with these keys.
-    pub(super) async fn rows(&self, keys: &[&[u8]]) -> Result<HashMap<Arc<str>, Row>, Failure> {
-        if keys.is_empty() {
-            return Ok(HashMap::new());
-        }
-        let rows = self.client().query(&self.get, &[&keys]).await?;
-        rows.iter().map(|row| stored::decode(row, false)).collect()
-    }
-
-    /// The first stored rows of a range.
-    pub(super) async fn range(
+    /// Sends a statement when it is first polled.
+    async fn select(
         &self,
-        (from, to): (&str, &str),
-        limit: usize,
+        sql: &str,
+        parameters: &[Parameter<'_>],
         only_heads: bool,
-    ) -> Result<Vec<(Arc<str>, Row)>, Failure> {
-        let (from, to, limit) = (from.as_bytes(), to.as_bytes(), limit as i64);
-        let parameters: [&(dyn ToSql + Sync); 3] = [&from, &to, &limit];
-        let rows = self.client().query_raw(&self.range, parameters).await?;
+    ) -> Result<Rows, Failure> {
+        let sql = self.with_checksum_column(sql);
+        let rows = self.client.query_typed_raw(&sql, parameters.iter().cloned()).await?;
         let (mut rows, mut decoded) = (std::pin::pin!(rows), Vec::new());
         while let Some(row) = rows.try_next().await? {
             decoded.push(stored::decode(&row, only_heads)?);
@@ -160,39 +117,70 @@ impl Session {
         Ok(decoded)
     }
 
+    pub(super) fn with_checksum_column(&self, sql: &str) -> String {
+        sql.replace("{checksum}", self.protocol.checksum_column())
+    }
+
+    /// The stored rows with these keys.
+    pub(super) async fn rows(&self, keys: &[&[u8]]) -> Result<HashMap<Arc<str>, Row>, Failure> {
+        Ok(self.select(GET, &[(&keys, Type::BYTEA_ARRAY)], false).await?.into_iter().collect())
+    }
+
+    /// The first stored rows of a range. With a `fold`, only the first of each common prefix.
+    pub(super) async fn range(
+        &self,
+        (from, to): (&str, &str),
+        limit: usize,
+        fold: Option<&Fold>,
+        only_heads: bool,
+    ) -> Result<Rows, Failure> {
+        let (from, to, limit) = (from.as_bytes(), to.as_bytes(), limit as i64);
+        let bounds: [Parameter<'_>; 3] =
+            [(&from, Type::BYTEA), (&to, Type::BYTEA), (&limit, Type::INT8)];
+        let Some(fold) = fold else { return self.select(RANGE, &bounds, only_heads).await };
+        let delimiter = fold.delimiter.as_bytes();
+        let name_position = i32::try_from(fold.behind).unwrap_or(i32::MAX).saturating_add(1);
+        let folding: [Parameter<'_>; 2] = [(&delimiter, Type::BYTEA), (&name_position, Type::INT4)];
+        self.select(FOLDED_RANGE, &[&bounds[..], &folding[..]].concat(), only_heads).await
+    }
+
     /// Whether each range of stored keys has a row.
     pub(super) async fn occupied(&self, ranges: &[(String, String)]) -> Result<Vec<bool>, Failure> {
-        // One statement each: as a join, some engines would scan the whole table.
-        let first_rows = ranges.iter().map(|(from, to)| self.range((from, to), 1, true));
-        join_all(first_rows).await.into_iter().map(|rows| Ok(!rows?.is_empty())).collect()
+        if self.engine != Engine::Postgres || ranges.is_empty() {
+            // One statement each: as a join, some engines would scan the whole table.
+            let first_rows = ranges.iter().map(|(from, to)| self.range((from, to), 1, None, true));
+            let first_rows = join_all(first_rows).await;
+            return first_rows.into_iter().map(|rows| Ok(!rows?.is_empty())).collect();
+        }
+        let (lows, highs) = bounds_of(ranges);
+        let bounds: [Parameter<'_>; 2] = [(&lows, Type::BYTEA_ARRAY), (&highs, Type::BYTEA_ARRAY)];
+        let sql = self.with_checksum_column(FIRST_OF_EACH);
+        let mut numbers = Vec::<i64>::new();
+        for row in self.client.query_typed(&sql, &bounds).await? {
+            stored::decode(&row, true)?;
+            numbers.push(row.try_get(4)?);
+        }
+        numbers.sort_unstable();
+        Ok((1..).zip(ranges).map(|(number, _)| numbers.binary_search(&number).is_ok()).collect())
     }
 
-    pub(super) async fn put(
-        &self,
-        revision: u64,
-        rows: &[(&str, &str)],
-    ) -> Result<(), tokio_postgres::Error> {
-        if rows.is_empty() {
-            return Ok(());
+    /// How many more connections the role may open to this database. None if neither has a limit.
+    pub(super) async fn free_connections(&self) -> Result<Option<i64>, Failure> {
+        if self.engine != Engine::Postgres {
+            return Ok(None);
         }
-        let checksums: Vec<_> =
-            rows.iter().map(|(key, value)| stored::checksum(key, revision, value)).collect();
-        let (keys, values): (Vec<_>, Vec<_>) =
-            rows.iter().map(|(key, value)| (key.as_bytes(), value.as_bytes())).unzip();
-        let (revision, values) = (revision.cast_signed(), Unlogged(values));
-        self.client().execute(&self.put, &[&revision, &keys, &checksums, &values]).await.map(drop)
-    }
-
-    pub(super) async fn delete(&self, keys: &[&[u8]]) -> Result<(), tokio_postgres::Error> {
-        if keys.is_empty() {
-            return Ok(());
-        }
-        self.client().execute(&self.delete, &[&keys]).await.map(drop)
+        let messages = self.execute(FREE_CONNECTIONS).await?;
+        Ok(schema::first_number(&messages))
     }
 }
 
+/// The lower and the upper bounds.
+pub(super) fn bounds_of(ranges: &[(String, String)]) -> (Vec<&[u8]>, Vec<&[u8]>) {
+    ranges.iter().map(|(from, to)| (from.as_bytes(), to.as_bytes())).unzip()
+}
+
 /// The driver logs parameters at debug level, and values contain secret keys.
-struct Unlogged<T>(T);
+pub(super) struct Unlogged<T>(pub(super) T);
 
 impl<T> fmt::Debug for Unlogged<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

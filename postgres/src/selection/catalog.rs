@@ -105,8 +105,16 @@ impl SelectedCatalog {
         } else {
             backends.verify().await?;
         }
+        self.upgrade_schema().await;
         (*self.binding.write(), *self.admitted.write()) = (Some(binding), Some(found));
         Ok(found)
+    }
+
+    /// Only after the database was verified to be this cluster's.
+    async fn upgrade_schema(&self) {
+        if let Some(database) = &self.database {
+            database.upgrade_schema(&*self.masters).await;
+        }
     }
 
     /// The selected back end. A database is verified before its first use.

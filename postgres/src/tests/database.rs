@@ -2,50 +2,77 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
-use dulse_catalog::{Catalog, Commit, CommitOutcome, Fold, Item, MemoryCatalog, Scan, conformance};
+use dulse_catalog::{
+    Catalog, Commit, CommitOutcome, Export, FeatureLevel, Fold, Item, MemoryCatalog, Page, Problem,
+    Row, Scan, conformance,
+};
 use dulse_shared::wire::Code;
 use futures_util::{
     TryStreamExt,
-    future::{join, join_all},
+    future::{BoxFuture, join, join_all},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use super::backend::{Cluster, assert_refused, may_delete, put, value, writing};
-use crate::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
+use tokio_postgres::SimpleQueryMessage;
 
-const FIXTURE: &str = include_str!("../../../tests/fixtures/postgres-schema-1.sql");
+use super::{
+    backend::{Cluster, assert_refused, may_delete, put, value, writing},
+    link::Link,
+};
+use crate::{Database, PostgresCatalog, SelectedCatalog};
+
+const FIXTURES: [&str; 2] = [
+    include_str!("../../../tests/fixtures/postgres-schema-1.sql"),
+    include_str!("../../../tests/fixtures/postgres-schema-2.sql"),
+];
 
 struct Schema {
-    name: String,
-    url: DatabaseUrl,
+    /// The one that [`Self::gateways`] creates.
+    version: usize,
+    url: String,
     /// For statements of the test itself.
     admin: PostgresCatalog,
 }
 
 impl Schema {
-    /// Runs a test in a schema without tables. A failure leaves the schema behind.
-    async fn with(test: impl AsyncFnOnce(&Self)) {
+    /// Runs a test once for each version, in a schema without tables. A failure leaves the schema behind.
+    async fn with(test: impl AsyncFn(&Self)) {
+        for version in [1, 2] {
+            Self::with_version(version, &test).await;
+        }
+    }
+
+    async fn with_version(version: usize, test: impl AsyncFnOnce(&Self)) {
         let url = std::env::var("DULSE_TEST_POSTGRES").expect("set DULSE_TEST_POSTGRES to a URL");
         let name = format!("dulse_test_{:016x}", rand::random::<u64>());
         let separator = if url.contains('?') { '&' } else { '?' };
-        let url: DatabaseUrl =
-            format!("{url}{separator}options=-c%20search_path%3D{name}").parse().unwrap();
-        let schema = Self { name, admin: PostgresCatalog::new(url.clone()).unwrap(), url };
-        schema.execute(&format!("CREATE SCHEMA {}", schema.name)).await;
+        let url = format!("{url}{separator}options=-c%20search_path%3D{name}");
+        let admin = PostgresCatalog::new(url.parse().unwrap()).unwrap();
+        let schema = Self { version, admin, url };
+        schema.execute(&format!("CREATE SCHEMA {name}")).await;
         test(&schema).await;
-        schema.execute(&format!("DROP SCHEMA {} CASCADE", schema.name)).await;
+        schema.execute(&format!("DROP SCHEMA {name} CASCADE")).await;
     }
 
-    async fn execute(&self, sql: &str) {
-        self.admin.execute(sql).await;
+    /// Returns the first value that the statements select.
+    async fn execute(&self, sql: &str) -> Option<String> {
+        let messages = self.admin.connect().await.execute(sql).await.unwrap();
+        messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+            _ => None,
+        })
+    }
+
+    async fn stored_version(&self) -> String {
+        self.execute("SELECT max(version) FROM dulse_schema").await.unwrap()
     }
 
     /// As one gateway has it, with its own connections.
     fn connect(&self) -> PostgresCatalog {
-        PostgresCatalog::new(self.url.clone()).unwrap()
+        PostgresCatalog::new(self.url.parse().unwrap()).unwrap()
     }
 
     async fn gateways<const N: usize>(&self) -> [PostgresCatalog; N] {
@@ -53,16 +80,54 @@ impl Schema {
         for created in join_all(gateways.iter().map(Database::create_schema)).await {
             created.unwrap();
         }
+        if self.version == 2 {
+            gateways[0].upgrade_schema(&MemoryCatalog::default()).await;
+        }
         gateways
+    }
+}
+
+/// Sends each call to the other gateway than the last.
+struct Alternating<'a> {
+    gateways: [&'a PostgresCatalog; 2],
+    calls: AtomicUsize,
+}
+
+impl Alternating<'_> {
+    fn next(&self) -> &PostgresCatalog {
+        self.gateways[self.calls.fetch_add(1, Ordering::Relaxed) % 2]
+    }
+}
+
+impl Catalog for Alternating<'_> {
+    fn get<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        self.next().get(keys)
+    }
+
+    fn scan<'a>(&'a self, scan: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        self.next().scan(scan)
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        self.next().commit(commit)
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        self.next().export()
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        self.next().feature_level()
     }
 }
 
 #[tokio::test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
-async fn the_database_conforms() {
+async fn two_gateways_on_a_database_conform() {
     Schema::with(async |schema| {
-        let [database] = schema.gateways().await;
-        conformance::check(&database).await.unwrap();
+        let [database, other] = schema.gateways().await;
+        let (gateways, calls) = ([&database, &other], AtomicUsize::new(0));
+        conformance::check(&Alternating { gateways, calls }).await.unwrap();
         let selected = SelectedCatalog::new(Cluster::new().masters, Some(Arc::new(database)));
         conformance::check(&selected).await.unwrap();
     })
@@ -99,7 +164,7 @@ async fn random_calls_of_several_gateways_have_the_results_of_the_reference() {
     Schema::with(async |schema| {
         let (gateways, reference) = (schema.gateways::<6>().await, MemoryCatalog::default());
         let rng = &mut StdRng::seed_from_u64(1);
-        for step in 0..600 {
+        for step in 0..300 {
             let mut commit = writing(&random_key(rng), rng.random_bool(0.85).then_some("1 -2"));
             commit
                 .rows
@@ -115,10 +180,12 @@ async fn random_calls_of_several_gateways_have_the_results_of_the_reference() {
                 "{commit:?}"
             );
             assert_eq!(value(gateway, &key).await, value(&reference, &key).await, "{key:?}");
-            let fold = rng.random_bool(0.5).then(|| Fold { behind: 1, delimiter: "/".into() });
+            let delimiter = (*["/", "/", "é", "a/", "\0", "a\0"].choose(rng).unwrap()).to_owned();
+            let fold = Fold { behind: rng.random_range(1..4), delimiter };
+            let fold = rng.random_bool(0.7).then_some(fold);
             let (limit, only_heads) = (*[1, 2, 7, 1_000].choose(rng).unwrap(), rng.random());
             let scan = Scan { from: key, to: random_key(rng), limit, fold, only_heads };
-            if step % 4 == 0 {
+            if step % 2 == 0 {
                 assert_eq!(listing(gateway, scan.clone()).await, listing(&reference, scan).await);
             }
         }
@@ -230,15 +297,128 @@ async fn dropped_tables_are_refused_and_not_recreated() {
 
 #[tokio::test]
 #[ignore = "needs DULSE_TEST_POSTGRES"]
-async fn the_first_schema_opens_and_a_newer_one_is_refused() {
+async fn each_schema_opens_and_a_newer_one_is_refused() {
     Schema::with(async |schema| {
-        schema.execute(FIXTURE).await;
+        schema.execute(FIXTURES[schema.version - 1]).await;
         let database = schema.connect();
         assert_eq!(value(&database, "+bucket").await.unwrap().as_deref(), Some("3 3 30"));
         assert_eq!(value(&database, "obucket\0é").await.unwrap().as_deref(), Some("head\n{}"));
         schema.execute("INSERT INTO dulse_schema VALUES (1000)").await;
         assert!(schema.connect().get(&[]).await.unwrap_err().message.contains("upgrade dulse"));
         assert!(schema.connect().create_schema().await.is_err());
+    })
+    .await;
+}
+
+/// Masters at a feature level.
+struct Masters(FeatureLevel);
+
+impl Catalog for Masters {
+    fn get<'a>(&'a self, _: &'a [String]) -> BoxFuture<'a, Result<Vec<Option<Row>>, Problem>> {
+        unreachable!()
+    }
+
+    fn scan<'a>(&'a self, _: &'a Scan) -> BoxFuture<'a, Result<Page, Problem>> {
+        unreachable!()
+    }
+
+    fn commit<'a>(&'a self, _: &'a Commit) -> BoxFuture<'a, Result<CommitOutcome, Problem>> {
+        unreachable!()
+    }
+
+    fn export(&self) -> BoxFuture<'_, Result<Export, Problem>> {
+        unreachable!()
+    }
+
+    fn feature_level(&self) -> BoxFuture<'_, Result<FeatureLevel, Problem>> {
+        Box::pin(async { Ok(self.0) })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn the_schema_is_upgraded_at_its_feature_level_while_gateways_go_on() {
+    Schema::with_version(1, async |schema| {
+        let gateways = schema.gateways::<3>().await;
+        gateways[0].upgrade_schema(&Masters(FeatureLevel::PROTECTED_S3)).await;
+        assert_eq!(schema.stored_version().await, "1");
+        let is_upgraded = AtomicBool::new(false);
+        let count = async |gateway: &PostgresCatalog| {
+            let (mut added, mut afterwards) = (0, 0);
+            while afterwards < 5 {
+                afterwards += usize::from(is_upgraded.load(Ordering::Relaxed));
+                put(gateway, "+count", "1").await.unwrap();
+                added += 1;
+            }
+            added
+        };
+        let upgrade = async {
+            for _ in 0..100 {
+                if schema.stored_version().await == "1" {
+                    gateways[0].upgrade_schema(&Masters(FeatureLevel::CONVERGENCE)).await;
+                } else {
+                    return is_upgraded.store(true, Ordering::Relaxed);
+                }
+            }
+            panic!("the schema was not upgraded");
+        };
+        let (added, ()) = join(join_all(gateways.iter().map(count)), upgrade).await;
+        let added = added.iter().sum::<usize>().to_string();
+        assert_eq!(value(&gateways[1], "+count").await.unwrap(), Some(added));
+        // As a gateway of an earlier release reads.
+        let connection = schema.admin.connect().await;
+        assert!(connection.execute("SELECT checksum FROM dulse_rows").await.is_err());
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_gateway_that_stalls_anywhere_in_a_commit_holds_up_no_other() {
+    Schema::with_version(2, async |schema| {
+        let [other] = schema.gateways().await;
+        let (link, stalling) = Link::to(&schema.url).await;
+        let claim =
+            |key: &str, by| Commit { expect: vec![(key.to_owned(), 0)], ..writing(key, Some(by)) };
+        put(&stalling, "connected", "").await.unwrap();
+        link.budget.send_replace(usize::MAX);
+        assert_eq!(stalling.commit(&claim("0000", "stalled")).await, Ok(CommitOutcome::Committed));
+        let commit_bytes = usize::MAX - *link.budget.borrow();
+        for sent in (1..commit_bytes).rev().step_by(97) {
+            let key = format!("{sent:04}");
+            link.budget.send_replace(sent);
+            let overtake = async {
+                drop(link.budget.subscribe().wait_for(|budget| *budget == 0).await);
+                let outcome = other.commit(&claim(&key, "other")).await;
+                link.budget.send_replace(usize::MAX);
+                outcome
+            };
+            assert_eq!(
+                join(stalling.commit(&claim(&key, "stalled")), overtake).await,
+                (Ok(CommitOutcome::Conflict), Ok(CommitOutcome::Committed)),
+                "after {sent} of {commit_bytes} bytes"
+            );
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+#[ignore = "needs DULSE_TEST_POSTGRES"]
+async fn a_listing_of_many_folders_is_one_transaction() {
+    Schema::with(async |schema| {
+        let [database] = schema.gateways().await;
+        let rows = (0..4_000).map(|n| (format!("o{:04}/{}", n / 4, n % 4), Some("".into())));
+        let commit = Commit { rows: rows.collect(), ..Commit::default() };
+        assert_eq!(database.commit(&commit).await, Ok(CommitOutcome::Committed));
+        let (link, gateway) = Link::to(&schema.url).await;
+        gateway.get(&[]).await.unwrap();
+        link.transactions.store(0, Ordering::Relaxed);
+        let fold = Some(Fold { behind: 1, delimiter: "/".into() });
+        let scan = Scan { from: "o".into(), to: "p".into(), limit: 1_001, fold, only_heads: true };
+        let folders: Vec<_> = (0..1_000).map(|n| (format!("o{n:04}/"), None)).collect();
+        assert_eq!(listing(&gateway, scan).await, folders);
+        assert_eq!(link.transactions.load(Ordering::Relaxed), 1);
     })
     .await;
 }

@@ -3,5 +3,6 @@
 mod backend;
 mod database;
 mod lineage;
+mod link;
 mod migration;
 mod selection;

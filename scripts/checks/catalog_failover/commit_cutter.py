@@ -90,8 +90,9 @@ class _Session:
             return False
         query = message[5:-1]
         if query.startswith((b"BEGIN", b"START")):
-            self.read_only = b"READ ONLY" in query
-        return query == b"COMMIT" and not self.read_only
+            self.read_only = b"READ ONLY" in query or b"REPEATABLE READ" in query
+        # The first is how schema 2 commits, and the second how schema 1 does.
+        return query.startswith(b"LOCK") or (query == b"COMMIT" and not self.read_only)
 
     def _cut(self, cut: Cut, commit: bytes) -> None:
         if cut is Cut.BEFORE:

@@ -1,0 +1,90 @@
+//! One connection to the primary, or to a pooler in front of it.
+//!
+//! Invariant: nothing outlives a transaction on the server, because a pooler may run the next one elsewhere.
+//! So every setting is `SET LOCAL`, and no statement has a name: of the driver's methods, only `…_typed`,
+//! `simple_query` and `batch_execute` may be called.
+
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use dulse_shared::net::tasks::Tasks;
+use tokio::sync::oneshot;
+use tokio_postgres::{AsyncMessage, Client, Config, Error, SimpleQueryMessage};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+/// If its wait for the standby is cancelled, COMMIT succeeds with a warning from this file of the server.
+/// The warning has no code, and its text is translated.
+const STANDBY_WAIT_SOURCE: &str = "syncrep.c";
+
+/// Dropping it closes it, even while a statement runs.
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    /// The statements that follow each BEGIN, each with its semicolon.
+    pub(super) settings: String,
+    keeps_open: Option<oneshot::Sender<()>>,
+    skipped_standby: Arc<AtomicBool>,
+}
+
+impl Connection {
+    pub(super) async fn open(
+        config: &Config,
+        tls: MakeRustlsConnect,
+        settings: String,
+    ) -> Result<Self, Error> {
+        let (client, mut driver) = config.connect(tls).await?;
+        let (keeps_open, dropped) = oneshot::channel();
+        let skipped_standby = Arc::new(AtomicBool::new(false));
+        let warned = skipped_standby.clone();
+        // Its errors reach the statements.
+        let drive = async move {
+            while let Some(Ok(message)) = poll_fn(|cx| driver.poll_message(cx)).await {
+                if matches!(message, AsyncMessage::Notice(it) if it.file() == Some(STANDBY_WAIT_SOURCE))
+                {
+                    warned.store(true, Ordering::SeqCst);
+                }
+            }
+        };
+        // In no set that stops with the process: requests that are being drained still need it.
+        Tasks::new().spawn_contained(async move {
+            tokio::select! {
+                biased;
+                () = drive => {}
+                _ = dropped => {}
+            }
+        });
+        Ok(Self { client, settings, keeps_open: Some(keeps_open), skipped_standby })
+    }
+
+    /// The statements that begin a transaction at an isolation level, each with its semicolon.
+    ///
+    /// BEGIN stands alone so that it cannot fail: statements that are already sent would run outside a
+    /// transaction, and a pooler could pass their results to another client.
+    pub(crate) fn begin(&self, mode: &str) -> String {
+        format!("BEGIN; SET TRANSACTION ISOLATION LEVEL {mode}; {}", self.settings)
+    }
+
+    /// Runs statements in a transaction of their own.
+    pub(crate) async fn execute(&self, sql: &str) -> Result<Vec<SimpleQueryMessage>, Error> {
+        let transaction = format!("{}{sql}; COMMIT", self.begin("READ COMMITTED"));
+        let result = self.client.simple_query(&transaction).await;
+        if result.is_err() {
+            // If this fails too, the connection is lost, which the first error is likely to explain.
+            drop(self.client.batch_execute("ROLLBACK").await);
+        }
+        result
+    }
+
+    pub(super) fn close(&mut self) {
+        self.keeps_open = None;
+    }
+
+    /// Whether a COMMIT on this connection has succeeded without its standby.
+    pub(super) fn has_skipped_standby(&self) -> bool {
+        self.skipped_standby.load(Ordering::SeqCst)
+    }
+}

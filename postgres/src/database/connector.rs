@@ -1,0 +1,117 @@
+//! Opens connections to whichever host is the primary, with the newest credentials.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use deadpool::managed::{self, Metrics, RecycleError, RecycleResult};
+use parking_lot::Mutex;
+use tokio::time::timeout;
+use tokio_postgres::{config::LoadBalanceHosts, error::SqlState};
+
+use super::{
+    connection::Connection,
+    failure::{Failure, describe, unavailable},
+    pool::{NO_RESPONSE, in_time},
+    session::Session,
+    url::{self, DatabaseUrl},
+};
+
+/// Reads the URL again.
+pub(super) type Reload = dyn Fn() -> Result<DatabaseUrl, String> + Send + Sync;
+
+pub(super) struct Connector {
+    url: Mutex<Arc<DatabaseUrl>>,
+    reload: Option<Box<Reload>>,
+    /// Why the last reload was not used.
+    reload_error: Mutex<Option<String>>,
+    /// The host that accepted the last connection.
+    primary: AtomicUsize,
+}
+
+impl Connector {
+    pub(super) fn new(url: DatabaseUrl, reload: Option<Box<Reload>>) -> Self {
+        let url = Mutex::new(Arc::new(url));
+        Self { url, reload, reload_error: Mutex::default(), primary: AtomicUsize::new(0) }
+    }
+
+    pub(super) async fn connect(&self) -> Result<Connection, Failure> {
+        let url = self.newest_url();
+        let tls = url.tls.connector().map_err(|cause| Failure::Final(unavailable(cause)))?;
+        let hosts = &url.hosts;
+        let first =
+            match hosts.iter().any(|it| it.get_load_balance_hosts() == LoadBalanceHosts::Random) {
+                true => rand::random_range(0..hosts.len()),
+                false => self.primary.load(Ordering::Relaxed),
+            };
+        let (mut causes, mut is_full) = (Vec::new(), false);
+        for (index, host) in hosts.iter().enumerate().cycle().skip(first).take(hosts.len()) {
+            let open = Connection::open(host, tls.clone(), url.settings.clone());
+            let cause = match timeout(url::connect_timeout(host), open).await {
+                Ok(Ok(connection)) => {
+                    self.primary.store(index, Ordering::Relaxed);
+                    return Ok(connection);
+                }
+                Ok(Err(error)) => {
+                    is_full |= is_at_connection_limit(&error);
+                    describe(&error)
+                }
+                Err(_) => NO_RESPONSE.to_owned(),
+            };
+            causes.push(format!("{}: {cause}", url::address(host)));
+        }
+        causes.sort();
+        let causes = causes.join("; ");
+        Err(if is_full {
+            Failure::ConnectionLimit(causes)
+        } else {
+            Failure::Final(unavailable(causes))
+        })
+    }
+
+    fn newest_url(&self) -> Arc<DatabaseUrl> {
+        let known = self.url.lock().clone();
+        let Some(reload) = &self.reload else { return known };
+        // Otherwise old and new connections could write to different copies of the database.
+        let reloaded = reload().and_then(|url| match url.has_same_target(&known) {
+            true => Ok(Arc::new(url)),
+            false => {
+                Err("its hosts, database, options or pool size have changed, which needs a restart"
+                    .to_owned())
+            }
+        });
+        let error = reloaded.as_ref().err().cloned();
+        let previous = std::mem::replace(&mut *self.reload_error.lock(), error.clone());
+        if let Some(error) = error.filter(|error| previous.as_ref() != Some(error)) {
+            tracing::warn!(
+                "the catalog URL was not reloaded, and the previous one is used: {error}"
+            );
+        }
+        reloaded.inspect(|url| *self.url.lock() = url.clone()).unwrap_or(known)
+    }
+}
+
+/// PgBouncer has one code for all its errors.
+fn is_at_connection_limit(error: &tokio_postgres::Error) -> bool {
+    error.as_db_error().is_some_and(|reported| {
+        *reported.code() == SqlState::TOO_MANY_CONNECTIONS
+            || reported.message().starts_with("no more connections allowed")
+    })
+}
+
+impl managed::Manager for Connector {
+    type Type = Session;
+    type Error = Failure;
+
+    async fn create(&self) -> Result<Session, Failure> {
+        in_time(Session::start(self.connect().await?)).await
+    }
+
+    async fn recycle(&self, session: &mut Session, _: &Metrics) -> RecycleResult<Failure> {
+        match session.client.is_closed() || session.may_be_in_transaction {
+            true => Err(RecycleError::message("the connection is unusable")),
+            false => Ok(()),
+        }
+    }
+}

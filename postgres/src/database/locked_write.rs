@@ -1,0 +1,121 @@
+//! The write of [`Protocol::Locking`]: under the commit lock, it verifies that what a batch has read is
+//! unchanged, writes, and commits.
+//!
+//! Invariant: the server never waits for the client while it holds the lock, so a gateway that stops or loses
+//! its network holds up nobody. Everything from LOCK to COMMIT is therefore one message. Such a message has
+//! no parameters, and its text may be logged, so the data is put into settings of the transaction beforehand.
+//!
+//! [`Protocol::Locking`]: super::protocol::Protocol::Locking
+
+use futures_util::{TryStreamExt, future::join3};
+use tokio_postgres::{Error, SimpleQueryMessage, error::Severity, types::Type};
+
+use super::{
+    batch::{Columns, Found, Reads},
+    failure::{Failure, describe},
+    session::{Parameter, Session, Unlogged, bounds_of},
+};
+
+const STAGE: &str = "SELECT
+    set_config('dulse.read_keys', $1::text, true) IS NULL,
+    set_config('dulse.read_revisions', $2::text, true) IS NULL,
+    set_config('dulse.lows', $3::text, true) IS NULL,
+    set_config('dulse.highs', $4::text, true) IS NULL,
+    set_config('dulse.revision', $5::text, true) IS NULL,
+    set_config('dulse.keys', $6::text, true) IS NULL,
+    set_config('dulse.checksums', $7::text, true) IS NULL,
+    set_config('dulse.values', $8::text, true) IS NULL,
+    set_config('dulse.deleted_keys', $9::text, true) IS NULL";
+
+/// The lock is on the other table, where it hinders neither readers nor vacuum. Each statement has a new
+/// snapshot, so the second sees all earlier commits. The subqueries keep the planner from parsing the settings.
+const APPLY: &str = "LOCK TABLE dulse_schema IN EXCLUSIVE MODE;
+    WITH verified AS (
+        SELECT NOT EXISTS (
+            SELECT FROM unnest(
+                (SELECT current_setting('dulse.read_keys')::bytea[]),
+                (SELECT current_setting('dulse.read_revisions')::int8[])) AS r (k, v)
+            WHERE v <> coalesce((SELECT revision FROM dulse_rows WHERE key = k), 0)
+        ) AND NOT EXISTS (
+            SELECT FROM unnest(
+                (SELECT current_setting('dulse.lows')::bytea[]),
+                (SELECT current_setting('dulse.highs')::bytea[])) AS r (low, high)
+            WHERE (SELECT key FROM dulse_rows WHERE key >= low AND key < high ORDER BY key LIMIT 1)
+                IS NOT NULL
+        ) AS is_unchanged
+    ), written AS (
+        INSERT INTO dulse_rows (key, revision, crc32c, value)
+        SELECT k, (SELECT current_setting('dulse.revision')::int8), c, v FROM unnest(
+            (SELECT current_setting('dulse.keys')::bytea[]),
+            (SELECT current_setting('dulse.checksums')::int8[]),
+            (SELECT current_setting('dulse.values')::bytea[])) AS w (k, c, v)
+        WHERE (SELECT is_unchanged FROM verified)
+        ON CONFLICT (key) DO UPDATE
+        SET revision = excluded.revision, crc32c = excluded.crc32c, value = excluded.value
+    ), deleted AS (
+        DELETE FROM dulse_rows
+        WHERE key = ANY ((SELECT current_setting('dulse.deleted_keys'))::bytea[])
+            AND (SELECT is_unchanged FROM verified)
+    ) SELECT is_unchanged FROM verified;
+    COMMIT";
+
+/// Fails with [`Failure::Serialization`] unless the keys of `reads` are as they were `found`, and its ranges
+/// are empty. `begin` starts the transaction.
+pub(super) async fn write(
+    session: &Session,
+    begin: &str,
+    (reads, found): (&Reads, &Found),
+    columns: &Columns<'_>,
+) -> Result<(), Failure> {
+    let read_keys: Vec<&[u8]> = reads.keys.iter().map(String::as_bytes).collect();
+    let revision_of =
+        |key: &String| found.rows.get(key.as_str()).map_or(0, |row| row.revision.cast_signed());
+    let read_revisions: Vec<i64> = reads.keys.iter().map(revision_of).collect();
+    let ((lows, highs), values) = (bounds_of(&reads.ranges), Unlogged(&columns.values));
+    let parameters: [Parameter<'_>; 9] = [
+        (&read_keys, Type::BYTEA_ARRAY),
+        (&read_revisions, Type::INT8_ARRAY),
+        (&lows, Type::BYTEA_ARRAY),
+        (&highs, Type::BYTEA_ARRAY),
+        (&columns.revision, Type::INT8),
+        (&columns.keys, Type::BYTEA_ARRAY),
+        (&columns.checksums, Type::INT8_ARRAY),
+        (&values, Type::BYTEA_ARRAY),
+        (&columns.deleted_keys, Type::BYTEA_ARRAY),
+    ];
+    let (client, mut is_unchanged) = (&session.client, None);
+    let (began, staged, applied) = join3(
+        client.batch_execute(begin),
+        client.execute_typed(STAGE, &parameters),
+        apply(session, &mut is_unchanged),
+    )
+    .await;
+    match (began.and(staged).and(applied), is_unchanged) {
+        (Ok(()), Some(true)) => Ok(()),
+        (Ok(()), _) => Err(Failure::Serialization),
+        (Err(error), None) if has_aborted(&error) => {
+            client.batch_execute("ROLLBACK").await?;
+            Err(error.into())
+        }
+        (Err(error), _) => Err(Failure::Unknown(describe(&error))),
+    }
+}
+
+/// Sets `is_unchanged` from the result of the statement before COMMIT.
+async fn apply(session: &Session, is_unchanged: &mut Option<bool>) -> Result<(), Error> {
+    let mut messages = std::pin::pin!(session.client.simple_query_raw(APPLY).await?);
+    while let Some(message) = messages.try_next().await? {
+        if let SimpleQueryMessage::Row(row) = message {
+            *is_unchanged = Some(row.try_get(0)? == Some("t"));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the server has aborted the transaction. A pooler reports a lost server in class 08.
+fn has_aborted(error: &Error) -> bool {
+    error.as_db_error().is_some_and(|reported| {
+        reported.parsed_severity() == Some(Severity::Error)
+            && !reported.code().code().starts_with("08")
+    })
+}

@@ -1,0 +1,93 @@
+//! Takes `search_path` out of libpq's `options`, so that each transaction can set it. A pooler refuses or
+//! ignores settings that a connection starts with.
+
+/// The parameter `options`, in two parts.
+#[derive(Default, PartialEq, Eq, Debug)]
+pub(super) struct Options {
+    /// The statement that sets the search path, with its semicolon. Empty if there is none.
+    pub(super) settings: String,
+    /// What the server gets at the start of a connection.
+    pub(super) others: String,
+}
+
+impl Options {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let (mut settings, mut others) = (String::new(), Vec::new());
+        let mut words = words(text).into_iter();
+        while let Some(mut word) = words.next() {
+            if word == "-c" {
+                word.extend(words.next());
+            }
+            let setting = word.strip_prefix("-c").or_else(|| word.strip_prefix("--"));
+            match setting.and_then(|it| it.split_once('=')) {
+                Some((name, path))
+                    if name.replace('-', "_").eq_ignore_ascii_case("search_path") =>
+                {
+                    settings = format!("SET LOCAL search_path = {}; ", identifiers(path)?);
+                }
+                _ => others.push(word),
+            }
+        }
+        let others: Vec<String> = others.iter().map(|word| escaped(word)).collect();
+        Ok(Self { settings, others: others.join(" ") })
+    }
+}
+
+/// Spaces separate them, unless a backslash precedes.
+fn words(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut chars) = (Vec::new(), String::new(), text.chars());
+    while let Some(char) = chars.next() {
+        match char {
+            '\\' => word.extend(chars.next()),
+            _ if char.is_ascii_whitespace() => words.push(std::mem::take(&mut word)),
+            _ => word.push(char),
+        }
+    }
+    words.into_iter().chain([word]).filter(|word| !word.is_empty()).collect()
+}
+
+/// Some proxies understand `-c` only as a word of its own.
+fn escaped(word: &str) -> String {
+    let word = word.replace('\\', r"\\").replace(' ', r"\ ");
+    word.strip_prefix("-c").map_or(word.clone(), |setting| format!("-c {setting}"))
+}
+
+/// A list of schemas as the server reads it from a setting, with every name quoted for SQL.
+fn identifiers(path: &str) -> Result<String, String> {
+    let mut is_quoted = false;
+    let names = path.split(|char| {
+        is_quoted ^= char == '"';
+        char == ',' && !is_quoted
+    });
+    let quoted = names.map(|name| {
+        let name = name.trim_ascii();
+        let name = match name.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
+            Some(inner) => inner.replace("\"\"", "\""),
+            None => name.to_ascii_lowercase(),
+        };
+        match name.is_empty() || name.contains(char::is_control) {
+            true => Err("search_path must be a comma-separated list of schemas".to_owned()),
+            false => Ok(format!("\"{}\"", name.replace('"', "\"\""))),
+        }
+    });
+    Ok(quoted.collect::<Result<Vec<_>, _>>()?.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_search_path_becomes_a_statement_and_other_options_stay() {
+        for (text, schemas, others) in [
+            ("-c search_path=One", r#""one""#, ""),
+            (r#"-csearch_path="A,\ ""b",$user --cluster=x"#, r#""A, ""b", "$user""#, "--cluster=x"),
+            (r#"-c a=b\ c  --search-path=x";DROP"#, r#""x"";drop""#, r"-c a=b\ c"),
+        ] {
+            let settings = format!("SET LOCAL search_path = {schemas}; ");
+            assert_eq!(Options::parse(text), Ok(Options { settings, others: others.to_owned() }));
+        }
+        assert_eq!(Options::parse(""), Ok(Options::default()));
+        assert!(Options::parse("-c search_path=a,,b").is_err());
+    }
+}
