@@ -289,6 +289,10 @@ impl World {
         let Call { request, is_applied, justified, .. } = &self.calls[index];
         let is_right = match (&request.operation, response) {
             _ if *is_applied => *response == Response::Done,
+            // After an unknown outcome, it found the same row that a rebuild had made of its needle.
+            (Operation::Put { body, .. }, Response::Done) if self.adopted.contains_key(body) => {
+                true
+            }
             // An upload accepts no parts while it is being completed.
             (Operation::PutPart { .. }, Response::NotFound) => true,
             // Repeating a completion or an abort may succeed, and a superseded one finds its parts gone.
