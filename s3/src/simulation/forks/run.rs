@@ -79,7 +79,8 @@ impl Gateway {
         }
         change(&self.storage, path, operation).await?;
         let mut world = self.world.lock();
-        if world.oracle.acknowledge(index) {
+        // A clone with its own disks promises nothing about the original's.
+        if self.site.disks == 0 && world.oracle.acknowledge(index) {
             world.count("anchored protections");
         }
         Ok(())
