@@ -12,7 +12,6 @@ use crate::{
     http::get,
     needles::Needles,
     s3_client::{Caller, s3},
-    test_database::catalog_url,
 };
 
 fn copy_master(server: &mut Server) -> TempDir {
@@ -65,9 +64,6 @@ fn an_old_master_directory_reuses_no_volume_id_and_its_backup_is_incomplete() {
     let old = copy_master(&mut server);
     files.put(&server, b"in a volume that the copy does not know");
     roll_back(&mut server, &old);
-    if catalog_url(&server).is_some() {
-        administer(&server, "s3 catalog replace --with postgres --yes");
-    }
     let assigned = get(&format!("{}/dir/assign?collection=new", server.master_url()));
     assert_eq!(assigned.status, 200, "{}", assigned.text());
     let dir = tempfile::tempdir().unwrap();
