@@ -113,7 +113,9 @@ async fn held_volumes(
     store.level().active().admit("the caller", caller_level(&headers))?;
     let masters = masters.answering().iter().map(ToString::to_string).collect();
     let held = on_blocking_pool(move || {
-        Ok(WithSettings::new(store.held_volumes(masters), store.level().codes_by_default()))
+        // The timeline first: the volumes are then as the old masters left them.
+        let (timeline, coding) = (store.level().timeline(), store.level().codes_by_default());
+        Ok(WithSettings::new(store.held_volumes(masters), coding).on(timeline))
     });
     held.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }

@@ -26,8 +26,8 @@ use dulse_shared::{
     },
     traffic::TrafficCounter,
     wire::{
-        CatalogPosition, Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, VolumeReport,
-        Watch, WithLevel, WithPosition, WithSettings,
+        CatalogPosition, Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, Timeline,
+        VolumeReport, Watch, WithLevel, WithPosition, WithSettings,
     },
 };
 use tokio::sync::{Notify, watch};
@@ -171,6 +171,10 @@ impl Reporter {
                 );
                 (Outcome::OtherCluster(sentence), OTHER_CLUSTER_RETRY)
             }
+            Err(error @ BeatError::Superseded) => {
+                tracing::error!("ignoring master {}: {error}", self.master);
+                (Outcome::Failed, OTHER_CLUSTER_RETRY)
+            }
             Err(BeatError::Master(error)) => {
                 tell_of_silence(&self.master, &error);
                 (Outcome::Failed, RETRY)
@@ -196,8 +200,11 @@ impl Reporter {
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) = (self.master.cluster(), self.of.store.shared().clock.boot());
         let answer = self.of.peers.post(&cluster_port, &self.path(), &heartbeat, LIMIT).await;
-        let WithSettings { message, codes_by_default, .. } =
+        let WithSettings { message, codes_by_default, timeline, .. } =
             answer.map_err(|error| self.failure(error))?;
+        if timeline < self.of.store.level().timeline() {
+            return Err(BeatError::Superseded);
+        }
         let WithPosition { message, catalog_position } = message;
         let WithLevel::<HeartbeatAnswer> { message: answer, feature_level } = message;
         self.of.store.shared().clock_trust.heard(&self.master.to_string(), answer.wall_ns);
@@ -217,6 +224,7 @@ impl Reporter {
         // Before volumes are admitted: they may hold S3's needles.
         self.adopt_level(feature_level, answer.is_leader).await?;
         self.adopt_coding_default(codes_by_default).await?;
+        self.adopt_timeline(timeline).await?;
         self.of.masters.taken(&self.master, &answer);
         self.apply(answer).await;
         if let Some(position) = catalog_position {
@@ -228,7 +236,9 @@ impl Reporter {
     /// What `Heartbeat` has no field for goes into the query.
     fn path(&self) -> String {
         let devices = self.of.store.data_dirs().iter().map(|dir| dir.device().to_string());
-        let path = format!("/heartbeat?file_systems={}", devices.collect::<Vec<_>>().join(","));
+        let (devices, timeline) =
+            (devices.collect::<Vec<_>>().join(","), self.of.store.level().timeline());
+        let path = format!("/heartbeat?file_systems={devices}&timeline={timeline}");
         match Witness::of(&self.of.store).latest() {
             Some(CatalogPosition { tenure, index }) => {
                 format!("{path}&tenure={tenure}&index={index}")
@@ -375,6 +385,19 @@ impl Reporter {
         Ok(())
     }
 
+    async fn adopt_timeline(&self, timeline: Timeline) -> Result<(), BeatError> {
+        let store = self.of.store.clone();
+        if timeline > store.level().timeline() {
+            let stored = on_blocking_pool(move || Ok(store.level().store_timeline(timeline)));
+            for error in stored.await.map_err(BeatError::Unmeasured)? {
+                tracing::error!(
+                    "cannot save the timeline of the recovered masters to disk: {error}"
+                );
+            }
+        }
+        Ok(())
+    }
+
     fn fail(&self, reason: String) -> BeatError {
         self.of.tasks.fail(reason);
         BeatError::Stopping
@@ -411,6 +434,8 @@ enum BeatError {
     /// The master is of another cluster than this server.
     #[error("{0}")]
     OtherCluster(String),
+    #[error("the cluster was recovered without it: restart it with an empty directory")]
+    Superseded,
     /// The process has to stop, and was told why.
     #[error("the server is shutting down")]
     Stopping,

@@ -21,6 +21,7 @@ mod recovery;
 mod replica;
 mod s3_status;
 mod scrub;
+mod timeline;
 mod upload;
 mod vacuum;
 mod volume;
@@ -69,6 +70,7 @@ pub use replica::{
 };
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
+pub use timeline::Timeline;
 pub use upload::{Chunk, ChunkList, DeleteResponse, FILE_STORE, SubmitResponse, UploadResponse};
 pub use vacuum::{StartVacuum, VacuumOutcome, VacuumReport, VolumeVacuum};
 pub use volume::CreateVolume;

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Timeline;
 use super::VolumeConfig;
 use crate::id::{ClusterId, ServerId};
 
@@ -37,12 +38,21 @@ pub struct WithSettings<T> {
     /// Whether full volumes are coded without `--erasure-coding`, if the sender knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub codes_by_default: Option<bool>,
+    /// The timeline that the sender has stored.
+    #[serde(default, skip_serializing_if = "Timeline::is_initial")]
+    pub timeline: Timeline,
 }
 
 impl<T> WithSettings<T> {
     /// `message` with these settings.
     pub fn new(message: T, codes_by_default: Option<bool>) -> Self {
-        Self { message, codes_by_default }
+        Self { message, codes_by_default, timeline: Timeline::default() }
+    }
+
+    /// The same on `timeline`.
+    #[must_use]
+    pub fn on(self, timeline: Timeline) -> Self {
+        Self { timeline, ..self }
     }
 }
 

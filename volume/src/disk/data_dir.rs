@@ -17,7 +17,7 @@ use dulse_shared::{
     capacity::Work,
     clock::{BootTime, Clock},
     id::{ClusterId, ServerId},
-    wire::{DiskType, FeatureLevel, bounded_sentence},
+    wire::{DiskType, FeatureLevel, Timeline, bounded_sentence},
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -130,6 +130,9 @@ pub(super) struct IdentityFile {
     /// The cluster's default of `--erasure-coding`, for a recovery of its masters. Stored from format 3 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) codes_by_default: Option<bool>,
+    /// Masters on a lower one are ignored. Stored from format 3 on.
+    #[serde(default, skip_serializing_if = "Timeline::is_initial")]
+    pub(super) timeline: Timeline,
 }
 
 impl Identity {
@@ -223,6 +226,15 @@ impl DataDir {
         self.update_identity(|file| {
             file.codes_by_default = file.codes_by_default.max(Some(codes_by_default));
         })
+    }
+
+    pub(crate) fn timeline(&self) -> Timeline {
+        self.identity.lock().timeline
+    }
+
+    /// Records the masters' timeline in the same way, unless a higher one is recorded.
+    pub(crate) fn store_timeline(&self, timeline: Timeline) -> Result<(), DataDirError> {
+        self.update_identity(|file| file.timeline = file.timeline.max(timeline))
     }
 
     fn update_identity(&self, update: impl FnOnce(&mut IdentityFile)) -> Result<(), DataDirError> {
@@ -487,15 +499,17 @@ mod tests {
     }
 
     #[test]
-    fn the_coding_default_of_format_3_is_read_and_reaches_a_new_directory() {
+    fn the_settings_of_format_3_are_read_and_reach_a_new_directory() {
         let temp = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let stored = include_str!("../../../tests/fixtures/identity-format-3.json");
         fs::write(temp[0].path().join(IDENTITY_FILE), stored).unwrap();
         let dirs = open(&[temp[0].path(), temp[1].path()]).unwrap();
         dirs[1].store_coding_default(false).unwrap();
+        dirs[1].store_timeline(Timeline::default()).unwrap();
         drop(dirs);
         let dir = open(&[temp[1].path()]).unwrap().remove(0);
         assert_eq!((dir.identity().version, dir.codes_by_default()), (3, Some(true)));
+        assert_eq!(dir.timeline().to_string(), "1885650346967040");
     }
 
     #[test]

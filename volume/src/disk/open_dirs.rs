@@ -70,9 +70,10 @@ pub(crate) fn open_data_dirs_on(
     let identity = common_identity(&found)?;
     let is_first_start = identity.is_none();
     let identity = identity.unwrap_or_else(Identity::fresh);
-    let stored = found.iter().filter_map(FoundDir::identity_file);
-    let codes_by_default = stored.filter_map(|file| file.codes_by_default).max();
-    let file = IdentityFile { identity, dirs: spellings(&found), codes_by_default };
+    let stored = || found.iter().filter_map(FoundDir::identity_file);
+    let codes_by_default = stored().filter_map(|file| file.codes_by_default).max();
+    let timeline = stored().map(|file| file.timeline).max().unwrap_or_default();
+    let file = IdentityFile { identity, dirs: spellings(&found), codes_by_default, timeline };
     let mut dirs = Vec::new();
     for dir in found {
         let is_known = !is_first_start && dir.spellings().iter().any(|s| known_dirs.contains(s));
@@ -88,7 +89,7 @@ pub(crate) fn open_data_dirs_on(
                     "cannot open {}: {error}; starting without this directory and its volumes",
                     path.display()
                 );
-                let identity = IdentityFile { identity, dirs: Vec::new(), codes_by_default };
+                let identity = IdentityFile { dirs: Vec::new(), ..file.clone() };
                 let space = DirSpace::unusable(files, &path, config.limits.min_free_space);
                 let dir = DataDir::new(files, config, path, identity, None, space);
                 dir.fail(&error.to_string());

@@ -1,14 +1,14 @@
 //! The feature level that this server enforces. It is stored in every data directory and never decreases.
 //!
 //! The cluster's coding default is stored beside it. That never goes from on to off either, so masters that have lost
-//! it cannot erase it before `dulse cluster recover` has read it.
+//! it cannot erase it before `dulse cluster recover` has read it. So is the masters' timeline, which only rises.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, AtomicU32, Ordering},
 };
 
-use dulse_shared::wire::FeatureLevel;
+use dulse_shared::wire::{FeatureLevel, Timeline};
 use parking_lot::Mutex;
 
 use crate::disk::{DataDir, DataDirError};
@@ -20,6 +20,7 @@ pub(crate) struct StoredLevel {
     level: AtomicU32,
     is_confirmed: AtomicBool,
     codes_by_default: Mutex<Option<bool>>,
+    timeline: Mutex<Timeline>,
 }
 
 impl StoredLevel {
@@ -27,7 +28,8 @@ impl StoredLevel {
         let stored = dirs.iter().map(|dir| dir.identity().version);
         let level = stored.fold(FeatureLevel::INITIAL.0, u32::max).into();
         let codes_by_default = dirs.iter().filter_map(|dir| dir.codes_by_default()).max().into();
-        Self { dirs: dirs.to_vec(), level, is_confirmed: false.into(), codes_by_default }
+        let timeline = dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default().into();
+        Self { dirs: dirs.to_vec(), level, is_confirmed: false.into(), codes_by_default, timeline }
     }
 
     pub(crate) fn active(&self) -> FeatureLevel {
@@ -54,6 +56,20 @@ impl StoredLevel {
         let errors = stored.filter_map(Result::err).collect();
         let mut known = self.codes_by_default.lock();
         *known = known.max(Some(codes_by_default));
+        errors
+    }
+
+    pub(crate) fn timeline(&self) -> Timeline {
+        *self.timeline.lock()
+    }
+
+    /// Blocks on the disks. The timeline counts once one directory has it, since a start takes the highest.
+    pub(crate) fn store_timeline(&self, timeline: Timeline) -> Vec<DataDirError> {
+        let errors =
+            self.dirs.iter().filter_map(|dir| dir.store_timeline(timeline).err()).collect();
+        let stored = self.dirs.iter().map(|dir| dir.timeline()).max().unwrap_or_default();
+        let mut known = self.timeline.lock();
+        *known = stored.max(*known);
         errors
     }
 
