@@ -191,6 +191,11 @@ impl AdminArgs {
         self.master.connect(self.secret.identity()?.as_ref())
     }
 
+    /// For cluster ports.
+    pub(crate) fn peers(&self) -> Result<PeerClient, Exit> {
+        Ok(PeerClient::new(self.secret.identity()?.as_ref()))
+    }
+
     /// For the ports of clients.
     pub(crate) fn http(&self) -> Result<PeerClient, Exit> {
         Ok(PeerClient::for_public_ports(self.master.tls.authorities()?.as_ref()))

@@ -23,7 +23,10 @@ use std::{io::ErrorKind, process::ExitCode};
 use administration::{AdminArgs, CollectionCommand, VolumeCommand};
 use clap::CommandFactory;
 use cli::{Cli, Command, PutArgs, VolumeArgs};
-use cluster::{ClusterCommand, MastersCommand};
+use cluster::{
+    ClusterCommand, MastersCommand,
+    survivor::{self, Consent},
+};
 use dulse_client::{
     ClientError,
     command::{self, Outcome},
@@ -232,7 +235,12 @@ async fn administer_cluster(command: ClusterCommand) -> Done {
             let client = reach.admin.connect()?;
             Ok(command::masters(&client, change.as_ref(), reach.output.json).await)
         }
-        ClusterCommand::Recover { from, dry_run, output, admin } => {
+        ClusterCommand::Recover { survivor: Some(dir), yes, dry_run, admin, .. } => {
+            let consent = Consent::of(dry_run, yes);
+            survivor::continue_alone(&dir, consent, &admin.peers()?).await?;
+            Ok(Ok(Outcome::Done))
+        }
+        ClusterCommand::Recover { from, dry_run, output, admin, .. } => {
             let from = from.iter().map(ToString::to_string).collect();
             let asked = StartRecovery { from, dry_run };
             Ok(command::recover(&admin.connect()?, &asked, output.json).await)

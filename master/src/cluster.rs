@@ -32,6 +32,7 @@ use crate::{
     cluster_state::ClusterState,
     coding::CodingBoard,
     colocation::ColocationBoard,
+    continuation::AwaitedServers,
     convergence::ConvergenceBoard,
     event_board::EventBoard,
     leases::Leases,
@@ -59,6 +60,7 @@ pub(crate) struct Cluster {
     pub(crate) coding: CodingBoard,
     pub(crate) colocations: ColocationBoard,
     pub(crate) convergence: ConvergenceBoard,
+    pub(crate) awaited_servers: AwaitedServers,
     /// Held by whoever admits foreign volumes, and alone by whoever has none admitted.
     pub(crate) admissions: RwLock<()>,
     /// Held by who decides, for an operator, which copy of a volume is the good one.
@@ -92,6 +94,7 @@ impl Cluster {
             coding: CodingBoard::default(),
             colocations: ColocationBoard::default(),
             convergence: ConvergenceBoard::default(),
+            awaited_servers: AwaitedServers::default(),
             clock,
             admissions: RwLock::default(),
             decisions: tokio::sync::Mutex::default(),

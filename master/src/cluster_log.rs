@@ -8,7 +8,7 @@ use std::sync::Arc;
 use dulse_shared::{
     id::ClusterId,
     net::address::ServerAddress,
-    wire::{ChangeMasters, Code, MasterReport, Problem, Row},
+    wire::{ChangeMasters, Code, MasterReport, Problem, Row, Timeline},
 };
 use futures_util::{FutureExt, future::BoxFuture};
 
@@ -56,6 +56,16 @@ pub(crate) trait ClusterLog: Send + Sync {
     /// election timeouts the others have.
     fn may_grant_leases(&self) -> bool {
         self.confirmed_term().is_some()
+    }
+
+    /// Whether this master is a survivor that has yet to catch up from the volume servers.
+    fn is_recovering(&self) -> bool {
+        self.desired().is_recovering()
+    }
+
+    /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
+    fn check_timeline(&self, _witness: &str, _theirs: Timeline) -> Option<String> {
+        None
     }
 
     /// All masters; none where there is but this one.
@@ -130,6 +140,14 @@ impl ClusterLog for Raft {
 
     fn is_elected(&self) -> bool {
         self.status.is_elected()
+    }
+
+    fn is_recovering(&self) -> bool {
+        self.applied.is_recovering()
+    }
+
+    fn check_timeline(&self, witness: &str, theirs: Timeline) -> Option<String> {
+        Self::check_timeline(self, witness, theirs)
     }
 
     fn masters(&self) -> Vec<MasterReport> {

@@ -14,11 +14,14 @@ use std::{
 
 use dulse_shared::{
     id::{ReplicaPlacement, VolumeId},
-    wire::{ErasureCode, VolumeConfig},
+    wire::{ErasureCode, Timeline, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
 
-use crate::cluster_state::{ClusterState, Command, Outcome};
+use crate::{
+    cluster_state::{ClusterState, Command, Outcome, Recovery},
+    continuation::{self, Continuation},
+};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -35,6 +38,10 @@ pub(crate) struct DesiredState {
     /// The addresses of masters that an operator removed. They do not join from `--peers`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) removed_masters: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Timeline::is_initial")]
+    pub(crate) timeline: Timeline,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) continuation: Option<Continuation>,
 }
 
 /// The replication of an upload that names none.
@@ -66,11 +73,25 @@ pub(crate) enum DesiredChange {
     AdmitMaster {
         address: String,
     },
+    /// Takes over a cluster whose masters are lost, and which was recovered from a survivor before.
+    RecoverOnTimeline {
+        recovery: Recovery,
+        timeline: Timeline,
+    },
+    /// Takes over newer configurations from sidecars.
+    AdoptVolumes {
+        volumes: Vec<Arc<VolumeConfig>>,
+    },
+    FinishContinuation,
 }
 
 impl DesiredState {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
+    }
+
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.continuation.is_some_and(|continuation| continuation.is_pending)
     }
 
     /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
@@ -117,6 +138,17 @@ impl DesiredState {
             }
             DesiredChange::AdmitMaster { address } => {
                 self.removed_masters.remove(address);
+            }
+            DesiredChange::RecoverOnTimeline { recovery, timeline } => {
+                let outcome = state.apply(&Command::RecoverCluster(*recovery));
+                if matches!(outcome, Outcome::Founded { .. }) {
+                    self.timeline = self.timeline.max(*timeline);
+                }
+                return outcome;
+            }
+            DesiredChange::AdoptVolumes { volumes } => continuation::adopt(state, volumes),
+            DesiredChange::FinishContinuation => {
+                self.continuation.iter_mut().for_each(|it| it.is_pending = false);
             }
         }
         Outcome::Changed { ids }

@@ -15,7 +15,7 @@ use dulse_shared::{
     },
     wire::{
         AbsentServer, Code, FeatureLevel, HeldVolumes, Problem, RecoveryOutcome, RecoveryReport,
-        ServerLevels, StartRecovery, VolumeConfig, WithSettings,
+        ServerLevels, StartRecovery, Timeline, VolumeConfig, WithSettings,
     },
 };
 use futures_util::future::{try_join, try_join_all};
@@ -24,11 +24,12 @@ use crate::{
     assign::Assigner,
     cluster::{Cluster, rollback::mark_outdated, upgrade::restore_level},
     cluster_state::{Command, Outcome},
+    desired_state::DesiredChange,
     plan::recovery::{CodingDefault, RecoveryPlan, plan_recovery},
 };
 
 /// A volume server reads a file for each of its volumes.
-const HELD_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const HELD_LIMIT: Duration = Duration::from_secs(60);
 /// Each volume server of the cluster has reported by then: twice a second, and more often before.
 const REPORT_WAIT: Duration = Duration::from_millis(700);
 /// Bytes of configurations in one command: half of what a command may have.
@@ -41,10 +42,10 @@ pub(crate) async fn recover(
     peers: &PeerClient,
     asked: &StartRecovery,
 ) -> Result<RecoveryOutcome, Problem> {
-    if !asked.dry_run && !cluster.log.is_elected() {
+    if !asked.dry_run && (!cluster.log.is_elected() || cluster.log.is_recovering()) {
         return Err(cluster.log.not_leading(cluster.log.leadership().leader));
     }
-    let (plan, level, coding) = plan(cluster, peers, &asked.from).await?;
+    let Takeover { plan, level, coding, timeline } = plan(cluster, peers, &asked.from).await?;
     let notices = Vec::from_iter(coding.notice().map(str::to_owned));
     if asked.dry_run {
         return Ok(RecoveryOutcome::new(plan.report, notices));
@@ -53,6 +54,11 @@ pub(crate) async fn recover(
     restore_level(cluster, peers, level).await?;
     // Foreign volumes could take the numbers of those that are recovered.
     let _admissions = cluster.admissions.write().await;
+    if timeline > cluster.log.desired().timeline {
+        // In one entry: a master of this cluster on a lower timeline would stop.
+        let change = DesiredChange::RecoverOnTimeline { recovery: plan.recovery, timeline };
+        cluster.log.propose_desired(change).await?;
+    }
     propose(cluster, Command::RecoverCluster(plan.recovery)).await?;
     if coding == CodingDefault::Restored {
         propose(cluster, Command::CodeByDefault).await?;
@@ -70,7 +76,9 @@ pub(crate) async fn recover(
         propose(cluster, mark_outdated()).await?;
     }
     let mut restored = 0;
-    for command in commands_of(&plan) {
+    for batch in batches(&plan.volumes) {
+        let command =
+            Command::RecoverVolumes { cluster: plan.recovery.cluster, volumes: batch.to_vec() };
         restored += propose(cluster, command).await?;
     }
     cluster.refresh();
@@ -111,12 +119,15 @@ fn tell(RecoveryOutcome { report, notices, .. }: &RecoveryOutcome) {
     }
 }
 
-/// What to take over, and the feature level and the coding default to go on with.
-async fn plan(
-    cluster: &Cluster,
-    peers: &PeerClient,
-    from: &[String],
-) -> Result<(RecoveryPlan, FeatureLevel, CodingDefault), Problem> {
+/// The volumes to take over, and the settings to go on with.
+struct Takeover {
+    plan: RecoveryPlan,
+    level: FeatureLevel,
+    coding: CodingDefault,
+    timeline: Timeline,
+}
+
+async fn plan(cluster: &Cluster, peers: &PeerClient, from: &[String]) -> Result<Takeover, Problem> {
     let held = try_join_all(from.iter().map(|address| held_by(peers, address))).await?;
     let (held, levels): (Vec<_>, Vec<_>) = held.into_iter().unzip();
     let lost_level = levels.iter().map(|levels| levels.active).max().unwrap_or_default();
@@ -125,6 +136,7 @@ async fn plan(
     for (address, levels) in from.iter().zip(levels) {
         level.admit(format_args!("volume server {address}"), levels.supported)?;
     }
+    let timeline = held.iter().map(|held| held.timeline).max().unwrap_or_default();
     let stored: Vec<Option<bool>> = held.iter().map(|held| held.codes_by_default).collect();
     let held: Vec<_> =
         from.iter().cloned().zip(held.into_iter().map(|held| held.message)).collect();
@@ -132,7 +144,7 @@ async fn plan(
         let plan = plan_recovery(state, &held)?;
         let coding =
             CodingDefault::plan(state, plan.recovery.cluster, lost_level, stored.into_iter());
-        Ok((plan, level, coding))
+        Ok(Takeover { plan, level, coding, timeline })
     })
 }
 
@@ -163,17 +175,15 @@ async fn propose(cluster: &Cluster, command: Command) -> Result<u64, Problem> {
     }
 }
 
-/// The commands that take everything over, each as large as one may be at most.
-fn commands_of(plan: &RecoveryPlan) -> Vec<Command> {
-    let cluster = plan.recovery.cluster;
-    let mut commands = Vec::new();
-    let mut rest = plan.volumes.as_slice();
+/// Splits volumes so that each batch fits into one log entry.
+pub(crate) fn batches(mut rest: &[Arc<VolumeConfig>]) -> Vec<&[Arc<VolumeConfig>]> {
+    let mut batches = Vec::new();
     while !rest.is_empty() {
-        let (volumes, later) = rest.split_at(fitting(rest).max(1));
-        commands.push(Command::RecoverVolumes { cluster, volumes: volumes.to_vec() });
+        let (batch, later) = rest.split_at(fitting(rest).max(1));
+        batches.push(batch);
         rest = later;
     }
-    commands
+    batches
 }
 
 /// How many of the first ones fit into one command.

@@ -31,6 +31,7 @@ use crate::{
     cluster::{Cluster, upgrade},
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
+    continuation,
     convergence::{self, Settings},
     desired_state::DefaultReplication,
     error::MasterStartError,
@@ -213,6 +214,8 @@ fn serving(
     tasks.spawn("erasure coding", coordinator.run(tasks.clone()));
     let executor = Arc::new(Executor::new(cluster.clone(), peers.clone(), tasks.clone()));
     tasks.spawn("convergence", convergence::run(cluster.clone(), peers.clone(), tasks.clone()));
+    let recovery = continuation::run(cluster.clone(), raft.clone(), peers.clone(), tasks.clone());
+    tasks.spawn_in_background(recovery);
     let assessor = Arc::new(Assessor::new(cluster.clone(), executor.clone(), peers.clone()));
     tasks.spawn("assessment", assessor.clone().keep_relaying(tasks.clone()));
     Arc::new(Serving {

@@ -1,6 +1,6 @@
 //! What `dulse cluster` can do, and the flags of each command.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use dulse_shared::net::address::{ServerAddress, master_address};
@@ -107,12 +107,16 @@ pub(crate) enum ClusterCommand {
     Backup(BackupArgs),
     VerifyBackup(VerifyArgs),
     Restore(RestoreArgs),
-    /// Rebuild cluster metadata from the volume servers after all masters have lost it.
+    /// Recover a cluster that has lost a majority of its masters.
     ///
-    /// Start the volume servers with their data and the masters with empty directories, then run this. All
-    /// volumes are registered again, and new ids start far above the old ones. Masters that have volumes of
-    /// their own refuse. Repeat it to add volume servers that were offline.
+    /// If one master's directory is left, stop that master and name it with --survivor. It becomes the only
+    /// master and keeps its S3 catalog; empty masters then join it through --peers.
+    ///
+    /// If none is left, start the volume servers with their data and the masters with empty directories, then
+    /// use --from. All volumes are registered again, and new ids start far above the old ones. Masters that
+    /// have volumes of their own refuse. Repeat it to add volume servers that were offline.
     #[command(before_help = "Examples:\n  \
+        dulse cluster recover --survivor /var/lib/dulse --yes\n  \
         dulse cluster recover --from v1:8080,v2:8080,v3:8080 --dry-run\n  \
         dulse cluster recover --from v1:8080,v2:8080,v3:8080 --master a:9333,b:9333,c:9333")]
     Recover {
@@ -122,9 +126,15 @@ pub(crate) enum ClusterCommand {
             value_name = "HOST:PORT[.CLUSTERPORT],…",
             value_delimiter = ',',
             value_parser = |text: &str| text.trim().parse::<ServerAddress>(),
-            required = true
+            required_unless_present = "survivor"
         )]
         from: Vec<ServerAddress>,
+        /// The --dir of a stopped master that is to continue alone.
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "json"])]
+        survivor: Option<PathBuf>,
+        /// Declare the masters lost that are unreachable.
+        #[arg(long, requires = "survivor", conflicts_with = "from")]
+        yes: bool,
         /// Show the plan without changing anything.
         #[arg(long)]
         dry_run: bool,

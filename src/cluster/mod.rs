@@ -3,6 +3,7 @@
 mod command;
 mod new_secret;
 mod secret_file;
+pub(crate) mod survivor;
 mod tls_files;
 
 pub(crate) use command::{ClusterCommand, MastersCommand};

@@ -78,6 +78,7 @@ mod settings;
 mod several_disks;
 mod start_stop;
 mod strangers;
+mod survivor;
 mod test_database;
 mod tls;
 mod under_load;

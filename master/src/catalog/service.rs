@@ -87,7 +87,7 @@ impl CatalogService {
     /// Refuses unless this master is the elected leader of a founded cluster.
     pub(super) fn require_election(&self) -> Result<(), Problem> {
         let log = &self.0.cluster.log;
-        if !log.is_elected() {
+        if !log.is_elected() || log.is_recovering() {
             return Err(log.not_leading(log.leadership().leader));
         }
         self.0.cluster.cluster_id().map(drop)

@@ -16,8 +16,8 @@ use dulse_shared::{
     wire::{
         CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
         CopiesChanged, FeatureLevel, FinalizedUpgrade, Heartbeat, HeartbeatAnswer, Masters,
-        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Warning, Watch, WatchAnswer,
-        WithLevel, WithPosition, WithSettings,
+        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Timeline, Warning, Watch,
+        WatchAnswer, WithLevel, WithPosition, WithSettings,
     },
 };
 use serde::Deserialize;
@@ -31,6 +31,7 @@ use crate::{
     cluster::{rollback, upgrade},
     coding,
     colocation::{self, COLOCATIONS, Colocations, MOVE_MASTER},
+    continuation,
     convergence::DEFAULT_REPLICATION_ROUTE,
     copies,
     desired_state::DefaultReplication,
@@ -144,6 +145,11 @@ async fn change_copies(
     body: Result<Json<ChangeCopies>, JsonRejection>,
 ) -> Result<Json<CopiesChanged>, Problem> {
     let asked = parsed(body, "replica change")?;
+    if let ChangeCopies::Forget { server, is_sure } = &asked
+        && state.cluster.log.is_recovering()
+    {
+        return continuation::forget(&state.cluster, server, *is_sure).await.map(Json);
+    }
     state.cluster.log.require_leadership()?;
     copies::change(&state.cluster, &state.peers, &asked).await.map(Json)
 }
@@ -181,6 +187,13 @@ impl FileSystems {
     }
 }
 
+/// The timeline that a volume server has stored. Earlier releases send none.
+#[derive(Deserialize)]
+struct StoredTimeline {
+    #[serde(default)]
+    timeline: Timeline,
+}
+
 type HeartbeatResponse = WithSettings<WithPosition<WithLevel<HeartbeatAnswer>>>;
 
 async fn heartbeat(
@@ -188,6 +201,7 @@ async fn heartbeat(
     headers: HeaderMap,
     seen: Result<Query<CatalogPosition>, QueryRejection>,
     file_systems: Result<Query<FileSystems>, QueryRejection>,
+    Query(stored): Query<StoredTimeline>,
     body: Result<Json<Heartbeat>, JsonRejection>,
 ) -> Result<Json<HeartbeatResponse>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
@@ -199,8 +213,12 @@ async fn heartbeat(
         heartbeat.warnings.push(Warning { code, sentence });
     }
     state.cluster.check_cluster(&heartbeat)?;
+    let witness = format!("volume server {}", heartbeat.url);
+    if let Some(reason) = state.cluster.log.check_timeline(&witness, stored.timeline) {
+        return Err(Problem::new(Code::Conflict, reason));
+    }
     let level = state.cluster.feature_level();
-    level.admit(format_args!("volume server {}", heartbeat.url), caller_level(&headers))?;
+    level.admit(&witness, caller_level(&headers))?;
     // Before its volumes are picked: assign must not hand out a key that one of them has.
     state.assigner.keys.keep_above(heartbeat.max_key);
     let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
@@ -214,7 +232,8 @@ async fn heartbeat(
     let message = WithLevel { message, feature_level };
     let catalog_position =
         tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, seen));
-    Ok(Json(WithSettings::new(WithPosition { message, catalog_position }, codes_by_default)))
+    let response = WithSettings::new(WithPosition { message, catalog_position }, codes_by_default);
+    Ok(Json(response.on(state.cluster.log.desired().timeline)))
 }
 
 async fn watch(

@@ -157,17 +157,19 @@ fn recovery(
     let max_key = servers.iter().map(|(_, held)| held.max_key).max().unwrap_or(0);
     let max_id = servers.iter().map(|(_, held)| held.max_volume_id).max().unwrap_or(0);
     let is_known = state.cluster == Some(cluster);
-    let key = max_key.saturating_add(KEY_MARGIN);
-    let id = match max_id.checked_add(VOLUME_ID_MARGIN) {
-        Some(above) => above,
-        None => max_id.checked_add(1).unwrap_or(0),
-    };
+    let Recovery { next_key: key, next_volume_id: id, .. } = ids_above(cluster, max_key, max_id);
     let is_used = is_known && (state.next_volume_id == 0 || max_id < state.next_volume_id);
     Recovery {
         cluster,
         next_key: if is_known && !has_news { state.next_key } else { key.max(state.next_key) },
         next_volume_id: if is_used { state.next_volume_id } else { id },
     }
+}
+
+/// Ids that are safe after lost masters, of whose ids these are the highest known.
+pub(crate) fn ids_above(cluster: ClusterId, max_key: u64, max_id: u32) -> Recovery {
+    let next_volume_id = max_id.checked_add(VOLUME_ID_MARGIN).unwrap_or(max_id.wrapping_add(1));
+    Recovery { cluster, next_key: max_key.saturating_add(KEY_MARGIN), next_volume_id }
 }
 
 /// Masters that live go on handing out ids, whatever others do.
@@ -221,7 +223,7 @@ fn recovered(address: &str, held: &HeldVolumes) -> RecoveredServer {
     RecoveredServer { address: address.to_owned(), server: held.server, volumes }
 }
 
-fn highest_epochs(
+pub(crate) fn highest_epochs(
     servers: &[(&str, &HeldVolumes)],
     left_out: &mut Vec<String>,
 ) -> BTreeMap<VolumeId, VolumeConfig> {
@@ -239,7 +241,11 @@ fn highest_epochs(
                     if config.epoch > known.epoch {
                         disputed.remove(&config.id);
                         entry.insert((address, config));
-                    } else if config.epoch == known.epoch && config != known {
+                    } else if config.epoch == known.epoch && is_same_but_placement(config, known) {
+                        if config.placement.copies() > known.placement.copies() {
+                            entry.insert((address, config));
+                        }
+                    } else if config.epoch == known.epoch {
                         disputed.insert(config.id, (other, *address));
                     }
                 }
@@ -254,6 +260,11 @@ fn highest_epochs(
     }));
     found.retain(|id, _| !disputed.contains_key(id));
     found.into_iter().map(|(id, (_, config))| (id, config.clone())).collect()
+}
+
+/// Replication is raised without a new epoch, so a member that got its configuration late may differ.
+fn is_same_but_placement(one: &VolumeConfig, other: &VolumeConfig) -> bool {
+    VolumeConfig { placement: other.placement, ..one.clone() } == *other
 }
 
 fn absent_members(

@@ -104,6 +104,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         observations: Mutex::default(),
         counters: Default::default(),
         obstacle: Mutex::default(),
+        recovery_obstacle: Mutex::default(),
         stopping: CancellationToken::new(),
     };
     Ok(Raft(Arc::new(node)))
@@ -150,7 +151,7 @@ async fn open_files(dir: &Path) -> Result<(Database, Contents, Catalog), RaftSta
     opening.await.map_err(failed)?
 }
 
-fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, RaftStartError> {
+pub(super) fn open_catalog(dir: &Path, contents: &Contents) -> Result<Catalog, RaftStartError> {
     let (oldest, snapshot) = contents
         .snapshot
         .as_ref()

@@ -210,6 +210,14 @@ impl Database {
         committed
     }
 
+    /// Makes it the database of another node, in the same commit as the changes.
+    pub(super) fn commit_as(self, node: NodeId, changes: &[Change]) -> Result<(), DatabaseError> {
+        let write = self.redb.begin_write().map_err(redb::Error::from)?;
+        put(&write, HEADER, &HeaderJson { version: Version, node })?;
+        changes.iter().try_for_each(|change| apply(&write, change))?;
+        Ok(write.commit().map_err(redb::Error::from)?)
+    }
+
     fn try_commit(&mut self, changes: &[Change]) -> Result<(), DatabaseError> {
         let write = self.redb.begin_write().map_err(redb::Error::from)?;
         for change in changes {

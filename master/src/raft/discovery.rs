@@ -17,7 +17,7 @@ use super::{
     hello::{Introduction, JOIN, JoinRequest, Joined, MasterState},
     joining,
     node::Raft,
-    sole_voter,
+    sole_voter, timeline,
 };
 
 /// Being taken in may need a snapshot.
@@ -58,6 +58,9 @@ impl Discovery {
                      directory is a copy of the other: restart one of them with an empty directory",
                     me.node
                 );
+            }
+            for other in answers.values().flatten() {
+                timeline::check_introduction(&self.raft, &me, other);
             }
             sole_voter::check_answers(&self.raft, &answers).await;
             let pause = match &me.state {

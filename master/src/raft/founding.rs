@@ -139,7 +139,7 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
         None => Step::Mend(format!(
             "cannot join the cluster: its state remains on only {} of {} masters ({}), and a \
              quorum of {} is required; start the masters that still have their data directories. \
-             If those are permanently lost, see docs/backup.md",
+             If those are permanently lost, use `dulse cluster recover --survivor` (see docs/backup.md)",
             left.len(),
             members.len(),
             left.into_iter().collect::<Vec<_>>().join(", "),
@@ -175,6 +175,7 @@ mod tests {
             supported: FeatureLevel::HIGHEST,
             membership_index: None,
             is_learner: false,
+            timeline: Default::default(),
         }
     }
 

@@ -5,7 +5,10 @@
 
 use std::collections::BTreeMap;
 
-use dulse_shared::{id::ClusterId, wire::FeatureLevel};
+use dulse_shared::{
+    id::ClusterId,
+    wire::{FeatureLevel, Timeline},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -37,6 +40,8 @@ pub(super) struct Introduction {
     /// Whether its own log has it as a learner. Builds below level 3 omit it.
     #[serde(default)]
     pub(super) is_learner: bool,
+    #[serde(default, skip_serializing_if = "Timeline::is_initial")]
+    pub(super) timeline: Timeline,
 }
 
 /// Whether a master is in a cluster.

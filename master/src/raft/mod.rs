@@ -33,7 +33,9 @@ mod sole_voter;
 mod state_machine;
 mod status;
 mod storage_thread;
+mod survivor;
 mod ticker;
+mod timeline;
 mod timing;
 mod type_config;
 
@@ -44,3 +46,4 @@ pub(crate) use error::ProposeError;
 pub use error::RaftStartError;
 pub(crate) use node::{Raft, RaftConfig};
 pub(crate) use status::Leadership;
+pub use survivor::{Survivor, SurvivorError};

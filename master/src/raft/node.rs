@@ -89,6 +89,8 @@ pub(crate) struct Node {
     pub(super) counters: Counters,
     /// What keeps the masters from founding a cluster, or this one from being taken in.
     pub(super) obstacle: Mutex<Option<String>>,
+    /// The volume servers that a survivor's recovery waits for.
+    pub(super) recovery_obstacle: Mutex<Option<String>>,
     /// [`Raft::stop`] was called: that the node ends is no failure.
     pub(super) stopping: CancellationToken,
 }
@@ -251,6 +253,10 @@ impl Raft {
         *self.obstacle.lock() = obstacle;
     }
 
+    pub(crate) fn note_recovery_obstacle(&self, obstacle: Option<String>) {
+        *self.recovery_obstacle.lock() = obstacle;
+    }
+
     /// What keeps this master from taking part, or the masters from coming together or naming their
     /// cluster, as far as this one knows.
     pub(crate) fn obstacle(&self) -> Option<String> {
@@ -258,6 +264,11 @@ impl Raft {
             && let Some(full) = monitor::full_disks(self)
         {
             return Some(full);
+        }
+        if self.applied.is_recovering() {
+            let brief =
+                || "this master is recovering from the volume servers; try again".to_owned();
+            return Some(self.recovery_obstacle.lock().clone().unwrap_or_else(brief));
         }
         if self.applied.is_named() {
             return self.sole_voter.obstacle();

@@ -22,6 +22,7 @@ use super::{
     founding::Answers,
     hello::{HELLO, Introduction, MasterState},
     status::Status,
+    timeline,
     type_config::{Core, Peer},
 };
 
@@ -65,6 +66,7 @@ impl Peers {
             supported: FeatureLevel::HIGHEST,
             membership_index: self.status.applied.membership().log_id().map(|log_id| log_id.index),
             is_learner: self.status.membership().learner_ids().any(|node| node == self.status.id),
+            timeline: self.status.applied.desired().timeline,
         })
     }
 
@@ -98,7 +100,8 @@ impl Peers {
             let said = self.ask(&address, me).await.ok();
             Some((text, said))
         });
-        let answers: Answers = join_all(asked).await.into_iter().flatten().collect();
+        let mut answers: Answers = join_all(asked).await.into_iter().flatten().collect();
+        timeline::ignore_superseded(me, &mut answers);
         for said in answers.values().flatten() {
             self.learn(said);
         }

@@ -35,7 +35,7 @@ use super::{
     node::Raft,
     resync,
     rpc::{self, Addressed, SnapshotRequest},
-    sole_voter,
+    sole_voter, timeline,
     type_config::{NodeId, TypeConfig, Vote},
 };
 use crate::desired_state::ReplicatedState;
@@ -214,10 +214,14 @@ async fn transfer_leader(
 /// For whoever is here: that is what is asked.
 async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introduction>, Problem> {
     let other: Introduction = decode("a discovery request", &body).map_err(unreadable)?;
-    raft.peers.learn(&other);
-    joining::hear(&raft, &other);
-    sole_voter::check_introduction(&raft, &other).await;
-    Ok(Json(raft.peers.introduction().await?))
+    let me = raft.peers.introduction().await?;
+    timeline::check_introduction(&raft, &me, &other);
+    if !timeline::is_superseded(&other, &me) {
+        raft.peers.learn(&other);
+        joining::hear(&raft, &other);
+        sole_voter::check_introduction(&raft, &other).await;
+    }
+    Ok(Json(me))
 }
 
 async fn join(State(raft): State<Raft>, body: Bytes) -> Result<Json<Joined>, Problem> {

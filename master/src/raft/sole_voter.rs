@@ -57,6 +57,12 @@ impl SoleVoterGuard {
         self.obstacle.lock().clone()
     }
 
+    /// Ends the master, whose directory is outdated.
+    pub(super) fn stop(&self, reason: String) {
+        self.outdated.get_or_init(|| reason);
+        self.found_outdated.cancel();
+    }
+
     /// Resolves with the reason once this master's directory has turned out to be an old copy.
     pub(super) async fn outdated(&self) -> String {
         self.found_outdated.cancelled().await;
@@ -73,8 +79,12 @@ pub(super) async fn check_answers(raft: &Raft, answers: &Answers) {
     if guard.has_checked_peers.load(Ordering::Acquire) {
         return;
     }
-    let is_sole_voter = sole_voter_since(raft).await.is_some();
-    let obstacle = if is_sole_voter { hidden_quorum(raft, answers).await } else { None };
+    let since = sole_voter_since(raft).await;
+    let is_sole_voter = since.is_some();
+    // The operator of a recovery has declared the others lost.
+    let may_be_copy =
+        is_sole_voter && since != raft.applied.desired().continuation.map(|it| it.index);
+    let obstacle = if may_be_copy { hidden_quorum(raft, answers).await } else { None };
     if let Some(why) = &obstacle {
         tracing::warn!("{why}");
     }
@@ -100,17 +110,13 @@ pub(super) async fn check_introduction(raft: &Raft, other: &Introduction) {
         return;
     }
     if sole_voter_since(raft).await.is_some_and(|index| Some(index) < other.membership_index) {
-        let guard = &raft.sole_voter;
-        guard.outdated.get_or_init(|| {
-            format!(
-                "{} is an outdated copy: it records this master as the only one, but {} shows that \
+        raft.sole_voter.stop(format!(
+            "{} is an outdated copy: it records this master as the only one, but {} shows that \
                  the cluster has grown since. Move this master's directory away and start it with \
                  --peers listing all masters: it then rejoins them",
-                raft.path.display(),
-                other.address.address
-            )
-        });
-        guard.found_outdated.cancel();
+            raft.path.display(),
+            other.address.address
+        ));
     }
 }
 

@@ -45,6 +45,8 @@ pub(crate) struct Applied {
     index: watch::Sender<u64>,
     /// Whether the cluster has a name: asked with every assign, without the lock.
     is_named: Arc<AtomicBool>,
+    /// Whether a survivor has yet to catch up from the volume servers. Asked as often.
+    is_recovering: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
@@ -60,7 +62,8 @@ impl Applied {
         let inner = snapshot.map_or_else(Inner::default, |(meta, state)| Inner::of(&meta, state));
         let (index, _) = watch::channel(inner.index());
         let is_named = Arc::new(AtomicBool::new(inner.state.cluster.cluster.is_some()));
-        Self { inner: Arc::new(RwLock::new(inner)), index, is_named }
+        let is_recovering = Arc::new(AtomicBool::new(inner.state.desired.is_recovering()));
+        Self { inner: Arc::new(RwLock::new(inner)), index, is_named, is_recovering }
     }
 
     /// Looks at the state; `read` must be quick, nothing is applied meanwhile.
@@ -86,6 +89,10 @@ impl Applied {
     /// Whether the cluster has a name.
     pub(super) fn is_named(&self) -> bool {
         self.is_named.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.is_recovering.load(Ordering::Acquire)
     }
 
     /// The index of the last applied entry. It grows with every change of the state.
@@ -114,6 +121,7 @@ impl Applied {
         let result = change(&mut inner);
         let index = inner.index();
         self.is_named.store(inner.state.cluster.cluster.is_some(), Ordering::Release);
+        self.is_recovering.store(inner.state.desired.is_recovering(), Ordering::Release);
         drop(inner);
         self.index.send_replace(index);
         result
@@ -170,7 +178,7 @@ impl StateMachine {
         Self { applied, catalog, storage, retention }
     }
 
-    async fn apply_one(&self, entry: Entry) -> io::Result<Option<Outcome>> {
+    pub(super) async fn apply_one(&self, entry: Entry) -> io::Result<Option<Outcome>> {
         let log_bytes = self.retention.count(entry_bytes(&entry));
         match &entry.payload {
             EntryPayload::Normal(Proposal::Cluster(Command::ChangeCatalog { commits })) => {

@@ -27,8 +27,8 @@ use crate::full_disk::FullDisk;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
     /// This master leads, a quorum confirmed it within the election timeout (a master by itself is
-    /// its own quorum), it has applied everything its predecessors committed, and the cluster has a
-    /// name.
+    /// its own quorum), it has applied everything its predecessors committed, the cluster has a
+    /// name, and no recovery from a survivor is pending.
     pub is_leader: bool,
     /// The current term; each has at most one leader.
     pub term: u64,
@@ -170,7 +170,7 @@ impl Status {
     }
 
     fn is_confirmed(&self, metrics: &Metrics) -> bool {
-        self.applied.is_named() && self.is_elected_by(metrics)
+        self.applied.is_named() && !self.applied.is_recovering() && self.is_elected_by(metrics)
     }
 
     fn is_elected_by(&self, metrics: &Metrics) -> bool {

@@ -53,6 +53,7 @@ impl Round {
             supported: FeatureLevel::HIGHEST,
             membership_index: None,
             is_learner: learners.contains(name),
+            timeline: Default::default(),
         };
         let current = Current {
             cluster: Some(ClusterId::from(7)),

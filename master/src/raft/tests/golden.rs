@@ -421,3 +421,23 @@ fn the_desired_state_keeps_its_format() {
     golden(&json, &snapshot_text().replace("[13]}}", &desired.concat()));
     assert_eq!(json.into_parts().unwrap(), (meta, state));
 }
+
+#[test]
+fn a_recovery_from_a_survivor_keeps_its_format() {
+    let (_, state) = snapshot();
+    let cluster = state.cluster.unwrap();
+    let volumes = serde_json::to_string(&state.configs().collect::<Vec<_>>()).unwrap();
+    let recovery = format!(r#"{{"cluster":"{cluster}","next_key":5,"next_volume_id":6}}"#);
+    for change in [
+        format!(r#"{{"do":"recover_on_timeline","recovery":{recovery},"timeline":7}}"#),
+        format!(r#"{{"do":"adopt_volumes","volumes":{volumes}}}"#),
+        r#"{"do":"finish_continuation"}"#.to_owned(),
+    ] {
+        let proposal = serde_json::from_str(&change).unwrap();
+        golden_entry(EntryPayload::Normal(proposal), &format!(r#"{{"desired":{change}}}"#));
+    }
+    let text = r#"{"timeline":7,"continuation":{"index":9,"is_pending":true}}"#;
+    let desired: crate::desired_state::DesiredState = serde_json::from_str(text).unwrap();
+    assert!(desired.is_recovering() && !desired.timeline.is_initial());
+    assert_eq!(serde_json::to_string(&desired).unwrap(), text);
+}

@@ -5,6 +5,7 @@
 //! `DULSE_PARTITION_SEEDS=100..200` runs other seeds. A seed fixes the faults and their pauses, but the
 //! masters run in real time, so a failure may need several runs to recur.
 
+mod survivor;
 mod world;
 
 use std::{collections::BTreeSet, fs, ops::Range, time::Duration};

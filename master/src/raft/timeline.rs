@@ -1,0 +1,51 @@
+//! Keeps masters apart that a recovery has put on different timelines: the lower one is ignored, and stops.
+
+use dulse_shared::{id::ClusterId, wire::Timeline};
+
+use super::{
+    founding::Answers,
+    hello::{Introduction, MasterState},
+    node::Raft,
+};
+
+impl Raft {
+    /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
+    pub(crate) fn check_timeline(&self, witness: &str, theirs: Timeline) -> Option<String> {
+        (theirs > self.applied.desired().timeline).then(|| {
+            let reason = format!(
+                "{} is outdated: {witness} shows that the cluster was recovered without this master. \
+                 Move this master's directory away and start it with --peers listing all masters: it \
+                 then rejoins them",
+                self.path.display()
+            );
+            self.sole_voter.stop(reason.clone());
+            reason
+        })
+    }
+}
+
+fn cluster_of(master: &Introduction) -> Option<ClusterId> {
+    match master.state {
+        MasterState::Member { cluster, .. } => cluster,
+        MasterState::New => None,
+    }
+}
+
+/// Whether a recovery has replaced `one` by `other`.
+pub(super) fn is_superseded(one: &Introduction, other: &Introduction) -> bool {
+    one.timeline < other.timeline && cluster_of(one).is_some_and(|it| cluster_of(other) == Some(it))
+}
+
+pub(super) fn check_introduction(raft: &Raft, me: &Introduction, other: &Introduction) {
+    if is_superseded(me, other) {
+        raft.check_timeline(&format!("master {}", other.address.address), other.timeline);
+    }
+}
+
+/// Treats superseded masters as unreachable, so that nobody joins them or yields to them.
+pub(super) fn ignore_superseded(me: &Introduction, answers: &mut Answers) {
+    let all: Vec<Introduction> = answers.values().flatten().chain([me]).cloned().collect();
+    for answer in answers.values_mut() {
+        answer.take_if(|said| all.iter().any(|other| is_superseded(said, other)));
+    }
+}
