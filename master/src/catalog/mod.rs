@@ -20,6 +20,7 @@ mod rows;
 mod salvage;
 mod service;
 mod shadow;
+mod shrink;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -17,6 +17,7 @@ use super::{
     file::{CatalogFile, Format, Header, Writer},
     merge::Window,
     rows::Catalog,
+    shrink::ROW_OVERHEAD_BYTES,
     state::State,
     view::View,
 };
@@ -55,8 +56,8 @@ impl Catalog {
         })
     }
 
-    /// Verifies every row, the row count and the digest, as the file system has them.
-    pub(crate) fn scrub(&self, stop: &CancellationToken) -> io::Result<()> {
+    /// Verifies every row, the row count and the digest, as the file system has them. Returns the rows' bytes.
+    pub(crate) fn scrub(&self, stop: &CancellationToken) -> io::Result<u64> {
         let writing = self.0.writing.lock();
         // The serving view keeps later flushes from reusing the pages that the shadow reads.
         self.read(
@@ -64,7 +65,12 @@ impl Catalog {
             |(), view| {
                 let shadow = self.shadow_of(view)?;
                 drop(writing);
-                shadow.for_each(|_, _| unless_stopped(stop))
+                let mut bytes = 0;
+                shadow.for_each(|key, row| {
+                    bytes += (key.len() + row.value.len()) as u64 + ROW_OVERHEAD_BYTES;
+                    unless_stopped(stop)
+                })?;
+                Ok(bytes)
             },
         )
     }

@@ -56,7 +56,7 @@ impl Raft {
     /// Damage is no error here: the catalog records it.
     pub(super) async fn scrub_catalog(&self) -> io::Result<()> {
         let stop = self.stopping.clone();
-        match self.catalog.blocking(move |catalog| catalog.scrub(&stop)).await {
+        match self.catalog.blocking(move |catalog| catalog.scrub_and_shrink(&stop)).await {
             Ok(()) => _ = self.counters.scrubs.inc(),
             Err(error) if is_corrupt(&error) => {}
             Err(error) => return Err(error),

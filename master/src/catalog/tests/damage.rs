@@ -131,7 +131,7 @@ fn any_flipped_bit_is_harmless_or_detected_and_a_salvage_invents_no_row() {
         let catalog = stored.open();
         catalog.apply(2, &[put("~ not listed", "")]).unwrap();
         let flushed = if seed % 3 == 0 { catalog.flush().map(drop) } else { Ok(()) };
-        let scrubbed = flushed.and_then(|()| catalog.scrub(&CancellationToken::new()));
+        let scrubbed = flushed.and_then(|()| catalog.scrub(&CancellationToken::new()).map(drop));
         let read = scrubbed.and_then(|()| catalog.rows(&keys));
         if let Ok(read) = read {
             assert!(read == rows, "seed {seed}");

@@ -1,0 +1,71 @@
+//! Returns the space of deleted rows to the file system. The database only reuses it.
+
+use std::{fs, io, os::unix::fs::MetadataExt};
+
+use tokio_util::sync::CancellationToken;
+
+use super::rows::Catalog;
+
+/// A file is rewritten when it is this many times larger than its rows. A new one is up to half as large.
+const MAX_OVERHEAD: u64 = 6;
+const MIN_FILE_BYTES: u64 = 16 << 20;
+/// Nothing is flushed during a rewrite, so a longer one would hold up commits.
+const MAX_REWRITTEN_BYTES: u64 = 256 << 20;
+/// The revision, the checksum and the database's offsets.
+pub(super) const ROW_OVERHEAD_BYTES: u64 = 20;
+
+impl Catalog {
+    /// Scrubs the file, and rewrites it if it is mostly free pages. Blocks.
+    pub(crate) fn scrub_and_shrink(&self, stop: &CancellationToken) -> io::Result<()> {
+        let row_bytes = self.scrub(stop)?;
+        let file_bytes = fs::metadata(&self.0.path).map_or(0, |file| file.blocks() * 512);
+        if row_bytes <= MAX_REWRITTEN_BYTES
+            && file_bytes > MIN_FILE_BYTES.max(row_bytes * MAX_OVERHEAD)
+        {
+            self.migrate(stop)?;
+            tracing::info!("rewrote the catalog file, to free the space of deleted rows");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::{Commit, FeatureLevel};
+
+    use super::*;
+    use crate::catalog::CATALOG_FILE;
+
+    #[test]
+    fn the_file_shrinks_after_a_mass_delete_and_keeps_the_other_rows() {
+        let (dir, stop) = (tempfile::tempdir().unwrap(), CancellationToken::new());
+        let file = || fs::metadata(dir.path().join(CATALOG_FILE)).unwrap();
+        let catalog = Catalog::open(dir.path(), 0..=0).unwrap();
+        catalog.raise_level(FeatureLevel::HIGHEST);
+        let commit = |entry, rows: Vec<_>| {
+            catalog.apply(entry, &[Commit { rows, ..Commit::default() }]).unwrap();
+            catalog.flush().unwrap();
+        };
+        commit(
+            1,
+            (0..8_000).map(|n| (format!("{n:04}"), Some("v".repeat(3_000).into()))).collect(),
+        );
+        let full = file();
+        catalog.scrub_and_shrink(&stop).unwrap();
+        assert_eq!(file().ino(), full.ino());
+
+        commit(
+            2,
+            (0..8_000).filter(|n| n % 100 != 99).map(|n| (format!("{n:04}"), None)).collect(),
+        );
+        assert!(file().blocks() > full.blocks() / 2);
+        catalog.scrub_and_shrink(&stop).unwrap();
+        assert!(file().blocks() < full.blocks() / 10);
+        commit(3, vec![("new".to_owned(), Some("row".into()))]);
+        drop(catalog);
+        let reopened = Catalog::open(dir.path(), 3..=3).unwrap();
+        let rows = reopened.rows(&["0098", "0099", "7999", "new"].map(str::to_owned)).unwrap();
+        let revisions: Vec<_> = rows.iter().map(|row| Some(row.as_ref()?.revision)).collect();
+        assert_eq!(revisions, [None, Some(1), Some(1), Some(3)]);
+    }
+}
