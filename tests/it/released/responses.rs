@@ -19,7 +19,8 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The master updates its gauges twice a second.
 const GAUGE_DELAY: Duration = Duration::from_secs(1);
-const MAX_SCRAPES: usize = 10;
+/// Bucket usage is refreshed far less often.
+const MAX_SCRAPES: usize = 90;
 
 const COMMON_REQUESTS: &[&str] = &[
     "GET /",
