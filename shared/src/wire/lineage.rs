@@ -243,9 +243,11 @@ mod tests {
     }
 
     #[test]
-    fn the_text_of_a_record_is_bounded() {
+    fn the_text_of_a_record_fits_the_file_of_a_volume_server() {
+        // Beside a version and a checksum.
+        let capacity = 4_096 - 5;
         for epoch in [MAX_EPOCH - 1, MAX_EPOCH] {
-            assert!(sampled_epochs(epoch).count() * TOKEN_DIGITS + 20 < 3_000);
+            assert!(sampled_epochs(epoch).count() * TOKEN_DIGITS + 20 <= capacity);
         }
     }
 
