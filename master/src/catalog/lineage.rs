@@ -29,7 +29,7 @@ use dulse_shared::{
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::commit_queue::CommitQueue;
+use super::{commit_queue::CommitQueue, offer_deadlines::OfferDeadlines};
 use crate::{
     cluster::{Cluster, rollback},
     raft::Raft,
@@ -38,8 +38,6 @@ use crate::{
 /// Between two anchors that nobody waits for. A rollback by less can lose uploads unnoticed.
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// A server syncs a small file. Callers wait five seconds for the whole lookup.
-const OFFER_LIMIT: Duration = Duration::from_secs(3);
 /// For the last anchor, before a leader stops without a successor.
 const STOP_LIMIT: Duration = Duration::from_secs(1);
 /// The keys of S3's buckets.
@@ -60,6 +58,7 @@ pub(super) struct LineageKeeper {
     peers: PeerClient,
     queue: CommitQueue,
     rounds: SharedRounds,
+    deadlines: OfferDeadlines,
     /// Counts commits and demands for an anchor.
     demanded: AtomicU64,
     /// The count that the last anchor covers.
@@ -80,6 +79,7 @@ impl LineageKeeper {
             cluster,
             peers,
             rounds: SharedRounds::default(),
+            deadlines: OfferDeadlines::default(),
             demanded: AtomicU64::new(0),
             anchored: AtomicU64::new(0),
             asked: Mutex::default(),
@@ -176,8 +176,7 @@ impl LineageKeeper {
         let (salvage_entry, servers) = (self.raft.catalog.salvage_entry(), LiveServers::of(self));
         let is_new_term = self.asked.lock().term != term;
         let result = self.exchange(&servers, must_anchor, is_new_term).await;
-        let runs = servers.by_id.iter().map(|(id, (incarnation, _))| (*id, *incarnation));
-        *self.asked.lock() = Asked { term, salvage_entry, servers: runs.collect() };
+        *self.asked.lock() = Asked { term, salvage_entry, servers: servers.runs().collect() };
         result.inspect(|()| self.anchored.store(demanded, Ordering::SeqCst))
     }
 
@@ -260,15 +259,23 @@ impl<'a> LiveServers<'a> {
         let is_marked = keeper.cluster.log.catalog_row(OUTDATED_KEY).is_some();
         Self { keeper, by_id, has_skipped_ids: AtomicBool::new(is_marked) }
     }
+
+    fn runs(&self) -> impl Iterator<Item = (ServerId, Incarnation)> {
+        self.by_id.iter().map(|(id, (incarnation, _))| (*id, *incarnation))
+    }
 }
 
 impl VolumeServers for LiveServers<'_> {
     fn offer(&self, offer: LineageOffer) -> BoxFuture<'_, Option<LineageReply>> {
         Box::pin(async move {
-            let (_, address) = self.by_id.get(&offer.server)?;
-            let reply = self.keeper.peers.post(address, LineageOffer::ROUTE, &offer, OFFER_LIMIT);
+            let (incarnation, address) = self.by_id.get(&offer.server)?;
+            let (run, deadlines) = ((offer.server, *incarnation), &self.keeper.deadlines);
+            let limit = deadlines.limit(run, self.runs());
+            let reply = self.keeper.peers.post(address, LineageOffer::ROUTE, &offer, limit);
             let log = |error: &_| tracing::debug!("cannot send the S3 catalog's lineage: {error}");
-            reply.await.inspect_err(log).ok()
+            let reply = reply.await.inspect_err(log).ok();
+            deadlines.note(run, matches!(reply, None | Some(LineageReply::Unwritable)));
+            reply
         })
     }
 

@@ -14,6 +14,7 @@ mod file;
 mod forwarder;
 mod lineage;
 mod merge;
+mod offer_deadlines;
 mod persist;
 mod routes;
 mod rows;

@@ -1,0 +1,56 @@
+//! How long the leader waits for each volume server to store the catalog's lineage.
+//!
+//! Every anchor asks all servers, so one disk that hangs would delay them all. A server that has failed once
+//! gets only a short time, until it responds within that or restarts.
+
+use std::{collections::HashSet, time::Duration};
+
+use dulse_shared::{id::ServerId, wire::Incarnation};
+use parking_lot::Mutex;
+
+/// A server syncs a small file. Callers wait five seconds for the whole lookup.
+const FULL_LIMIT: Duration = Duration::from_secs(3);
+/// Enough to report a rollback, which takes no write.
+const SHORT_LIMIT: Duration = Duration::from_millis(250);
+
+pub(super) type Run = (ServerId, Incarnation);
+
+#[derive(Default)]
+pub(super) struct OfferDeadlines {
+    failing: Mutex<HashSet<Run>>,
+}
+
+impl OfferDeadlines {
+    /// An anchor needs one of the `live` servers, so all get the full time if all are failing.
+    pub(super) fn limit(&self, run: Run, mut live: impl Iterator<Item = Run>) -> Duration {
+        let failing = self.failing.lock();
+        let is_dispensable = failing.contains(&run) && live.any(|other| !failing.contains(&other));
+        if is_dispensable { SHORT_LIMIT } else { FULL_LIMIT }
+    }
+
+    pub(super) fn note(&self, run: Run, has_failed: bool) {
+        let mut failing = self.failing.lock();
+        failing.retain(|(server, _)| *server != run.0);
+        failing.extend(has_failed.then_some(run));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::server;
+
+    #[test]
+    fn a_failing_server_is_waited_for_only_while_no_other_works() {
+        let (deadlines, runs) =
+            (OfferDeadlines::default(), [1, 2].map(|n| (server(n), Incarnation::default())));
+        let limits = || runs.map(|run| deadlines.limit(run, runs.into_iter()));
+        assert_eq!(limits(), [FULL_LIMIT; 2]);
+        deadlines.note(runs[0], true);
+        assert_eq!(limits(), [SHORT_LIMIT, FULL_LIMIT]);
+        deadlines.note(runs[1], true);
+        assert_eq!(limits(), [FULL_LIMIT; 2]);
+        deadlines.note(runs[0], false);
+        assert_eq!(limits(), [FULL_LIMIT, SHORT_LIMIT]);
+    }
+}
