@@ -158,7 +158,9 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
 
 fn restart_advice(current: Backend) -> &'static str {
     match current {
-        Backend::Postgres => "restart every gateway with --catalog-url",
+        Backend::Postgres => {
+            "restart every gateway with --catalog-url, unless it has this one already"
+        }
         Backend::Embedded => "restart every gateway without --catalog-url",
     }
 }
@@ -178,6 +180,9 @@ fn print_status(status: &CatalogStatus) {
     }
     let content = match status.database {
         None => return,
+        Some(_) if status.has_diverged && status.current == Backend::Embedded => {
+            "a catalog from another history, which this cluster does not use"
+        }
         Some(_) if status.has_diverged => {
             "a history that the masters lack, because they are a clone or were rolled back: see `dulse s3 \
              catalog replace --help`"

@@ -27,10 +27,19 @@ impl<'a> Backends<'a> {
 
     /// Refuses masters that have diverged from the database. It writes nothing.
     pub(crate) async fn require_owner(self) -> Result<(), Problem> {
-        match self.database.1.placement {
-            Some(_) => self.link().require_owner().await,
-            None => Ok(()),
+        if self.database.1.placement.is_none() {
+            return Ok(());
         }
+        let is_in_use = self.masters.1.database_in_use().is_some();
+        self.link().require_owner().await.map_err(|problem| match problem.code {
+            // Taking it back would give up the masters' own catalog for a stale one.
+            REFUSED if !is_in_use => Problem::new(
+                REFUSED,
+                "the database has diverged from the masters, whose own catalog is the current one: use \
+                 an empty database, and drop this one's tables if no other cluster needs them",
+            ),
+            _ => problem,
+        })
     }
 
     pub(crate) async fn has_diverged(self) -> Result<bool, Problem> {

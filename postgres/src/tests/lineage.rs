@@ -179,3 +179,14 @@ async fn the_stored_rows_of_each_level_keep_their_meaning() {
     assert_eq!(migrated.rows, 42);
     assert!(may_delete(&cluster.with_url()).await);
 }
+
+#[tokio::test]
+async fn masters_with_a_catalog_of_their_own_are_not_told_to_take_a_diverged_database() {
+    let (original, gateway) = in_use().await;
+    let clone = original.clone_masters().await;
+    assert!(may_delete(&gateway).await);
+    let commands = clone.migration();
+    commands.replace(Backend::Embedded).await.unwrap();
+    let refusal = commands.prune(&drop).await.unwrap_err().message;
+    assert!(refusal.contains(DIVERGED) && !refusal.contains("replace"), "{refusal}");
+}
