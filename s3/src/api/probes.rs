@@ -13,7 +13,13 @@ use super::request::head::Head;
 use crate::{
     error::Error,
     gateway::Gateway,
-    metadata::{buckets, encryption::activation},
+    metadata::{
+        buckets,
+        encryption::{
+            activation,
+            key_file::{DEFAULT_MASTER_KEY, KeyVersion},
+        },
+    },
 };
 
 const MINIO_APIS: [&str; 4] =
@@ -73,13 +79,15 @@ pub(super) async fn respond(
 
 async fn readiness(gateway: &Gateway) -> Response {
     let store = gateway.store();
+    // Access keys depend on this one. Without another, only the requests that name it fail.
+    let is_usable = |version: &KeyVersion| {
+        version.name != DEFAULT_MASTER_KEY || store.keyring.secret_in_file(version).is_ok()
+    };
     match activation::active_versions(store.catalog()).await {
-        Ok(active) if active.iter().all(|it| store.keyring.secret_in_file(it).is_ok()) => {
-            StatusCode::OK.into_response()
-        }
+        Ok(active) if active.iter().all(is_usable) => StatusCode::OK.into_response(),
         // The route is public, so only the log names the key.
         Ok(_) => {
-            let reason = "this gateway lacks an active master key: see `dulse s3 master-keys`\n";
+            let reason = "this gateway lacks the default master key: see `dulse s3 master-keys`\n";
             (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
         }
         Err(cause) => {

@@ -104,6 +104,19 @@ fn a_gateway_is_ready_only_with_the_active_master_key() {
     await_readiness(&store.caller.host, 200);
     fs::copy(keys.path(), copy.path()).unwrap();
     await_readiness(&other.host, 200);
+
+    // A tenant's key that is taken out of all files does not take all gateways out of service.
+    let only_default = fs::read(keys.path()).unwrap();
+    let tenant = keys.add("tenant");
+    fs::copy(keys.path(), copy.path()).unwrap();
+    await_status(&store, &tenant, "active", &[]);
+    fs::write(copy.path(), only_default).unwrap();
+    let with_it = [(super::ALGORITHM, "aws:kms"), (super::KEY_ID, "tenant")];
+    eventually("the key is gone", LIMIT, || {
+        let put = other.send(reqwest::Method::PUT, "/bucket/tenant", &with_it, Vec::new());
+        (put.status != 200).then_some(())
+    });
+    assert_eq!(get(&format!("http://{}/readyz", other.host)).status, 200);
 }
 
 #[test]
