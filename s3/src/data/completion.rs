@@ -127,6 +127,7 @@ async fn completed_before(store: &Store, request: &Completion<'_>) -> Result<Obj
         request.customer_key.as_ref(),
     )?;
     digests::reveal_object(&mut object, key.as_ref())?;
+    store.anchor().await?;
     Ok(object)
 }
 

@@ -258,11 +258,17 @@ pub(crate) async fn delete_version(
 ) -> Result<Option<Object>> {
     let (mut txn, mut turn) = (store.begin(), None);
     loop {
-        let (bucket, Some(version)) = lookup_version(store, path, id).await? else {
+        let (bucket, version) = lookup_version(store, path, id).await?;
+        // An older version may become current, or one of those that a rule keeps.
+        let needs_anchor =
+            bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING);
+        let Some(version) = version else {
+            if needs_anchor {
+                store.anchor().await?;
+            }
             return Ok(None);
         };
-        // An older version may become current, or one of those that a rule keeps.
-        if bucket.versioning.is_some() && bucket.settings.contains_key(lifecycle::SETTING) {
+        if needs_anchor {
             txn = txn.anchored();
         }
         preconditions.check(Some(&version), &store.keyring)?;

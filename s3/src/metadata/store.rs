@@ -92,6 +92,13 @@ impl Store {
         Transaction::new(self.catalog())
     }
 
+    /// For a retry that finds its change made already: see [`Transaction::anchored`].
+    pub(crate) async fn anchor(&self) -> Result<()> {
+        let mut txn = self.begin().anchored();
+        while !txn.commit().await? {}
+        Ok(())
+    }
+
     pub(crate) fn walk(&self, prefix: String) -> Walk<'_> {
         Walk::new(self.catalog(), prefix)
     }
