@@ -128,7 +128,11 @@ pub(crate) async fn fetch(client: &Client) -> Result<HealthReport, ClientError> 
     let mut asked: FuturesUnordered<_> = places.iter().map(|place| ask(client, place)).collect();
     let mut seen = Err(ClientError::NoMasters);
     while let Some(said) = asked.next().await {
-        if said.is_ok() || seen.is_err() {
+        // A master that waits to join knows nothing of the cluster.
+        let rank = |report: &Result<HealthReport, ClientError>| {
+            report.as_ref().ok().map(|report| report.health.cluster.is_some())
+        };
+        if rank(&said) >= rank(&seen) {
             seen = said;
         }
         if seen.as_ref().is_ok_and(|status| !status.health.leader.is_empty()) {
