@@ -380,7 +380,9 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
     }
     if faults > 0 {
         steps.push(format!(
-            "{faults} objects, versions or parts lack their data: upload again or delete those that \
+            "{faults} objects, versions or parts lack their data, or cannot be read now. While `dulse \
+             status` reports a volume as unavailable or under-replicated, delete nothing: wait, and \
+             rebuild again. Otherwise upload again or delete those that \
              `dulse s3 rebuild --replace` does not repair, or add `--undelete BUCKET/PREFIX` to go back \
              to an overwritten version in quarantine"
         ));
