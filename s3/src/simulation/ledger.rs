@@ -174,14 +174,29 @@ impl Ledger {
 
     /// After a complete rebuild that replaces what conflicts.
     pub(super) fn assert_restored(&self) {
-        for (stamp, Version { body, may_stay_in_quarantine, .. }) in self.promised() {
-            let is_visible = self.timeline.visible.contains_key(stamp);
-            assert!(is_visible || *may_stay_in_quarantine, "violation: {body:?} was not restored");
+        for (stamp, version) in self.promised() {
+            let stands_in = |(other_stamp, other): (&u64, &Version)| {
+                other.is_same_completion(version)
+                    && (other.is_deleted || self.timeline.visible.contains_key(other_stamp))
+            };
+            let is_restored =
+                self.timeline.visible.contains_key(stamp) || self.versions.iter().any(stands_in);
+            assert!(
+                is_restored || version.may_stay_in_quarantine,
+                "violation: {:?} was not restored",
+                version.body
+            );
         }
     }
 }
 
 impl Version {
+    /// Each attempt at a completion writes manifests with its own stamp, and a rebuild takes the newest.
+    fn is_same_completion(&self, other: &Self) -> bool {
+        let upload = self.object.upload.as_ref();
+        self.body == other.body && upload.is_some_and(|it| other.object.is_from_upload(&it.id))
+    }
+
     fn new(key: usize, object: &Object, needles: &Needles) -> Self {
         let mut used = HashSet::new();
         let body = invariants::bytes(needles, &fids(&object.data), &mut used)
