@@ -138,10 +138,13 @@ impl Ledger {
                 .get(stamp)
                 .is_some_and(|removed| !self.has_late_copies || *removed == fids(&object.data));
             assert!(!has_returned, "violation: garbage was restored: {object:?}");
-            self.versions.entry(*stamp).or_insert_with(|| Version {
-                may_stay_in_quarantine: !object.is_versioned && self.writers[*key] > 1,
-                ..Version::new(*key, object, &world.needles)
-            });
+            if !self.versions.contains_key(stamp) {
+                let mut version = Version::new(*key, object, &world.needles);
+                version.may_stay_in_quarantine = !object.is_versioned && self.writers[*key] > 1;
+                version.is_acknowledged =
+                    self.promised().any(|(_, other)| other.is_same_completion(&version));
+                self.versions.insert(*stamp, version);
+            }
         }
         for (stamp, (_, object)) in earlier {
             if !self.timeline.visible.contains_key(&stamp) {
@@ -162,7 +165,20 @@ impl Ledger {
     }
 
     fn promised(&self) -> impl Iterator<Item = (&u64, &Version)> {
-        self.versions.iter().filter(|(_, version)| version.is_acknowledged && !version.is_deleted)
+        self.versions.iter().filter(|(stamp, version)| {
+            version.is_acknowledged
+                && !version.is_deleted
+                && !self.is_stood_in_for(**stamp, version)
+        })
+    }
+
+    /// Whether a rebuild has restored it from another attempt at its completion, which then counts instead.
+    fn is_stood_in_for(&self, stamp: u64, version: &Version) -> bool {
+        let is_visible = |stamp| self.timeline.visible.contains_key(&stamp);
+        let stands_in = |(other_stamp, other): (&u64, &Version)| {
+            other.is_same_completion(version) && (other.is_deleted || is_visible(*other_stamp))
+        };
+        !is_visible(stamp) && self.versions.iter().any(stands_in)
     }
 
     pub(super) fn assert_data_survives(&self, needles: &Needles) {
@@ -174,18 +190,9 @@ impl Ledger {
 
     /// After a complete rebuild that replaces what conflicts.
     pub(super) fn assert_restored(&self) {
-        for (stamp, version) in self.promised() {
-            let stands_in = |(other_stamp, other): (&u64, &Version)| {
-                other.is_same_completion(version)
-                    && (other.is_deleted || self.timeline.visible.contains_key(other_stamp))
-            };
-            let is_restored =
-                self.timeline.visible.contains_key(stamp) || self.versions.iter().any(stands_in);
-            assert!(
-                is_restored || version.may_stay_in_quarantine,
-                "violation: {:?} was not restored",
-                version.body
-            );
+        for (stamp, Version { body, may_stay_in_quarantine, .. }) in self.promised() {
+            let is_visible = self.timeline.visible.contains_key(stamp);
+            assert!(is_visible || *may_stay_in_quarantine, "violation: {body:?} was not restored");
         }
     }
 }
