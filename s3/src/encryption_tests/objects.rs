@@ -146,6 +146,17 @@ async fn an_upload_without_an_algorithm_needs_its_customer_key_only_to_verify_li
 }
 
 #[tokio::test]
+async fn an_upload_in_which_only_some_parts_have_checksums_needs_its_customer_key() {
+    let (cluster, sse) = (Cluster::new().await, Sse::Customer(CUSTOMER_KEY));
+    let id = cluster.begin("a", Some(&sse)).await;
+    let summed = Payload { algorithms: vec!["CRC32".into()], ..payload(b"part", Some(&sse)) };
+    cluster.put_part("a", &id, 1, summed).await;
+    cluster.put_part("a", &id, 2, payload(b"part", Some(&sse))).await;
+    let refusal = cluster.complete("a", &id, listed(1..=2), None).await.unwrap_err().to_string();
+    assert!(refusal.contains("send the customer key"), "{refusal}");
+}
+
+#[tokio::test]
 async fn the_manifests_of_ten_thousand_parts_fit_a_volume_servers_limit() {
     let cluster = Cluster::with_sizes(Sizes::STANDARD).await;
     let id = cluster.begin("a", Some(&Sse::S3)).await;

@@ -12,7 +12,7 @@ use crate::{
             secret::Secret,
         },
         keys::ObjectPath,
-        rows::{Object, Upload},
+        rows::{Object, Part, Upload},
         store::Store,
         uploads::Parts,
     },
@@ -30,19 +30,24 @@ pub(crate) fn unlock(
 }
 
 /// The checksums are needed if the object's is computed from them, or if the request lists some.
+///
+/// Ceph requires the key for every SSE-C upload, and AWS only for one with a checksum algorithm. Clients rely
+/// on the latter when they upload all parts or copy all. A mixture, in which only some parts have a checksum,
+/// needs the key as on Ceph, whose test suite expects that.
 pub(crate) fn reveal_parts(
     parts: &mut Parts,
     key: Option<&DataKey>,
     needs_checksums: bool,
 ) -> Result<()> {
+    let is_sealed = |part: &&Part| part.encryption.as_ref().is_some_and(|it| it.digests.is_some());
+    let sealed = parts.values().filter(is_sealed).count();
+    if key.is_none() && sealed > 0 && (needs_checksums || sealed < parts.len()) {
+        return Err(Error::InvalidRequest(
+            "this SSE-C upload has a checksum algorithm, its parts are listed with checksums, or only \
+             some of them have one: send the customer key to complete it",
+        ));
+    }
     for part in parts.values_mut() {
-        let is_sealed = part.encryption.as_ref().is_some_and(|it| it.digests.is_some());
-        if needs_checksums && is_sealed && key.is_none() {
-            return Err(Error::InvalidRequest(
-                "this SSE-C upload has a checksum algorithm, or its parts are listed with checksums: \
-                 send the customer key to complete it",
-            ));
-        }
         digests::reveal_part(part, key)?;
     }
     Ok(())
