@@ -15,8 +15,8 @@ use std::{
 
 use parking_lot::Mutex;
 
-/// Leaves more than half of 20 ms for parsing the policies, and for the request itself.
-pub(crate) const MAX_STEPS: usize = 8_000_000;
+/// A few milliseconds, and over twice what deleting 1,000 keys takes under the largest ordinary policies.
+pub(crate) const MAX_STEPS: usize = 5_000_000;
 /// Of a header or a parameter that a policy tests.
 pub(crate) const MAX_VALUE_BYTES: usize = 4 << 10;
 /// A request with one ordinary decision ends sooner, and would only pay for the cache.
