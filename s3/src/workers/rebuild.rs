@@ -56,7 +56,7 @@ pub struct RebuildReport {
     /// Deleted, overwritten or rejected uploads that an outdated catalog had released. They stay in
     /// quarantine, and no rebuild restores them unless they are undeleted.
     pub quarantined_garbage: u64,
-    /// Deleted or overwritten uploads that [`RebuildRun::undelete`] made candidates again.
+    /// Deleted or overwritten uploads that the `undelete` option made candidates again.
     pub undeleted: u64,
     /// Candidates that [`RebuildRun::restores_nothing`] left in quarantine as if they were deleted.
     pub declined: u64,
