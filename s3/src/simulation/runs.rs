@@ -9,8 +9,8 @@ const DEFAULT_SEEDS: Range<u64> = 0..500;
 /// Any change to the code reshuffles the runs, so the search for a defect has a margin.
 const DEFECT_SEEDS: Range<u64> = 0..5_000;
 
-type Coverage = BTreeMap<&'static str, u64>;
-type Run = fn(u64) -> Coverage;
+pub(super) type Coverage = BTreeMap<&'static str, u64>;
+pub(super) type Run = fn(u64) -> Coverage;
 
 /// Each seed gives one run of each kind.
 const RUNS: [Run; 2] = [against_the_model, with_rebuilds];
@@ -39,20 +39,25 @@ fn attempt(run: Run, seed: u64) -> Result<Coverage, String> {
 
 #[test]
 fn no_seed_violates_an_invariant() {
+    assert_no_violation("", &RUNS, 13);
+}
+
+/// The default seeds must also cover `event_kinds` kinds of events.
+pub(super) fn assert_no_violation(label: &str, runs: &[Run], event_kinds: usize) {
     let seeds = std::env::var("DULSE_S3_SEEDS").map_or(DEFAULT_SEEDS, |seeds| {
         let (first, end) = seeds.split_once("..").expect("DULSE_S3_SEEDS is FIRST..END");
         first.parse().unwrap()..end.parse().unwrap()
     });
     let mut total = BTreeMap::<_, u64>::new();
-    for (seed, run) in seeds.clone().flat_map(|seed| RUNS.map(|run| (seed, run))) {
+    for (seed, run) in seeds.clone().flat_map(|seed| runs.iter().map(move |run| (seed, *run))) {
         let coverage = attempt(run, seed)
             .unwrap_or_else(|_| panic!("repeat with DULSE_S3_SEEDS={seed}..{}", seed + 1));
         coverage.into_iter().for_each(|(event, count)| *total.entry(event).or_default() += count);
     }
-    println!("seeds {seeds:?}: no violation; {total:?}");
+    println!("seeds {seeds:?}{label}: no violation; {total:?}");
     if seeds == DEFAULT_SEEDS {
         assert!(
-            total.len() == 13 && total.values().all(|count| *count >= 20),
+            total.len() == event_kinds && total.values().all(|count| *count >= 20),
             "too little is covered"
         );
     }
@@ -73,8 +78,12 @@ fn assert_found(flaw: Flaw, symptom: &str) {
 }
 
 fn assert_found_by(run: Run, flaw: Flaw, symptom: &str) {
+    assert_found_among(DEFECT_SEEDS, run, flaw, symptom);
+}
+
+pub(super) fn assert_found_among(seeds: Range<u64>, run: Run, flaw: Flaw, symptom: &str) {
     flaw.activate();
-    let found = DEFECT_SEEDS
+    let found = seeds
         .into_iter()
         .find(|seed| attempt(run, *seed).is_err_and(|message| message.contains(symptom)));
     println!("{flaw:?} is found by seed {}", found.expect("no seed finds the defect"));
