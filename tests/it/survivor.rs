@@ -18,7 +18,7 @@ fn recover(dir: &Path, flags: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// The volume servers that the recovery of the master at `url` waits for, once they are so many.
+/// The volume servers that the recovery of the master at `url` waits for, once there are `count` of them.
 fn awaited(url: &str, count: usize) -> Vec<String> {
     eventually("the recovery names the servers that it waits for", LIMIT, || {
         let health = attempt(Method::GET, &format!("{url}/cluster/health"), &[], Vec::new());

@@ -4,7 +4,7 @@
 /// The parameter `options`, in two parts.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub(super) struct Options {
-    /// The statement that sets the search path, with its semicolon. Empty if there is none.
+    /// A terminated `SET LOCAL search_path` statement, or an empty string.
     pub(super) settings: String,
     /// What the server gets at the start of a connection.
     pub(super) others: String,

@@ -3,7 +3,7 @@
 //! A needle moves one way: referenced, queued as garbage, deleted. The checks follow that order, so one that
 //! moves meanwhile is still seen. The answer is final only for a needle whose batch is no longer open.
 //!
-//! Nothing finds a needle's garbage entry but a scan of the queue, so many needles share one.
+//! The garbage queue has no index by fid, so one scan of it checks a batch of needles.
 
 use std::{
     collections::{HashSet, VecDeque},

@@ -15,7 +15,7 @@ use crate::{
 
 /// A record keeps this many of its latest epochs, and as many of the latest multiples of 2, 4, 8 and so on.
 const DENSITY: u64 = 8;
-/// Nine years at a million epochs per second. It keeps the text of a record below 3,000 bytes.
+/// Nine years at a million epochs per second. It keeps the text of a record below 4,000 bytes.
 const MAX_EPOCH: u64 = 1 << 48;
 const TOKEN_DIGITS: usize = 16;
 

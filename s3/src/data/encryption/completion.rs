@@ -1,6 +1,6 @@
 //! The steps that encryption adds to the completion of a multipart upload.
 //!
-//! Many clients send no SSE-C key with that request. It is required only to read the parts' checksums.
+//! Many clients send no SSE-C key with that request. `reveal_parts` says when it is required.
 
 use super::part_table::PartTable;
 use crate::{
