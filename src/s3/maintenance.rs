@@ -159,6 +159,12 @@ impl Maintenance {
             .map_err(failed)?;
         if !run.undelete.is_empty() {
             say(&format!("{} deleted or overwritten uploads match --undelete", report.undeleted));
+            if report.undeleted == 0 {
+                say(
+                    "--undelete restores only what is in quarantine, which `dulse s3 purge` lists; \
+                     an ordinary deletion puts nothing there",
+                );
+            }
         }
         print_objects(&report);
         print_lost_settings(&report);
@@ -312,8 +318,18 @@ fn print_objects(report: &RebuildReport) {
     if report.more_failures > 0 {
         say(&format!("{} more objects were not restored", report.more_failures));
     }
-    if report.skipped > 0 {
-        say(&format!("{} overwritten or incomplete uploads stay in quarantine", report.skipped));
+    if report.overwritten > 0 {
+        say(&format!(
+            "{} uploads stay in quarantine, because the catalog has them or an upload that overwrote \
+             them: `--undelete` restores one only after that is deleted",
+            report.overwritten
+        ));
+    }
+    if report.skipped > report.overwritten {
+        say(&format!(
+            "{} uploads stay in quarantine, because they were never finished or part of their data is gone",
+            report.skipped - report.overwritten
+        ));
     }
     if report.declined > 0 {
         say(&format!(

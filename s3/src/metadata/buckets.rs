@@ -73,7 +73,9 @@ pub(crate) async fn delete(store: &Store, name: &str) -> Result<()> {
         }
         let open = txn.first(Table::Uploads.in_bucket(name), ABORTED_PER_COMMIT).await?;
         let now = store.now().await?;
-        open.iter().try_for_each(|upload| uploads::stage_abort(&mut txn, upload, now))?;
+        for upload in &open {
+            uploads::stage_abort(store, &mut txn, upload, now).await?;
+        }
         let is_last = open.len() < ABORTED_PER_COMMIT;
         if is_last {
             txn.writes.delete(bucket.key);

@@ -50,6 +50,10 @@ impl Garbage {
         Self { upload, ..Self::of_needles(fids(&object.data)) }
     }
 
+    pub(crate) fn is_aborted_upload(&self) -> bool {
+        self.needles.is_empty()
+    }
+
     fn name(&self) -> Option<String> {
         self.needles.first().map(Fid::to_string).or_else(|| self.upload.clone())
     }

@@ -18,7 +18,8 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// `closed_by` of an upload that a rebuild is assembling.
+/// `closed_by` of an upload that a rebuild is assembling. Its parts belong to an object in quarantine, so
+/// no request releases them.
 pub(crate) const CLOSED_BY_REBUILD: Option<u64> = Some(0);
 
 /// Parts by number.
@@ -69,7 +70,7 @@ pub(crate) async fn abort(store: &Store, path: ObjectPath<'_>, id: &str) -> Resu
             txn.lookup([keys::bucket(path.bucket), keys::upload(path, id)]).await?;
         let missing = if bucket.row.is_some() { Error::NoSuchUpload } else { Error::NoSuchBucket };
         let upload = upload.decode()?.ok_or(missing)?;
-        stage_abort(&mut txn, &upload, store.now().await?)?;
+        stage_abort(store, &mut txn, &upload, store.now().await?).await?;
         if txn.commit().await? {
             return Ok(());
         }
@@ -77,14 +78,20 @@ pub(crate) async fn abort(store: &Store, path: ObjectPath<'_>, id: &str) -> Resu
 }
 
 /// Nobody can be reading the parts, so they get no grace period.
-pub(crate) fn stage_abort(
+pub(crate) async fn stage_abort(
+    store: &Store,
     txn: &mut Transaction<'_>,
     upload: &Stored<Upload>,
     now: Time,
 ) -> Result<()> {
     txn.claim(upload);
-    let upload = Some(keys::upload_id_of(&upload.key).to_owned());
-    Garbage { upload, ..Garbage::default() }.enqueue(&mut txn.writes, now.trusted_ms)
+    let id = keys::upload_id_of(&upload.key);
+    let garbage = Garbage { upload: Some(id.to_owned()), ..Garbage::default() };
+    if upload.value.closed_by != CLOSED_BY_REBUILD {
+        return garbage.enqueue(&mut txn.writes, now.trusted_ms);
+    }
+    let pieces = parts(store, id).await?.into_values().flat_map(|part| part.data);
+    garbage.retain(&mut txn.writes, &pieces.map(|piece| piece.size).collect::<Vec<_>>())
 }
 
 /// Freezes the parts for one attempt at completion, which supersedes any earlier attempt.
@@ -93,6 +100,12 @@ pub(crate) async fn close(store: &Store, path: ObjectPath<'_>, id: &str) -> Resu
     let mut txn = store.begin();
     loop {
         let upload = find(store, path, id).await?;
+        if upload.value.closed_by == CLOSED_BY_REBUILD {
+            return Err(Error::InvalidRequest(
+                "a catalog rebuild is restoring the object of this multipart upload; if it was \
+                 interrupted, run `dulse s3 rebuild` again",
+            ));
+        }
         txn.require(&upload);
         txn.writes.put(upload.key, &Upload { closed_by, ..upload.value })?;
         if txn.commit().await? {

@@ -217,7 +217,7 @@ impl Pass<'_> {
             |rule: &Rule| rule.aborts_upload(key, upload.value.initiated_ms, now.earliest_ms());
         if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due) {
             let mut txn = self.begin();
-            uploads::stage_abort(&mut txn, upload, now)?;
+            uploads::stage_abort(self.store, &mut txn, upload, now).await?;
             txn.commit().await?;
         }
         Ok(())

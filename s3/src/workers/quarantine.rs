@@ -123,6 +123,17 @@ pub(super) async fn add_detached(storage: &Storage, fids: Vec<Fid>) -> Result<()
     add(&storage.store, retained::readable(storage, fids).await?).await
 }
 
+/// Quarantines the parts of aborted uploads that were retained, so that they share their manifests' fate.
+pub(super) async fn add_aborted_parts(storage: &Storage) -> Result<()> {
+    let mut entries = storage.store.walk(keys::retained_garbage());
+    while let Some(entry) = entries.next::<Garbage>().await? {
+        if entry.value.is_aborted_upload() {
+            add_detached(storage, retained::dissolve(&storage.store, &entry).await?).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Quarantines unreferenced needles whose batches are no longer open.
 pub(crate) async fn add(store: &Store, needles: Vec<Needle>) -> Result<()> {
     let add = async |needle: Needle| {
@@ -256,6 +267,7 @@ pub(crate) async fn purge(storage: &Storage) -> Result<PurgeReport> {
         Ok(txn.commit().await?.then_some(()))
     };
     let (mut report, mut locks) = (PurgeReport::default(), Locks::new(now));
+    add_aborted_parts(storage).await?;
     purge_retained(storage, &mut locks, &mut report).await?;
     let mut confirmed = Confirmed::new(storage);
     while let Some(rows) = confirmed.next_page().await? {
@@ -276,6 +288,10 @@ async fn purge_retained(
 ) -> Result<()> {
     let store = &storage.store;
     let describe = async |entry: Stored<Garbage>| {
+        // Aborted during this purge. Its lock may be in a manifest that has not been read yet.
+        if entry.value.is_aborted_upload() {
+            return Ok(None);
+        }
         let needles = retained::contents(storage, &entry.value).await?;
         Ok(Some((entry, needles)))
     };

@@ -43,6 +43,8 @@ pub struct RebuildReport {
     pub more_conflicts: u64,
     /// Candidates that are incomplete or were overwritten. They stay in quarantine.
     pub skipped: u64,
+    /// Those of them that were overwritten.
+    pub overwritten: u64,
     /// The first 10,000 candidates that could not be adopted, and why.
     pub failures: Vec<String>,
     /// The number of further ones.
@@ -90,7 +92,11 @@ impl RebuildReport {
             Ok(Outcome::BucketConflict(bucket)) => {
                 *self.bucket_conflicts.entry(bucket).or_default() += 1
             }
-            Ok(Outcome::Incomplete | Outcome::Superseded) => self.skipped += 1,
+            Ok(Outcome::Incomplete) => self.skipped += 1,
+            Ok(Outcome::Superseded) => {
+                self.skipped += 1;
+                self.overwritten += 1;
+            }
             Ok(Outcome::Declined) => self.declined += 1,
             Err(_) if self.failures.len() >= MAX_NAMED => self.more_failures += 1,
             Err(error) => self.failures.push(format!("{name}: {error}")),
@@ -138,14 +144,16 @@ impl RebuildRun {
             was_outdated: self.marker.is_some(),
             ..RebuildReport::default()
         };
-        if let Some(marker) = &self.marker {
-            match rebuild_outdated::rescue_parts(storage, marker).await {
-                // Garbage may lie on the missing volumes. The pause goes on, so the next run repeats this.
-                Err(error @ Error::Cluster(_)) if self.is_partial => {
-                    report.failures.push(format!("parts of multipart uploads: {error}"))
-                }
-                result => result?,
+        let rescued = match &self.marker {
+            Some(marker) => rebuild_outdated::rescue_parts(storage, marker).await,
+            None => quarantine::add_aborted_parts(storage).await,
+        };
+        match rescued {
+            // Garbage may lie on the missing volumes. A pause goes on, and the next run repeats this.
+            Err(error @ Error::Cluster(_)) if self.is_partial => {
+                report.failures.push(format!("parts of multipart uploads: {error}"))
             }
+            result => result?,
         }
         report.undeleted = self.undelete(storage).await?;
         let mut confirmed = Confirmed::new(storage);

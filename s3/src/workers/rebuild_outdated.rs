@@ -29,14 +29,14 @@ pub(super) async fn rescue_parts(storage: &Storage, marker: &Stored<Marker>) -> 
         let mut txn = store.begin();
         if let Some(open) = txn.get(keys::upload(record.path(), &completed.id)).await? {
             txn.require(marker);
-            uploads::stage_abort(&mut txn, &open, store.now().await?)?;
+            uploads::stage_abort(store, &mut txn, &open, store.now().await?).await?;
             rebuild_parts::commit_once(&mut txn).await?;
         }
     }
     // Including those that clients have aborted or sent again.
     let has_only_parts = |garbage: &Garbage, needles: &[Needle]| match needles.first() {
         Some(needle) => needle.record.part.is_some(),
-        None => garbage.needles.is_empty(),
+        None => garbage.is_aborted_upload(),
     };
     rescue_garbage(storage, &QUEUES.map(Table::prefix), has_only_parts).await.map(drop)
 }
@@ -57,12 +57,7 @@ pub(super) async fn rescue_garbage(
                 continue;
             }
             detached.extend(needles.iter().map(|needle| needle.fid));
-            if let Some(upload_id) = &entry.value.upload {
-                detached.extend(rebuild_parts::detach_parts(store, upload_id).await?);
-            }
-            let mut txn = store.begin();
-            txn.claim(&entry);
-            rebuild_parts::commit_once(&mut txn).await?;
+            detached.extend(retained::dissolve(store, &entry).await?);
             rescued += 1;
             // After an interruption they are unreferenced, and the next scan finds them.
             if detached.len() >= PAGE_NEEDLES {

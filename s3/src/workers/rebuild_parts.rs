@@ -148,18 +148,6 @@ impl<'a> MultipartPlan<'a> {
     }
 }
 
-/// Deletes the part rows of an upload without releasing their needles, and returns those.
-pub(super) async fn detach_parts(store: &Store, upload_id: &str) -> Result<Vec<Fid>> {
-    let (mut parts, mut detached) = (store.walk(keys::parts(upload_id)), Vec::new());
-    while let Some(part) = parts.next::<Part>().await? {
-        let mut txn = store.begin();
-        txn.claim(&part);
-        commit_once(&mut txn).await?;
-        detached.extend(fids(&part.value.data));
-    }
-    Ok(detached)
-}
-
 pub(super) async fn commit_once(txn: &mut Transaction<'_>) -> Result<()> {
     if txn.commit().await? { Ok(()) } else { Err(Error::Contention) }
 }

@@ -13,7 +13,8 @@ use crate::{
         codec::Stored,
         garbage::{Garbage, QUEUES},
         keys,
-        rows::fids,
+        rows::{Part, fids},
+        store::Store,
         transaction::{Transaction, Writes},
         uploads,
     },
@@ -85,6 +86,25 @@ pub(super) async fn retain_queued(storage: &Storage) -> Result<u64> {
         }
     }
     Ok(count)
+}
+
+/// Deletes an entry and its part rows without releasing any needle, and returns the parts' needles.
+pub(super) async fn dissolve(store: &Store, entry: &Stored<Garbage>) -> Result<Vec<Fid>> {
+    let mut detached = Vec::new();
+    if let Some(upload_id) = &entry.value.upload {
+        let mut parts = store.walk(keys::parts(upload_id));
+        while let Some(part) = parts.next::<Part>().await? {
+            let mut txn = store.begin();
+            // Once the entry is gone, another rebuild may have given these rows to an object.
+            txn.require(entry);
+            txn.claim(&part);
+            txn.commit().await?.then_some(()).ok_or(Error::Contention)?;
+            detached.extend(fids(&part.value.data));
+        }
+    }
+    let mut txn = store.begin();
+    txn.claim(entry);
+    txn.commit().await?.then_some(detached).ok_or(Error::Contention)
 }
 
 /// Calls `visit` for each retained needle.

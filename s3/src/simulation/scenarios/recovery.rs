@@ -46,6 +46,18 @@ impl Simulation {
             .unwrap();
     }
 
+    /// Stores an object of one part, and returns its upload's id.
+    fn complete_upload(&self, path: ObjectPath<'_>, body: &str, has_legal_hold: bool) -> String {
+        let metadata = ObjectMetadata { has_legal_hold, ..ObjectMetadata::default() };
+        let row = Upload { metadata, ..Upload::default() };
+        let id = finish(uploads::create(&self.storage().store, path, row, None)).unwrap().0;
+        let part = Operation::PutPart { upload: id.clone(), number: 1, body: body.to_owned() };
+        self.change(path, part).unwrap();
+        let parts = [(1, body.to_owned())].into();
+        self.change(path, Operation::Complete { upload: id.clone(), parts }).unwrap();
+        id
+    }
+
     /// Runs an upload until its first needle is stored.
     fn start_upload(&self, body: &str) -> impl Future<Output = Result<()>> {
         let mut upload = Box::pin(change(self.storage(), A, put(body)));
@@ -221,13 +233,7 @@ fn a_recreated_bucket_has_object_lock_if_its_objects_do() {
 fn a_purge_keeps_the_needles_and_parts_of_locked_uploads() {
     let mut cluster = Simulation::new(LOCKED);
     cluster.put_retained(A);
-    let metadata = ObjectMetadata { has_legal_hold: true, ..ObjectMetadata::default() };
-    let held = Upload { metadata, ..Upload::default() };
-    let upload = finish(uploads::create(&cluster.storage().store, B, held, None)).unwrap().0;
-    let body = "held".to_owned();
-    let parts = [(1, body.clone())].into();
-    cluster.change(B, Operation::PutPart { upload: upload.clone(), number: 1, body }).unwrap();
-    cluster.change(B, Operation::Complete { upload, parts }).unwrap();
+    cluster.complete_upload(B, "held", true);
     cluster.change(B, put("unlocked")).unwrap();
     cluster.roll_back(BTreeMap::new());
 

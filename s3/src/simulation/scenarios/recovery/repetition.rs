@@ -237,13 +237,7 @@ fn the_only_surviving_version_is_kept_even_if_its_deletion_has_failed_before() {
 #[test]
 fn a_purge_keeps_the_parts_of_a_locked_upload_that_was_not_restored() {
     let mut cluster = Simulation::new(LOCKED);
-    let metadata = ObjectMetadata { has_legal_hold: true, ..ObjectMetadata::default() };
-    let held = Upload { metadata, ..Upload::default() };
-    let upload = finish(uploads::create(&cluster.storage().store, B, held, None)).unwrap().0;
-    let body = "held".to_owned();
-    let parts = [(1, body.clone())].into();
-    cluster.change(B, Operation::PutPart { upload: upload.clone(), number: 1, body }).unwrap();
-    cluster.change(B, Operation::Complete { upload, parts }).unwrap();
+    cluster.complete_upload(B, "held", true);
     cluster.roll_back(BTreeMap::new());
 
     cluster.restore_nothing();
@@ -252,6 +246,95 @@ fn a_purge_keeps_the_parts_of_a_locked_upload_that_was_not_restored() {
     cluster.settle(2, 3 * DAY);
     cluster.undelete(OnConflict::Keep, "");
     assert_eq!(cluster.get(B).unwrap(), "held");
+}
+
+#[test]
+fn no_client_destroys_the_parts_that_an_interrupted_rebuild_was_restoring() {
+    let abort = |cluster: &Simulation, upload: &str| {
+        let _ = cluster.change(B, Operation::Abort(upload.to_owned()));
+    };
+    let complete_wrongly_and_abort = |cluster: &Simulation, upload: &str| {
+        let parts = [(3, "absent".to_owned())].into();
+        let _ = cluster.change(B, Operation::Complete { upload: upload.to_owned(), parts });
+        abort(cluster, upload);
+    };
+    let delete_bucket = |cluster: &Simulation, _: &str| {
+        let _ = finish(buckets::delete(&cluster.storage().store, BUCKET));
+    };
+    for clean_up in
+        [&abort as &dyn Fn(&Simulation, &str), &complete_wrongly_and_abort, &delete_bucket]
+    {
+        for (steps, is_declined) in (0..).flat_map(|steps| [(steps, false), (steps, true)]) {
+            let mut cluster = Simulation::new(UNVERSIONED);
+            let earlier = cluster.rows();
+            cluster.change(B, cluster.upload_parts(B, &["lo", "st"])).unwrap();
+            let upload = cluster.object(B).upload.unwrap().id;
+            cluster.roll_back(earlier);
+            let mut rebuild = Box::pin(cluster.gateways[0].rebuild(OnConflict::Keep));
+            if (0..steps).any(|_| rebuild.as_mut().now_or_never().is_some()) {
+                break;
+            }
+            drop(rebuild);
+            if is_declined {
+                cluster.restore_nothing();
+            }
+            clean_up(&cluster, &upload);
+            cluster.settle(2, 3 * DAY);
+            match is_declined {
+                true => cluster.undelete(OnConflict::Keep, ""),
+                false => cluster.rebuild(OnConflict::Keep),
+            };
+            cluster.purge_and_settle();
+            assert_eq!(cluster.get(B).as_deref(), Ok("lost"), "after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn a_purge_frees_the_parts_of_an_aborted_rebuild_unless_they_are_locked() {
+    for has_legal_hold in [false, true] {
+        for steps in 0.. {
+            let mut cluster = Simulation::new(LOCKED);
+            let earlier = cluster.rows();
+            let upload = cluster.complete_upload(B, "part", has_legal_hold);
+            cluster.roll_back(earlier);
+            let mut rebuild = Box::pin(cluster.gateways[0].rebuild(OnConflict::Keep));
+            let has_ended = (0..steps).any(|_| rebuild.as_mut().now_or_never().is_some());
+            drop(rebuild);
+            if has_ended || cluster.get(B).is_ok() {
+                break;
+            }
+            cluster.restore_nothing();
+            let _ = cluster.change(B, Operation::Abort(upload));
+            cluster.purge_and_settle();
+            let left = cluster.network.list_needles().len();
+            assert_eq!(left, if has_legal_hold { 2 } else { 0 }, "after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn a_stalled_rebuild_takes_no_part_from_an_object_that_another_has_undeleted() {
+    for steps in 0.. {
+        let cluster = Simulation::new(UNVERSIONED);
+        cluster.change(B, cluster.upload_parts(B, &["wan", "ted"])).unwrap();
+        cluster.mark_outdated();
+        cluster.change(B, Operation::Delete).unwrap();
+        cluster.rebuild(OnConflict::Keep);
+        let name = |run: &mut RebuildRun| run.undelete.push((BUCKET.to_owned(), String::new()));
+        let mut stalled = Box::pin(cluster.gateways[1].rebuild_with(OnConflict::Keep, name));
+        if (0..steps).any(|_| stalled.as_mut().now_or_never().is_some()) {
+            break;
+        }
+        cluster.undelete(OnConflict::Keep, "");
+        let _ = finish(stalled);
+        cluster.rebuild(OnConflict::Keep);
+        cluster.purge_and_settle();
+        assert_eq!(cluster.get(B).as_deref(), Ok("wanted"), "after {steps} steps");
+        let upload = cluster.object(B).upload.unwrap().id;
+        let parts = finish(uploads::parts(&cluster.storage().store, &upload)).unwrap();
+        assert_eq!(parts.len(), 2, "after {steps} steps");
+    }
 }
 
 #[test]
