@@ -16,7 +16,9 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from functools import partial
+from xml.etree import ElementTree
 
 import s3_bulk
 from file_ledger import BackgroundLoad, FidApi, Ledger, Violation, retry
@@ -118,10 +120,22 @@ def stopped(cluster: Deployment, host: Host) -> Iterator[None]:
         wait_until("the maintenance ends", lambda: cluster.admin(*maintenance, "--for=0s"))
 
 
+def content(response: Response) -> Response:
+    """Without the namespace and the order of differently named XML elements, in which releases differ."""
+    if not response.body.startswith("<?xml"):
+        return response
+
+    def flatten(element: ElementTree.Element) -> str:
+        children = "".join(map(flatten, sorted(element, key=lambda child: child.tag)))
+        return f"({element.tag.rpartition('}')[2]} {element.attrib} {element.text!r} {children})"
+
+    return replace(response, body=flatten(ElementTree.fromstring(response.body)))
+
+
 def compare(cluster: Deployment, host: Host, sample: Sample, expected: list[Response]) -> None:
     found = wait_until(f"{host.name} serves the sample", lambda: sample.responses(cluster.s3(host)))
     for before, after in zip(expected, found, strict=True):
-        if before != after:
+        if content(before) != content(after):
             raise ScriptError(f"at {host.name}: expected {before}, found {after}")
 
 

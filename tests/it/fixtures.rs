@@ -14,7 +14,7 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     http::{get, get_by_way_of},
     masters::submit,
-    s3_client::{Caller, element, elements, hex, s3},
+    s3_client::{Caller, element, elements, hex, s3, xml_content},
 };
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -214,7 +214,7 @@ impl Response {
         }
         if self.status < 300 {
             let body = if self.headers.is_empty() { answer.text() } else { sha256(&answer.body) };
-            assert_eq!(body, self.body, "{target}");
+            assert_eq!(xml_content(&body), xml_content(&self.body), "{target}");
         }
     }
 }

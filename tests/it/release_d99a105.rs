@@ -13,7 +13,7 @@ use crate::{
     harness::{Role, Server, ServerBuilder, dulse, eventually, run},
     http::{Answer, attempt, get, send},
     masters::{ready, submit},
-    s3_client::Caller,
+    s3_client::{Caller, xml_content},
 };
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -281,7 +281,7 @@ impl Exchange {
             assert_eq!(answer.header(name).as_ref(), Some(value), "{name} of {what}");
         }
         if let Some(body) = &self.body {
-            assert_eq!(&answer.text(), body, "{what}");
+            assert_eq!(xml_content(&answer.text()), xml_content(body), "{what}");
         }
     }
 }

@@ -92,6 +92,25 @@ pub fn elements(xml: &str, name: &str) -> Vec<String> {
     parts.map(|part| part.split_once('<').unwrap().0.to_owned()).collect()
 }
 
+/// Each element of a document with its path and text, regardless of the order of differently named ones and
+/// of the root's namespace. Releases differ in those. Other text is returned whole.
+pub fn xml_content(text: &str) -> Vec<(String, &str)> {
+    if !text.starts_with("<?xml") {
+        return vec![(String::new(), text)];
+    }
+    let (mut path, mut content) = (Vec::new(), Vec::new());
+    for (tag, text) in text.split('<').skip(2).map(|piece| piece.split_once('>').unwrap()) {
+        if tag.starts_with('/') {
+            path.pop();
+            continue;
+        }
+        path.push(if path.is_empty() { tag.split(' ').next().unwrap() } else { tag });
+        content.push((path.join("/"), text));
+    }
+    content.sort_by(|a, b| a.0.cmp(&b.0));
+    content
+}
+
 /// Runs `dulse s3 …` on the cluster of a server.
 pub fn s3(server: &Server, words: &[&str]) -> (bool, String) {
     let output = run(dulse().arg("s3").args(words).args(["--master", &server.master_address()]));

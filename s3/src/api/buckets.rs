@@ -128,7 +128,7 @@ pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<List
         buckets.push(dto::Bucket {
             name: Some(name.to_owned()),
             creation_date: Some(time_of(created_ms)),
-            ..dto::Bucket::default()
+            bucket_region: Some(REGION.to_owned()),
         });
     }
     Ok(ListBucketsOutput {

@@ -1,13 +1,18 @@
 //! The conditional headers of reads and writes, by RFC 9110. S3 clients may omit an ETag's quotes. Pure.
 
 use dulse_shared::net::conditional::{Conditions, Validators, Verdict, http_date, parse_http_date};
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 
-use super::{errors::with_headers, request::head::Head};
+use super::{
+    errors::{ErrorElements, with_headers},
+    request::head::Head,
+};
 use crate::metadata::{
     history::{EtagPattern, Preconditions},
     rows::Object,
 };
+
+const SOURCE_PREFIX: &str = "x-amz-copy-source-";
 
 /// Those of a write or a delete, which its commit depends on.
 pub(super) fn preconditions(head: &Head) -> Preconditions {
@@ -27,11 +32,7 @@ pub(super) fn preconditions(head: &Head) -> Preconditions {
 pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
     match evaluate(head, "", object) {
         Verdict::Proceed => Ok(()),
-        Verdict::Failed => Err(s3_error!(
-            PreconditionFailed,
-            "precondition failed: the object does not meet the request's If-Match or \
-             If-Unmodified-Since condition"
-        )),
+        verdict @ Verdict::Failed => Err(failure(head, "", verdict)),
         Verdict::NotModified => {
             let stored = |name| (name, object.metadata.headers.get(name).cloned());
             let headers = [
@@ -49,17 +50,26 @@ pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
 /// A read ignores an invalid date, but a copy would overwrite its target unconditionally.
 pub(super) fn check_source(head: &Head, source: &Object) -> S3Result<()> {
     for name in ["x-amz-copy-source-if-modified-since", "x-amz-copy-source-if-unmodified-since"] {
-        if head.header(name).is_some_and(|date| parse_http_date(date).is_none()) {
-            return Err(s3_error!(InvalidArgument, "the header {name} must be an HTTP date"));
+        if let Some(date) = head.header(name).filter(|date| parse_http_date(date).is_none()) {
+            let error = s3_error!(InvalidArgument, "the header {name} must be an HTTP date");
+            return Err(error.with_argument(name, date));
         }
     }
-    match evaluate(head, "x-amz-copy-source-", source) {
+    match evaluate(head, SOURCE_PREFIX, source) {
         Verdict::Proceed => Ok(()),
-        _ => Err(s3_error!(
-            PreconditionFailed,
-            "the copy source does not meet an x-amz-copy-source-if-* condition"
-        )),
+        verdict => Err(failure(head, SOURCE_PREFIX, verdict)),
     }
+}
+
+/// Names the condition that gave this verdict. One on the ETag overrides the one on the date.
+fn failure(head: &Head, prefix: &str, verdict: Verdict) -> S3Error {
+    let [on_etag, on_date] = match verdict {
+        Verdict::Failed => ["If-Match", "If-Unmodified-Since"],
+        _ => ["If-None-Match", "If-Modified-Since"],
+    }
+    .map(|name| [prefix, name].concat());
+    let condition = if head.header(&on_etag).is_some() { on_etag } else { on_date };
+    s3_error!(PreconditionFailed).with_element("Condition", condition)
 }
 
 /// Whether If-Range holds, or is absent.

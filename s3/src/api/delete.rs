@@ -8,6 +8,7 @@ use super::{
     context::Context,
     fields::{governance, path_of},
     request::head::check_key,
+    response::error_messages::message_of,
     xml_body::document,
 };
 use crate::{
@@ -95,7 +96,7 @@ pub(super) async fn delete_objects(
                 });
             }
             Err(error) => {
-                let (code, message) = (error.code().as_str(), error.message().map(str::to_owned));
+                let (code, message) = (error.code().as_str(), Some(message_of(&error)));
                 errors.push(Error { code: Some(code.to_owned()), key, message, version_id });
             }
         }

@@ -14,7 +14,7 @@ use s3s::{
 use super::{
     bucket_access,
     context::Context,
-    errors,
+    errors, listing,
     operations::Handlers,
     quota,
     request::{
@@ -43,15 +43,21 @@ impl Dispatcher {
         let response = response
             .map_err(|cause| s3_error!(InternalError, "cannot build the response: {cause:?}"))?;
         match response.status().is_success() {
-            true => Ok(additions.apply(response)),
-            false => Err(errors::from_response(response, operation)),
+            true => Ok(additions.apply(response)?),
+            false => Err(additions
+                .take_failure()
+                .unwrap_or_else(|| errors::from_response(response, operation))),
         }
     }
 }
 
-/// For the operations that `s3s` does not know, or whose response is not XML.
+/// For the operations that `s3s` does not know, or whose response its model cannot express.
 async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
     Some(match cx.operation.name {
+        "ListObjects" => Box::pin(listing::list_v1(cx)).await,
+        "ListObjectsV2" => Box::pin(listing::list_v2(cx)).await,
+        "ListObjectVersions" => Box::pin(listing::list_versions(cx)).await,
+        "ListMultipartUploads" => Box::pin(listing::list_uploads(cx)).await,
         "GetBucketPolicy" => Box::pin(bucket_access::policy(cx)).await,
         "GetBucketUsage" => Box::pin(quota::usage(cx)).await,
         "PutBucketQuota" => Box::pin(quota::put(cx)).await,

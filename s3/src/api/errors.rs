@@ -1,36 +1,71 @@
-//! Error responses, and the one mapping from the gateway's errors to S3's error codes.
+//! The one mapping from the gateway's errors to S3's error codes, and what an error carries besides.
 
-use axum::response::{IntoResponse, Response};
-use dulse_catalog::PRIVATE_DETAIL;
 use dulse_shared::wire::Code;
-use http::{HeaderValue, StatusCode, header};
-use quick_xml::escape::partial_escape;
+use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode};
 
-use super::{
-    request::head::header_of,
-    response::{access_log::Entry, additions::XML_DECLARATION},
-};
+use super::request::head::header_of;
 use crate::{
     error::{AccountFault, Error},
     metadata::xml::Element,
 };
 
-/// MinIO's clients require it in the errors of the query APIs.
-pub(super) const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+/// The elements that AWS adds to an error body, of those that only the failing code knows.
+/// `response::error_document` adds the ones that repeat the request.
+#[derive(Clone, Debug, Default, thiserror::Error)]
+#[error("{0:?}")]
+struct Elements(Vec<(&'static str, String)>);
+
+pub(super) trait ErrorElements: Sized {
+    fn elements(&self) -> &[(&'static str, String)];
+
+    fn with_element(self, name: &'static str, text: impl ToString) -> Self;
+
+    /// Names the input that an InvalidArgument error is about. Its value must not be a secret.
+    fn with_argument(self, name: &str, value: impl ToString) -> Self {
+        self.with_element("ArgumentName", name).with_element("ArgumentValue", value)
+    }
+}
+
+/// An `S3Error` has no other place for them than its source.
+impl ErrorElements for S3Error {
+    fn elements(&self) -> &[(&'static str, String)] {
+        let elements = self.source().and_then(|source| source.downcast_ref::<Elements>());
+        elements.map_or(&[], |elements| &elements.0)
+    }
+
+    fn with_element(mut self, name: &'static str, text: impl ToString) -> Self {
+        let elements = [self.elements(), &[(name, text.to_string())]].concat();
+        self.set_source(Box::new(Elements(elements)));
+        self
+    }
+}
 
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
         let mut mapped = Self::with_message(code_of(&error), error.to_string());
         status_of(&error).into_iter().for_each(|status| mapped.set_status_code(status));
         match error {
-            Error::NoSuchKey { delete_marker: Some(id) } | Error::DeleteMarker(id) => with_headers(
-                mapped,
-                [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", id)],
-            ),
+            Error::NoSuchKey { delete_marker: Some(id) } => {
+                with_headers(mapped, marker_headers(id))
+            }
+            Error::DeleteMarker(id) => {
+                let allow = ("allow", "DELETE".to_owned());
+                with_headers(mapped, marker_headers(id).into_iter().chain([allow]))
+                    .with_element("ResourceType", "DeleteMarker")
+            }
+            Error::PreconditionFailed(condition) => mapped.with_element("Condition", condition),
+            Error::InvalidPart { number, .. } => mapped.with_element("PartNumber", number),
+            Error::BadDigest { expected, computed, .. } => mapped
+                .with_element("ExpectedDigest", expected)
+                .with_element("CalculatedDigest", computed),
             _ => mapped,
         }
     }
+}
+
+fn marker_headers(version_id: String) -> [(&'static str, String); 2] {
+    [("x-amz-delete-marker", "true".to_owned()), ("x-amz-version-id", version_id)]
 }
 
 pub(super) fn with_headers(
@@ -54,7 +89,7 @@ pub(super) fn with_status(status: StatusCode, code: &'static str, message: Strin
     error
 }
 
-/// `s3s` returns errors only as responses, and some of its own without a message.
+/// `s3s` returns its own errors only as responses, and some without a message.
 pub(super) fn from_response(response: s3s::HttpResponse, operation: &str) -> S3Error {
     let (parts, body) = response.into_parts();
     let xml = Element::parse(&body.bytes().unwrap_or_default()).unwrap_or_default();
@@ -71,39 +106,6 @@ pub(super) fn from_response(response: s3s::HttpResponse, operation: &str) -> S3E
     error.set_status_code(parts.status);
     error.set_headers(parts.headers);
     error
-}
-
-/// A database's errors name its hosts and users, which belong in the log alone.
-fn public_message(error: &S3Error, status: StatusCode) -> &str {
-    let message = error.message().unwrap_or_default();
-    let parts = message.split_once(PRIVATE_DETAIL).filter(|_| status.is_server_error());
-    parts.map_or(message, |(public, _)| public)
-}
-
-pub(super) fn to_response(error: &S3Error, request: &Entry) -> Response {
-    let status = error.status_code().unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut headers = error.headers().cloned().unwrap_or_default();
-    if status == StatusCode::NOT_MODIFIED {
-        return (status, headers).into_response();
-    }
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
-    let fields = [
-        ("Code", error.code().as_str()),
-        ("Message", public_message(error, status)),
-        ("BucketName", &request.bucket),
-        ("Key", &request.key),
-        ("RequestId", &request.request_id),
-    ];
-    // Parsers refuse these characters even as references, and the client would miss the code.
-    let is_unreadable = |char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}');
-    let fields = fields.iter().filter(|(_, text)| !text.is_empty()).map(|(name, text)| {
-        format!("<{name}>{}</{name}>", partial_escape(text.replace(is_unreadable, "\u{fffd}")))
-    });
-    let mut xml = format!("<Error>{}</Error>", fields.collect::<String>());
-    if request.is_query_api {
-        xml = format!("<ErrorResponse xmlns=\"{STS_NAMESPACE}\">{xml}</ErrorResponse>");
-    }
-    (status, headers, format!("{XML_DECLARATION}{xml}")).into_response()
 }
 
 /// For the codes that `s3s` does not know.

@@ -3,15 +3,16 @@
 use std::time::{Duration, SystemTime};
 
 use s3s::{
-    S3Result,
+    S3Error, S3Result,
     dto::{self, Timestamp},
     s3_error,
 };
 
+use super::errors::ErrorElements;
 use crate::metadata::object_lock::Governance;
 
 /// The longest page of a listing.
-const MAX_KEYS: i32 = 1_000;
+pub(super) const MAX_KEYS: i32 = 1_000;
 pub(super) const MAX_PARTS: i32 = 10_000;
 
 /// The bucket and key of any input that has them.
@@ -26,18 +27,21 @@ pub(super) use path_of;
 pub(super) fn part_number(number: i32) -> S3Result<u32> {
     match number {
         1..=MAX_PARTS => Ok(number.unsigned_abs()),
-        _ => Err(s3_error!(InvalidArgument, "partNumber must be between 1 and 10000")),
+        _ => Err(invalid_part_number(number)),
     }
 }
 
-/// The length of a page.
+pub(super) fn invalid_part_number(value: impl ToString) -> S3Error {
+    s3_error!(InvalidArgument, "Part number must be an integer between 1 and 10000, inclusive")
+        .with_argument("partNumber", value)
+}
+
+/// The length of a page of parts.
 pub(super) fn limit(requested: Option<i32>) -> S3Result<i32> {
     match requested.unwrap_or(MAX_KEYS) {
         requested @ 0.. => Ok(requested.min(MAX_KEYS)),
-        _ => Err(s3_error!(
-            InvalidArgument,
-            "max-keys, max-parts and max-uploads must not be negative"
-        )),
+        negative => Err(s3_error!(InvalidArgument, "max-parts must not be negative")
+            .with_argument("max-parts", negative)),
     }
 }
 

@@ -7,8 +7,8 @@ use s3s::{S3, S3Request, S3Response, S3Result, dto::*, s3_error};
 
 use super::{
     acl, attributes, bucket_access, bucket_encryption, buckets, conditions::preconditions,
-    context::Context, cors, delete, fields::path_of, lifecycle, listing, multipart, object_lock,
-    put, settings, tagging, xml_body::document,
+    context::Context, cors, delete, fields::path_of, lifecycle, multipart, object_lock, put,
+    settings, tagging, xml_body::document,
 };
 use crate::metadata;
 
@@ -23,10 +23,10 @@ macro_rules! operations {
                 &self,
                 request: S3Request<$input_type>,
             ) -> S3Result<S3Response<$output>> {
-                #[allow(unused_variables, reason = "not every handler needs both")]
+                #[allow(unused_variables, reason = "not every handler needs its input")]
                 let ($cx, $input) = (context_of(&request.extensions)?, request.input);
-                let output: $output = $body;
-                Ok(S3Response::new(output))
+                let output: S3Result<$output> = async { Ok($body) }.await;
+                output.map(S3Response::new).map_err(|error| $cx.additions.keep_failure(error))
             })*
         }
     };
@@ -65,19 +65,6 @@ operations! { cx, input:
     }
     get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput {
         buckets::versioning(cx.store(), &input.bucket).await?
-    }
-
-    list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output {
-        listing::list_v2(cx, input).await?
-    }
-    list_objects(ListObjectsInput) -> ListObjectsOutput {
-        listing::list_v1(cx, input).await?
-    }
-    list_object_versions(ListObjectVersionsInput) -> ListObjectVersionsOutput {
-        listing::list_versions(cx, input).await?
-    }
-    list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput {
-        listing::list_uploads(cx, input).await?
     }
 
     put_object(PutObjectInput) -> PutObjectOutput {

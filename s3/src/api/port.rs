@@ -13,7 +13,6 @@ use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
     cors::{self, CorsRequest},
-    errors,
     pipeline::Pipeline,
     probes,
     request::{
@@ -23,6 +22,7 @@ use super::{
     },
     response::{
         access_log::{AccessLog, Entry},
+        error_document::{self, RequestLine},
         observation::{Observation, Observer},
     },
 };
@@ -156,6 +156,7 @@ impl Answer for S3Port {
         let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let client = self.client(&connection, &parts.headers);
+        let line = RequestLine::of(&parts);
         // So that a page sees the error about an invalid name, instead of a failed preflight request.
         let mut fallback = Head::without_target(&parts);
         let head = Head::parse(parts, &self.domains).or_else(|error| {
@@ -182,7 +183,7 @@ impl Answer for S3Port {
         let must_close = (expects_continue && body.received_bytes() == 0)
             || (result.is_err() && !Box::pin(body.discard()).await);
         let mut response = result.unwrap_or_else(|error| {
-            refuse(&body.take_failure().unwrap_or(error), &mut observation)
+            refuse(&body.take_failure().unwrap_or(error), &line, &mut observation)
         });
         if must_close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -194,8 +195,8 @@ impl Answer for S3Port {
     }
 }
 
-fn refuse(error: &S3Error, observation: &mut Observation) -> Response {
-    let response = errors::to_response(error, &observation.entry);
+fn refuse(error: &S3Error, line: &RequestLine, observation: &mut Observation) -> Response {
+    let response = error_document::respond(error, line, &observation.entry);
     observation.entry.status = response.status().as_u16();
     observation.entry.error = Some(error.code().as_str().to_owned());
     if response.status().is_server_error() {

@@ -14,8 +14,8 @@ use super::{
     conditions,
     context::Context,
     encryption::{self, ResponseHeaders},
-    errors::with_headers,
-    fields::part_number,
+    errors::{ErrorElements, with_headers},
+    fields::{invalid_part_number, part_number},
     lifecycle::expiration,
     request::head::header_of,
     response::object_headers::{self, insert},
@@ -38,10 +38,11 @@ struct Selection {
 }
 
 pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
-    let part = cx.head.query.get("partNumber").map(|text| {
-        text.parse::<i32>()
-            .map_err(|_| s3_error!(InvalidArgument, "partNumber must be between 1 and 10000"))
-    });
+    let part = cx
+        .head
+        .query
+        .get("partNumber")
+        .map(|text| text.parse::<i32>().map_err(|_| invalid_part_number(text)));
     let part = part.transpose()?;
     let Found { bucket, mut version } = find_readable(cx, cx.path(), cx.version_id()).await?;
     let key = match encryption::unlock(cx, &mut version.value) {
@@ -128,10 +129,9 @@ async fn select(
         (header.filter(|_| conditions::range_applies(&cx.head, object)), object.size);
     match header.map(|header| range::select(header, size)) {
         Some(range::Selection::Unsatisfiable) => {
-            let error = s3_error!(
-                InvalidRange,
-                "the requested byte range lies outside the object, which has {size} bytes"
-            );
+            let error = s3_error!(InvalidRange)
+                .with_element("RangeRequested", header.unwrap_or_default())
+                .with_element("ActualObjectSize", size);
             Err(with_headers(error, [("content-range", format!("bytes */{size}"))]))
         }
         Some(range::Selection::Parts(parts)) if parts.len() == 1 => Ok(Selection {

@@ -14,4 +14,5 @@ mod matrix;
 mod policies;
 mod quotas;
 mod recreation;
+mod responses;
 mod work_limit;

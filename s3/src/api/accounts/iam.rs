@@ -68,7 +68,7 @@ pub(super) async fn perform(call: &Call<'_>, action: Action, user: &str) -> S3Re
     Ok(String::new())
 }
 
-async fn find(call: &Call<'_>, name: &str) -> Result<UserRow> {
+pub(super) async fn find(call: &Call<'_>, name: &str) -> Result<UserRow> {
     users::find(call.gateway.store().catalog(), name).await?.ok_or_else(|| no_such_user(name))
 }
 
@@ -153,7 +153,7 @@ fn page_size(call: &Call<'_>) -> S3Result<usize> {
 }
 
 /// One page of members, which are given in order by name and XML. A marker is the first name of a page.
-fn page(
+pub(super) fn page(
     call: &Call<'_>,
     list: &str,
     members: impl Iterator<Item = (String, String)>,

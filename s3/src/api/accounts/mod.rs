@@ -1,5 +1,6 @@
 //! AWS's IAM and STS query APIs, which share the S3 port: `POST /` with an `Action`.
 
+mod absent;
 mod call;
 mod iam;
 mod service;

@@ -8,13 +8,14 @@ use s3s::{S3ErrorCode, S3Result, s3_error};
 use sha2::{Digest, Sha256};
 
 use super::{
+    absent::{self, Absent},
     call::{Call, invalid},
     iam, sts,
 };
 use crate::{
     api::{
         access::enforce,
-        errors::{STS_NAMESPACE, bad_request, with_status},
+        errors::{bad_request, with_status},
         request::{
             body::{RequestBody, in_time},
             head::Head,
@@ -23,6 +24,7 @@ use crate::{
         },
         response::{
             access_log::Entry,
+            error_document::STS_NAMESPACE,
             xml_document::{element, respond},
         },
         signing::{authenticate::authenticate, sigv4::CONTENT_SHA256},
@@ -40,7 +42,7 @@ use crate::{
 /// The longest policy, percent-encoded, with the other parameters.
 const MAX_BODY_BYTES: usize = 64 << 10;
 
-type Names = &'static [&'static str];
+pub(super) type Names = &'static [&'static str];
 
 /// Each operation, and the parameters that it honours.
 pub(in crate::api) const OPERATIONS: &[(&str, Names)] = &[
@@ -91,7 +93,10 @@ pub(in crate::api) async fn serve(
     let (namespace, result) = match Action::named(&format!("iam:{operation}")) {
         Some(action) => (iam::NAMESPACE, administer(&call, action).await),
         None if operation == "AssumeRole" => (STS_NAMESPACE, sts::assume_role(&call).await),
-        None => (STS_NAMESPACE, Ok(sts::caller_identity(&call))),
+        None => match Absent::named(operation) {
+            Some(absent) => (iam::NAMESPACE, absent.perform(&call).await),
+            None => (STS_NAMESPACE, Ok(sts::caller_identity(&call))),
+        },
     };
     let result = result.map_err(|error| match error.code() {
         S3ErrorCode::MalformedPolicy => {
@@ -162,11 +167,11 @@ fn parse(head: &Head, form: Query) -> S3Result<(&'static str, BTreeMap<String, S
     }
     parameters.remove("Version");
     let name = parameters.remove("Action").unwrap_or_default();
-    let (operation, known) =
-        OPERATIONS.iter().find(|(known, _)| *known == name).ok_or_else(|| {
-            let message = format!("the action {name:?} is not implemented: see docs/s3-access.md");
-            with_status(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message)
-        })?;
+    let mut operations = OPERATIONS.iter().copied().chain(absent::operations());
+    let (operation, known) = operations.find(|(known, _)| *known == name).ok_or_else(|| {
+        let message = format!("the action {name:?} is not implemented: see docs/s3-access.md");
+        with_status(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message)
+    })?;
     match parameters.keys().find(|name| !known.contains(&name.as_str())) {
         Some(name) => {
             Err(invalid(format!("{operation} with the parameter {name:?} is not implemented")))

@@ -9,58 +9,39 @@ use crate::{
     metadata::rows::ObjectMetadata,
 };
 
-/// The additional XML of each listed object, in order.
-pub(super) struct ListedMetadata(Vec<String>);
+pub(super) fn is_requested(cx: &Context) -> bool {
+    cx.operation.takes_parameter("metadata") && cx.head.query.get("metadata") == Some("true")
+}
 
-impl ListedMetadata {
-    pub(super) fn if_requested(cx: &Context) -> Option<Self> {
-        let is_requested = cx.operation.takes_parameter("metadata")
-            && cx.head.query.get("metadata") == Some("true");
-        is_requested.then(|| Self(Vec::new()))
+/// The additional XML of a listed object. It shows only what HeadObject and GetObjectTagging would show to
+/// the caller.
+pub(super) fn describe(
+    cx: &Context,
+    key: &str,
+    version_id: Option<&str>,
+    metadata: &ObjectMetadata,
+) -> S3Result<String> {
+    let resource = cx.resource().with_key(key).with_object(metadata);
+    let may = |action| decide(cx, action, resource, version_id).map(Decision::is_allowed);
+    let mut xml = String::new();
+    if may(Action::GetObject)? {
+        let user_defined =
+            metadata.user_defined.iter().map(|(name, value)| entry(&capitalized(name), value));
+        let entries: String = metadata
+            .headers
+            .iter()
+            .map(|(name, value)| entry(name, value))
+            .chain(user_defined)
+            .collect();
+        xml += &format!("<UserMetadata>{entries}</UserMetadata>");
     }
-
-    /// Shows only what HeadObject and GetObjectTagging would show to the caller.
-    pub(super) fn push(
-        &mut self,
-        cx: &Context,
-        key: &str,
-        version_id: Option<&str>,
-        metadata: &ObjectMetadata,
-    ) -> S3Result<()> {
-        let resource = cx.resource().with_key(key).with_object(metadata);
-        let may = |action| decide(cx, action, resource, version_id).map(Decision::is_allowed);
-        let mut xml = String::new();
-        if may(Action::GetObject)? {
-            let user_defined =
-                metadata.user_defined.iter().map(|(name, value)| entry(&capitalized(name), value));
-            let entries: String = metadata
-                .headers
-                .iter()
-                .map(|(name, value)| entry(name, value))
-                .chain(user_defined)
-                .collect();
-            xml += &format!("<UserMetadata>{entries}</UserMetadata>");
-        }
-        if !metadata.tags.is_empty() && may(Action::GetObjectTagging)? {
-            xml += &entry(
-                "UserTags",
-                &canonical(metadata.tags.iter().map(|(key, value)| (&**key, &**value))),
-            );
-        }
-        self.0.push(xml);
-        Ok(())
+    if !metadata.tags.is_empty() && may(Action::GetObjectTagging)? {
+        xml += &entry(
+            "UserTags",
+            &canonical(metadata.tags.iter().map(|(key, value)| (&**key, &**value))),
+        );
     }
-
-    /// Text is escaped, so `end_tag` occurs exactly once per object.
-    pub(super) fn insert_before(self, end_tag: &'static str, cx: &Context) {
-        cx.additions.edit_xml(move |xml| {
-            let mut additions = self.0.into_iter();
-            let pieces = xml
-                .split(end_tag)
-                .map(|piece| piece.to_owned() + &additions.next().unwrap_or_default());
-            pieces.collect::<Vec<_>>().join(end_tag)
-        });
-    }
+    Ok(xml)
 }
 
 fn entry(name: &str, value: &str) -> String {

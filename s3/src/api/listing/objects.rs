@@ -2,26 +2,18 @@
 
 use std::sync::Arc;
 
+use axum::response::Response;
 use dulse_shared::wire::Item;
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
-use s3s::{
-    S3Result,
-    dto::{
-        self, CommonPrefix, ETag, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input,
-        ListObjectsV2Output,
-    },
-};
+use s3s::{S3Result, s3_error};
 
 use super::{
-    metadata::ListedMetadata,
-    query::{ListQuery, query},
+    document::{Page, Xml},
+    metadata,
+    query::ListQuery,
 };
 use crate::{
-    api::{
-        context::Context,
-        fields::{limit, owner, time_of},
-        request::query::PATH,
-    },
+    api::{context::Context, errors::ErrorElements, request::query::PATH},
     metadata::{
         codec,
         encryption::digests,
@@ -35,90 +27,72 @@ const ENCODED_TOKEN: &str = "!encoded:";
 
 #[derive(Default)]
 struct Listed {
-    objects: Vec<dto::Object>,
-    prefixes: Vec<CommonPrefix>,
-    /// The last one, if there are more.
+    page: Page,
+    count: i32,
+    /// The last key or common prefix, if there are more.
     last: Option<String>,
 }
 
-pub(in crate::api) async fn list_v2(
-    cx: &Context,
-    input: ListObjectsV2Input,
-) -> S3Result<ListObjectsV2Output> {
-    let limit = limit(input.max_keys)?;
-    let start_after = input.start_after.as_deref().unwrap_or_default();
-    let token =
-        input.continuation_token.as_deref().filter(|token| !token.is_empty()).map(key_of_token);
-    let after = token.as_deref().unwrap_or(start_after);
-    let query = query!(input, after, limit);
-    let has_owner = input.fetch_owner == Some(true);
-    let Listed { objects, prefixes, last } = list(cx, &query, has_owner).await?;
-    Ok(ListObjectsV2Output {
-        prefix: Some(query.encode(query.prefix)),
-        delimiter: query.delimiter.map(|text| query.encode(text)),
-        start_after: input.start_after.as_deref().map(|text| query.encode(text)),
-        name: Some(input.bucket),
-        max_keys: Some(limit),
-        key_count: i32::try_from(objects.len() + prefixes.len()).ok(),
-        continuation_token: input.continuation_token,
-        is_truncated: Some(last.is_some()),
-        next_continuation_token: last.map(token_of),
-        contents: Some(objects),
-        common_prefixes: Some(prefixes),
-        encoding_type: input.encoding_type,
-        ..ListObjectsV2Output::default()
+pub(in crate::api) async fn list_v2(cx: &Context) -> S3Result<Response> {
+    let parameters = &cx.head.query;
+    let (start_after, token) =
+        (parameters.get("start-after"), parameters.get("continuation-token"));
+    let last_key = token.filter(|token| !token.is_empty()).map(key_of_token);
+    let after = last_key.as_deref().or(start_after).unwrap_or_default();
+    let query = ListQuery::of(cx, after, "max-keys")?;
+    let Listed { page, count, last } = list(cx, &query, fetches_owner(cx)?).await?;
+    let mut head = Xml::default();
+    head.text("Name", query.bucket)
+        .text("Prefix", &query.encode(query.prefix))
+        .optional("StartAfter", start_after.map(|key| query.encode(key)))
+        .optional("ContinuationToken", token)
+        .optional("NextContinuationToken", last.as_deref().map(token_of))
+        .value("KeyCount", count)
+        .value("MaxKeys", query.limit);
+    Ok(page.respond("ListBucketResult", head, &query, last.is_some()))
+}
+
+fn fetches_owner(cx: &Context) -> S3Result<bool> {
+    let text = cx.head.query.get("fetch-owner").unwrap_or("false");
+    text.to_ascii_lowercase().parse().map_err(|_| {
+        s3_error!(InvalidArgument, "fetch-owner must be true or false")
+            .with_argument("fetch-owner", text)
     })
 }
 
-pub(in crate::api) async fn list_v1(
-    cx: &Context,
-    input: ListObjectsInput,
-) -> S3Result<ListObjectsOutput> {
-    let limit = limit(input.max_keys)?;
-    let after = input.marker.as_deref().unwrap_or_default();
-    let query = query!(input, after, limit);
-    let Listed { objects, prefixes, last } = list(cx, &query, true).await?;
-    Ok(ListObjectsOutput {
-        // botocore does not decode this field.
-        prefix: Some(if fits_xml(query.prefix) {
-            query.prefix.to_owned()
-        } else {
-            query.encode(query.prefix)
-        }),
-        delimiter: query.delimiter.map(|text| query.encode(text)),
-        marker: Some(query.encode(after)),
-        next_marker: last
-            .as_deref()
-            .filter(|_| input.delimiter.is_some())
-            .map(|key| query.encode(key)),
-        name: Some(input.bucket),
-        max_keys: Some(limit),
-        is_truncated: Some(last.is_some()),
-        contents: Some(objects),
-        common_prefixes: Some(prefixes),
-        encoding_type: input.encoding_type,
-        ..ListObjectsOutput::default()
-    })
+pub(in crate::api) async fn list_v1(cx: &Context) -> S3Result<Response> {
+    let parameters = &cx.head.query;
+    let query = ListQuery::of(cx, parameters.get("marker").unwrap_or_default(), "max-keys")?;
+    let Listed { page, last, .. } = list(cx, &query, true).await?;
+    // botocore does not decode this field.
+    let prefix =
+        if fits_xml(query.prefix) { query.prefix.into() } else { query.encode(query.prefix) };
+    let next_marker = last.as_deref().filter(|_| parameters.has("delimiter"));
+    let mut head = Xml::default();
+    head.text("Name", query.bucket)
+        .text("Prefix", &prefix)
+        .text("Marker", &query.encode(query.after))
+        .optional("NextMarker", next_marker.map(|key| query.encode(key)))
+        .value("MaxKeys", query.limit);
+    Ok(page.respond("ListBucketResult", head, &query, last.is_some()))
 }
 
 async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<Listed> {
     let bucket = &cx.grounds.rules.bucket;
     let (mut listed, mut last) = (Listed::default(), None::<Arc<str>>);
     let mut walk = query.walk(cx.store(), Table::Objects, None);
-    let mut metadata = ListedMetadata::if_requested(cx);
-    let is_detailed = metadata.is_some() || (has_owner && bucket.lets_writers_own());
+    let has_metadata = metadata::is_requested(cx);
+    let is_detailed = has_metadata || (has_owner && bucket.lets_writers_own());
     let mut has_whole_rows = is_detailed;
     if !has_whole_rows {
         walk = walk.heads_only();
     }
-    let mut left = query.limit;
-    listed.objects.reserve(usize::try_from(left).unwrap_or_default());
-    while left > 0
+    while listed.count < query.limit
         && let Some(item) = walk.next_item().await?
     {
         last = Some(match item {
             Item::Prefix(key) => {
-                listed.prefixes.push(query.common(&key));
+                listed.page.add_prefix(&query.encode(query.name(&key)));
                 key.into()
             }
             Item::Row(key, row) => {
@@ -129,39 +103,41 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
                     has_whole_rows = true;
                     continue;
                 }
-                let object = is_detailed.then(|| codec::decode::<Object>(&key, &row.value));
-                let details = object.transpose()?.unwrap_or_default().metadata;
-                if let Some(metadata) = &mut metadata {
-                    metadata.push(cx, query.name(&key), None, &details)?;
+                let object = (is_detailed || head.has_sealed_etag)
+                    .then(|| codec::decode::<Object>(&key, &row.value));
+                let (name, object) = (query.name(&key), object.transpose()?.unwrap_or_default());
+                let opened_etag = head.has_sealed_etag.then(|| {
+                    digests::listed_etag(&cx.store().keyring, ObjectPath::of_row(&key), &object)
+                });
+                let xml = listed.page.entries.open("Contents");
+                xml.text("Key", &query.encode(name))
+                    .time("LastModified", head.stamp / 1_000_000)
+                    .etag(opened_etag.as_deref().unwrap_or(head.etag))
+                    .value("Size", head.size);
+                if has_owner {
+                    xml.user("Owner", bucket.owner_of(&object.metadata));
                 }
-                let owner = has_owner.then(|| owner(bucket.owner_of(&details)));
-                let mut entry = entry(query.encode(query.name(&key)), &head);
-                if head.has_sealed_etag {
-                    let (path, object) =
-                        (ObjectPath::of_row(&key), codec::decode(&key, &row.value)?);
-                    let etag = digests::listed_etag(&cx.store().keyring, path, &object);
-                    entry.e_tag = Some(ETag::Strong(etag));
+                xml.storage_class();
+                if has_metadata {
+                    xml.raw(&metadata::describe(cx, name, None, &object.metadata)?);
                 }
-                listed.objects.push(dto::Object { owner, ..entry });
+                xml.close("Contents");
                 key
             }
         });
-        left -= 1;
+        listed.count += 1;
     }
     if query.limit > 0 && walk.peek().await?.is_some() {
         listed.last = last.map(|key| query.name(&key).to_owned());
-    }
-    if let Some(metadata) = metadata {
-        metadata.insert_before("</Contents>", cx);
     }
     Ok(listed)
 }
 
 /// Clients never URL-decode a token, and some trim it.
-fn token_of(key: String) -> String {
+fn token_of(key: &str) -> String {
     match fits_xml(&key) && key.trim() == key && !key.starts_with(ENCODED_TOKEN) {
-        true => key,
-        false => format!("{ENCODED_TOKEN}{}", utf8_percent_encode(&key, PATH)),
+        true => key.to_owned(),
+        false => format!("{ENCODED_TOKEN}{}", utf8_percent_encode(key, PATH)),
     }
 }
 
@@ -175,15 +151,4 @@ fn key_of_token(token: &str) -> String {
 /// Whether XML 1.0 has all its characters.
 fn fits_xml(text: &str) -> bool {
     text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
-}
-
-fn entry(key: String, object: &ObjectSummary<'_>) -> dto::Object {
-    dto::Object {
-        key: Some(key),
-        size: Some(object.size.cast_signed()),
-        e_tag: Some(ETag::Strong(object.etag.to_owned())),
-        last_modified: Some(time_of(object.stamp / 1_000_000)),
-        storage_class: Some(dto::ObjectStorageClass::from_static("STANDARD")),
-        ..dto::Object::default()
-    }
 }

@@ -1,11 +1,13 @@
 //! The parameters that all listings share, and the rows that they select.
 
+use std::borrow::Cow;
+
 use dulse_shared::wire::{Fold, behind_all};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use s3s::dto::CommonPrefix;
+use s3s::{S3Result, s3_error};
 
 use crate::{
-    api::request::query::PATH,
+    api::{context::Context, errors::ErrorElements, fields::MAX_KEYS, request::query::PATH},
     metadata::{
         keys::{ObjectPath, Table},
         store::Store,
@@ -26,27 +28,37 @@ pub(super) struct ListQuery<'a> {
     pub(super) is_encoded: bool,
 }
 
-macro_rules! query {
-    ($input:expr, $after:expr, $limit:expr) => {
-        ListQuery {
-            bucket: &$input.bucket,
-            prefix: $input.prefix.as_deref().unwrap_or_default(),
-            delimiter: $input.delimiter.as_deref().filter(|text| !text.is_empty()),
-            after: $after,
-            limit: $limit,
-            is_encoded: $input.encoding_type.as_ref().is_some_and(|kind| kind.as_str() == "url"),
-        }
-    };
+impl<'a> ListQuery<'a> {
+    /// `limit_name` is the parameter that limits a page.
+    pub(super) fn of(cx: &'a Context, after: &'a str, limit_name: &str) -> S3Result<Self> {
+        let parameters = &cx.head.query;
+        let parse = |text: &str| {
+            text.parse().ok().filter(|limit: &i32| *limit >= 0).ok_or_else(|| {
+                s3_error!(
+                    InvalidArgument,
+                    "{limit_name} must be an integer between 0 and {}",
+                    i32::MAX
+                )
+                .with_argument(limit_name, text)
+            })
+        };
+        Ok(Self {
+            bucket: &cx.head.bucket,
+            prefix: parameters.get("prefix").unwrap_or_default(),
+            delimiter: parameters.get("delimiter").filter(|text| !text.is_empty()),
+            after,
+            limit: parameters.get(limit_name).map_or(Ok(MAX_KEYS), parse)?.min(MAX_KEYS),
+            is_encoded: parameters.get("encoding-type") == Some("url"),
+        })
+    }
 }
-
-pub(super) use query;
 
 impl ListQuery<'_> {
     /// A name as the response has it.
-    pub(super) fn encode(&self, name: &str) -> String {
+    pub(super) fn encode<'a>(&self, name: &'a str) -> Cow<'a, str> {
         match self.is_encoded {
-            true => utf8_percent_encode(name, NAMES).to_string(),
-            false => name.to_owned(),
+            true => utf8_percent_encode(name, NAMES).into(),
+            false => name.into(),
         }
     }
 
@@ -82,9 +94,5 @@ impl ListQuery<'_> {
     /// The object key or common prefix in a row's key.
     pub(super) fn name<'a>(&self, key: &'a str) -> &'a str {
         ObjectPath::of_row(key).key
-    }
-
-    pub(super) fn common(&self, key: &str) -> CommonPrefix {
-        CommonPrefix { prefix: Some(self.encode(self.name(key))) }
     }
 }

@@ -1,17 +1,15 @@
 //! The listing of multipart uploads in progress.
 
+use axum::response::Response;
 use dulse_shared::wire::Item;
-use s3s::{
-    S3Result,
-    dto::{self, ListMultipartUploadsInput, ListMultipartUploadsOutput, MultipartUpload},
-};
+use s3s::S3Result;
 
-use super::query::{ListQuery, query};
+use super::{
+    document::{Page, Xml},
+    query::ListQuery,
+};
 use crate::{
-    api::{
-        context::Context,
-        fields::{initiator, limit, owner, time_of},
-    },
+    api::{checksums::checksum_type, context::Context},
     metadata::{
         codec,
         keys::{self, Table},
@@ -19,70 +17,55 @@ use crate::{
     },
 };
 
-pub(in crate::api) async fn list_uploads(
-    cx: &Context,
-    input: ListMultipartUploadsInput,
-) -> S3Result<ListMultipartUploadsOutput> {
-    let limit = limit(input.max_uploads)?;
-    let after = input.key_marker.as_deref().unwrap_or_default();
-    let query = query!(input, after, limit);
-    let mut walk = query.walk(
-        cx.store(),
-        Table::Uploads,
-        input.upload_id_marker.as_deref().filter(|id| !id.is_empty()),
-    );
-    let (mut uploads, mut prefixes, mut last) = (Vec::new(), Vec::new(), None);
-    while uploads.len() + prefixes.len() < limit.unsigned_abs() as usize
+pub(in crate::api) async fn list_uploads(cx: &Context) -> S3Result<Response> {
+    let parameters = &cx.head.query;
+    let query = ListQuery::of(cx, parameters.get("key-marker").unwrap_or_default(), "max-uploads")?;
+    let after_id = parameters.get("upload-id-marker").filter(|id| !id.is_empty());
+    let mut walk = query.walk(cx.store(), Table::Uploads, after_id);
+    let (mut page, mut count) = (Page::default(), 0);
+    let (mut last_key, mut last_id) = (String::new(), String::new());
+    while count < query.limit
         && let Some(item) = walk.next_item().await?
     {
-        match item {
+        (last_key, last_id) = match item {
             Item::Prefix(key) => {
-                last = Some((query.name(&key).to_owned(), None));
-                prefixes.push(query.common(&key));
+                let name = query.encode(query.name(&key));
+                page.add_prefix(&name);
+                (name.into_owned(), String::new())
             }
             Item::Row(key, row) => {
-                let id = keys::upload_id_of(&key).to_owned();
-                last = Some((query.name(&key).to_owned(), Some(id.clone())));
-                let upload = upload_entry(
-                    &query.encode(query.name(&key)),
-                    id,
-                    &codec::decode(&key, &row.value)?,
-                    &cx.grounds.rules.bucket,
-                );
-                uploads.push(upload);
+                let (name, id) = (query.encode(query.name(&key)), keys::upload_id_of(&key));
+                let upload = codec::decode(&key, &row.value)?;
+                write_upload(&mut page.entries, &name, id, &upload, &cx.grounds.rules.bucket);
+                (name.into_owned(), id.to_owned())
             }
-        }
+        };
+        count += 1;
     }
-    let last = last.filter(|_| limit > 0);
-    let next = match walk.peek().await? {
-        Some(_) => last,
-        None => None,
-    };
-    Ok(ListMultipartUploadsOutput {
-        prefix: Some(query.encode(query.prefix)),
-        delimiter: query.delimiter.map(|text| query.encode(text)),
-        key_marker: Some(query.encode(after)),
-        next_key_marker: next.as_ref().map(|(key, _)| query.encode(key)),
-        next_upload_id_marker: next.as_ref().and_then(|(_, id)| id.clone()),
-        is_truncated: Some(next.is_some()),
-        bucket: Some(input.bucket),
-        max_uploads: Some(limit),
-        upload_id_marker: input.upload_id_marker,
-        encoding_type: input.encoding_type,
-        uploads: Some(uploads),
-        common_prefixes: Some(prefixes),
-        request_charged: None,
-    })
+    let is_truncated = count > 0 && walk.peek().await?.is_some();
+    // AWS sends all four markers, on the last page too.
+    let mut head = Xml::default();
+    head.text("Bucket", query.bucket)
+        .text("KeyMarker", &query.encode(query.after))
+        .text("UploadIdMarker", after_id.unwrap_or_default())
+        .text("NextKeyMarker", &last_key)
+        .text("NextUploadIdMarker", &last_id)
+        .text("Prefix", &query.encode(query.prefix))
+        .value("MaxUploads", query.limit);
+    Ok(page.respond("ListMultipartUploadsResult", head, &query, is_truncated))
 }
 
-fn upload_entry(key: &str, id: String, upload: &Upload, bucket: &Bucket) -> MultipartUpload {
-    MultipartUpload {
-        key: Some(key.to_owned()),
-        upload_id: Some(id),
-        initiated: Some(time_of(upload.initiated_ms)),
-        initiator: Some(initiator(&upload.initiator)),
-        owner: Some(owner(bucket.owner_of_upload(upload))),
-        storage_class: Some(dto::StorageClass::from_static("STANDARD")),
-        ..MultipartUpload::default()
+fn write_upload(xml: &mut Xml, key: &str, id: &str, upload: &Upload, bucket: &Bucket) {
+    xml.open("Upload")
+        .text("Key", key)
+        .text("UploadId", id)
+        .user("Initiator", &upload.initiator)
+        .user("Owner", bucket.owner_of_upload(upload))
+        .storage_class()
+        .time("Initiated", upload.initiated_ms);
+    if let Some((algorithm, is_composite)) = &upload.checksum {
+        xml.text("ChecksumAlgorithm", algorithm)
+            .text("ChecksumType", checksum_type(*is_composite).as_str());
     }
+    xml.close("Upload");
 }

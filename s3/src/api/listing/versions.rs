@@ -5,24 +5,17 @@
 
 use std::collections::BTreeMap;
 
+use axum::response::Response;
 use dulse_shared::wire::Item;
-use s3s::{
-    S3Result,
-    dto::{
-        self, CommonPrefix, DeleteMarkerEntry, ETag, ListObjectVersionsInput,
-        ListObjectVersionsOutput, ObjectVersion,
-    },
-};
+use s3s::S3Result;
 
 use super::{
-    metadata::ListedMetadata,
-    query::{ListQuery, query},
+    document::{Page, Xml},
+    metadata,
+    query::ListQuery,
 };
 use crate::{
-    api::{
-        context::Context,
-        fields::{limit, owner, time_of},
-    },
+    api::context::Context,
     metadata::{
         codec,
         encryption::digests,
@@ -36,32 +29,29 @@ use crate::{
 /// Versions by key and position, in listing order. A common prefix has no version.
 type Entries = BTreeMap<(String, String), Option<Object>>;
 
-/// Objects and their noncurrent versions, the latest first, and markers.
-pub(in crate::api) async fn list_versions(
-    cx: &Context,
-    input: ListObjectVersionsInput,
-) -> S3Result<ListObjectVersionsOutput> {
-    let limit = limit(input.max_keys)?;
-    let after = input.key_marker.as_deref().unwrap_or_default();
-    let query = query!(input, after, limit);
-    let mut versions = all_versions(cx, &query, input.version_id_marker.as_deref()).await?;
-    let mut output = ListObjectVersionsOutput {
-        prefix: Some(query.encode(query.prefix)),
-        delimiter: query.delimiter.map(|text| query.encode(text)),
-        key_marker: Some(query.encode(after)),
-        next_key_marker: versions.next.as_ref().map(|(key, _)| query.encode(key)),
-        next_version_id_marker: versions.next.take().and_then(|(_, id)| id),
-        ..ListObjectVersionsOutput::default()
-    };
-    output.is_truncated = Some(output.next_key_marker.is_some());
-    output.name = Some(input.bucket);
-    output.max_keys = Some(limit);
-    output.version_id_marker = input.version_id_marker;
-    output.encoding_type = input.encoding_type;
-    output.versions = Some(versions.versions);
-    output.delete_markers = Some(versions.markers);
-    output.common_prefixes = Some(versions.prefixes);
-    Ok(output)
+#[derive(Default)]
+struct ListedVersions {
+    page: Page,
+    /// The last key and its version, if there are more.
+    next: Option<(String, Option<String>)>,
+}
+
+/// Versions and delete markers form one sequence: by key, then newest first. Clients rely on that order to
+/// tell which version a marker hides.
+pub(in crate::api) async fn list_versions(cx: &Context) -> S3Result<Response> {
+    let parameters = &cx.head.query;
+    let query = ListQuery::of(cx, parameters.get("key-marker").unwrap_or_default(), "max-keys")?;
+    let after_version = parameters.get("version-id-marker");
+    let ListedVersions { page, next } = all_versions(cx, &query, after_version).await?;
+    let mut head = Xml::default();
+    head.text("Name", query.bucket)
+        .text("Prefix", &query.encode(query.prefix))
+        .text("KeyMarker", &query.encode(query.after))
+        .text("VersionIdMarker", after_version.unwrap_or_default())
+        .optional("NextKeyMarker", next.as_ref().map(|(key, _)| query.encode(key)))
+        .optional("NextVersionIdMarker", next.as_ref().and_then(|(_, id)| id.as_ref()))
+        .value("MaxKeys", query.limit);
+    Ok(page.respond("ListVersionsResult", head, &query, next.is_some()))
 }
 
 async fn all_versions(
@@ -82,29 +72,49 @@ async fn all_versions(
         Some(last) if was_newest_listed(store, query, last).await? => Some(query.after),
         _ => None,
     };
-    let (mut listed, mut metadata) = (ListedVersions::default(), ListedMetadata::if_requested(cx));
-    let mut has_null = None;
+    let (mut listed, mut has_null) = (ListedVersions::default(), None);
     for ((name, _), object) in entries.iter().take(limit) {
         listed.next = Some((name.clone(), object.as_ref().map(Object::version)));
         let Some(object) = object else {
-            listed.prefixes.push(CommonPrefix { prefix: Some(query.encode(name)) });
+            listed.page.add_prefix(&query.encode(name));
             continue;
         };
         // A second null version was overwritten between two scans.
         if !object.is_versioned && has_null.replace(name) == Some(name) {
             continue;
         }
-        let owner = owner(bucket.owner_of(&object.metadata));
-        listed.add(query.encode(name), object, previous.replace(name) != Some(name), &owner);
-        if let Some(metadata) = metadata.as_mut().filter(|_| !object.is_marker) {
-            metadata.push(cx, name, Some(&object.version()), &object.metadata)?;
-        }
+        let is_latest = previous.replace(name) != Some(name);
+        write_version(&mut listed.page.entries, cx, query, name, object, is_latest)?;
     }
     listed.next.take_if(|_| entries.len() <= limit);
-    if let Some(metadata) = metadata {
-        metadata.insert_before("</Version>", cx);
-    }
     Ok(listed)
+}
+
+fn write_version(
+    xml: &mut Xml,
+    cx: &Context,
+    query: &ListQuery<'_>,
+    key: &str,
+    object: &Object,
+    is_latest: bool,
+) -> S3Result<()> {
+    let (id, owner) = (object.version(), cx.grounds.rules.bucket.owner_of(&object.metadata));
+    let element = if object.is_marker { "DeleteMarker" } else { "Version" };
+    xml.open(element)
+        .text("Key", &query.encode(key))
+        .text("VersionId", &id)
+        .value("IsLatest", is_latest)
+        .time("LastModified", object.stored_ms());
+    if object.is_marker {
+        xml.user("Owner", owner);
+    } else {
+        xml.etag(&object.etag).value("Size", object.size).user("Owner", owner).storage_class();
+        if metadata::is_requested(cx) {
+            xml.raw(&metadata::describe(cx, key, Some(&id), &object.metadata)?);
+        }
+    }
+    xml.close(element);
+    Ok(())
 }
 
 /// More than a page if there is more. The objects table is read twice, to see moves in either direction.
@@ -155,42 +165,4 @@ async fn null_stamp(store: &Store, query: &ListQuery<'_>) -> S3Result<String> {
     let path = ObjectPath { bucket: query.bucket, key: query.after };
     let found = objects::find_version(store, path, NULL_VERSION).await?;
     Ok(keys::version_id(found.map_or(u64::MAX, |found| found.value.stamp)))
-}
-
-#[derive(Default)]
-struct ListedVersions {
-    versions: Vec<ObjectVersion>,
-    markers: Vec<DeleteMarkerEntry>,
-    prefixes: Vec<CommonPrefix>,
-    /// The last key and its version, if there are more.
-    next: Option<(String, Option<String>)>,
-}
-
-impl ListedVersions {
-    fn add(&mut self, key: String, object: &Object, is_latest: bool, owner: &dto::Owner) {
-        let (key, version_id) = (Some(key), Some(object.version()));
-        let (is_latest, owner) = (Some(is_latest), Some(owner.clone()));
-        let last_modified = Some(time_of(object.stored_ms()));
-        if object.is_marker {
-            self.markers.push(DeleteMarkerEntry {
-                is_latest,
-                key,
-                last_modified,
-                owner,
-                version_id,
-            });
-            return;
-        }
-        self.versions.push(ObjectVersion {
-            key,
-            version_id,
-            is_latest,
-            owner,
-            last_modified,
-            size: Some(object.size.cast_signed()),
-            e_tag: Some(ETag::Strong(object.etag.clone())),
-            storage_class: Some(dto::ObjectVersionStorageClass::from_static("STANDARD")),
-            ..ObjectVersion::default()
-        });
-    }
 }

@@ -4,7 +4,9 @@ use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use parking_lot::Mutex;
+use s3s::{S3Error, s3_error};
 
+use super::element_order::arrange;
 use crate::error::{Error, Result};
 
 pub(crate) const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
@@ -18,6 +20,7 @@ pub(crate) struct Additions(Mutex<State>);
 struct State {
     headers: HeaderMap,
     xml_edit: Option<XmlEdit>,
+    failure: Option<S3Error>,
     progress: Progress,
 }
 
@@ -38,6 +41,16 @@ impl Additions {
 
     pub(crate) fn edit_xml(&self, edit: impl FnOnce(&str) -> String + Send + 'static) {
         self.0.lock().xml_edit = Some(Box::new(edit));
+    }
+
+    /// Keeps a handler's error from `s3s`, which would drop its elements. Returns one to give it instead.
+    pub(crate) fn keep_failure(&self, error: S3Error) -> S3Error {
+        self.0.lock().failure = Some(error);
+        s3_error!(InternalError)
+    }
+
+    pub(crate) fn take_failure(&self) -> Option<S3Error> {
+        self.0.lock().failure.take()
     }
 
     /// Allows the headers to be sent ahead of the result. Fails if they were, with another version id.
@@ -65,19 +78,17 @@ impl Additions {
         })
     }
 
-    pub(crate) fn apply(&self, response: s3s::HttpResponse) -> Response {
+    pub(crate) fn apply(&self, response: s3s::HttpResponse) -> Result<Response> {
         let State { headers, xml_edit, .. } = std::mem::take(&mut *self.0.lock());
         let (mut parts, body) = response.into_parts();
         let xml = body.bytes().filter(|_| parts.headers.contains_key(header::CONTENT_TYPE));
         parts.headers.extend(headers);
-        let body = match (xml, xml_edit) {
-            (Some(xml), Some(edit)) => {
-                escape_controls(edit(&String::from_utf8_lossy(&xml)).into()).into()
-            }
-            (Some(xml), None) => escape_controls(xml).into(),
-            (None, _) => Body::new(body),
-        };
-        Response::from_parts(parts, body)
+        let Some(xml) = xml else { return Ok(Response::from_parts(parts, Body::new(body))) };
+        let mut xml = arrange(&String::from_utf8_lossy(&xml)).map_err(Error::internal)?;
+        if let Some(edit) = xml_edit {
+            xml = edit(&xml);
+        }
+        Ok(Response::from_parts(parts, escape_controls(xml.into()).into()))
     }
 }
 

@@ -1,7 +1,10 @@
-//! What happens to a response after its operation: additions, keep-alive, logging and metrics.
+//! What happens to a response after its operation: additions, errors, keep-alive, logging and metrics.
 
 pub(super) mod access_log;
 pub(super) mod additions;
+mod element_order;
+pub(super) mod error_document;
+pub(super) mod error_messages;
 pub(super) mod keep_alive;
 pub(super) mod object_headers;
 pub(super) mod observation;

@@ -8,6 +8,8 @@ use quick_xml::escape::partial_escape;
 
 use super::additions::{XML_DECLARATION, escape_controls};
 
+pub(crate) const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+
 /// An element with text.
 pub(crate) fn element(name: &str, text: impl Display) -> String {
     format!("<{name}>{}</{name}>", partial_escape(text.to_string()))

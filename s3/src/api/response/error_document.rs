@@ -1,0 +1,93 @@
+//! The response to a failed request: the one place that writes an error body.
+
+use axum::response::{IntoResponse, Response};
+use http::{HeaderValue, Method, StatusCode, Uri, header};
+use s3s::S3Error;
+
+use super::{
+    access_log::Entry,
+    additions::XML_DECLARATION,
+    error_messages::{explanation_of, message_of, status_of},
+    xml_document::element,
+};
+use crate::api::{errors::ErrorElements, request::query::Query};
+
+/// MinIO's clients require it in the errors of the query APIs.
+pub(crate) const STS_NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
+
+/// What an error body repeats of its request, besides the bucket and the key.
+pub(crate) struct RequestLine {
+    method: Method,
+    uri: Uri,
+}
+
+impl RequestLine {
+    pub(crate) fn of(request: &http::request::Parts) -> Self {
+        Self { method: request.method.clone(), uri: request.uri.clone() }
+    }
+
+    fn parameter(&self, name: &str) -> String {
+        let query = self.uri.query().and_then(Query::parse).unwrap_or_default();
+        query.get(name).unwrap_or_default().to_owned()
+    }
+}
+
+pub(crate) fn respond(error: &S3Error, line: &RequestLine, request: &Entry) -> Response {
+    let (status, mut headers) = (status_of(error), error.headers().cloned().unwrap_or_default());
+    if status == StatusCode::NOT_MODIFIED {
+        return (status, headers).into_response();
+    }
+    let content_type = if request.is_query_api { "text/xml" } else { "application/xml" };
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    let xml = match request.is_query_api {
+        true => query_api_error(error, request),
+        false => s3_error(error, line, request),
+    };
+    // Parsers refuse these characters even as references, and the client would miss the code.
+    let is_unreadable = |char| matches!(char, ..' ' | '\u{fffe}' | '\u{ffff}');
+    let xml = xml.replace(is_unreadable, "\u{fffd}");
+    (status, headers, format!("{XML_DECLARATION}{xml}")).into_response()
+}
+
+fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> String {
+    let code = error.code().as_str();
+    let mut elements = vec![("Code", code.to_owned()), ("Message", message_of(error))];
+    elements.extend_from_slice(error.elements());
+    // As in MinIO, every error names the bucket and the key. That of a copy may have named its source.
+    let target = [("BucketName", request.bucket.clone()), ("Key", request.key.clone())];
+    let ids = ["RequestId", "HostId"].map(|name| (name, request.request_id.clone()));
+    for (name, text) in target.into_iter().chain(repeated(code, line, request)).chain(ids) {
+        if !text.is_empty() && elements.iter().all(|(present, _)| *present != name) {
+            elements.push((name, text));
+        }
+    }
+    let elements: String = elements.iter().map(|(name, text)| element(name, text)).collect();
+    format!("<Error>{elements}</Error>")
+}
+
+/// The parts of the request that AWS repeats for a code.
+fn repeated(code: &str, line: &RequestLine, request: &Entry) -> Vec<(&'static str, String)> {
+    match code {
+        "NoSuchVersion" => vec![("VersionId", line.parameter("versionId"))],
+        "NoSuchUpload" | "InvalidPart" | "InvalidPartOrder" => {
+            vec![("UploadId", line.parameter("uploadId"))]
+        }
+        "MethodNotAllowed" | "AccessForbidden" => {
+            let kind = if request.key.is_empty() { "BUCKET" } else { "OBJECT" };
+            vec![("Method", line.method.to_string()), ("ResourceType", kind.to_owned())]
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// IAM and STS have no standard messages: theirs name the user or the parameter too.
+fn query_api_error(error: &S3Error, request: &Entry) -> String {
+    let fault = if status_of(error).is_server_error() { "Receiver" } else { "Sender" };
+    format!(
+        "<ErrorResponse xmlns=\"{STS_NAMESPACE}\"><Error>{}{}{}</Error>{}</ErrorResponse>",
+        element("Type", fault),
+        element("Code", error.code().as_str()),
+        element("Message", explanation_of(error)),
+        element("RequestId", &request.request_id),
+    )
+}
