@@ -6,7 +6,7 @@ Third-party clients have public endpoints as defaults. After `isolate` they cann
 import ctypes
 import os
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from process import ScriptError
@@ -29,3 +29,9 @@ def isolate(scratch: Path, host_names: Iterable[str] = ()) -> None:
     subprocess.run(["mount", "--make-rprivate", "/"], check=True)
     subprocess.run(["mount", "--bind", hosts, "/etc/hosts"], check=True)
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
+def add_host_names(scratch: Path, addresses: Mapping[str, str]) -> None:
+    """After `isolate`, makes more names resolve."""
+    with (scratch / "hosts").open("a") as hosts:
+        hosts.writelines(f"{address} {name}\n" for name, address in addresses.items())

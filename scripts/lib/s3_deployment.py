@@ -57,9 +57,9 @@ class Host(Node):
 class Deployment:
     """On loopback, or in the namespaces of `network`. Leaving the context kills every process."""
 
-    def __init__(self, binary: str, network: Network | None = None) -> None:
+    def __init__(self, binary: str, network: Network | None = None, directory: Path | None = None) -> None:
         self.binary, self.network = binary, network
-        self.directory = Path(os.environ["SCRATCH"])
+        self.directory = directory or Path(os.environ["SCRATCH"])
         self.subnet = f"127.{random.randrange(1, 255)}.{random.randrange(255)}"
         secret = self.directory / "secret"
         subprocess.run([binary, "cluster", "new-secret", secret], check=True, capture_output=True)

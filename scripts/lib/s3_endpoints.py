@@ -15,14 +15,15 @@ from servers import free_port
 
 
 class Certificates:
-    """A CA, and a server certificate for localhost, 127.0.0.1 and `host_names`."""
+    """A CA, and a server certificate for localhost, 127.0.0.1, `host_names` and `ips`."""
 
-    def __init__(self, directory: Path, host_names: Sequence[str] = ()) -> None:
+    def __init__(self, directory: Path, host_names: Sequence[str] = (), ips: Sequence[str] = ()) -> None:
         directory.mkdir()
         self.directory = directory
         # MinIO requires the last two names.
         self.ca, self.certificate, self.key = (directory / name for name in ("ca.pem", "public.crt", "private.key"))
         names = "".join(f",DNS:{name}" for name in ("localhost", *host_names))
+        names += "".join(f",IP:{ip}" for ip in ips)
         request = "openssl req -x509 -days 2 -nodes -newkey ec -pkeyopt ec_paramgen_curve:prime256v1"
         for arguments in (
             "-subj /CN=ca -keyout ca.key -out ca.pem -addext keyUsage=critical,keyCertSign",

@@ -3,9 +3,8 @@
 import json
 from typing import Any
 
-from expectations import Expectations, outcome
-
 from aws_clients import Credentials, client, create_user, policy_document, user_arn
+from expectations import Expectations, outcome
 
 BUCKET, USER, POLICY_NAME = "homes", "alice", "home"
 OWN_KEY, FOREIGN_KEY = f"{USER}/notes", "bob/notes"

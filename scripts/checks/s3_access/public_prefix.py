@@ -7,9 +7,8 @@ import re
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from expectations import Expectations
-
 from aws_clients import Credentials, client
+from expectations import Expectations
 from minio_client import Alias, Mc
 from programs import find_program
 from servers import request

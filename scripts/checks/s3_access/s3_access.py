@@ -20,10 +20,10 @@ import iam_users
 import public_prefix
 import temporary_credentials
 from botocore.exceptions import ClientError
-from expectations import Expectations
 
 import s3_endpoints
 from aws_clients import Credentials
+from expectations import Expectations
 from isolation import isolate
 from process import ScriptError
 from programs import find_program

@@ -3,9 +3,8 @@
 import time
 from datetime import UTC, datetime
 
-from expectations import OK, Expectations, outcome
-
 from aws_clients import ROLE_ARN, Credentials, Statement, assume_role, client, create_user, policy_document
+from expectations import OK, Expectations, outcome
 from servers import request
 
 BUCKET, FOREIGN_BUCKET, USER = "reports", "payroll", "carol"
