@@ -121,12 +121,13 @@ def stopped(cluster: Deployment, host: Host) -> Iterator[None]:
 
 
 def content(response: Response) -> Response:
-    """Without the namespace and the order of differently named XML elements, in which releases differ."""
+    """Without what differs between releases: the namespace, the order of unlike elements, and the paging markers."""
     if not response.body.startswith("<?xml"):
         return response
 
     def flatten(element: ElementTree.Element) -> str:
-        children = "".join(map(flatten, sorted(element, key=lambda child: child.tag)))
+        kept = (child for child in element if not child.tag.endswith(("IdMarker", "NextKeyMarker")))
+        children = "".join(map(flatten, sorted(kept, key=lambda child: child.tag)))
         return f"({element.tag.rpartition('}')[2]} {element.attrib} {element.text!r} {children})"
 
     return replace(response, body=flatten(ElementTree.fromstring(response.body)))

@@ -92,8 +92,8 @@ pub fn elements(xml: &str, name: &str) -> Vec<String> {
     parts.map(|part| part.split_once('<').unwrap().0.to_owned()).collect()
 }
 
-/// Each element of a document with its path and text, regardless of the order of differently named ones and
-/// of the root's namespace. Releases differ in those. Other text is returned whole.
+/// Each element of a document with its path and text, without what differs between releases: the order of
+/// differently named elements, the root's namespace, and the paging markers. Other text is returned whole.
 pub fn xml_content(text: &str) -> Vec<(String, &str)> {
     if !text.starts_with("<?xml") {
         return vec![(String::new(), text)];
@@ -107,6 +107,7 @@ pub fn xml_content(text: &str) -> Vec<(String, &str)> {
         path.push(if path.is_empty() { tag.split(' ').next().unwrap() } else { tag });
         content.push((path.join("/"), text));
     }
+    content.retain(|(path, _)| !path.ends_with("IdMarker") && !path.ends_with("NextKeyMarker"));
     content.sort_by(|a, b| a.0.cmp(&b.0));
     content
 }
