@@ -23,7 +23,7 @@ const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const SSE_S3: Pairs = &[(ALGORITHM, "AES256")];
 const SSE_KMS: Pairs = &[(ALGORITHM, "aws:kms"), (KEY_ID, "payroll")];
 const CUSTOMER_KEY: &str = "a customer key of 32 characters!";
-const SSE_C: Pairs = &[
+pub const SSE_C: Pairs = &[
     ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
     ("x-amz-server-side-encryption-customer-key", "YSBjdXN0b21lciBrZXkgb2YgMzIgY2hhcmFjdGVycyE="),
     ("x-amz-server-side-encryption-customer-key-md5", "OdyhORVUJz12diiouiwxug=="),

@@ -18,3 +18,4 @@ mod ranges;
 pub mod store;
 mod stored_headers;
 mod unimplemented;
+mod unknown_length;

@@ -11,7 +11,7 @@ use super::{
     context::{Context, Grounds},
     dispatch::Dispatcher,
     post::Success,
-    read,
+    quota, read,
     request::{
         body::{Budget, RequestBody, in_time},
         form::{Form, is_form},
@@ -21,6 +21,7 @@ use super::{
         payload::Content,
         post_policy,
         routes::{BodyKind, Operation},
+        spooling::{self, DiskBudget},
     },
     response::{access_log::Entry, keep_alive},
     signing::{
@@ -41,12 +42,14 @@ pub(super) struct Pipeline {
     dispatcher: Dispatcher,
     forms: Budget,
     documents: Budget,
+    spools: DiskBudget,
 }
 
 impl Pipeline {
     pub(super) fn new(gateway: Gateway, tasks: Tasks) -> Self {
         let (forms, documents) = (Budget::new(FORM_BUDGET_BYTES), Budget::new(XML_BUDGET_BYTES));
-        Self { dispatcher: Dispatcher::new(), gateway, tasks, forms, documents }
+        let spools = DiskBudget::default();
+        Self { dispatcher: Dispatcher::new(), gateway, tasks, forms, documents, spools }
     }
 
     pub(super) async fn serve(
@@ -150,10 +153,14 @@ impl Pipeline {
         if head.method.is_safe() {
             return self.dispatcher.call(context).await;
         }
-        let content = Content::new(head, operation, body, verifier)?;
+        let content = Content::new(head, operation, body.clone(), verifier)?;
         match operation.body {
             BodyKind::Data => {
-                context.payload = Some(content.into_payload()?).into();
+                let admit = |size| quota::check_part(&context, size);
+                let measure = |data| {
+                    spooling::receive(data, body, self.spools.open(&context.principal), admit)
+                };
+                context.payload = Some(content.into_payload(measure).await?).into();
                 self.dispatcher.call(context).await
             }
             BodyKind::Xml | BodyKind::XmlTree => {

@@ -10,5 +10,6 @@ pub(crate) mod ingest;
 pub(crate) mod needles;
 pub(crate) mod read;
 pub(crate) mod record;
+pub(crate) mod spool;
 pub(crate) mod storage;
 pub(crate) mod write;

@@ -11,3 +11,4 @@ pub(super) mod post_policy;
 pub(super) mod proxies;
 pub(super) mod query;
 pub(super) mod routes;
+pub(super) mod spooling;

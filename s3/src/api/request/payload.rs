@@ -1,10 +1,13 @@
 //! The content of a body: without framing, and with everything that the request declares about it.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 use parking_lot::Mutex;
 use s3s::{S3Result, s3_error};
 use sha2::{Digest, Sha256};
@@ -13,7 +16,7 @@ use super::{
     body::RequestBody,
     chunked::{Decoder, Trailer},
     head::Head,
-    routes::Operation,
+    routes::{BodyKind, Operation},
 };
 use crate::{
     api::{
@@ -30,7 +33,10 @@ use crate::{
 
 /// The most that one request uploads or copies.
 pub(crate) const MAX_BODY_BYTES: u64 = 5 << 30;
+const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 const CHECKSUM_PREFIX: &str = "x-amz-checksum-";
+
+pub(crate) type Data = BoxStream<'static, io::Result<Bytes>>;
 
 pub(crate) struct Content {
     pub(crate) size: Option<u64>,
@@ -60,7 +66,15 @@ impl Content {
         verifier: Option<ChunkVerifier>,
     ) -> S3Result<Self> {
         let md5 = head.header("content-md5").map(str::to_owned);
-        if md5.as_ref().is_some_and(|md5| !BASE64.decode(md5).is_ok_and(|md5| md5.len() == 16)) {
+        let is_invalid = match &md5 {
+            Some(md5) => !BASE64.decode(md5).is_ok_and(|md5| md5.len() == 16),
+            // Some SigV2 clients send every header that they sign, also when there is no body.
+            None => {
+                head.headers.contains_key("content-md5")
+                    && (operation.body == BodyKind::Data || body.length != Some(0))
+            }
+        };
+        if is_invalid {
             return Err(s3_error!(
                 InvalidDigest,
                 "Content-MD5 must be a base64-encoded 16-byte digest"
@@ -80,38 +94,25 @@ impl Content {
             .map(parse_algorithm)
             .collect::<S3Result<Vec<_>>>()?;
         algorithms.extend(reader.announced.iter().cloned());
-        let size = match reader.decoder {
-            Some(_) => {
-                head.header("x-amz-decoded-content-length").and_then(|size| size.parse().ok())
-            }
-            None => reader.body.length,
-        };
+        let size = reader.declared_size(head, operation)?;
         Ok(Self { size, md5, checksums, algorithms, reader })
     }
 
     /// For an upload, which verifies the length and checksums as it stores the data.
-    pub(crate) fn into_payload(self) -> S3Result<Payload> {
+    ///
+    /// That needs the length first, so `measure` receives a body that declares none.
+    pub(crate) async fn into_payload<F: Future<Output = S3Result<(Data, u64)>>>(
+        self,
+        measure: impl FnOnce(Data) -> F,
+    ) -> S3Result<Payload> {
         let Self { size, md5, checksums, algorithms, reader } = self;
-        let size = size.ok_or_else(|| {
-            s3_error!(
-                MissingContentLength,
-                "an upload requires Content-Length, or x-amz-decoded-content-length if it is \
-                 aws-chunked: use a multipart upload for a stream of unknown length"
-            )
-        })?;
-        if size > MAX_BODY_BYTES {
-            return Err(s3_error!(
-                EntityTooLarge,
-                "the request body exceeds 5 GiB: use a multipart upload"
-            ));
-        }
         let trailing = reader.trailing.clone();
-        let body = stream::try_unfold(reader, |mut reader| async move {
-            let next = reader.next().await.map_err(|error| reader.body.fail(error))?;
-            Ok(next.map(|data| (data, reader)))
-        });
+        let (body, size) = match size {
+            Some(size) => (reader.into_stream(), check_size(size)?),
+            None => Box::pin(measure(reader.into_stream())).await?,
+        };
         Ok(Payload {
-            body: body.boxed(),
+            body,
             size,
             md5,
             checksums,
@@ -162,12 +163,8 @@ impl Content {
 impl Reader {
     fn new(head: &Head, body: RequestBody, verifier: Option<ChunkVerifier>) -> S3Result<Self> {
         // Alone, the encoding may just be copied from another store's metadata.
-        let is_framed =
-            head.header("content-encoding").is_some_and(|it| it.contains("aws-chunked"))
-                && head
-                    .header("x-amz-decoded-content-length")
-                    .or(head.header("x-amz-trailer"))
-                    .is_some();
+        let is_framed = names_aws_chunked(head)
+            && head.header(DECODED_LENGTH).or(head.header("x-amz-trailer")).is_some();
         let (mut decoder, mut sha256) = (is_framed.then(|| Decoder::new(None)), None);
         match head.header(CONTENT_SHA256).unwrap_or(UNSIGNED_PAYLOAD) {
             UNSIGNED_PAYLOAD => {}
@@ -194,6 +191,32 @@ impl Reader {
             announced,
             trailing: Arc::default(),
         })
+    }
+
+    fn declared_size(&self, head: &Head, operation: &Operation) -> S3Result<Option<u64>> {
+        match (head.header(DECODED_LENGTH), &self.decoder, self.body.length) {
+            // Clients repeat an upload's headers with its other requests.
+            (_, None, length) if operation.body != BodyKind::Data => Ok(length),
+            (Some(size), ..) => size.parse().map(Some).map_err(|_| {
+                s3_error!(InvalidArgument, "{DECODED_LENGTH} must be a non-negative integer")
+            }),
+            (None, Some(_), _) => Ok(None),
+            // Nothing tells whether the body has framing that must not be stored.
+            (None, None, None) if names_aws_chunked(head) => Err(s3_error!(
+                MissingContentLength,
+                "an aws-chunked body requires {DECODED_LENGTH}, x-amz-trailer or a streaming mode \
+                 in {CONTENT_SHA256}"
+            )),
+            (None, None, length) => Ok(length),
+        }
+    }
+
+    fn into_stream(self) -> Data {
+        let data = stream::try_unfold(self, |mut reader| async move {
+            let next = reader.next().await.map_err(|error| reader.body.fail(error))?;
+            Ok(next.map(|data| (data, reader)))
+        });
+        data.boxed()
     }
 
     async fn next(&mut self) -> S3Result<Option<Bytes>> {
@@ -236,6 +259,16 @@ impl Reader {
             None => Ok(()),
         }
     }
+}
+
+fn names_aws_chunked(head: &Head) -> bool {
+    head.header("content-encoding").is_some_and(|encoding| encoding.contains("aws-chunked"))
+}
+
+pub(super) fn check_size(size: u64) -> S3Result<u64> {
+    Some(size).filter(|size| *size <= MAX_BODY_BYTES).ok_or_else(|| {
+        s3_error!(EntityTooLarge, "the request body exceeds 5 GiB: use a multipart upload")
+    })
 }
 
 fn trailer_algorithm(name: &str) -> S3Result<String> {

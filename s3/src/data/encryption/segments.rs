@@ -66,7 +66,7 @@ pub(crate) fn stored_range(size: u64, segments: &Range<u64>) -> Range<u64> {
     offset(segments.start)..offset(segments.end)
 }
 
-fn nonce(index: u64) -> Nonce {
+pub(crate) fn nonce(index: u64) -> Nonce {
     let mut nonce = [0; NONCE_LEN];
     nonce[NONCE_LEN - size_of::<u64>()..].copy_from_slice(&index.to_be_bytes());
     Nonce::assume_unique_for_key(nonce)
