@@ -8,6 +8,7 @@ mod checksums;
 mod chunked;
 mod contention;
 mod copies;
+mod late_checksums;
 mod limits;
 mod listings;
 mod minio;

@@ -3,7 +3,7 @@
 //! The upload is closed, which freezes its parts; manifests of their needles are stored; and one commit
 //! replaces the upload by the object. A repeated request finds that object, or supersedes the earlier attempt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::wire::{Chunk, ChunkList};
 use md5::{Digest, Md5};
@@ -14,6 +14,7 @@ use super::{
     encryption::{completion as encrypted, part_table::PartTable},
     fids::NewNeedle,
     ingest::store_bytes,
+    late_checksums,
     record::Record,
     storage::Storage,
     write::{admit, check_quota, contended, release_on_error},
@@ -23,7 +24,7 @@ use crate::{
     metadata::{
         clock::Time,
         codec::Stored,
-        encryption::{digests, secret::Secret},
+        encryption::{digests, envelope::DataKey, secret::Secret},
         garbage::Garbage,
         history::Preconditions,
         keys::{self, ObjectPath},
@@ -56,6 +57,21 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
+    /// The algorithms of the object's checksums, and whether each is composite.
+    fn kinds<'a>(&'a self, upload: &'a Upload) -> Result<Vec<(&'a str, bool)>> {
+        let Some((algorithm, is_composite)) = &upload.checksum else {
+            let is_composite = |value: &str| self.is_composite.unwrap_or(value.contains('-'));
+            let named = self.checksums.iter();
+            return Ok(named.map(|(name, value)| (&**name, is_composite(value))).collect());
+        };
+        if self.checksums.keys().any(|named| named != algorithm) {
+            return Err(Error::InvalidRequest(
+                "the checksum's algorithm differs from the one named in CreateMultipartUpload",
+            ));
+        }
+        Ok(vec![(algorithm, *is_composite)])
+    }
+
     fn verify(&self, object: &Object) -> Result<()> {
         if self.size.is_some_and(|size| size != object.size) {
             return Err(Error::InvalidRequest(
@@ -147,15 +163,18 @@ async fn assemble(
     let key = encrypted::unlock(store, *path, envelope, request.customer_key.as_ref())?;
     let mut uploaded = uploads::parts(store, upload_id).await?;
     let needs_checksums = closed.value.checksum.is_some()
+        || !request.expected.checksums.is_empty()
         || request.parts.iter().any(|part| !part.checksums.is_empty());
     encrypted::reveal_parts(&mut uploaded, key.as_ref(), needs_checksums)?;
-    let (parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
+    let (mut parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
+    let checksums = checksums_of(storage, request, &closed.value, &mut parts, key.as_ref()).await?;
     let is_versioned = history.is_versioning_enabled();
     let mut object = Object {
         stamp: now.stamp(),
         is_versioned,
         metadata,
-        ..describe(upload_id, &closed.value, &parts)
+        checksums,
+        ..describe(upload_id, &parts)
     };
     request.expected.verify(&object)?;
     check_quota(store, &mut store.begin(), &history, &object).await?;
@@ -191,17 +210,13 @@ fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result
     if !listed.is_sorted_by_key(|part| part.number) {
         return Err(Error::InvalidPartOrder);
     }
-    // If a number is listed twice, the last entry counts.
-    let listed: BTreeMap<u32, &ListedPart> =
-        listed.iter().map(|part| (part.number, part)).collect();
-    for ListedPart { number, etag, checksums } in listed.values() {
+    let listed = by_number(listed);
+    for ListedPart { number, etag, .. } in listed.values() {
         let invalid = |cause| Error::InvalidPart { number: *number, cause };
         let part = uploaded.get(number).ok_or(invalid("it was not uploaded"))?;
         if etag.as_ref().is_some_and(|etag| *etag != part.etag) {
             return Err(invalid("its ETag does not match"));
         }
-        checksums::verify(checksums, &part.checksums)
-            .map_err(|_| invalid("its checksum does not match"))?;
     }
     let (parts, unlisted): (Parts, Parts) =
         uploaded.into_iter().partition(|(number, _)| listed.contains_key(number));
@@ -211,20 +226,59 @@ fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result
     Ok((parts, unlisted))
 }
 
-/// The size, ETag and checksum of the object that these parts form.
-fn describe(upload_id: &str, upload: &Upload, parts: &Parts) -> Object {
+/// If a number is listed twice, the last entry counts.
+fn by_number(listed: &[ListedPart]) -> BTreeMap<u32, &ListedPart> {
+    listed.iter().map(|part| (part.number, part)).collect()
+}
+
+/// Verifies the checksums that are listed for the selected parts, and returns those of the object.
+async fn checksums_of(
+    storage: &Storage,
+    request: &Completion<'_>,
+    upload: &Upload,
+    parts: &mut Parts,
+    key: Option<&DataKey>,
+) -> Result<Checksums> {
+    let combine = |parts: &Parts, (algorithm, is_composite): (&str, bool)| {
+        let sized: Vec<_> = parts.values().map(|part| (&part.checksums, part.size)).collect();
+        checksums::of_parts(algorithm, is_composite, &sized)
+    };
+    let (kinds, listed) = (request.expected.kinds(upload)?, by_number(&request.parts));
+    let mut unknown = BTreeSet::new();
+    for &kind @ (algorithm, _) in &kinds {
+        if request.expected.checksums.contains_key(algorithm) && combine(parts, kind).is_none() {
+            unknown.insert(algorithm);
+        }
+    }
+    for (listed, part) in listed.values().zip(parts.values()) {
+        let named = listed.checksums.keys().map(String::as_str);
+        unknown.extend(named.filter(|algorithm| !part.checksums.contains_key(*algorithm)));
+    }
+    let mut whole = Checksums::new();
+    if !unknown.is_empty() {
+        whole = Box::pin(late_checksums::compute(storage, parts, &unknown, key)).await?;
+    }
+    for (listed, part) in listed.values().zip(parts.values()) {
+        checksums::verify(&listed.checksums, &part.checksums).map_err(|_| Error::InvalidPart {
+            number: listed.number,
+            cause: "its checksum does not match",
+        })?;
+    }
+    let of_object = |kind @ (algorithm, _)| {
+        combine(parts, kind).or_else(|| Some([whole.remove_entry(algorithm)?].into()))
+    };
+    Ok(kinds.into_iter().filter_map(of_object).flatten().collect())
+}
+
+/// The size and ETag of the object that these parts form.
+fn describe(upload_id: &str, parts: &Parts) -> Object {
     let mut etags = Md5::new();
     for md5 in parts.values().filter_map(|part| u128::from_str_radix(&part.etag, 16).ok()) {
         etags.update(md5.to_be_bytes());
     }
-    let sized: Vec<_> = parts.values().map(|part| (&part.checksums, part.size)).collect();
-    let checksums = upload.checksum.as_ref().and_then(|(algorithm, is_composite)| {
-        checksums::of_parts(algorithm, *is_composite, &sized)
-    });
     Object {
         size: parts.values().map(|part| part.size).sum(),
         etag: format!("{}-{}", checksums::etag(etags.finalize().into()), parts.len()),
-        checksums: checksums.unwrap_or_default(),
         upload: Some(CompletedUpload { id: upload_id.to_owned(), count: parts.len() as u32 }),
         ..Object::default()
     }

@@ -7,6 +7,7 @@ pub(crate) mod encryption;
 pub(crate) mod fids;
 pub(crate) mod http_needles;
 pub(crate) mod ingest;
+mod late_checksums;
 pub(crate) mod needles;
 pub(crate) mod read;
 pub(crate) mod record;
