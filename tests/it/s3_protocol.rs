@@ -16,6 +16,7 @@ mod post_uploads;
 mod presigned;
 mod proxies;
 mod ranges;
+mod spellings;
 pub mod store;
 mod stored_headers;
 mod unimplemented;

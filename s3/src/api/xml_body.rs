@@ -10,7 +10,10 @@ use s3s::{
     xml::{DeserializeContent, Deserializer, SerializeContent, Serializer},
 };
 
-use super::{context::Context, request::payload::Content};
+use super::{
+    context::Context,
+    request::{payload::Content, spelling::normalize_xml},
+};
 use crate::metadata::xml::Element;
 
 /// The longest XML body: a thousand keys to delete, or ten thousand parts.
@@ -50,7 +53,8 @@ pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<El
     if text.is_empty() {
         return Ok(None);
     }
-    let root = Element::parse(&text).map_err(malformed)?;
+    let mut root = Element::parse(&text).map_err(malformed)?;
+    normalize_xml(&mut root).map_err(malformed)?;
     check_implemented(&root)?;
     Ok(Some(root))
 }

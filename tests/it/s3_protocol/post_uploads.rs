@@ -48,6 +48,7 @@ fn every_field_acts() {
         ("key", "up/${filename}"),
         ("acl", "public-read"),
         ("Content-Type", "text/x-test"),
+        ("Content-MD5", ""),
         ("x-amz-meta-a", "1"),
         (
             "tagging",
@@ -71,6 +72,7 @@ fn an_invalid_form_stores_nothing() {
     refused(post(&store, &[key], &[], &[("acl", "private")]), 400, "MalformedPOSTRequest");
     for (field, status, code) in [
         (("acl", "unknown"), 400, "InvalidArgument"),
+        (("bucket", "other"), 403, "AccessDenied"),
         (("key", "b"), 400, "MalformedPOSTRequest"),
         (("x-amz-checksum-crc32", "AAAAAA=="), 400, "BadDigest"),
         (("success_action_redirect", "no URL"), 400, "InvalidArgument"),
@@ -85,6 +87,9 @@ fn an_invalid_form_stores_nothing() {
         (json!({"bucket": "other"}), 403, "AccessDenied"),
         (json!(["content-length-range", 0, 3]), 400, "EntityTooLarge"),
         (json!(["content-length-range", 5, 9]), 400, "EntityTooSmall"),
+        (json!(["content-length-range", "0", 3.0]), 400, "EntityTooLarge"),
+        (json!(["content-length-range", 0, "9 MB"]), 400, "InvalidPolicyDocument"),
+        (json!({"bucket": "bucket", "key": "other"}), 403, "AccessDenied"),
     ] {
         refused(post(&store, &[key], &[condition], &[]), status, code);
     }

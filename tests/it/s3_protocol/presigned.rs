@@ -1,7 +1,10 @@
 //! Presigned URLs: headers in the query are signed, applied and authorized.
 
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use sha2::{Digest, Sha256};
+
 use super::store::{Store, encode, refused};
-use crate::s3_client::{Caller, element, s3};
+use crate::s3_client::{Caller, element, hex, s3};
 
 #[test]
 fn headers_in_the_query_are_applied_and_authorized() {
@@ -28,6 +31,31 @@ fn headers_in_the_query_are_applied_and_authorized() {
         "AccessDenied",
     );
     assert!(message.contains("permission `all` on bucket locked"), "{message}");
+}
+
+#[test]
+fn a_signed_checksum_is_verified_unless_it_is_that_of_an_empty_body() {
+    let store = Store::start();
+    let (text, nothing) = (Sha256::digest("text"), Sha256::digest(""));
+    for (name, value, code) in [
+        ("x-amz-checksum-sha256", BASE64.encode(text), "BadDigest"),
+        (
+            "X-Amz-Checksum-Crc32c",
+            BASE64.encode(crc32c::crc32c(b"text").to_be_bytes()),
+            "BadDigest",
+        ),
+        ("X-Amz-Content-Sha256", hex(&text), "XAmzContentSHA256Mismatch"),
+    ] {
+        let request = store.presign("PUT /bucket/a", &[(name, &value)]);
+        assert_eq!(store.unsigned(&request, &[], "text").status, 200);
+        refused(store.unsigned(&request, &[], "next"), 400, code);
+        assert_eq!(store.text("/bucket/a"), "text");
+    }
+    let query = [
+        ("x-amz-checksum-sha256", &*BASE64.encode(nothing)),
+        ("x-amz-sdk-checksum-algorithm", "SHA256"),
+    ];
+    assert_eq!(store.unsigned(&store.presign("PUT /bucket/a", &query), &[], "next").status, 200);
 }
 
 #[test]
@@ -85,4 +113,21 @@ fn a_sigv2_header_is_valid_only_around_its_date() {
             status
         );
     }
+}
+
+#[test]
+fn a_sigv2_header_needs_a_valid_x_amz_date_if_it_has_one() {
+    let store = Store::start();
+    let now = store.ok("HEAD /bucket", &[], "").header("date").unwrap();
+    let send = |date: &str| {
+        let signature = store.sign_v2(&format!("GET\n\n\n\nx-amz-date:{date}\n/bucket"));
+        let signature = format!("AWS {}:{signature}", store.caller.access_key);
+        let headers = [("date", &*now), ("x-amz-date", date), ("authorization", &signature)];
+        store.unsigned("GET /bucket", &headers, "")
+    };
+    for date in ["", "Bad Date", "Fri, 07 Jul 1950 21:53:04 GMT"] {
+        refused(send(date), 403, "AccessDenied");
+    }
+    assert_eq!(send(&now).status, 200);
+    assert_eq!(send(&store.credential(time::Duration::ZERO).1).status, 200);
 }

@@ -168,7 +168,7 @@ impl Form {
         }
         if self.field("bucket").is_some_and(|bucket| bucket != post.bucket) {
             return Err(s3_error!(
-                InvalidPolicyDocument,
+                AccessDenied,
                 "invalid POST upload: the field `bucket` differs from the bucket in the URL"
             ));
         }
@@ -185,6 +185,7 @@ impl Form {
                 "tagging" if !value.is_empty() => {
                     header_of("x-amz-tagging", &tags_as_header(value)?)?
                 }
+                "content-md5" if value.is_empty() => continue,
                 "x-amz-copy-source" | "x-amz-decoded-content-length" | "x-amz-trailer" => {
                     return Err(s3_error!(
                         NotImplemented,

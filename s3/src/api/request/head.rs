@@ -6,7 +6,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use s3s::{S3Result, s3_error};
 
-use super::query::{PATH, Query};
+use super::{
+    query::{PATH, Query},
+    spelling,
+};
+use crate::data::checksums::Hasher;
 
 const MAX_KEY_BYTES: usize = 1_024;
 const MAX_PARAMETERS: usize = 1_200;
@@ -112,15 +116,14 @@ impl Head {
         }
     }
 
-    /// Gives every header one UTF-8 value, and moves the headers in the query among them.
+    /// Gives every header one UTF-8 value, moves the headers in the query among them, and respells values.
     pub(crate) fn normalize(&mut self) -> S3Result<()> {
         let is_utf8 = |value: &HeaderValue| std::str::from_utf8(value.as_bytes()).is_ok();
         if self.headers.len() != self.headers.keys_len() || !self.headers.values().all(is_utf8) {
             self.headers = combined(&self.headers)?;
         }
         for (name, value) in combined(&self.headers_in_query()?)?.iter() {
-            // The JavaScript SDK presigns the checksum of an empty body, whatever will be uploaded.
-            if is_checksum(name.as_str()) {
+            if is_placeholder(name.as_str(), value) {
                 continue;
             }
             // Browsers send a type of their own. As on AWS, that one is stored.
@@ -139,6 +142,8 @@ impl Head {
                 || (is_v2 && name.eq_ignore_ascii_case("expires"));
             !is_signature && !is_header(name, is_presigned)
         });
+        spelling::normalize_headers(&mut self.headers);
+        spelling::normalize_query(&mut self.query);
         Ok(())
     }
 
@@ -166,10 +171,14 @@ fn is_among(name: &str, names: &[&str]) -> bool {
     names.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-fn is_checksum(name: &str) -> bool {
-    let suffix = name.strip_prefix("x-amz-checksum-");
-    name == "x-amz-sdk-checksum-algorithm"
-        || suffix.is_some_and(|suffix| !["algorithm", "mode", "type"].contains(&suffix))
+/// The JavaScript SDK presigns the checksum of an empty body, whatever will be uploaded.
+fn is_placeholder(name: &str, value: &HeaderValue) -> bool {
+    let Some(algorithm) = name.strip_prefix("x-amz-checksum-") else {
+        return name == "x-amz-sdk-checksum-algorithm"
+            || (name == "content-md5" && value.is_empty());
+    };
+    let of_nothing = Hasher::new(|known| known.eq_ignore_ascii_case(algorithm)).finish();
+    of_nothing.values().any(|checksum| value == checksum)
 }
 
 pub(crate) fn header_of(name: &str, value: &str) -> S3Result<(HeaderName, HeaderValue)> {

@@ -99,6 +99,12 @@ pub(crate) fn check_parameters(
     operation: &Operation,
     is_anonymous: bool,
 ) -> S3Result<()> {
+    if head.query.has("events") {
+        return Err(s3_error!(
+            NotImplemented,
+            "listening for bucket notifications is not implemented: list the bucket instead"
+        ));
+    }
     for (index, (name, value)) in head.query.pairs().enumerate() {
         if !operation.takes_parameter(name) {
             let is_public_link = is_anonymous && operation.access == Access::Read;

@@ -11,4 +11,5 @@ pub(super) mod post_policy;
 pub(super) mod proxies;
 pub(super) mod query;
 pub(super) mod routes;
+pub(super) mod spelling;
 pub(super) mod spooling;

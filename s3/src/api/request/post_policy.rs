@@ -2,24 +2,60 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use s3s::{
     S3Result,
     post_policy::{PostPolicy, PostPolicyCondition},
     s3_error,
 };
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::form::{Form, MAX_FILE_BYTES};
 
 /// Fields that need no condition.
 const EXEMPT: [&str; 5] = ["awsaccesskeyid", "policy", "signature", "submit", "x-amz-signature"];
+const LENGTH_RANGE: &str = "content-length-range";
+
+#[derive(Serialize, Deserialize)]
+struct Document {
+    expiration: String,
+    conditions: Vec<Value>,
+}
+
+/// `s3s` accepts any character between a date and its time, and only one spelling of each condition.
+fn parse(encoded: &str) -> Result<PostPolicy, Box<dyn std::error::Error>> {
+    let json = BASE64.decode(encoded.replace(['\r', '\n'], ""))?;
+    let Document { expiration, conditions } = serde_json::from_slice(&json)?;
+    if !expiration.contains(['T', 't']) {
+        return Err("the expiration must be a time such as 2030-01-31T12:00:00Z".into());
+    }
+    let conditions = conditions.into_iter().flat_map(respell).collect();
+    Ok(PostPolicy::from_json(&serde_json::to_string(&Document { expiration, conditions })?)?)
+}
+
+/// One object may have several fields, and a size may be a string or end with `.0`.
+fn respell(condition: Value) -> Vec<Value> {
+    let is_range = condition[0].as_str().is_some_and(|it| it.eq_ignore_ascii_case(LENGTH_RANGE));
+    let size = |item: Value| {
+        let text = item.as_str().map_or_else(|| item.to_string(), str::to_owned);
+        text.strip_suffix(".0").unwrap_or(&text).parse::<u64>().map_or(item, Value::from)
+    };
+    match condition {
+        Value::Object(fields) if fields.len() > 1 => {
+            fields.into_iter().map(|(name, value)| json!({name: value})).collect()
+        }
+        Value::Array(items) if is_range => vec![items.into_iter().map(size).collect()],
+        other => vec![other],
+    }
+}
 
 /// Returns the sizes that the file may have.
 pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeInclusive<u64>> {
     let mut sizes = 0..=MAX_FILE_BYTES;
     let Some(policy) = form.field("policy") else { return Ok(sizes) };
-    let policy = PostPolicy::from_base64(&policy.replace(['\r', '\n'], ""));
-    let policy =
-        policy.map_err(|cause| s3_error!(InvalidPolicyDocument, "invalid POST policy: {cause}"))?;
+    let policy = parse(policy)
+        .map_err(|cause| s3_error!(InvalidPolicyDocument, "invalid POST policy: {cause}"))?;
     if time::OffsetDateTime::from(policy.expiration).unix_timestamp() <= now_secs.cast_signed() {
         return Err(s3_error!(AccessDenied, "the POST policy has expired"));
     }
@@ -66,7 +102,6 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
 
 #[cfg(test)]
 mod tests {
-    use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
     use bytes::Bytes;
     use futures_util::FutureExt;
     use proptest::{collection::vec, prelude::*, sample::Index};
@@ -74,8 +109,8 @@ mod tests {
     use super::*;
     use crate::api::request::{body::RequestBody, head::Head};
 
-    const POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[{"bucket":"bucket"},
-        ["starts-with","$key","up/"],{"acl":"private"},["starts-with","$tagging",""],["content-length-range",0,30]]}"#;
+    const POLICY: &str = r#"{"expiration":"2030-01-01T00:00:00Z","conditions":[{"bucket":"bucket","acl":"private"},
+        ["starts-with","$key","up/"],["starts-with","$tagging",""],["content-length-range",0.0,"30"]]}"#;
 
     fn body(policy: &[u8], name: &str, file: &[u8]) -> Vec<u8> {
         let part = |name: &str| {
@@ -106,11 +141,18 @@ mod tests {
 
     #[test]
     fn a_policy_must_name_its_bucket() {
-        let policy = POLICY.replace(r#"{"bucket":"bucket"},"#, "");
+        let policy = POLICY.replace(r#""bucket":"bucket","#, "");
         assert_eq!(
             accept(body(policy.as_bytes(), "a", b"")).err().unwrap().code().as_str(),
             "AccessDenied"
         );
+    }
+
+    #[test]
+    fn an_expiration_needs_its_t() {
+        let policy = POLICY.replace("01T00", "01 00");
+        let error = accept(body(policy.as_bytes(), "a", b"")).err().unwrap();
+        assert_eq!(error.code().as_str(), "InvalidPolicyDocument");
     }
 
     proptest! {

@@ -1,6 +1,6 @@
 //! Query strings, and S3's percent-encoding.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, cmp::Ordering};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
@@ -46,11 +46,25 @@ impl Query {
 
 /// Encoded and sorted, as SigV4 signs a query.
 pub(crate) fn canonical<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    sorted(pairs, Ord::cmp)
+}
+
+/// The same, but with the values of a repeated name in their given order, as MinIO's clients sign it.
+pub(crate) fn sorted_by_name<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> String {
+    sorted(pairs, |(one, _), (other, _)| one.cmp(other))
+}
+
+type Encoded<'a> = (Cow<'a, str>, Cow<'a, str>);
+
+fn sorted<'a>(
+    pairs: impl Iterator<Item = (&'a str, &'a str)>,
+    compare: impl Fn(&Encoded<'a>, &Encoded<'a>) -> Ordering,
+) -> String {
     let encode = |text| Cow::from(utf8_percent_encode(text, COMPONENT));
     let encoded = pairs.map(|(name, value)| (encode(name), encode(value)));
     let mut pairs = Vec::with_capacity(USUAL_PARAMETERS);
     pairs.extend(encoded);
-    pairs.sort_unstable();
+    pairs.sort_by(compare);
     let mut text =
         String::with_capacity(pairs.iter().map(|(name, value)| name.len() + value.len() + 2).sum());
     for (name, value) in &pairs {

@@ -7,7 +7,10 @@ use dulse_shared::net::conditional::parse_http_date;
 use ring::hmac;
 use s3s::{S3Error, S3Result, s3_error};
 
-use super::validity::{check_period, check_skew};
+use super::{
+    sigv4::parse_basic_date,
+    validity::{check_period, check_skew},
+};
 use crate::api::request::{
     head::{Head, text_of},
     routes::Operation,
@@ -55,11 +58,16 @@ impl<'a> Signature<'a> {
     /// `fields` follow `AWS` in the Authorization header.
     pub(super) fn in_header(head: &'a Head, fields: &'a str, now_secs: u64) -> S3Result<Self> {
         let (access_key, value) = fields.rsplit_once(':').ok_or_else(|| lacks("a signature"))?;
-        let amz_date = head.header("x-amz-date");
-        let date = amz_date.or(head.header("date")).unwrap_or_default();
-        let signed_at = parse_http_date(&date.replace("+0000", "GMT"));
-        check_skew(signed_at.ok_or_else(|| lacks("a valid Date"))?, now_secs)?;
-        Ok(Self { access_key, date_line: if amz_date.is_some() { "" } else { date }, value })
+        let has_amz_date = head.headers.contains_key("x-amz-date");
+        let date =
+            head.header(if has_amz_date { "x-amz-date" } else { "date" }).unwrap_or_default();
+        // A date before 1970 is parsed as 0.
+        let signed_at = parse_http_date(&date.replace("+0000", "GMT")).filter(|secs| *secs > 0);
+        let signed_at = signed_at.or_else(|| parse_basic_date(date)).ok_or_else(|| {
+            s3_error!(AccessDenied, "AWS authentication requires a valid Date or x-amz-date header")
+        })?;
+        check_skew(signed_at, now_secs)?;
+        Ok(Self { access_key, date_line: if has_amz_date { "" } else { date }, value })
     }
 
     pub(super) fn in_query(head: &'a Head, now_secs: u64) -> S3Result<Self> {

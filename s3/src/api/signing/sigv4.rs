@@ -12,7 +12,7 @@ use time::{Date, Month, OffsetDateTime, format_description::well_known::Iso8601}
 use super::validity::{check_period, check_skew};
 use crate::api::request::{
     head::{Head, text_of},
-    query::{PATH, canonical},
+    query::{PATH, canonical, sorted_by_name},
 };
 
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -147,12 +147,13 @@ impl<'a> Signature<'a> {
     pub(super) fn verify(&self, head: &Head, secret_key: &str) -> Option<ChunkVerifier> {
         let key = self.credential.signing_key(secret_key);
         let context = [&self.timestamp, "\n", self.credential.scope].concat();
-        let query = canonical(head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature"));
+        let pairs = || head.query.pairs().filter(|(name, _)| *name != "X-Amz-Signature");
+        let query = canonical(pairs());
         let (headers, names) = (self.canonical_headers(head), self.signed_headers.join(";"));
-        let matches = |path: &str, headers: &[u8]| {
+        let matches = |path: &str, query: &str, headers: &[u8]| {
             self.payload_hashes.iter().any(|payload| {
                 let mut request = Sha256::new();
-                let lines = [head.method.as_str(), path, &query].map(str::as_bytes);
+                let lines = [head.method.as_str(), path, query].map(str::as_bytes);
                 for line in lines.into_iter().chain([headers, names.as_bytes()]) {
                     request.update(line);
                     request.update("\n");
@@ -165,9 +166,10 @@ impl<'a> Signature<'a> {
         let decoded = Cow::from(percent_decode_str(head.uri.path()));
         let path = Cow::from(percent_encode(&decoded, PATH));
         // Some clients sign the path as they send it. Some sign headers in UTF-8 and send them in Latin-1.
-        let is_valid = matches(&path, &headers)
-            || matches(head.uri.path(), &headers)
-            || matches(&path, text_of(&headers).as_bytes());
+        let is_valid = matches(&path, &query, &headers)
+            || matches(head.uri.path(), &query, &headers)
+            || matches(&path, &query, text_of(&headers).as_bytes())
+            || matches(&path, &sorted_by_name(pairs()), &headers);
         is_valid.then(|| ChunkVerifier { key, context, previous: self.value.to_owned() })
     }
 
@@ -290,7 +292,7 @@ fn parse_date(text: &str) -> S3Result<(String, u64)> {
 }
 
 /// The form that nearly all clients send, `20300131T120000Z`, without the general parser's cost.
-fn parse_basic_date(text: &str) -> Option<u64> {
+pub(super) fn parse_basic_date(text: &str) -> Option<u64> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
     let number = |digits: &str, len| {
         let is_valid = digits.len() == len && digits.bytes().all(|byte| byte.is_ascii_digit());
