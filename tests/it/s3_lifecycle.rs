@@ -7,6 +7,7 @@ use reqwest::Method;
 use crate::{
     harness::{Server, eventually},
     s3_client::{Caller, elements},
+    s3_protocol::store::Store,
 };
 
 const EXPIRED: &str = "<Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration>";
@@ -45,6 +46,36 @@ fn a_prefix_in_cdata_applies() {
     assert_eq!(survivors("<Prefix><![CDATA[tmp/]]></Prefix>"), ["other-tag", "other-value"]);
 }
 
+fn keep_newer(count: u32) -> String {
+    format!(
+        "<Filter><Prefix>tmp/</Prefix></Filter><NoncurrentVersionExpiration>\
+         <NewerNoncurrentVersions>{count}</NewerNoncurrentVersions></NoncurrentVersionExpiration>"
+    )
+}
+
+/// The rule of `mc ilm rule add --noncurrent-expire-newer 3`.
+#[test]
+fn a_rule_without_days_keeps_the_current_and_the_newest_noncurrent_versions() {
+    let mut store = Store::with(Server::builder().env("DULSE_S3_GC_GRACE", "1s"));
+    store.enable_versioning();
+    let put = |key| store.ok(&format!("PUT /bucket/{key}"), &[], "").header("x-amz-version-id");
+    let mut expected = Vec::new();
+    for (key, count, kept) in [("other", 6, 6), ("tmp/few", 4, 4), ("tmp/many", 7, 4)] {
+        let versions: Vec<_> = (0..count).map(|_| put(key).unwrap()).collect();
+        expected.extend(versions.into_iter().rev().take(kept));
+    }
+    assert_eq!(put_rule(&store.caller, &keep_newer(3)), 200);
+    assert!(!store.text("/bucket?lifecycle").contains("NoncurrentDays"));
+    store.server.terminate();
+    store.server.restart();
+    let left = eventually("versions expire", Duration::from_secs(90), || {
+        let listed = store.caller.get("/bucket?versions");
+        let versions = elements(&listed.text(), "VersionId");
+        (listed.status == 200 && versions.len() <= expected.len()).then_some(versions)
+    });
+    assert_eq!(left, expected);
+}
+
 #[test]
 fn an_incomplete_or_ambiguous_rule_is_refused() {
     let server = Server::builder().start();
@@ -52,6 +83,17 @@ fn an_incomplete_or_ambiguous_rule_is_refused() {
     caller.put("/bucket", Vec::new());
     for rule in [
         "<Filter/><NoncurrentVersionExpiration/>".to_owned(),
+        "<Filter/>".to_owned(),
+        "<Filter/><Expiration/>".to_owned(),
+        "<Filter/><Expiration><Days>1e3</Days></Expiration>".to_owned(),
+        "<Filter/><Expiration><Date>0001-01-01T00:00:00Z</Date></Expiration>".to_owned(),
+        keep_newer(0),
+        keep_newer(101),
+        format!("<Filter><And>{0}{0}</And></Filter>{EXPIRED}", "<Tag><Key>a</Key></Tag>"),
+        format!(
+            "<Filter><And><ObjectSizeGreaterThan>9</ObjectSizeGreaterThan>\
+             <ObjectSizeLessThan>5</ObjectSizeLessThan></And></Filter>{EXPIRED}"
+        ),
         format!("<Filter>tmp/</Filter>{EXPIRED}"),
         format!("<Filter><prefix>tmp/</prefix></Filter>{EXPIRED}"),
     ] {

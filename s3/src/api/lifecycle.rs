@@ -42,6 +42,7 @@ pub(super) async fn put(
     for rule in &mut configuration.rules {
         check_actions(rule)?;
         check_filter(rule)?;
+        rule.id.take_if(|id| id.is_empty());
         let id = rule.id.get_or_insert_with(|| format!("{:016x}", cx.store().random()));
         if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
             return Err(s3_error!(
@@ -113,42 +114,57 @@ fn check_actions(rule: &LifecycleRule) -> S3Result<()> {
             "a lifecycle rule's Status must be Enabled or Disabled"
         ));
     }
+    let expiration = rule.expiration.clone().unwrap_or_default();
+    let transition_dates = rule.transitions.iter().flatten().flat_map(|action| &action.date);
+    transition_dates.chain(&expiration.date).try_for_each(check_date)?;
     if rule.transitions.is_some() || rule.noncurrent_version_transitions.is_some() {
         return Err(s3_error!(
             NotImplemented,
             "lifecycle transitions are not implemented: there is one storage class"
         ));
     }
+    if expiration == LifecycleExpiration::default()
+        && rule.noncurrent_version_expiration.is_none()
+        && rule.abort_incomplete_multipart_upload.is_none()
+    {
+        return Err(s3_error!(
+            InvalidRequest,
+            "At least one action needs to be specified in a rule: the rule with the ID {:?} has none",
+            rule.id.as_deref().unwrap_or_default()
+        ));
+    }
     if let Some(action) = &rule.noncurrent_version_expiration {
-        check_days("NoncurrentDays", action.noncurrent_days)?;
-        if action
-            .newer_noncurrent_versions
-            .is_some_and(|kept| !(0..=MAX_NEWER_VERSIONS).contains(&kept))
-        {
-            return Err(s3_error!(
-                InvalidArgument,
-                "NewerNoncurrentVersions must be between 0 and 100"
-            ));
-        }
+        check_noncurrent(action)?;
     }
     if let Some(action) = &rule.abort_incomplete_multipart_upload {
         check_days("DaysAfterInitiation", action.days_after_initiation)?;
     }
-    match rule.expiration.as_ref().map(|action| (action.days, action.date.clone())) {
-        Some((Some(_), Some(_))) => Err(s3_error!(
+    match (expiration.days, expiration.date) {
+        (Some(_), Some(_)) => Err(s3_error!(
             MalformedXML,
             "a lifecycle rule's Expiration takes Days or Date, not both"
         )),
-        Some((days @ Some(_), None)) => check_days("Days", days),
-        Some((None, Some(date))) => {
-            match time::OffsetDateTime::from(date).unix_timestamp() % 86_400 {
-                0 => Ok(()),
-                _ => {
-                    Err(s3_error!(InvalidArgument, "a lifecycle rule's Date must be midnight UTC"))
-                }
-            }
-        }
-        Some((None, None)) | None => Ok(()),
+        (days @ Some(_), None) => check_days("Days", days),
+        (None, _) => Ok(()),
+    }
+}
+
+fn check_noncurrent(action: &NoncurrentVersionExpiration) -> S3Result<()> {
+    match (action.noncurrent_days, action.newer_noncurrent_versions.unwrap_or(0)) {
+        // As on MinIO, all further versions expire whatever their age. Every release reads it so.
+        (None, 1..=MAX_NEWER_VERSIONS) => Ok(()),
+        (days, 0..=MAX_NEWER_VERSIONS) => check_days("NoncurrentDays", days),
+        _ => Err(s3_error!(InvalidArgument, "NewerNoncurrentVersions must be between 0 and 100")),
+    }
+}
+
+fn check_date(date: &Timestamp) -> S3Result<()> {
+    match time::OffsetDateTime::from(date.clone()).unix_timestamp() {
+        secs @ 0.. if secs % 86_400 == 0 => Ok(()),
+        _ => Err(s3_error!(
+            InvalidArgument,
+            "a lifecycle rule's Date must be midnight UTC, and not before 1970"
+        )),
     }
 }
 
@@ -169,6 +185,9 @@ fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
     if tags.iter().any(|tag| tag.key.as_ref().is_none_or(String::is_empty)) {
         return Err(s3_error!(MalformedXML, "a Tag in a lifecycle filter requires a Key"));
     }
+    if tags.iter().map(|tag| &tag.key).collect::<BTreeSet<_>>().len() < tags.len() {
+        return Err(s3_error!(InvalidRequest, "a lifecycle filter has two tags with the same Key"));
+    }
     let sizes = [
         filter.object_size_greater_than,
         filter.object_size_less_than,
@@ -179,6 +198,17 @@ fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
         return Err(s3_error!(
             InvalidArgument,
             "object sizes in a lifecycle filter must not be negative"
+        ));
+    }
+    let above = filter.object_size_greater_than.or(and.object_size_greater_than);
+    // Clients send 0 for a bound that is not set.
+    if let (Some(above), Some(below @ 1..)) =
+        (above, filter.object_size_less_than.or(and.object_size_less_than))
+        && above >= below
+    {
+        return Err(s3_error!(
+            InvalidRequest,
+            "ObjectSizeGreaterThan must be less than ObjectSizeLessThan"
         ));
     }
     let has_size = sizes.into_iter().flatten().any(|size| size > 0);

@@ -1,7 +1,7 @@
 //! Lifecycle rules: parsed from a bucket's stored configuration, and matched against versions.
 //!
 //! Stored rules may predate today's validation. Every condition that a rule names must hold, and an action
-//! without a period does nothing.
+//! with neither a period nor a number of versions to keep does nothing.
 
 use std::{collections::HashMap, sync::Arc};
 

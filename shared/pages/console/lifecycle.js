@@ -82,10 +82,11 @@ function actionsOf(rule) {
   const after = name => `after ${count(+fieldOf(rule, name), 'day')}`;
   const date = textOf(rule, 'Expiration > Date');
   const retained = fieldOf(rule, 'newer') && `, except the newest ${fieldOf(rule, 'newer')}`;
+  const noncurrent = fieldOf(rule, 'noncurrent') ? after('noncurrent') : retained && 'of any age';
   return [
     fieldOf(rule, 'days') && `Expire objects ${after('days')}`,
     date && `Expire objects from ${date.slice(0, 10)}`,
-    fieldOf(rule, 'noncurrent') && `Delete noncurrent versions ${after('noncurrent')}${retained}`,
+    noncurrent && `Delete noncurrent versions ${noncurrent}${retained}`,
     fieldOf(rule, 'markers') === 'true' && 'Delete expired delete markers',
     fieldOf(rule, 'uploads') && `Abort incomplete uploads ${after('uploads')}`,
   ].filter(Boolean);
