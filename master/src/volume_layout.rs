@@ -186,6 +186,8 @@ pub(crate) struct Layouts {
     pub(crate) repairs: Repairs,
     /// The replica placement of collections that have one of their own.
     pub(crate) placements: BTreeMap<Collection, ReplicaPlacement>,
+    /// The disk type for requests that name none.
+    pub(crate) default_disk: DiskType,
     /// The size at which a volume is full.
     pub(crate) volume_size_limit_bytes: u64,
     /// How much is left.

@@ -12,7 +12,7 @@ use std::{
 use dulse_shared::{
     clock::BootTime,
     id::{Collection, Ttl},
-    wire::{DiskType, S3Status},
+    wire::S3Status,
 };
 use parking_lot::Mutex;
 
@@ -87,7 +87,7 @@ pub(crate) fn served_layouts(cluster: &Cluster) -> Vec<ServedLayout> {
             .unwrap_or(default_replication.placement),
         collection,
         ttl: Ttl::NONE,
-        disk: DiskType::default(),
+        disk: layouts.default_disk.clone(),
     });
 
     let mut requested_at = cluster.convergence.requested_at.lock();

@@ -25,8 +25,6 @@ const MAX_FORM_BYTES: usize = 64 << 10;
 const FORM_LIMIT: Duration = Duration::from_secs(10);
 /// The longest name of a disk type; it appears in pages and in every volume's configuration.
 const MAX_DISK_TYPE_BYTES: usize = 32;
-/// The disk type that an empty name means.
-const DEFAULT_DISK_TYPE: &str = "hdd";
 
 /// Names and values, decoded, those that win first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -74,6 +72,7 @@ impl Params {
     pub(super) fn layout_key(
         &self,
         placement_of: impl Fn(&Collection) -> ReplicaPlacement,
+        default_disk: DiskType,
     ) -> Result<LayoutKey, Problem> {
         let collection = self.value("collection").unwrap_or_default();
         let collection: Collection = collection.parse().map_err(bad_request)?;
@@ -86,7 +85,7 @@ impl Params {
             collection,
             placement,
             ttl: self.value("ttl").unwrap_or_default().parse().map_err(bad_request)?,
-            disk: disk_type(self.value("disk").unwrap_or(DEFAULT_DISK_TYPE))?,
+            disk: self.value("disk").map_or(Ok(default_disk), disk_type)?,
         })
     }
 
@@ -97,7 +96,8 @@ impl Params {
         let data_bytes = self.value("dataSize").and_then(|text| text.parse().ok()).unwrap_or(0);
         Ok(AssignRequest {
             count: self.count(),
-            key: self.layout_key(|collection| state.placement_of(collection))?,
+            key: self
+                .layout_key(|collection| state.placement_of(collection), state.default_disk())?,
             wish: self.location_wish(),
             data_bytes: state.max_needle_bytes.min(data_bytes),
             volumes_to_grow,
@@ -194,14 +194,14 @@ mod tests {
     #[test]
     fn a_layout_is_read_from_its_parameters() {
         let params = Params::from_query(Some("collection=pics&replication=1&ttl=24h&disk=SSD"));
-        let key = params.layout_key(|_| "000".parse().unwrap()).unwrap();
+        let key = params.layout_key(|_| "000".parse().unwrap(), DiskType::default()).unwrap();
         assert_eq!(key.collection.as_str(), "pics");
         assert_eq!(key.placement.to_string(), "001");
         assert_eq!(key.ttl.to_string(), "1d");
         assert_eq!(key.disk.0, "ssd");
         for bad in ["collection=a/b", "replication=9999", "ttl=3x", "disk=a%20b"] {
             let params = Params::from_query(Some(bad));
-            let refused = params.layout_key(|_| "000".parse().unwrap());
+            let refused = params.layout_key(|_| "000".parse().unwrap(), DiskType::default());
             assert_eq!(refused.unwrap_err().code, Code::BadRequest, "{bad}");
         }
     }

@@ -16,7 +16,7 @@ use dulse_shared::{
         tasks::Tasks,
         token::TokenKeys,
     },
-    wire::{Code, CodingStatus, FeatureLevel, Problem},
+    wire::{Code, CodingStatus, DiskType, FeatureLevel, Problem},
 };
 
 use super::relay::Relay;
@@ -79,6 +79,11 @@ impl Serving {
     pub(super) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
         let placement = self.cluster.layouts().placements.get(collection).copied();
         placement.unwrap_or_else(|| self.default_replication())
+    }
+
+    /// The disk type of an assign that names none.
+    pub(super) fn default_disk(&self) -> DiskType {
+        self.cluster.layouts().default_disk.clone()
     }
 
     /// The replica placement of an assign that names none.

@@ -11,7 +11,9 @@ mod wish;
 pub use choice::check_copies;
 pub(crate) use choice::{can_place, choose_server, place_copy, place_volumes};
 pub(crate) use error::PlacementError;
-pub(crate) use room::{MIN_VOLUME_SPACE_BYTES, ServerRoom, is_forgotten, rooms, takes_volumes};
+pub(crate) use room::{
+    MIN_VOLUME_SPACE_BYTES, ServerRoom, default_disk, is_forgotten, rooms, takes_volumes,
+};
 pub(crate) use wish::LocationWish;
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A slot is free if a directory that is not low on space has it and it is not promised to a
 //! volume that is still to be made.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use dulse_shared::{
     capacity::Work,
@@ -86,6 +86,27 @@ pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: Se
         Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
         None => state.forgotten.contains_key(&server),
     }
+}
+
+/// The disk type for requests that name none: `hdd`, unless the cluster has no such disk. Then it is the type
+/// that most servers have. A server that is merely down counts, so an outage moves no uploads to another type.
+pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
+    let has_left = |id| state.leaving.contains(&id) || is_forgotten(state, topology, id);
+    let mut servers: BTreeMap<&DiskType, usize> = BTreeMap::new();
+    for server in topology.servers().filter(|server| !has_left(server.id)) {
+        for disk in server.dirs.iter().map(|dir| &dir.disk).collect::<BTreeSet<_>>() {
+            *servers.entry(disk).or_default() += 1;
+        }
+    }
+    let hdd = DiskType::default();
+    // After a master's restart, only its volumes tell of a server that has not reported yet.
+    let is_awaited = |id| topology.server(id).is_none() && !has_left(id);
+    let mut members = state.configs().filter(|it| it.disk == hdd).flat_map(|it| &it.members);
+    if servers.contains_key(&hdd) || members.any(|member| is_awaited(member.server)) {
+        return hdd.clone();
+    }
+    let commonest = servers.into_iter().max_by_key(|(_, count)| *count);
+    commonest.map_or(&hdd, |(disk, _)| disk).clone()
 }
 
 /// The room of all servers with disks of this type; never an empty list.

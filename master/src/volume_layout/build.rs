@@ -17,6 +17,7 @@ use super::{
 use crate::{
     cluster_state::ClusterState,
     contradiction::{find_contradictions, is_same_kind},
+    placement::default_disk,
     plan::creation::is_to_be_created,
     topology::{Topology, VolumeServer},
 };
@@ -40,6 +41,7 @@ impl Layouts {
                 contradictions: find_contradictions(state, topology),
                 volumes: HashMap::with_capacity(state.volumes.len()),
                 placements: state.placements.clone(),
+                default_disk: default_disk(topology, state),
                 volume_size_limit_bytes: limit_bytes,
                 ..Self::default()
             },
