@@ -12,6 +12,7 @@ use std::{
         Arc,
         atomic::{AtomicU32, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -183,6 +184,18 @@ impl Tally {
         });
     }
 
+    /// Returns once nothing has been sent for `limit`. An upload as a whole may take as long as its link needs.
+    pub(crate) async fn stalled(&self, limit: Duration) {
+        const SAMPLES: u32 = 20;
+        let mut idle_samples = 0;
+        while idle_samples < SAMPLES {
+            let before = self.sent.load(Ordering::Relaxed);
+            tokio::time::sleep(limit / SAMPLES).await;
+            let is_idle = self.sent.load(Ordering::Relaxed) == before;
+            idle_samples = if is_idle { idle_samples + 1 } else { 0 };
+        }
+    }
+
     /// CRC-32C of what was read.
     pub(crate) fn crc(&self) -> u32 {
         self.crc.load(Ordering::Relaxed)
@@ -238,5 +251,21 @@ mod tests {
         for path in ["/dev/null", "/tmp", "/nonexistent"] {
             assert!(Source::open(Path::new(path)).is_err(), "{path}");
         }
+    }
+
+    #[tokio::test]
+    async fn an_upload_has_stalled_only_once_it_sends_nothing() {
+        let (tally, limit) = (Tally::new(None), Duration::from_millis(100));
+        let sending = async {
+            for _ in 0..12 {
+                tally.add(b"x");
+                tokio::time::sleep(limit / 4).await;
+            }
+        };
+        tokio::select! {
+            () = sending => {}
+            () = tally.stalled(limit) => panic!("it was still sending"),
+        }
+        tokio::time::timeout(limit * 600, tally.stalled(limit)).await.unwrap();
     }
 }

@@ -9,7 +9,14 @@ use axum::{
     body::Body,
     http::{Request, header},
 };
-use dulse_shared::{id::Fid, net::token::bearer, wire::AssignResponse};
+use dulse_shared::{
+    id::Fid,
+    net::{
+        peer::{CallError, PeerError},
+        token::bearer,
+    },
+    wire::AssignResponse,
+};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
@@ -23,7 +30,7 @@ use crate::{
 
 /// A server may keep an upload waiting for a minute before it says that it is overloaded.
 const UPLOAD_BASE_LIMIT: Duration = Duration::from_secs(90);
-/// A link slower than this many bytes a second is given up.
+/// The bytes a second at which a proxy that has buffered an upload passes it on, at least.
 const SLOWEST_LINK: u64 = 128 << 10;
 
 /// A longer file is stored in chunks: they go several at a time, and a part of it is read without the rest.
@@ -143,7 +150,12 @@ impl Client {
             request = request.header(header::CONTENT_DISPOSITION, disposition(name));
         }
         let request = request.body(Body::from_stream(source.stream(tally.clone())));
-        let response = self.http().send(server, request, limit).await;
+        let response = tokio::select! {
+            response = self.http().send(server, request, Duration::MAX) => response,
+            () = tally.stalled(limit) => {
+                Err(PeerError::Unreachable { url: server.clone(), source: CallError::Slow(limit) })
+            }
+        };
         if let Some(reason) = tally.failure() {
             return Err(source.failed(reason));
         }

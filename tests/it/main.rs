@@ -37,6 +37,7 @@ mod full_volumes;
 mod golden;
 mod golden_expiring;
 mod growth;
+mod guards;
 mod harness;
 mod health;
 mod http;

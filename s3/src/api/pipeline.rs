@@ -13,7 +13,8 @@ use super::{
     post::Success,
     quota, read,
     request::{
-        body::{Budget, RequestBody, in_time},
+        body::{RequestBody, in_time},
+        budget::Budget,
         form::{Form, is_form},
         head::Head,
         members,
@@ -32,9 +33,9 @@ use super::{
 };
 use crate::{auth::policy::document::MAX_POLICY_BYTES, error::Error, gateway::Gateway};
 
-const FORM_BUDGET_BYTES: usize = 512 << 20;
+const FORM_BUDGET_BYTES: u64 = 512 << 20;
 /// A parsed document takes several times the size of its text.
-const XML_BUDGET_BYTES: usize = 64 << 20;
+const XML_BUDGET_BYTES: u64 = 64 << 20;
 
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
@@ -94,11 +95,9 @@ impl Pipeline {
         let context = self.admit(put, operation, caller, entry).await?;
 
         let (min_bytes, max_bytes) = sizes.into_inner();
-        let _reserved = self
-            .forms
-            .reserve(&context.principal, body.length.unwrap_or(max_bytes).min(max_bytes))
-            .await?;
-        let file = in_time(form.read_file(body, max_bytes)).await?;
+        let size = body.length.unwrap_or(max_bytes).min(max_bytes);
+        let reading = form.read_file(body, max_bytes);
+        let (file, _charge) = self.forms.buffer(&context.principal, body, size, reading).await?;
         if (file.len() as u64) < min_bytes {
             return Err(s3_error!(
                 EntityTooSmall,
@@ -165,8 +164,10 @@ impl Pipeline {
             }
             BodyKind::Xml | BodyKind::XmlTree => {
                 let size = xml_body::expected_size(&content)?;
-                let _reserved = self.documents.reserve(&context.principal, size).await?;
-                context.document = in_time(xml_body::read(content, size)).await?;
+                let reading = xml_body::read(content, size);
+                let (document, _charge) =
+                    self.documents.buffer(&context.principal, &body, size, reading).await?;
+                context.document = document;
                 if context.operation.is_authorized_with_body() {
                     authorize(&mut context).await?;
                 }

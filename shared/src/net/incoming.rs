@@ -21,9 +21,9 @@ use crate::{
     wire::{Code, Problem},
 };
 
-/// What a sender has to bring on average: far below every line that is worth an upload, and so
-/// much that the longest upload ends.
-const MIN_BYTES_A_SECOND: u32 = 16 << 10;
+/// The minimum average rate: several uploads that share a 2G link still reach it. What a slow upload holds
+/// is bounded by a budget, which evicts it when others need the space.
+const MIN_BYTES_A_SECOND: u32 = 1 << 10;
 /// How far it may fall behind that: a pause in a pipe or in a mobile network. What is held for
 /// the upload meanwhile is kept from others.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -218,7 +218,7 @@ mod tests {
         assert!(after >= SHORT && after < 5 * SHORT, "{after:?}");
         let (_, problem) = receive(trickle(1, 1, 2 * SHORT)).await.unwrap_err();
         assert_eq!(problem.code, Code::TooSlow);
-        // Twice the lowest speed, for three times as long as a trickle is waited for.
+        // Above the lowest speed, for three times as long as a trickle is waited for.
         let took = receive(trickle(18, 32 << 10, SHORT / 6)).await.unwrap();
         assert!(took >= 3 * SHORT, "{took:?}");
         // What came fast earns no more than the patience that everybody has.
@@ -226,6 +226,11 @@ mod tests {
         let body = Incoming::new(&HeaderMap::new(), Body::from_stream(fast));
         let (after, _) = receive(body).await.unwrap_err();
         assert!(after < 5 * SHORT, "{after:?}");
+    }
+
+    #[tokio::test]
+    async fn a_mobile_link_of_4_kib_a_second_is_waited_for() {
+        receive(trickle(12, 410, Duration::from_millis(100))).await.unwrap();
     }
 
     #[tokio::test]

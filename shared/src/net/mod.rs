@@ -2,6 +2,7 @@
 
 pub mod address;
 pub mod batcher;
+pub mod body_budget;
 pub mod cluster_identity;
 pub mod cluster_secret;
 mod cluster_trust;

@@ -8,6 +8,9 @@ use super::address::is_loopback;
 use crate::wire::{Code, Problem};
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+/// Scripting tools whose default `User-Agent` begins as a browser's does. Only known ones pass: mail readers
+/// and link previews also begin so, and fetch what strangers send them.
+const SCRIPTING_TOOLS: [&str; 4] = ["PowerShell/", "WinHttp", "Indy Library", "Google-Apps-Script"];
 
 /// Refuses what a web page, or a link in a mail, may have asked for: no page of ours does.
 pub async fn refuse_pages(request: Request, next: Next) -> Result<Response, Problem> {
@@ -15,7 +18,8 @@ pub async fn refuse_pages(request: Request, next: Next) -> Result<Response, Prob
         return Ok(next.run(request).await);
     }
     let text = "administrative requests from web browsers are forbidden; nothing was changed: use \
-                the dulse command or curl";
+                the dulse command or curl. A script must send no Origin, Referer or Sec-Fetch-Site \
+                header, and not a browser's User-Agent";
     Err(Problem::new(Code::Forbidden, text))
 }
 
@@ -39,9 +43,15 @@ fn is_of_other_page(headers: &HeaderMap) -> bool {
 
 fn is_of_page(headers: &HeaderMap) -> bool {
     // Browsers tell the site to a few servers only, and may keep the page to themselves.
-    let is_browser = |name: &str| name.starts_with("Mozilla/");
     [&FETCH_SITE, &header::ORIGIN, &header::REFERER].iter().any(|name| headers.contains_key(*name))
         || text(headers, &header::USER_AGENT).is_some_and(is_browser)
+}
+
+/// A browser always names its platform, in parentheses. A bare `Mozilla/5.0` comes from Qt or a script.
+fn is_browser(user_agent: &str) -> bool {
+    user_agent.starts_with("Mozilla/")
+        && user_agent.contains('(')
+        && !SCRIPTING_TOOLS.iter().any(|tool| user_agent.contains(tool))
 }
 
 /// Refuses what a page may have asked for: by its origin, or by a name of its own that it had point at
@@ -103,6 +113,12 @@ mod tests {
             ("origin", "null", true),
             ("referer", "https://evil.example/a", true),
             ("user-agent", "Mozilla/5.0 (X11; Linux x86_64)", true),
+            ("user-agent", "Mozilla/4.0 (compatible; ms-office; MSOffice 16)", true),
+            ("user-agent", "Mozilla/5.0 (Windows NT; en-US) WindowsPowerShell/5.1.19041.1", false),
+            ("user-agent", "Mozilla/5.0 (Linux; Ubuntu 24.04; en-US) PowerShell/7.4.6", false),
+            ("user-agent", "Mozilla/4.0 (compatible; Win32; WinHttp.WinHttpRequest.5)", false),
+            ("user-agent", "Mozilla/5.0", false),
+            ("sec-fetch-mode", "cors", false),
         ] {
             let header = (HeaderName::from_static(name), HeaderValue::from_static(value));
             assert_eq!(is_of_page(&HeaderMap::from_iter([header])), expected, "{name}: {value}");

@@ -20,8 +20,10 @@ use super::{
     write_limit::WriteLimited,
 };
 
-/// From the connection to the end of the handshake, which takes milliseconds.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+/// From the connection to the end of the handshake, which takes milliseconds between servers.
+const MEMBER_HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
+/// A client on a mobile link may need several retransmissions, with pauses of 1, 2, 4 and 8 seconds.
+const CLIENT_HANDSHAKE_LIMIT: Duration = Duration::from_secs(20);
 /// Handshakes at a time. Each holds at most some 64 KiB of what the other has sent.
 const MAX_HANDSHAKES: usize = 4096;
 /// How a connection with TLS begins, and what a client is told that begins otherwise.
@@ -99,7 +101,12 @@ impl SecureTransport {
         write_limit: Duration,
     ) -> Option<TlsStream<WriteLimited<TcpStream>>> {
         let address = stream.peer_addr().ok()?.ip().to_canonical();
-        match timeout(HANDSHAKE_LIMIT, self.handshake(stream, write_limit)).await {
+        let limit = if self.fingerprint.is_some() {
+            MEMBER_HANDSHAKE_LIMIT
+        } else {
+            CLIENT_HANDSHAKE_LIMIT
+        };
+        match timeout(limit, self.handshake(stream, write_limit)).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err((error, stream))) => {
                 self.log_refusal(address, &error);
@@ -109,7 +116,7 @@ impl SecureTransport {
                 }
             }
             Err(_) => {
-                tracing::debug!("TLS handshake with {address} timed out after {HANDSHAKE_LIMIT:?}");
+                tracing::debug!("TLS handshake with {address} timed out after {limit:?}");
             }
         }
         None

@@ -29,8 +29,12 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
-    connection_threads::note_request, head_timer::HeadTimer, metrics::RequestMetrics,
-    secure_transport::SecureTransport, tasks::Tasks, write_limit::WriteLimited,
+    connection_threads::note_request,
+    head_timer::HeadTimer,
+    metrics::RequestMetrics,
+    secure_transport::SecureTransport,
+    tasks::Tasks,
+    write_limit::{WriteLimited, limit_unsent_bytes},
 };
 use crate::{
     clock::Clock,
@@ -47,7 +51,7 @@ const DESCRIPTORS_DIVISOR: u64 = 4;
 const MAX_HEAD_BYTES: usize = 32 << 10;
 /// A connection that sends no whole request head for this long is closed, idle ones included.
 const HEAD_LIMIT: Duration = Duration::from_secs(75);
-/// A connection whose peer takes nothing of an answer for this long is closed.
+/// A connection whose peer takes nothing of an answer for this long is closed, unless it has earned more time.
 const WRITE_LIMIT: Duration = Duration::from_secs(60);
 /// After a failed accept (out of file descriptors, mostly) the listener rests this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -164,6 +168,7 @@ async fn accept(
     let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
     let (stream, _) = listener.accept().await?;
     stream.set_nodelay(true)?;
+    limit_unsent_bytes(&stream);
     Ok((stream.into_std()?, permit))
 }
 
@@ -342,6 +347,9 @@ mod tests {
         client.write_all(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
         let let_go = tokio::time::timeout(DEADLINE, permits.acquire()).await;
         assert!(let_go.is_ok(), "the connection is still served");
+        let mut buffered = Vec::new();
+        client.read_to_end(&mut buffered).await.unwrap();
+        assert!(buffered.len() < 2 << 20, "the kernel held {} bytes", buffered.len());
     }
 
     #[tokio::test]

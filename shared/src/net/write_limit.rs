@@ -5,8 +5,8 @@
 //! a connection on which nothing is to be written, because it is idle or its answer is not known
 //! yet, may stay. How long a request may take to come in is not decided here.
 //!
-//! The kernel buffers, and wakes a writer when about a third of its buffer is free again, so "takes
-//! nothing" is true of the buffer and not of single bytes: at most some 1.3 MB with Linux's defaults.
+//! A writer sees a steady reader's progress only in bursts, because kernel buffers and proxies lie between them.
+//! So the kernel keeps little unsent data, and bytes that the peer has taken earn it the time to consume them.
 
 use std::{
     future::Future,
@@ -16,41 +16,68 @@ use std::{
     time::Duration,
 };
 
+use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Sleep, sleep},
+    net::TcpStream,
+    time::{Instant, Sleep, sleep},
 };
 
-/// A connection whose writes fail with [`io::ErrorKind::TimedOut`] when one has waited for `limit`.
+/// The kernel wakes a writer once half of this is sent. By default it waits for a third of its buffer, 1.3 MB.
+const MAX_UNSENT_BYTES: u32 = 256 << 10;
+/// Writing this much earns the peer the time of one limit: 8.5 KiB/s for a limit of a minute.
+const BYTES_PER_LIMIT: f64 = (512 << 10) as f64;
+/// No write waits for more than this many limits.
+const MAX_EARNED_LIMITS: u32 = 5;
+
+/// Makes a slow reader's progress visible to the writer. Data in flight is not limited.
+pub(super) fn limit_unsent_bytes(stream: &TcpStream) {
+    if let Err(error) = SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES) {
+        tracing::debug!("cannot set TCP_NOTSENT_LOWAT: {error}");
+    }
+}
+
+/// A connection whose writes fail with [`io::ErrorKind::TimedOut`] when one has waited for `limit`, and for
+/// the time that the peer has earned.
 #[derive(Debug)]
 pub(super) struct WriteLimited<I> {
     io: I,
     limit: Duration,
-    /// Runs while a write waits.
-    waiting: Option<Pin<Box<Sleep>>>,
+    /// How long a slow reader may still need for the bytes written so far.
+    earned: Duration,
+    /// Since when a write waits, and its timeout.
+    waiting: Option<(Instant, Pin<Box<Sleep>>)>,
 }
 
 impl<I> WriteLimited<I> {
     pub(super) fn new(io: I, limit: Duration) -> Self {
-        Self { io, limit, waiting: None }
+        Self { io, limit, earned: Duration::ZERO, waiting: None }
     }
 
     /// Passes on what became of a write, unless it has waited for too long.
-    fn limited<T>(
+    fn limited(
         &mut self,
         context: &mut Context<'_>,
-        outcome: Poll<io::Result<T>>,
-    ) -> Poll<io::Result<T>> {
-        if outcome.is_ready() {
-            self.waiting = None;
+        outcome: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(written) = &outcome {
+            self.earn(*written.as_ref().unwrap_or(&0));
             return outcome;
         }
-        let limit = self.limit;
-        let waiting = self.waiting.get_or_insert_with(|| Box::pin(sleep(limit)));
-        waiting.as_mut().poll(context).map(|()| {
-            let reason = format!("write timed out: the peer read no data for {limit:?}");
+        let limit = self.limit.max(self.earned);
+        let (_, timeout) =
+            self.waiting.get_or_insert_with(|| (Instant::now(), Box::pin(sleep(limit))));
+        timeout.as_mut().poll(context).map(|()| {
+            let reason = format!("write timed out: the peer read no data for {limit:.0?}");
             Err(io::Error::new(io::ErrorKind::TimedOut, reason))
         })
+    }
+
+    fn earn(&mut self, bytes: usize) {
+        let waited = self.waiting.take().map_or(Duration::ZERO, |(since, _)| since.elapsed());
+        let more = self.limit.mul_f64(bytes as f64 / BYTES_PER_LIMIT);
+        self.earned =
+            (self.earned.saturating_sub(waited) + more).min(self.limit * MAX_EARNED_LIMITS);
     }
 }
 
@@ -130,6 +157,29 @@ mod tests {
         let (written, taken) = tokio::join!(ours.write_all(&[7; 12]), reading);
         written.unwrap();
         assert_eq!(taken, [7; 12]);
+    }
+
+    /// [`LIMIT`] stands for a minute, in which this reader takes 1,200 KiB.
+    #[tokio::test]
+    async fn a_steady_reader_of_20_kib_a_second_behind_a_large_buffer_gets_everything() {
+        const BURST_BYTES: usize = 1500 << 10;
+        let (ours, mut peer) = duplex(BURST_BYTES);
+        let reading = async {
+            for _ in 0..3 {
+                sleep(LIMIT * 5 / 4).await;
+                peer.read_exact(&mut vec![0; BURST_BYTES]).await?;
+            }
+            Ok(())
+        };
+        let (mut ours, object) = (WriteLimited::new(ours, LIMIT), vec![7; 3 * BURST_BYTES]);
+        tokio::try_join!(biased; reading, ours.write_all(&object)).unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_peer_cannot_earn_more_than_a_few_limits() {
+        let mut ours = WriteLimited::new(tokio::io::sink(), LIMIT);
+        ours.write_all(&vec![7; 16 << 20]).await.unwrap();
+        assert_eq!(ours.earned, LIMIT * MAX_EARNED_LIMITS);
     }
 
     #[tokio::test]

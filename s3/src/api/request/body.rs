@@ -1,4 +1,4 @@
-//! The body of a request as it arrives, and the budget for bodies that are read into memory.
+//! The body of a request as it arrives.
 //!
 //! The port keeps a handle while an operation reads the body, to learn why reading failed and to discard
 //! what a refused request still sends.
@@ -10,19 +10,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::timeout,
-};
-
-use crate::auth::principals::Principal;
+use tokio::time::timeout;
 
 /// Closing a connection with unread data resets it, and the client may then miss the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 const BUFFERING_TIMEOUT: Duration = Duration::from_secs(300);
-const BUDGET_TIMEOUT: Duration = Duration::from_secs(30);
-/// About what a connection buffers anyway.
-const UNBUDGETED_BYTES: u64 = 64 << 10;
 
 #[derive(Clone)]
 pub(crate) struct RequestBody {
@@ -76,39 +68,7 @@ impl RequestBody {
     }
 }
 
-/// Bounds the memory of all buffered bodies of one kind. Anonymous clients cannot use up the others' half.
-pub(crate) struct Budget {
-    signed: Semaphore,
-    anonymous: Semaphore,
-}
-
-impl Budget {
-    pub(crate) fn new(bytes: usize) -> Self {
-        Self { signed: Semaphore::new(bytes / 2), anonymous: Semaphore::new(bytes / 2) }
-    }
-
-    pub(crate) async fn reserve(
-        &self,
-        caller: &Principal,
-        bytes: u64,
-    ) -> S3Result<Option<SemaphorePermit<'_>>> {
-        if bytes <= UNBUDGETED_BYTES {
-            return Ok(None);
-        }
-        let share = if caller.access_key().is_some() { &self.signed } else { &self.anonymous };
-        match timeout(BUDGET_TIMEOUT, share.acquire_many(bytes.try_into().unwrap_or(u32::MAX)))
-            .await
-        {
-            Ok(Ok(permit)) => Ok(Some(permit)),
-            _ => Err(s3_error!(
-                SlowDown,
-                "too many large POST uploads or XML bodies are in progress: retry"
-            )),
-        }
-    }
-}
-
-/// Bounds the time for which a client can occupy a buffer.
+/// Bounds the time for which a client can occupy a small buffer, which no budget counts.
 pub(crate) async fn in_time<T>(reading: impl Future<Output = S3Result<T>>) -> S3Result<T> {
     let late = |_| s3_error!(RequestTimeout, "the request body did not arrive within 5 minutes");
     timeout(BUFFERING_TIMEOUT, reading).await.map_err(late)?

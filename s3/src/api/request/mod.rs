@@ -1,6 +1,7 @@
 //! Turns what a client sent into one normalized request, whether it used headers, a query or a form.
 
 pub(super) mod body;
+pub(super) mod budget;
 pub(super) mod chunked;
 pub(super) mod form;
 pub(super) mod head;

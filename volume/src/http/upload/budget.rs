@@ -1,22 +1,18 @@
-//! The bounds on what uploads under way take: memory, and room on disks for large ones.
+//! The bounds on what uploads in progress occupy: memory, and spool files for large ones.
 //!
-//! What counts is what came, not what was announced: who sends nothing holds nothing. An upload that
-//! outgrows memory takes at once all the room on the disk that it may ever need, so that no two wait for
-//! each other. Where room is short, the sender that was waited for the longest loses its own. The two are
-//! counted apart, so that small uploads never wait for large ones.
+//! An upload is charged for the bytes received, so a sender that sends nothing holds nothing. The two budgets
+//! are separate, so that small uploads never wait for large ones.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc, task::Poll, time::Duration};
+use std::time::Duration;
 
 use dulse_shared::{
-    net::incoming::{PATIENCE, max_body_bytes, too_large},
+    net::{
+        body_budget::{Account, BodyBudget, Charge, too_many_uploads},
+        incoming::{PATIENCE, max_body_bytes, too_large},
+    },
     wire::{Code, Problem},
 };
-use futures_util::poll;
-use parking_lot::Mutex;
-use tokio::{
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
-    time::{Instant, timeout},
-};
+use tokio::sync::Semaphore;
 
 use crate::disk::DataDir;
 
@@ -26,32 +22,25 @@ pub(super) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
 /// Bytes of small uploads in memory at a time: hundreds of the longest, many thousands of usual
 /// ones.
 const MEMORY_BYTES: u64 = 256 << 20;
-/// Bytes of large uploads in spool files at a time, unless a single needle may be larger: eight of
-/// the largest by default, and so many of unknown length. They lie in the page cache, which has to
-/// hold their copies as well.
+const MEMORY_RESERVE_BYTES: u64 = 16 * SPOOLED_ABOVE_BYTES;
+/// Bytes of large uploads in spool files at a time, unless a single needle may be larger. They lie in the
+/// page cache, which has to hold their copies as well.
 const SPOOL_BYTES: u64 = 2 << 30;
-/// A large upload counts as this much at least: spooling holds up to two megabytes of memory however
-/// short the upload is, so 64 at a time are 128 MiB.
-const MIN_SPOOL_BYTES: u64 = 32 << 20;
+/// Two of the largest needles, by default.
+const SPOOL_RESERVE_BYTES: u64 = 512 << 20;
+/// A large upload counts as this much at least: spooling holds about a megabyte of memory however
+/// short the upload is, so 256 at a time hold as much as all small uploads.
+const MIN_SPOOL_BYTES: u64 = 8 << 20;
 /// Uploads that outgrew memory and wait for room on a disk with their first megabyte still in it:
 /// half of the memory, so that small uploads keep the rest. One more is refused at once.
 const MAX_OUTGROWN: usize = 128;
 /// How long an upload waits for room.
 const WAIT: Duration = Duration::from_secs(60);
-/// How often meanwhile somebody slow is made to leave, and who counts as slow.
-const LOOK_PAUSE: Duration = Duration::from_millis(100);
-const SLOW: Duration = Duration::from_secs(1);
-/// Bytes are counted in units of this, so that the semaphore's numbers suffice.
-const UNIT_BYTES: u64 = 1 << 10;
-/// Who holds less has nothing worth taking.
-const WORTH_TAKING: u32 = 8;
-/// What a unit that came makes up for of the time waited before: 64 KiB a second are never slow.
-const EARNED: Duration = Duration::from_millis(16);
 
 #[derive(Debug)]
 pub(in crate::http) struct UploadBudget {
-    memory: Pool,
-    spool: Pool,
+    memory: BodyBudget,
+    spool: BodyBudget,
     outgrown: Semaphore,
     /// The largest needle, in bytes of data.
     pub(super) max_needle_bytes: u64,
@@ -59,22 +48,17 @@ pub(in crate::http) struct UploadBudget {
     pub(super) patience: Duration,
 }
 
-/// Room that uploads share.
-#[derive(Debug)]
-struct Pool {
-    room: Arc<Semaphore>,
-    /// Senders with room that are waited for: those that took longest first.
-    awaited: Mutex<BTreeMap<(Instant, u64), Arc<Notify>>>,
-    wait: Duration,
-}
-
 impl UploadBudget {
     /// Bounds that admit at least one needle of the largest size.
     pub(in crate::http) fn new(max_needle_bytes: u64) -> Self {
-        let largest = max_body_bytes(max_needle_bytes);
+        Self::with_wait(max_needle_bytes, WAIT)
+    }
+
+    fn with_wait(max_needle_bytes: u64, wait: Duration) -> Self {
+        let reserve_bytes = SPOOL_RESERVE_BYTES.max(max_body_bytes(max_needle_bytes));
         Self {
-            memory: Pool::new(MEMORY_BYTES),
-            spool: Pool::new(SPOOL_BYTES.max(largest)),
+            memory: BodyBudget::new(MEMORY_BYTES, MEMORY_RESERVE_BYTES, wait),
+            spool: BodyBudget::new(SPOOL_BYTES.max(reserve_bytes), reserve_bytes, wait),
             outgrown: Semaphore::new(MAX_OUTGROWN),
             max_needle_bytes,
             patience: PATIENCE,
@@ -92,60 +76,14 @@ impl UploadBudget {
             // It is on the disk twice until it is stored.
             check_disk(dir, len.saturating_mul(2))?;
         }
-        let (pool, waited) = (&self.memory, Duration::ZERO);
-        Ok(Reservation { budget: self, dir, len, pool, room: Room(None), came: 0, waited })
+        Ok(Reservation { budget: self, dir, len, account: self.memory.account(), is_large: false })
     }
 
+    /// In KiB.
     #[cfg(test)]
     pub(super) fn free_memory(&self) -> usize {
-        self.memory.room.available_permits()
+        (self.memory.free_bytes() >> 10) as usize
     }
-}
-
-impl Pool {
-    fn new(bytes: u64) -> Self {
-        let units = usize::try_from(bytes / UNIT_BYTES).unwrap_or(usize::MAX);
-        let room = Arc::new(Semaphore::new(units.min(Semaphore::MAX_PERMITS)));
-        Self { room, awaited: Mutex::default(), wait: WAIT }
-    }
-
-    async fn acquire(&self, units: u32) -> Result<OwnedSemaphorePermit, Problem> {
-        if let Ok(permit) = self.room.clone().try_acquire_many_owned(units) {
-            return Ok(permit);
-        }
-        let mut permit = pin!(self.room.clone().acquire_many_owned(units));
-        let begun = Instant::now();
-        while begun.elapsed() < self.wait {
-            self.take_from_slowest();
-            if let Ok(Ok(permit)) = timeout(LOOK_PAUSE, permit.as_mut()).await {
-                return Ok(permit);
-            }
-        }
-        Err(too_many())
-    }
-
-    fn take_from_slowest(&self) {
-        let mut awaited = self.awaited.lock();
-        let slowest = awaited.first_entry().filter(|entry| entry.key().0.elapsed() >= SLOW);
-        if let Some(slowest) = slowest {
-            slowest.remove().notify_one();
-        }
-    }
-}
-
-fn too_many() -> Problem {
-    let text = "too many concurrent uploads on this server; nothing was stored: retry later";
-    Problem::new(Code::Overloaded, text)
-}
-
-fn too_slow() -> Problem {
-    let text =
-        "the upload stalled and was aborted to free memory for others; nothing was stored: retry";
-    Problem::new(Code::Overloaded, text)
-}
-
-fn units(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
 }
 
 fn check_disk(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
@@ -161,14 +99,7 @@ fn check_disk(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
 }
 
 /// Room in memory or in spool files, whose bytes are somewhere else now; given back when dropped.
-#[derive(Debug)]
-pub(in crate::http) struct Room(Option<OwnedSemaphorePermit>);
-
-impl Room {
-    fn units(&self) -> u32 {
-        self.0.as_ref().map_or(0, |permit| u32::try_from(permit.num_permits()).unwrap_or(u32::MAX))
-    }
-}
+pub(in crate::http) type Room = Charge;
 
 /// Room taken by one upload, given back when dropped.
 #[derive(Debug)]
@@ -177,113 +108,73 @@ pub(in crate::http) struct Reservation<'a> {
     dir: &'a DataDir,
     /// What the sender said of it.
     len: Option<u64>,
-    /// Where its room is from.
-    pool: &'a Pool,
-    room: Room,
-    /// The units that came of it.
-    came: u32,
-    /// How long the sender was waited for, less what came since makes up for.
-    waited: Duration,
+    account: Account<'a>,
+    /// Whether the account is with the spool budget.
+    is_large: bool,
 }
 
 impl Reservation<'_> {
     /// The room alone, for whoever holds the bytes on.
     pub(in crate::http) fn into_room(self) -> Room {
-        self.room
+        self.account.into_charge()
     }
 
     /// Waits for what the sender has to bring, unless others need the room that it holds.
-    pub(super) async fn wait<T>(
+    pub(super) fn wait<T>(
         &mut self,
         next: impl Future<Output = Result<T, Problem>>,
-    ) -> Result<T, Problem> {
-        let mut next = pin!(next);
-        if let Poll::Ready(here) = poll!(next.as_mut()) {
-            return here;
-        }
-        if self.room.units() < WORTH_TAKING {
-            return next.await;
-        }
-        let (begun, lost) = (Instant::now(), Arc::new(Notify::new()));
-        let place = (begun.checked_sub(self.waited).unwrap_or(begun), rand::random());
-        self.pool.awaited.lock().insert(place, lost.clone());
-        let _gone = Gone(self.pool, place);
-        let came = tokio::select! {
-            came = next => came,
-            () = lost.notified() => Err(too_slow()),
-        };
-        self.waited += begun.elapsed();
-        came
+    ) -> impl Future<Output = Result<T, Problem>> {
+        self.account.wait(next)
     }
 
     /// Makes it room for `bytes` of data in all, if a needle may have so many. It is asked before
     /// each chunk is kept.
     pub(super) async fn grow_to(&mut self, bytes: u64) -> Result<(), Problem> {
-        let (budget, at_most) = (self.budget, self.budget.max_needle_bytes);
-        if bytes > at_most {
+        let budget = self.budget;
+        if bytes > budget.max_needle_bytes {
             return Err(too_large(budget.max_needle_bytes));
         }
-        if bytes > SPOOLED_ABOVE_BYTES && self.len.is_none() {
+        let max_bytes = self.len.unwrap_or(u64::MAX).min(budget.max_needle_bytes);
+        self.account.note_received(bytes);
+        if !self.is_large && bytes <= SPOOLED_ABOVE_BYTES {
+            return self.account.grow_to(bytes, max_bytes.min(SPOOLED_ABOVE_BYTES)).await;
+        }
+        if self.len.is_none() {
             // What is in the spool file has its room; the volume's copy will need as much again.
             check_disk(self.dir, bytes)?;
         }
-        let new = units(bytes).saturating_sub(self.came);
-        self.came += new;
-        self.waited = self.waited.saturating_sub(EARNED.saturating_mul(new));
-        if std::ptr::eq(self.pool, &budget.spool) {
-            return Ok(());
+        let charged = bytes.max(MIN_SPOOL_BYTES);
+        if self.is_large {
+            return self.account.grow_to(charged, max_bytes).await;
         }
-        if bytes > SPOOLED_ABOVE_BYTES {
-            let Ok(_outgrown) = budget.outgrown.try_acquire() else {
-                return Err(too_many());
-            };
-            let whole =
-                self.len.unwrap_or(at_most).clamp(MIN_SPOOL_BYTES, at_most.max(MIN_SPOOL_BYTES));
-            // The room in memory is given back, which its bytes are about to leave.
-            self.room = Room(Some(budget.spool.acquire(units(whole)).await?));
-            self.pool = &budget.spool;
-            return Ok(());
-        }
-        let missing = units(bytes).saturating_sub(self.room.units());
-        if missing > 0 {
-            // Who waits here holds room too, and is as slow as a sender to those who need it.
-            let more = self.wait(budget.memory.acquire(missing)).await?;
-            match &mut self.room.0 {
-                Some(room) => room.merge(more),
-                none => *none = Some(more),
-            }
-        }
+        let _outgrown = budget.outgrown.try_acquire().map_err(|_| too_many_uploads())?;
+        let mut account = budget.spool.account();
+        account.note_received(bytes);
+        account.grow_to(charged, max_bytes).await?;
+        // The room in memory is given back, which its bytes are about to leave.
+        (self.account, self.is_large) = (account, true);
         Ok(())
     }
 
     /// Gives back what is not needed: the whole of the data is here.
     pub(super) fn shrink_to(&mut self, bytes: u64) {
-        let least = if std::ptr::eq(self.pool, &self.budget.spool) { MIN_SPOOL_BYTES } else { 0 };
-        let surplus = self.room.units().saturating_sub(units(bytes.max(least)));
-        drop(self.room.0.as_mut().and_then(|room| room.split(surplus as usize)));
-    }
-}
-
-/// Nobody waits for that sender any more.
-struct Gone<'a>(&'a Pool, (Instant, u64));
-
-impl Drop for Gone<'_> {
-    fn drop(&mut self) {
-        self.0.awaited.lock().remove(&self.1);
+        self.account.shrink_to(if self.is_large { bytes.max(MIN_SPOOL_BYTES) } else { bytes });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::{super::test_dir::test_dir, *};
 
     const LARGE: u64 = SPOOLED_ABOVE_BYTES + 1;
+    const LARGEST: u64 = 256 << 20;
+    /// A sender that lags by this much may be evicted.
+    const SLOW: Duration = Duration::from_secs(1);
 
     fn impatient(max_needle_bytes: u64) -> UploadBudget {
-        let mut budget = UploadBudget::new(max_needle_bytes);
-        budget.memory.wait = LOOK_PAUSE;
-        budget.spool.wait = LOOK_PAUSE;
-        budget
+        UploadBudget::with_wait(max_needle_bytes, Duration::ZERO)
     }
 
     /// A body that `bytes` have come of.
@@ -340,26 +231,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_upload_that_outgrew_memory_gives_it_back_and_takes_all_it_may_need() {
+    async fn an_upload_that_outgrew_memory_gives_it_back_and_is_charged_for_its_bytes() {
         let (_, dir) = test_dir();
-        let largest = SPOOL_BYTES / 8;
-        let budget = impatient(largest);
-        let all = budget.free_memory();
-        let mut eight = Vec::new();
-        for _ in 0..8 {
-            eight.push(grown(&budget, &dir, None, LARGE).await.unwrap());
+        let budget = impatient(LARGEST);
+        let (all, mut slow) = (budget.free_memory(), Vec::new());
+        for len in [None, Some(LARGEST)].repeat(90) {
+            slow.push(grown(&budget, &dir, len, LARGE).await.unwrap());
         }
         assert_eq!(budget.free_memory(), all);
-        let ninth = grown(&budget, &dir, None, LARGE).await.unwrap_err();
-        assert_eq!(ninth.code, Code::Overloaded);
-        for upload in &mut eight {
-            upload.grow_to(largest).await.unwrap();
+        assert_eq!(budget.spool.free_bytes(), SPOOL_BYTES - 180 * MIN_SPOOL_BYTES);
+        for upload in &mut slow[..2] {
+            upload.grow_to(LARGEST).await.unwrap();
         }
-        eight[0].shrink_to(LARGE);
-        grown(&budget, &dir, Some(largest - MIN_SPOOL_BYTES), LARGE).await.unwrap();
-        let room = eight.remove(0).into_room();
-        drop(eight);
-        assert!(grown(&budget, &dir, None, LARGE).await.is_ok());
+        assert_eq!(slow[2].grow_to(LARGEST).await.unwrap_err().code, Code::Overloaded);
+        slow[0].shrink_to(LARGE);
+        slow[2].grow_to(LARGEST).await.unwrap();
+        let room = slow.remove(0).into_room();
+        drop(slow);
+        assert_eq!(budget.spool.free_bytes(), SPOOL_BYTES - MIN_SPOOL_BYTES);
         drop(room);
         let mut small = grown(&budget, &dir, None, 9 << 10).await.unwrap();
         small.shrink_to(3);

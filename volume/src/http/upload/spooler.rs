@@ -24,6 +24,8 @@ use crate::{
 /// Bytes that are written at once. An upload holds this much, as much again that is being written,
 /// and the chunk that comes; handing a piece over costs far less than writing it.
 const PIECE_BYTES: usize = 512 << 10;
+/// A slow sender's chunks are short, and each keeps a read buffer of its connection alive.
+const MAX_PIECE_CHUNKS: usize = 64;
 
 /// What was received so far, but for the last pieces in a file.
 #[derive(Debug)]
@@ -65,7 +67,7 @@ impl Spooler {
     pub(super) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
         self.pending_bytes += chunk.len();
         self.pending.push(chunk);
-        if self.pending_bytes < PIECE_BYTES {
+        if self.pending_bytes < PIECE_BYTES && self.pending.len() < MAX_PIECE_CHUNKS {
             return Ok(());
         }
         self.hand_over().await
