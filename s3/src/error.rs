@@ -14,7 +14,7 @@ pub(crate) enum Error {
     #[error("the version does not exist")]
     NoSuchVersion,
     #[error("the requested version is a delete marker, which can only be deleted")]
-    DeleteMarker(String),
+    DeleteMarker { version_id: String, stored_ms: u64 },
     #[error("the multipart upload does not exist: it may have been completed or aborted")]
     NoSuchUpload,
     #[error("the bucket has objects or noncurrent versions: delete them first")]
@@ -38,7 +38,7 @@ pub(crate) enum Error {
     #[error("parts must be listed in ascending order")]
     InvalidPartOrder,
     #[error("every part but the last must be at least 5 MiB")]
-    PartTooSmall,
+    PartTooSmall { number: u32, etag: String, size: u64, min_size: u64 },
     #[error("{algorithm} mismatch: expected {expected:?}, computed {computed:?}")]
     BadDigest { algorithm: String, expected: String, computed: String },
     #[error("invalid request body: {0}")]
@@ -102,7 +102,7 @@ impl Error {
             Self::NoSuchBucket
                 | Self::NoSuchKey { .. }
                 | Self::NoSuchVersion
-                | Self::DeleteMarker(_)
+                | Self::DeleteMarker { .. }
         )
     }
 

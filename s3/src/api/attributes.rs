@@ -15,6 +15,7 @@ use super::{
     conditions::check_read,
     context::Context,
     encryption,
+    errors::ErrorElements,
     fields::{limit, time_of},
     multipart::{PartsPage, parts_page},
 };
@@ -37,7 +38,8 @@ pub(super) async fn attributes(
             InvalidArgument,
             "invalid object attribute {name:?}: use {}",
             ATTRIBUTES.join(", ")
-        ));
+        )
+        .with_argument("x-amz-object-attributes", name));
     }
     // Here alone, S3 gives an ETag without quotes.
     cx.additions.edit_xml(|xml| xml.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>"));

@@ -10,6 +10,7 @@ use super::{
     access::{decide, require},
     bucket_access::{apply_ownership, parse_ownership},
     context::Context,
+    errors::ErrorElements,
     fields::{owner, time_of},
     grants,
     settings::Setting,
@@ -106,7 +107,10 @@ fn is_listed(cx: &Context, name: &str, bucket: Bucket) -> S3Result<bool> {
 pub(super) async fn list(cx: &Context, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
     let limit = match input.max_buckets.unwrap_or(MAX_LISTED) {
         limit @ 1.. => limit.min(MAX_LISTED).unsigned_abs() as usize,
-        _ => return Err(s3_error!(InvalidArgument, "max-buckets must be positive")),
+        limit => {
+            let error = s3_error!(InvalidArgument, "max-buckets must be positive");
+            return Err(error.with_argument("max-buckets", limit));
+        }
     };
     let lists_all = match decide(cx, Action::ListAllMyBuckets, Resource::default(), None)? {
         Decision::NotAllowed | Decision::OutsideSession => false,

@@ -38,6 +38,7 @@ pub(super) fn check_read(head: &Head, object: &Object) -> S3Result<()> {
             let headers = [
                 ("etag", Some(quoted(&object.etag))),
                 ("last-modified", http_date(object.stored_ms() / 1_000)),
+                ("x-amz-version-id", object.version_id()),
                 stored("cache-control"),
                 stored("expires"),
             ];

@@ -12,7 +12,7 @@ use s3s::{
 };
 
 use super::{
-    bucket_access,
+    absent_settings, bucket_access,
     context::Context,
     errors, listing,
     operations::Handlers,
@@ -62,7 +62,7 @@ async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
         "GetBucketUsage" => Box::pin(quota::usage(cx)).await,
         "PutBucketQuota" => Box::pin(quota::put(cx)).await,
         "DeleteBucketQuota" => Box::pin(quota::set(cx, None)).await,
-        _ => return None,
+        name => return absent_settings::read(name),
     })
 }
 

@@ -1,6 +1,6 @@
 //! The one mapping from the gateway's errors to S3's error codes, and what an error carries besides.
 
-use dulse_shared::wire::Code;
+use dulse_shared::{net::conditional::http_date, wire::Code};
 use http::StatusCode;
 use s3s::{S3Error, S3ErrorCode};
 
@@ -43,24 +43,44 @@ impl ErrorElements for S3Error {
 
 impl From<Error> for S3Error {
     fn from(error: Error) -> Self {
-        let mut mapped = Self::with_message(code_of(&error), error.to_string());
+        let mut mapped = Self::with_message(code_of(&error), message_of(&error));
         status_of(&error).into_iter().for_each(|status| mapped.set_status_code(status));
         match error {
             Error::NoSuchKey { delete_marker: Some(id) } => {
                 with_headers(mapped, marker_headers(id))
             }
-            Error::DeleteMarker(id) => {
+            Error::DeleteMarker { version_id, stored_ms } => {
                 let allow = ("allow", "DELETE".to_owned());
-                with_headers(mapped, marker_headers(id).into_iter().chain([allow]))
-                    .with_element("ResourceType", "DeleteMarker")
+                let modified = http_date(stored_ms / 1_000).map(|date| ("last-modified", date));
+                let headers = marker_headers(version_id).into_iter().chain([allow]).chain(modified);
+                with_headers(mapped, headers).with_element("ResourceType", "DeleteMarker")
             }
             Error::PreconditionFailed(condition) => mapped.with_element("Condition", condition),
             Error::InvalidPart { number, .. } => mapped.with_element("PartNumber", number),
+            Error::PartTooSmall { number, etag, size, min_size } => mapped
+                .with_element("ProposedSize", size)
+                .with_element("MinSizeAllowed", min_size)
+                .with_element("PartNumber", number)
+                .with_element("ETag", etag),
             Error::BadDigest { expected, computed, .. } => mapped
                 .with_element("ExpectedDigest", expected)
                 .with_element("CalculatedDigest", computed),
             _ => mapped,
         }
+    }
+}
+
+/// For these causes AWS has words of its own, which the code alone does not determine.
+fn message_of(error: &Error) -> String {
+    match error {
+        Error::Locked => "Access Denied because object protected by object lock.".to_owned(),
+        Error::BadDigest { algorithm, .. } if algorithm == "Content-MD5" => {
+            "The Content-MD5 you specified did not match what we received.".to_owned()
+        }
+        Error::BadDigest { algorithm, .. } => {
+            format!("The {algorithm} you specified did not match the calculated checksum.")
+        }
+        _ => error.to_string(),
     }
 }
 
@@ -126,7 +146,7 @@ fn code_of(error: &Error) -> S3ErrorCode {
         Error::NoSuchBucket => S3ErrorCode::NoSuchBucket,
         Error::NoSuchKey { .. } => S3ErrorCode::NoSuchKey,
         Error::NoSuchVersion => S3ErrorCode::NoSuchVersion,
-        Error::DeleteMarker(_) => S3ErrorCode::MethodNotAllowed,
+        Error::DeleteMarker { .. } => S3ErrorCode::MethodNotAllowed,
         Error::NoSuchUpload => S3ErrorCode::NoSuchUpload,
         Error::BucketNotEmpty => S3ErrorCode::BucketNotEmpty,
         Error::BucketAlreadyExists => S3ErrorCode::BucketAlreadyExists,
@@ -138,7 +158,7 @@ fn code_of(error: &Error) -> S3ErrorCode {
         Error::InvalidBucketState(_) => S3ErrorCode::InvalidBucketState,
         Error::InvalidPart { .. } => S3ErrorCode::InvalidPart,
         Error::InvalidPartOrder => S3ErrorCode::InvalidPartOrder,
-        Error::PartTooSmall => S3ErrorCode::EntityTooSmall,
+        Error::PartTooSmall { .. } => S3ErrorCode::EntityTooSmall,
         Error::BadDigest { .. } => S3ErrorCode::BadDigest,
         Error::IncompleteBody(_) => S3ErrorCode::IncompleteBody,
         Error::QuotaExceeded(_) => S3ErrorCode::Custom("QuotaExceeded".into()),

@@ -11,6 +11,7 @@ use s3s::{
 
 use super::{
     context::Context,
+    errors::ErrorElements,
     grants,
     object_lock::{parse_legal_hold, parse_retention},
     request::head::Head,
@@ -40,8 +41,12 @@ pub(super) async fn metadata_of(
 ) -> S3Result<ObjectMetadata> {
     let head = &cx.head;
     let user_defined: BTreeMap<_, _> = user_defined.into_iter().flatten().collect();
-    if size_of_entries(&user_defined) > MAX_METADATA_BYTES {
-        return Err(s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB"));
+    let size = size_of_entries(&user_defined);
+    if size > MAX_METADATA_BYTES {
+        let error = s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB");
+        return Err(error
+            .with_element("Size", size)
+            .with_element("MaxSizeAllowed", MAX_METADATA_BYTES));
     }
     if user_defined.values().any(|text| HeaderValue::from_str(text).is_err()) {
         return Err(s3_error!(InvalidArgument, "metadata must not contain control characters"));

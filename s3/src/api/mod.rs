@@ -2,6 +2,7 @@
 //!
 //! Only this module uses `s3s`.
 
+mod absent_settings;
 mod access;
 #[cfg(test)]
 mod access_tests;

@@ -239,7 +239,7 @@ pub(super) async fn list_parts(cx: &Context, input: ListPartsInput) -> S3Result<
         bucket: Some(input.bucket),
         key: Some(input.key),
         upload_id: Some(input.upload_id),
-        next_part_number_marker: parts.last().map(|(number, _)| *number),
+        next_part_number_marker: Some(parts.last().map_or(0, |(number, _)| *number)),
         parts: Some(parts.into_iter().map(entry).collect()),
         is_truncated: Some(is_truncated),
         max_parts: Some(max),

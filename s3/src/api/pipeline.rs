@@ -10,6 +10,7 @@ use super::{
     access, accounts, bucket_access,
     context::{Context, Grounds},
     dispatch::Dispatcher,
+    errors::ErrorElements,
     post::Success,
     quota, read,
     request::{
@@ -102,7 +103,9 @@ impl Pipeline {
             return Err(s3_error!(
                 EntityTooSmall,
                 "the POST policy requires a file of at least {min_bytes} bytes"
-            ));
+            )
+            .with_element("ProposedSize", file.len())
+            .with_element("MinSizeAllowed", min_bytes));
         }
         success.respond(self.execute(context, RequestBody::new(file.into()), None).await?)
     }

@@ -8,7 +8,7 @@ use dulse_shared::net::{
     server::{Answer, RequestInfo},
     tasks::Tasks,
 };
-use http::{Extensions, HeaderMap, HeaderValue, Method, header};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, header};
 use s3s::{S3Error, S3Result, s3_error};
 
 use super::{
@@ -27,6 +27,8 @@ use super::{
     },
 };
 use crate::gateway::Gateway;
+
+const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
 /// The settings of an [`S3Port`].
 #[non_exhaustive]
@@ -185,6 +187,10 @@ impl Answer for S3Port {
         let mut response = result.unwrap_or_else(|error| {
             refuse(&body.take_failure().unwrap_or(error), &line, &mut observation)
         });
+        // AWS's second request id names its host. Here the first is enough to find a request.
+        if let Ok(id) = HeaderValue::from_str(&observation.entry.request_id) {
+            response.headers_mut().insert(HOST_ID, id);
+        }
         if must_close {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }

@@ -1,6 +1,6 @@
 //! The operations PutObject and CopyObject.
 
-use s3s::{S3Result, dto::*, s3_error};
+use s3s::{S3Error, S3ErrorCode, S3Result, dto::*, s3_error};
 
 use super::{
     access,
@@ -8,6 +8,7 @@ use super::{
     conditions::{check_source, preconditions},
     context::Context,
     encryption::{self, ResponseHeaders},
+    errors::ErrorElements,
     fields::time_of,
     headers::{REDIRECT, metadata_of},
     lifecycle::add_expiration,
@@ -55,7 +56,9 @@ pub(super) async fn copy_object(
     if !has_effect {
         return Err(s3_error!(
             InvalidRequest,
-            "a copy of an object onto itself must replace its metadata, tags or encryption"
+            "This copy request is illegal because it is trying to copy an object to itself without \
+             changing the object's metadata, storage class, website redirect location or \
+             encryption attributes."
         ));
     }
     if source.size > MAX_BODY_BYTES {
@@ -129,9 +132,17 @@ pub(super) async fn copy_source<'a>(
         return Err(s3_error!(NotImplemented, "the copy source must be BUCKET/KEY"));
     };
     let path = ObjectPath { bucket, key };
-    let mut object = access::find_readable(cx, path, version_id.as_deref()).await?.version.value;
+    let naming_source = |error: S3Error| {
+        let error = error.with_element("Key", key).with_element("BucketName", bucket);
+        match version_id.as_ref().filter(|_| *error.code() == S3ErrorCode::NoSuchVersion) {
+            Some(id) => error.with_element("VersionId", id),
+            None => error,
+        }
+    };
+    let found = access::find_readable(cx, path, version_id.as_deref()).await;
+    let mut object = found.map_err(naming_source)?.version.value;
     let data_key = encryption::unlock_source(cx, path, &mut object)?;
-    check_source(&cx.head, &object)?;
+    check_source(&cx.head, &object).map_err(naming_source)?;
     cx.additions.set_header("x-amz-copy-source-version-id", object.version_id().as_deref())?;
     Ok((path, object, data_key))
 }

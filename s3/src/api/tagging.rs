@@ -5,6 +5,7 @@ use s3s::{S3Result, dto::*, s3_error};
 use super::{
     access::edit_version,
     context::Context,
+    errors::ErrorElements,
     request::query::Query,
     xml_body::{document, malformed},
 };
@@ -73,10 +74,12 @@ fn validate<'a>(
             return Err(s3_error!(
                 InvalidTag,
                 "a tag's key must have 1 to 128 characters, and its value at most 256"
-            ));
+            )
+            .with_element("TagKey", key));
         }
         if tags.insert(key.to_owned(), value.to_owned()).is_some() {
-            return Err(s3_error!(InvalidTag, "the tag key {key:?} is given twice"));
+            return Err(s3_error!(InvalidTag, "Cannot provide multiple Tags with the same key")
+                .with_element("TagKey", key));
         }
     }
     Ok(tags)

@@ -220,8 +220,10 @@ fn select(uploaded: Parts, listed: &[ListedPart], min_part_bytes: u64) -> Result
     }
     let (parts, unlisted): (Parts, Parts) =
         uploaded.into_iter().partition(|(number, _)| listed.contains_key(number));
-    if parts.values().rev().skip(1).any(|part| part.size < min_part_bytes) {
-        return Err(Error::PartTooSmall);
+    let mut all_but_last = parts.iter().take(parts.len().saturating_sub(1));
+    if let Some((&number, part)) = all_but_last.find(|(_, part)| part.size < min_part_bytes) {
+        let (etag, size) = (part.etag.clone(), part.size);
+        return Err(Error::PartTooSmall { number, etag, size, min_size: min_part_bytes });
     }
     Ok((parts, unlisted))
 }

@@ -225,7 +225,10 @@ pub(crate) async fn find_with_bucket(
     let (bucket, version) = Box::pin(lookup_version(store, path, id)).await?;
     match version {
         None => Err(Error::NoSuchVersion),
-        Some(version) if version.value.is_marker => Err(Error::DeleteMarker(id.to_owned())),
+        Some(version) if version.value.is_marker => Err(Error::DeleteMarker {
+            version_id: id.to_owned(),
+            stored_ms: version.value.stored_ms(),
+        }),
         Some(version) => Ok(Found { bucket, version }),
     }
 }

@@ -101,7 +101,7 @@ pub(super) async fn execute(storage: &Storage, request: Request) -> Result<Respo
     result.or_else(|error| match error {
         Error::NoSuchKey { .. }
         | Error::NoSuchVersion
-        | Error::DeleteMarker(_)
+        | Error::DeleteMarker { .. }
         | Error::NoSuchUpload => Ok(Response::NotFound),
         Error::PreconditionFailed(_) | Error::BadDigest { .. } | Error::InvalidPart { .. } => {
             Ok(Response::Rejected)

@@ -83,6 +83,13 @@ impl Answer {
         rest.split_once('<').unwrap().0
     }
 
+    /// A success, or the usual answer for a setting that no bucket has.
+    pub(super) fn is_served(&self) -> bool {
+        let absent = ["NoSuchWebsiteConfiguration", "ReplicationConfigurationNotFoundError"];
+        (self.status < 300 && !self.text.contains("<Error>"))
+            || absent.iter().any(|code| self.text.contains(code))
+    }
+
     #[track_caller]
     pub(super) fn ok(self) -> Self {
         assert!(self.status < 300 && !self.text.contains("<Error>"), "{self:?}");

@@ -277,10 +277,7 @@ async fn every_operation_is_allowed_or_denied_for_every_principal() {
             let is_unchanged = scene.cluster.catalog.snapshot() == before;
             counts[usize::from(is_allowed(who, subject))] += 1;
             if is_allowed(who, subject) {
-                assert!(
-                    answer.status < 300 && !answer.text.contains("<Error>"),
-                    "{case:?}: {answer:?}"
-                );
+                assert!(answer.is_served(), "{case:?}: {answer:?}");
             } else {
                 let expected = match who {
                     Who::ExpiredKey => "InvalidAccessKeyId",

@@ -152,10 +152,7 @@ impl Scene {
             let answer = self.send(case, moment, replacement.clone()).await;
             let Some(installed) = replacement.installed.lock().take() else {
                 assert_ne!(moment, Moment::BeforeLastByte, "{case:?}: {answer:?}");
-                assert!(
-                    answer.status < 300 && !answer.text.contains("<Error>"),
-                    "{case:?}: {answer:?}"
-                );
+                assert!(answer.is_served(), "{case:?}: {answer:?}");
                 break;
             };
             let label = format!("{} at {moment:?}: {answer:?}", case.request);

@@ -202,3 +202,75 @@ async fn elements_are_in_the_order_of_aws() {
         assert_eq!(outline(&root(&cluster.as_root(request, body).await)), expected, "{request}");
     }
 }
+
+#[tokio::test]
+async fn settings_that_cannot_be_set_read_as_those_of_a_new_bucket() {
+    let cluster = Cluster::new().await;
+    for (name, document, content) in [
+        ("accelerate", "AccelerateConfiguration", ""),
+        ("logging", "BucketLoggingStatus", ""),
+        ("notification", "NotificationConfiguration", ""),
+        ("requestPayment", "RequestPaymentConfiguration", "Payer"),
+    ] {
+        let setting = root(&cluster.as_root(&format!("GET /bucket?{name}"), "").await);
+        assert_eq!((&*setting.name, &*outline(&setting)), (document, content));
+        send(&cluster, &format!("PUT /bucket?{name}"), &[]).await.refused(501, "NotImplemented");
+        send(&cluster, &format!("GET /other?{name}"), &[]).await.refused(404, "NoSuchBucket");
+    }
+    send(&cluster, "GET /bucket?website", &[]).await.refused(404, "NoSuchWebsiteConfiguration");
+    let replication = send(&cluster, "GET /bucket?replication", &[]).await;
+    replication.refused(404, "ReplicationConfigurationNotFoundError");
+}
+
+#[tokio::test]
+async fn an_error_names_the_input_that_caused_it() {
+    let cluster = Cluster::new().await;
+    let (long_key, large) = (format!("PUT /bucket/{}", "k".repeat(1_025)), "v".repeat(2_048));
+    let none = ("accept", "*/*");
+    for (request, header, element, text) in [
+        ("PUT /bucket/a", ("x-amz-copy-source", "bucket/source"), "Key", "source"),
+        ("PUT /bucket/a", ("x-amz-copy-source", "other/source"), "BucketName", "other"),
+        ("PUT /bucket/a", ("x-amz-tagging", "a=1&a=2"), "TagKey", "a"),
+        ("PUT /bucket/a", ("x-amz-meta-a", &large), "Size", "2049"),
+        ("PUT /bucket/a", ("x-amz-checksum-crc32", "AAAAAQ=="), "CalculatedDigest", "AAAAAA=="),
+        ("PUT /bucket/a", ("content-md5", "short"), "Content-MD5", "short"),
+        ("PUT /bucket/a", ("x-amz-storage-class", "FAST"), "StorageClassRequested", "FAST"),
+        ("PUT /bucket/a", ("x-amz-not-invented", "1"), "Header", "x-amz-not-invented"),
+        (&long_key, none, "Size", "1025"),
+        ("PUT /a_b", none, "BucketName", "a_b"),
+        ("GET /bucket?max-keys=-1", none, "ArgumentName", "max-keys"),
+        ("GET /bucket?encoding-type=%3C", none, "ArgumentValue", "&lt;"),
+    ] {
+        assert_eq!(send(&cluster, request, &[header]).await.element(element), text);
+    }
+}
+
+#[tokio::test]
+async fn a_part_that_is_too_small_is_named() {
+    let cluster = Cluster::new().await;
+    let upload = cluster.begin_upload(&cluster.root, "/bucket/a", &[]).await;
+    for number in [1, 2] {
+        cluster.as_root(&format!("PUT {upload}&partNumber={number}"), "part").await;
+    }
+    let both = FIRST_PART.replace("</Part>", "</Part><Part><PartNumber>2</PartNumber></Part>");
+    let answer = cluster.send(&cluster.root, &format!("POST {upload}"), &[], &both).await;
+    let answer = answer.refused(400, "EntityTooSmall");
+    let found = ["PartNumber", "ProposedSize", "MinSizeAllowed"].map(|name| answer.element(name));
+    assert_eq!(found, ["1", "4", "5242880"]);
+}
+
+#[tokio::test]
+async fn a_response_without_the_object_still_describes_its_version() {
+    let cluster = Cluster::new().await;
+    cluster.enable_versioning().await;
+    let stored = cluster.as_root("PUT /bucket/a", "text").await;
+    let unchanged = send(&cluster, "GET /bucket/a", &[("if-none-match", "*")]).await;
+    assert_eq!(unchanged.status, 304);
+    assert_eq!(unchanged.headers["x-amz-version-id"], stored.headers["x-amz-version-id"]);
+    let deleted = cluster.as_root("DELETE /bucket/a", "").await;
+    let id = deleted.headers["x-amz-version-id"].to_str().unwrap();
+    let marker = send(&cluster, &format!("GET /bucket/a?versionId={id}"), &[]).await;
+    let marker = marker.refused(405, "MethodNotAllowed");
+    assert_eq!((marker.element("Method"), marker.element("ResourceType")), ("GET", "DeleteMarker"));
+    assert!(marker.headers["allow"] == "DELETE" && marker.headers.contains_key("last-modified"));
+}

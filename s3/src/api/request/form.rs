@@ -16,7 +16,7 @@ use super::{
     head::{CONTENT_HEADERS, Head, METADATA_PREFIX, SIGNATURE_FIELDS, check_key, header_of},
     query::{canonical, is_tracking},
 };
-use crate::metadata::xml::Element;
+use crate::{api::errors::ErrorElements, metadata::xml::Element};
 
 pub(crate) const MAX_FILE_BYTES: u64 = 64 << 20;
 /// Everything before the file's content.
@@ -269,4 +269,5 @@ fn malformed(cause: impl std::fmt::Display) -> S3Error {
 
 fn too_large(limit: u64) -> S3Error {
     s3_error!(EntityTooLarge, "the file exceeds this POST upload's limit of {limit} bytes")
+        .with_element("MaxSizeAllowed", limit)
 }

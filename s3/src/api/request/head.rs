@@ -10,7 +10,7 @@ use super::{
     query::{PATH, Query},
     spelling,
 };
-use crate::data::checksums::Hasher;
+use crate::{api::errors::ErrorElements, data::checksums::Hasher};
 
 const MAX_KEY_BYTES: usize = 1_024;
 const MAX_PARAMETERS: usize = 1_200;
@@ -72,7 +72,9 @@ impl Head {
             None => path.split_once('/').unwrap_or((path, "")),
         };
         if hosted.is_some() || !path.is_empty() {
-            check_bucket_name(bucket).map_err(|cause| s3_error!(InvalidBucketName, "{cause}"))?;
+            check_bucket_name(bucket).map_err(|cause| {
+                s3_error!(InvalidBucketName, "{cause}").with_element("BucketName", bucket)
+            })?;
         }
         check_key(key)?;
         let (bucket, key) = (bucket.to_owned(), key.to_owned());
@@ -237,6 +239,8 @@ pub(crate) fn check_key(key: &str) -> S3Result<()> {
         len => Err(s3_error!(
             KeyTooLongError,
             "the object key has {len} bytes; the limit is {MAX_KEY_BYTES}"
-        )),
+        )
+        .with_element("Size", len)
+        .with_element("MaxSizeAllowed", MAX_KEY_BYTES)),
     }
 }

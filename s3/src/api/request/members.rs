@@ -9,6 +9,7 @@ use super::{
     query::is_tracking,
     routes::{Access, CHECKSUMS, Operation},
 };
+use crate::api::errors::ErrorElements;
 
 /// Honoured for every operation.
 const COMMON_HEADERS: &[&str] = &[
@@ -48,8 +49,13 @@ const REPEATED_PARAMETERS: &[&str] =
     &["delimiter", "encoding-type", "fetch-owner", "max-keys", "metadata", "prefix"];
 
 /// s3cmd sends back what HeadObject returned.
-const RESPONSE_HEADERS: &[&str] =
-    &["x-amz-expiration", "x-amz-mp-parts-count", "x-amz-request-id", "x-amz-tagging-count"];
+const RESPONSE_HEADERS: &[&str] = &[
+    "x-amz-expiration",
+    "x-amz-id-2",
+    "x-amz-mp-parts-count",
+    "x-amz-request-id",
+    "x-amz-tagging-count",
+];
 
 /// Standard headers that change the meaning of a write.
 const WRITE_MODIFIERS: &[&str] =
@@ -191,6 +197,7 @@ fn unimplemented_header(operation: &Operation, name: &str) -> S3Error {
         _ => "omit it",
     };
     s3_error!(NotImplemented, "{} with {name} is not implemented: {advice}", operation.name)
+        .with_element("Header", name)
 }
 
 /// `s3s` accepts any text for an enumeration, and ignores what follows a number.
@@ -208,7 +215,8 @@ fn check_value(name: &str, value: &str) -> S3Result<()> {
             return Err(s3_error!(
                 InvalidStorageClass,
                 "invalid storage class {value:?}: use STANDARD"
-            ));
+            )
+            .with_element("StorageClassRequested", value));
         }
         "x-amz-max-parts" | "x-amz-mp-object-size" | "x-amz-part-number-marker"
             if value.parse::<u64>().is_err() =>
@@ -223,6 +231,7 @@ fn check_value(name: &str, value: &str) -> S3Result<()> {
             InvalidArgument,
             "{name} must be {}, not {value:?}",
             allowed.join(" or ")
-        )),
+        )
+        .with_argument(name, value)),
     }
 }

@@ -21,7 +21,7 @@ use super::{
 use crate::{
     api::{
         checksums::parse_algorithm,
-        errors::bad_request,
+        errors::{ErrorElements, bad_request},
         signing::sigv4::{CONTENT_SHA256, ChunkVerifier, UNSIGNED_PAYLOAD},
     },
     data::{
@@ -78,7 +78,8 @@ impl Content {
             return Err(s3_error!(
                 InvalidDigest,
                 "Content-MD5 must be a base64-encoded 16-byte digest"
-            ));
+            )
+            .with_element("Content-MD5", md5.unwrap_or_default()));
         }
         let of_body = |name: &str| head.header(name).filter(|_| !operation.takes_header(name));
         let checksum = |algorithm: &str| {
@@ -245,7 +246,9 @@ impl Reader {
             if computed != expected {
                 let message =
                     format!("{CONTENT_SHA256} mismatch: expected {expected}, computed {computed}");
-                return Err(bad_request("XAmzContentSHA256Mismatch", message));
+                return Err(bad_request("XAmzContentSHA256Mismatch", message)
+                    .with_element("ClientComputedContentSHA256", expected)
+                    .with_element("S3ComputedContentSHA256", computed));
             }
         }
         let mut trailing = self.trailing.lock();
@@ -268,6 +271,8 @@ fn names_aws_chunked(head: &Head) -> bool {
 pub(super) fn check_size(size: u64) -> S3Result<u64> {
     Some(size).filter(|size| *size <= MAX_BODY_BYTES).ok_or_else(|| {
         s3_error!(EntityTooLarge, "the request body exceeds 5 GiB: use a multipart upload")
+            .with_element("ProposedSize", size)
+            .with_element("MaxSizeAllowed", MAX_BODY_BYTES)
     })
 }
 

@@ -57,7 +57,7 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
     let policy = parse(policy)
         .map_err(|cause| s3_error!(InvalidPolicyDocument, "invalid POST policy: {cause}"))?;
     if time::OffsetDateTime::from(policy.expiration).unix_timestamp() <= now_secs.cast_signed() {
-        return Err(s3_error!(AccessDenied, "the POST policy has expired"));
+        return Err(s3_error!(AccessDenied, "Invalid according to Policy: Policy expired."));
     }
     let value_of = |name: &str| match name {
         "bucket" => Ok(bucket.to_owned()),
@@ -87,14 +87,17 @@ pub(crate) fn check(form: &Form, bucket: &str, now_secs: u64) -> S3Result<RangeI
         if !holds {
             // In AWS's words, which clients look for.
             let condition = [relation, &format!("${field}"), operand];
-            return Err(s3_error!(AccessDenied, "Policy Condition failed: {condition:?}"));
+            return Err(s3_error!(
+                AccessDenied,
+                "Invalid according to Policy: Policy Condition failed: {condition:?}"
+            ));
         }
         covered.insert(field);
     }
     let mut names = form.fields.keys().map(String::as_str).chain(["bucket"]);
     match names.find(|name| !covered.contains(name) && !name.starts_with("x-ignore-")) {
         Some(name) => {
-            Err(s3_error!(AccessDenied, "the POST policy has no condition for the field {name:?}"))
+            Err(s3_error!(AccessDenied, "Invalid according to Policy: Extra input fields: {name}"))
         }
         None => Ok(sizes),
     }

@@ -236,6 +236,17 @@ pub(crate) const ON_BUCKET: &[Operation] = &[
         Bucket(Action::PutBucketObjectLockConfiguration),
     )
     .body(BodyKind::Xml),
+    operation("GetBucketAccelerateConfiguration", "GET", "accelerate", Bucket(Action::ListBucket)),
+    operation("GetBucketLogging", "GET", "logging", Bucket(Action::ListBucket)),
+    operation(
+        "GetBucketNotificationConfiguration",
+        "GET",
+        "notification",
+        Bucket(Action::ListBucket),
+    ),
+    operation("GetBucketReplication", "GET", "replication", Bucket(Action::ListBucket)),
+    operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket)),
+    operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket)),
     operation("DeleteObjects", "POST", "delete", Delete).body(BodyKind::Xml).headers(&[BYPASS]),
     operation("ListMultipartUploads", "GET", "uploads", Bucket(Action::ListBucketMultipartUploads))
         .parameters(&[

@@ -2,6 +2,7 @@
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, Uri, header};
+use percent_encoding::percent_decode_str;
 use s3s::S3Error;
 
 use super::{
@@ -53,10 +54,14 @@ fn s3_error(error: &S3Error, line: &RequestLine, request: &Entry) -> String {
     let code = error.code().as_str();
     let mut elements = vec![("Code", code.to_owned()), ("Message", message_of(error))];
     elements.extend_from_slice(error.elements());
-    // As in MinIO, every error names the bucket and the key. That of a copy may have named its source.
-    let target = [("BucketName", request.bucket.clone()), ("Key", request.key.clone())];
-    let ids = ["RequestId", "HostId"].map(|name| (name, request.request_id.clone()));
-    for (name, text) in target.into_iter().chain(repeated(code, line, request)).chain(ids) {
+    // As in MinIO, every error names the key and the bucket. That of a copy may have named its source.
+    let target = [("Key", request.key.clone()), ("BucketName", request.bucket.clone())];
+    let closing = [
+        ("Resource", percent_decode_str(line.uri.path()).decode_utf8_lossy().into_owned()),
+        ("RequestId", request.request_id.clone()),
+        ("HostId", request.request_id.clone()),
+    ];
+    for (name, text) in target.into_iter().chain(repeated(code, line, request)).chain(closing) {
         if !text.is_empty() && elements.iter().all(|(present, _)| *present != name) {
             elements.push((name, text));
         }

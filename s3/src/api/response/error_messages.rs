@@ -1,7 +1,7 @@
 //! The message of each S3 error: the words that AWS sends for its code, then our explanation. Pure.
 //!
 //! Programs compare messages, often for equality. So where the code and the elements of the error body say
-//! everything, the message is AWS's alone. AWS's punctuation is irregular, and is kept.
+//! everything, the message is AWS's alone. AWS's spelling and punctuation are kept.
 
 use dulse_catalog::PRIVATE_DETAIL;
 use http::StatusCode;
@@ -50,6 +50,11 @@ fn denial(explanation: &str) -> String {
 
 fn whole_message(code: &str) -> Option<&'static str> {
     Some(match code {
+        "AccessForbidden" => {
+            "CORSResponse: This CORS request is not allowed. This is usually because the evalution \
+             of Origin, request method / Access-Control-Request-Method or \
+             Access-Control-Request-Headers are not whitelisted by the resource's CORS spec."
+        }
         "BucketAlreadyExists" => {
             "The requested bucket name is not available. The bucket namespace is shared by all \
              users of the system. Please select a different name and try again."
@@ -75,11 +80,15 @@ fn whole_message(code: &str) -> Option<&'static str> {
              have been aborted or completed."
         }
         "NoSuchVersion" => "The specified version does not exist.",
+        "NoSuchWebsiteConfiguration" => {
+            "The specified bucket does not have a website configuration"
+        }
         "ObjectLockConfigurationNotFoundError" => {
             "Object Lock configuration does not exist for this bucket"
         }
         "OwnershipControlsNotFoundError" => "The bucket ownership controls were not found",
         "PreconditionFailed" => "At least one of the pre-conditions you specified did not hold",
+        "ReplicationConfigurationNotFoundError" => "The replication configuration was not found",
         "ServerSideEncryptionConfigurationNotFoundError" => {
             "The server side encryption configuration was not found"
         }
@@ -135,7 +144,6 @@ fn of_invalid_input(code: &str) -> Option<&'static str> {
 
 fn of_refusal(code: &str) -> Option<&'static str> {
     Some(match code {
-        "AccessForbidden" => "CORSResponse: This CORS request is not allowed.",
         "BucketAlreadyOwnedByYou" => {
             "Your previous request to create the named bucket succeeded and you already own it."
         }

@@ -10,9 +10,12 @@ use sha2::{Digest, Sha256};
 use time::{Date, Month, OffsetDateTime, format_description::well_known::Iso8601};
 
 use super::validity::{check_period, check_skew};
-use crate::api::request::{
-    head::{Head, text_of},
-    query::{PATH, canonical, sorted_by_name},
+use crate::api::{
+    errors::ErrorElements,
+    request::{
+        head::{Head, text_of},
+        query::{PATH, canonical, sorted_by_name},
+    },
 };
 
 pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -188,8 +191,10 @@ impl<'a> Signature<'a> {
         {
             Some(name) => Err(s3_error!(
                 AccessDenied,
-                "the header {name} is not signed: add it to the SigV4 SignedHeaders list"
-            )),
+                "There were headers present in the request which were not signed: add {name} to \
+                 the SigV4 SignedHeaders list"
+            )
+            .with_element("HeadersNotSigned", name)),
             None => Ok(()),
         }
     }

@@ -2,6 +2,8 @@
 
 use s3s::{S3Result, s3_error};
 
+use crate::api::{errors::ErrorElements, request::origin::format_time};
+
 const MAX_SKEW_SECS: u64 = 15 * 60;
 const MAX_VALIDITY_SECS: u64 = 7 * 24 * 3600;
 
@@ -11,7 +13,10 @@ pub(super) fn check_skew(signed_at: u64, now: u64) -> S3Result<()> {
         skew => Err(s3_error!(
             RequestTimeTooSkewed,
             "the request's time differs from the server's by {skew} s; the limit is {MAX_SKEW_SECS} s"
-        )),
+        )
+        .with_element("RequestTime", time_of(signed_at))
+        .with_element("ServerTime", time_of(now))
+        .with_element("MaxAllowedSkewMilliseconds", MAX_SKEW_SECS * 1_000)),
     }
 }
 
@@ -20,10 +25,16 @@ pub(super) fn check_period(from: u64, until: u64, now: u64) -> S3Result<()> {
     check_skew(from.max(now), now)?;
     if until <= now {
         // Clients recognize these words.
-        return Err(s3_error!(AccessDenied, "Request has expired"));
+        return Err(s3_error!(AccessDenied, "Request has expired")
+            .with_element("Expires", time_of(until))
+            .with_element("ServerTime", time_of(now)));
     }
     if until.saturating_sub(from) > MAX_VALIDITY_SECS {
         return Err(s3_error!(AccessDenied, "a presigned URL can be valid for at most a week"));
     }
     Ok(())
+}
+
+fn time_of(secs: u64) -> String {
+    format_time(secs.saturating_mul(1_000))
 }
