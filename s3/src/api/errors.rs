@@ -75,10 +75,12 @@ fn message_of(error: &Error) -> String {
     match error {
         Error::Locked => "Access Denied because object protected by object lock.".to_owned(),
         Error::BadDigest { algorithm, .. } if algorithm == "Content-MD5" => {
-            "The Content-MD5 you specified did not match what we received.".to_owned()
+            format!("The Content-MD5 you specified did not match what we received. ({error})")
         }
         Error::BadDigest { algorithm, .. } => {
-            format!("The {algorithm} you specified did not match the calculated checksum.")
+            format!(
+                "The {algorithm} you specified did not match the calculated checksum. ({error})"
+            )
         }
         _ => error.to_string(),
     }

@@ -135,7 +135,7 @@ async fn list(cx: &Context, query: &ListQuery<'_>, has_owner: bool) -> S3Result<
 
 /// Clients never URL-decode a token, and some trim it.
 fn token_of(key: &str) -> String {
-    match fits_xml(&key) && key.trim() == key && !key.starts_with(ENCODED_TOKEN) {
+    match fits_xml(key) && key.trim() == key && !key.starts_with(ENCODED_TOKEN) {
         true => key.to_owned(),
         false => format!("{ENCODED_TOKEN}{}", utf8_percent_encode(key, PATH)),
     }
