@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from exchange import Caller, Request, content_md5
-from objects import TAGGING, crc32
+from object_requests import TAGGING, crc32
 from scene import Scene
 
 VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
