@@ -113,11 +113,14 @@ impl Client {
     }
 
     /// Opens a file in chunks: several are fetched at a time, verified, and fetched again if they break off.
-    /// None if they are too long for that, as other programs may make them.
+    /// None if they are too long for that, or listed in a way that only the server reads, as other
+    /// programs may make them.
     pub(crate) async fn open_chunks(&self, fid: Fid) -> Result<Option<Download>, ClientError> {
-        let list = self.open(fid, "?cm=false").await?.into_bytes(MAX_LIST_BYTES).await?;
-        let mut list: ChunkList = serde_json::from_slice(&list)
-            .map_err(|error| ClientError::unreadable(&fid.to_string(), error.to_string()))?;
+        let list = match self.open(fid, "?cm=false").await?.into_bytes(MAX_LIST_BYTES).await {
+            Err(ClientError::OverLimit { .. }) => return Ok(None),
+            list => serde_json::from_slice::<ChunkList>(&list?).ok(),
+        };
+        let Some(mut list) = list.filter(|list| list.chunks.is_some()) else { return Ok(None) };
         let (len, chunks) = (list.arrange(), list.chunks.unwrap_or_default());
         let are_short = chunks.iter().all(|chunk| chunk.size <= WHOLE_BYTES);
         let Some(len) = len.filter(|_| are_short) else { return Ok(None) };

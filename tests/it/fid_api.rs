@@ -2,6 +2,7 @@
 
 mod conditions;
 mod forms;
+mod inputs;
 mod pairs;
 mod ranges;
 mod status;

@@ -69,7 +69,10 @@ fn no_public_route_reads_replaces_or_deletes_an_s3_needle() {
     for (fid, data) in [(first.clone(), body(1, 100)), (format!("{first}_1"), body(2, 2 << 20))] {
         store(&forwarder, &fid, &data);
         let list = assign(&server);
-        assert_eq!(put(&format!("{}?cm=true", list.url), &manifest(&fid, data.len())).status, 201);
+        put(&format!("{}?cm=true", list.url), &manifest(&fid, data.len())).error(403, "forbidden");
+        // As an earlier release would have stored it.
+        let unchecked = gateway_url(&server, &format!("{}?cm=true", list.fid));
+        assert_eq!(put(&unchecked, &manifest(&fid, data.len())).status, 201);
         for via in [&server, &replica, &forwarder] {
             let url = format!("{}/{fid}", via.volume_url());
             get(&url).error(403, "forbidden");

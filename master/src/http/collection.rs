@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::{
     extract::{Request, State},
-    http::{StatusCode, Uri},
+    http::StatusCode,
     response::Response,
 };
 use dulse_shared::{
@@ -25,10 +25,8 @@ use crate::{copies, leader::at_leader, removal::check_deletable};
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn named(params: &Params) -> Result<Collection, Problem> {
-    let name = params.value("collection");
-    let name =
-        name.ok_or_else(|| bad_request("missing required parameter: pass collection=NAME"))?;
-    name.parse().map_err(bad_request)
+    let missing = || bad_request("missing required parameter: pass collection=NAME");
+    params.collection()?.ok_or_else(missing)
 }
 
 /// Deletes a collection; its files stay in the trash for a day.
@@ -51,8 +49,12 @@ pub(super) async fn delete(
 
 /// How much a collection has; files that have several copies count once, their bytes as often as they lie
 /// on disks.
-pub(super) async fn info(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
-    let params = Params::from_query(uri.query());
+pub(super) async fn info(
+    State(state): State<HttpState>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let collection = named(&params)?;
     let limit_bytes = state.cluster.layouts().volume_size_limit_bytes;
     let info = state.cluster.look(|agreed, topology| {

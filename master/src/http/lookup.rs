@@ -65,12 +65,12 @@ pub(super) async fn lookup(
     let mut holders: Vec<&Place> = volume.holders.iter().map(AsRef::as_ref).collect();
     holders.shuffle(&mut rand::rng());
     let TokenKeys { write, read } = &state.tokens;
-    let key = if params.value("read") == Some("yes") { read } else { write };
+    let key = if params.flag("read")? { read } else { write };
     // A volume id alone gets no token.
     let signed = key.as_ref().zip(asked.parse::<Fid>().ok());
     let now_secs = state.cluster.clock.wall_secs();
     let auth = signed.map(|(key, fid)| key.sign(fid, now_secs)).unwrap_or_default();
-    if params.is_true("verbose") {
+    if params.flag("verbose")? {
         return json(StatusCode::OK, &params, &verbose(id, volume, &holders, auth));
     }
     let answer = LookupResponse {

@@ -1,8 +1,9 @@
 //! Request parameters: the query string, and for POST and PUT an urlencoded body, which wins.
 //!
-//! Names that nobody asks for are ignored: clients send more than one server understands.
+//! Names have no letter case, and those that nobody asks for are ignored: clients send more than one
+//! server understands. A value that cannot be parsed is an error that names its parameter.
 
-use std::time::Duration;
+use std::{fmt::Display, str::FromStr, time::Duration};
 
 use axum::{
     body::Body,
@@ -10,8 +11,8 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
-    id::{Collection, ReplicaPlacement},
-    wire::{Code, DiskType, Problem},
+    id::{Collection, ReplicaPlacement, Ttl},
+    wire::{Code, DiskType, Problem, QueryFlag},
 };
 use http_body_util::{BodyExt, Limited};
 use percent_encoding::percent_decode;
@@ -28,7 +29,15 @@ const MAX_DISK_TYPE_BYTES: usize = 32;
 
 /// Names and values, decoded, those that win first.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Params(Vec<(String, String)>);
+pub(super) struct Params(Vec<Param>);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Param {
+    name: String,
+    value: String,
+    /// If not, `value` has replacement characters.
+    is_utf8: bool,
+}
 
 impl Params {
     /// From the query string alone.
@@ -43,7 +52,14 @@ impl Params {
         body: Body,
     ) -> Result<Self, Problem> {
         let Self(from_query) = Self::from_query(query);
-        if !is_form(headers) {
+        let body_type = body_type(headers);
+        if body_type.starts_with("multipart/") {
+            return Err(bad_request(
+                "this route does not accept multipart forms: send parameters in the query string \
+                 or a URL-encoded body (with curl, use -d instead of -F)",
+            ));
+        }
+        if body_type != "application/x-www-form-urlencoded" {
             return Ok(Self(from_query));
         }
         let form = read_form(body, FORM_LIMIT).await?;
@@ -52,20 +68,37 @@ impl Params {
         Ok(Self(pairs))
     }
 
+    fn find(&self, name: &str) -> Option<&Param> {
+        self.0.iter().find(|param| param.name.eq_ignore_ascii_case(name))
+    }
+
     /// The value of a parameter; an empty one is as good as none.
     pub(super) fn value(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.0.iter().find(|(known, _)| known == name)?;
-        Some(value.as_str()).filter(|value| !value.is_empty())
+        Some(self.find(name)?.value.as_str()).filter(|value| !value.is_empty())
     }
 
     /// Whether a parameter is there, with any value or none.
     pub(super) fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|(known, _)| known == name)
+        self.find(name).is_some()
     }
 
-    /// Whether a parameter says yes.
-    pub(super) fn is_true(&self, name: &str) -> bool {
-        matches!(self.value(name), Some("1" | "t" | "T" | "true" | "TRUE" | "True" | "yes"))
+    /// A boolean parameter; false if it is missing.
+    pub(super) fn flag(&self, name: &str) -> Result<bool, Problem> {
+        Ok(self.parsed(name)?.is_some_and(|QueryFlag(is_set)| is_set))
+    }
+
+    fn parsed<T: FromStr<Err: Display>>(&self, name: &str) -> Result<Option<T>, Problem> {
+        let Some(value) = self.value(name) else { return Ok(None) };
+        let invalid = |error| bad_request(format!("invalid parameter {name}={value}: {error}"));
+        value.parse().map(Some).map_err(invalid)
+    }
+
+    /// The parameter `collection`. Replacement characters would make different names equal.
+    pub(super) fn collection(&self) -> Result<Option<Collection>, Problem> {
+        if self.find("collection").is_some_and(|param| !param.is_utf8) {
+            return Err(bad_request("invalid parameter collection: the name must be UTF-8"));
+        }
+        self.parsed("collection")
     }
 
     /// Which layout is meant by `collection`, `replication`, `ttl` and `disk`.
@@ -74,28 +107,26 @@ impl Params {
         placement_of: impl Fn(&Collection) -> ReplicaPlacement,
         default_disk: DiskType,
     ) -> Result<LayoutKey, Problem> {
-        let collection = self.value("collection").unwrap_or_default();
-        let collection: Collection = collection.parse().map_err(bad_request)?;
-        let placement = match self.value("replication") {
-            Some(text) => text.parse::<ReplicaPlacement>().map_err(bad_request)?,
-            None => placement_of(&collection),
-        };
+        let collection = self.collection()?.unwrap_or_default();
+        let placement = self.parsed("replication")?.unwrap_or_else(|| placement_of(&collection));
+        // Tuning for SeaweedFS's volume files, which has no effect here.
+        self.parsed::<i64>("preallocate")?;
+        self.parsed::<u32>("memoryMapMaxSizeMb")?;
         check_copies(placement).map_err(bad_request)?;
         Ok(LayoutKey {
             collection,
             placement,
-            ttl: self.value("ttl").unwrap_or_default().parse().map_err(bad_request)?,
+            ttl: self.parsed("ttl")?.unwrap_or(Ttl::NONE),
             disk: self.value("disk").map_or(Ok(default_disk), disk_type)?,
         })
     }
 
     /// What an assign with these parameters asks for.
     pub(super) fn assign_request(&self, state: &HttpState) -> Result<AssignRequest, Problem> {
-        // Hints: what is no number is as good as none.
-        let volumes_to_grow = self.value("writableVolumeCount").and_then(|text| text.parse().ok());
-        let data_bytes = self.value("dataSize").and_then(|text| text.parse().ok()).unwrap_or(0);
+        let volumes_to_grow = self.parsed("writableVolumeCount")?;
+        let data_bytes = self.parsed("dataSize")?.unwrap_or(0);
         Ok(AssignRequest {
-            count: self.count(),
+            count: self.count()?,
             key: self
                 .layout_key(|collection| state.placement_of(collection), state.default_disk())?,
             wish: self.location_wish(),
@@ -106,12 +137,12 @@ impl Params {
     }
 
     /// How many fids are asked for: 1 unless a larger number is there.
-    fn count(&self) -> u64 {
-        self.value("count").and_then(|text| text.parse().ok()).unwrap_or(1).max(1)
+    fn count(&self) -> Result<u64, Problem> {
+        Ok(self.parsed("count")?.unwrap_or(1).max(1))
     }
 }
 
-pub(super) fn bad_request(error: impl std::fmt::Display) -> Problem {
+pub(super) fn bad_request(error: impl Display) -> Problem {
     Problem::new(Code::BadRequest, error.to_string())
 }
 
@@ -147,27 +178,31 @@ async fn read_form(body: Body, limit: Duration) -> Result<Bytes, Problem> {
     Ok(form.to_bytes())
 }
 
-fn is_form(headers: &HeaderMap) -> bool {
-    let kind = headers.get(header::CONTENT_TYPE);
-    let kind = kind.and_then(|kind| kind.to_str().ok()).unwrap_or_default();
-    let essence = kind.split(';').next().unwrap_or_default().trim();
-    essence.eq_ignore_ascii_case("application/x-www-form-urlencoded")
+/// The `Content-Type` in lower case, without its parameters.
+fn body_type(headers: &HeaderMap) -> String {
+    let kind = headers.get(header::CONTENT_TYPE).map(|kind| kind.as_bytes());
+    let kind = String::from_utf8_lossy(kind.unwrap_or_default());
+    kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-fn decode_pairs(text: &[u8]) -> Vec<(String, String)> {
+fn decode_pairs(text: &[u8]) -> Vec<Param> {
     let parts = text.split(|byte| *byte == b'&').filter(|part| !part.is_empty());
     let pair = |part: &[u8]| {
-        let mut halves = part.splitn(2, |byte| *byte == b'=');
-        let name = decode(halves.next().unwrap_or_default());
-        (name, decode(halves.next().unwrap_or_default()))
+        let mut halves = part.splitn(2, |byte| *byte == b'=').map(decode);
+        let (name, value) = (halves.next().unwrap_or_default(), halves.next().unwrap_or_default());
+        Param {
+            name: String::from_utf8_lossy(&name).into_owned(),
+            value: String::from_utf8_lossy(&value).into_owned(),
+            is_utf8: std::str::from_utf8(&value).is_ok(),
+        }
     };
     parts.map(pair).collect()
 }
 
-fn decode(text: &[u8]) -> String {
+fn decode(text: &[u8]) -> Vec<u8> {
     let spaced: Vec<u8> =
         text.iter().map(|byte| if *byte == b'+' { b' ' } else { *byte }).collect();
-    percent_decode(&spaced).decode_utf8_lossy().into_owned()
+    percent_decode(&spaced).collect()
 }
 
 #[cfg(test)]
@@ -184,10 +219,10 @@ mod tests {
     }
 
     #[test]
-    fn a_count_that_is_no_number_or_zero_is_one() {
-        for (query, count) in [("", 1), ("count=0", 1), ("count=x", 1), ("count=7", 7)] {
+    fn a_count_is_at_least_one() {
+        for (query, count) in [("", 1), ("count=0", 1), ("count=", 1), ("Count=7", 7)] {
             let params = Params::from_query(Some(query));
-            assert_eq!(params.count(), count, "{query}");
+            assert_eq!(params.count().unwrap(), count, "{query}");
         }
     }
 

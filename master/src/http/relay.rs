@@ -17,7 +17,7 @@ use dulse_shared::{
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
     },
-    wire::{Code, Problem, UploadResponse},
+    wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
 };
 use futures_util::TryStreamExt;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -94,10 +94,11 @@ impl Relay {
         length: Option<u64>,
         passage: &Passage,
     ) -> Result<UploadResponse, Problem> {
-        let Target { place, fid, stamp, headers, token } = target;
+        let Target { place, fid, stamp, query: client_query, headers, token } = target;
         let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
         let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
-        let mut request = Request::post(format!("/{fid}{query}"));
+        let mut request =
+            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, *client_query);
         let relayed = headers.iter().filter(|(name, _)| is_relayed(name));
         for (name, value) in relayed.chain(token.iter().map(|(name, value)| (name, value))) {
             request = request.header(name, value);
@@ -120,6 +121,8 @@ pub(super) struct Target<'a> {
     pub(super) fid: Fid,
     /// Its modification time, in seconds since 1970, as the client wrote it.
     pub(super) stamp: Option<&'a str>,
+    /// All parameters of the client's request.
+    pub(super) query: &'a str,
     pub(super) headers: &'a HeaderMap,
     /// What the volume server wants to be shown, if anything.
     pub(super) token: Option<(HeaderName, HeaderValue)>,
@@ -224,7 +227,8 @@ mod tests {
         };
         let fid = "3,01637037d6".parse().unwrap();
         let headers = HeaderMap::new();
-        let target = Target { place: &place, fid, stamp: None, headers: &headers, token: None };
+        let target =
+            Target { place: &place, fid, stamp: None, query: "", headers: &headers, token: None };
         let passage = Passage::begin();
         let slow = Body::from_stream(ClientBody::chunks(&slow_body(), 1 << 20, passage.clone()));
         let stored = relay.send(&target, slow, None, &passage).await.unwrap();

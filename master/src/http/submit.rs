@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::{
     body::Body,
     extract::{Request, State},
-    http::{HeaderMap, StatusCode, request::Parts},
+    http::{StatusCode, request::Parts},
     response::Response,
 };
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use dulse_shared::{
 use super::{
     client_body::{ClientBody, Passage},
     location_wish::require_known_place,
-    params::Params,
+    params::{Params, bad_request},
     relay::{Target, Upload},
     render::json,
     state::HttpState,
@@ -30,7 +30,8 @@ const MAX_VOLUMES_TRIED: usize = 7;
 /// Before the second volume is tried; each further one waits twice as long: 0.6 s in all.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
-/// Stores the body, multipart or raw, under a new fid. Parameters come from the query alone.
+/// Stores the body, multipart or raw, under a new fid. Parameters come from the query alone: the
+/// volume server, which reads the form, refuses a field that would set one.
 pub(super) async fn submit(
     State(state): State<HttpState>,
     request: Request,
@@ -52,6 +53,13 @@ async fn assign_and_send(
     // The upload goes to a public port, whoever submitted it.
     state.check_fid_api(Caller::Public)?;
     let params = Params::from_query(head.uri.query());
+    // Deleting a manifest deletes whatever it lists, and this route asks for no token.
+    if params.flag("cm")? {
+        return Err(bad_request(
+            "/submit does not store chunk manifests (cm=true): get a fid from /dir/assign?cm=true \
+             and upload the manifest to it",
+        ));
+    }
     let wanted = params.assign_request(state)?;
     require_known_place(state, &wanted.wish)?;
     let max_needle_bytes = state.max_needle_bytes;
@@ -60,13 +68,13 @@ async fn assign_and_send(
     let (assignment, stored) = match upload {
         Upload::Kept { bytes, _permit } => {
             let wanted = AssignRequest { data_bytes: bytes.len() as u64, ..wanted };
-            send_to_any(state, &wanted, &head.headers, stamp, &bytes).await?
+            send_to_any(state, &wanted, head, stamp, &bytes).await?
         }
         Upload::Streamed { length } => {
             let data_bytes = length.unwrap_or(wanted.data_bytes);
             let wanted = AssignRequest { data_bytes, ..wanted };
             let assignment = state.assign(Caller::Public, &wanted, &[]).await?;
-            let target = target(state, &assignment, &head.headers, stamp);
+            let target = target(state, &assignment, head, stamp);
             let passage = Passage::begin();
             let body = Body::from_stream(body.chunks(max_needle_bytes, passage.clone()));
             let stored = state.relay.send(&target, body, length, &passage).await?;
@@ -80,14 +88,14 @@ async fn assign_and_send(
 async fn send_to_any(
     state: &HttpState,
     wanted: &AssignRequest,
-    headers: &HeaderMap,
+    head: &Parts,
     stamp: Option<&str>,
     bytes: &Bytes,
 ) -> Result<(Assignment, UploadResponse), Problem> {
     let mut refused = Vec::new();
     loop {
         let assignment = state.assign(Caller::Public, wanted, &refused).await?;
-        let target = target(state, &assignment, headers, stamp);
+        let target = target(state, &assignment, head, stamp);
         let passage = Passage::begin();
         match state.relay.send(&target, bytes.clone().into(), None, &passage).await {
             Ok(stored) => return Ok((assignment, stored)),
@@ -118,13 +126,14 @@ fn may_be_sent_again(problem: &Problem) -> bool {
 fn target<'a>(
     state: &HttpState,
     assignment: &'a Assignment,
-    headers: &'a HeaderMap,
+    head: &'a Parts,
     stamp: Option<&'a str>,
 ) -> Target<'a> {
     let fid = assignment.fid;
     let now_secs = state.cluster.clock.wall_secs();
     let token = state.tokens.write.as_ref().and_then(|key| key.header(fid, now_secs));
-    Target { place: &assignment.place, fid, stamp, headers, token }
+    let query = head.uri.query().unwrap_or_default();
+    Target { place: &assignment.place, fid, stamp, query, headers: &head.headers, token }
 }
 
 fn answer(assignment: &Assignment, stored: UploadResponse) -> SubmitResponse {

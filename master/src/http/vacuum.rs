@@ -5,7 +5,10 @@
 
 use std::time::Duration;
 
-use axum::{extract::State, http::Uri, response::Response};
+use axum::{
+    extract::{Request, State},
+    response::Response,
+};
 use dulse_shared::{
     net::peer::PeerError,
     wire::{Code, JobPhase, Problem, StartVacuum, VacuumReport, VolumeJob},
@@ -25,8 +28,13 @@ const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) async fn vacuum(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
-    let garbage_threshold = threshold(&Params::from_query(uri.query()))?;
+pub(super) async fn vacuum(
+    State(state): State<HttpState>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (head, body) = request.into_parts();
+    let params = Params::read(head.uri.query(), &head.headers, body).await?;
+    let garbage_threshold = threshold(&params)?;
     let request = StartVacuum { volume: None, garbage_threshold };
     let servers: Vec<(String, String)> = state.cluster.look(|_, topology| {
         topology.alive().map(|server| (server.url.clone(), server.cluster_url.clone())).collect()
@@ -40,7 +48,7 @@ pub(super) async fn vacuum(State(state): State<HttpState>, uri: Uri) -> Result<R
         .filter_map(|((url, _), result)| Some(format!("{url} {}", result.err()?)))
         .collect();
     if failed.is_empty() {
-        return dir_status(State(state), uri).await;
+        return dir_status(State(state), head.uri).await;
     }
     let message = format!(
         "the vacuum did not complete on all volume servers (see their /status for progress): {}",

@@ -71,7 +71,10 @@ pub use replica::{
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
 pub use timeline::Timeline;
-pub use upload::{Chunk, ChunkList, DeleteResponse, FILE_STORE, SubmitResponse, UploadResponse};
+pub use upload::{
+    Chunk, ChunkList, DeleteResponse, FILE_STORE, QueryFlag, SUBMIT_QUERY, SubmitResponse,
+    UploadResponse,
+};
 pub use vacuum::{StartVacuum, VacuumOutcome, VacuumReport, VolumeVacuum};
 pub use volume::CreateVolume;
 pub use watch::{ServerIdentity, Watch, WatchAnswer};

@@ -1,5 +1,7 @@
 //! The answers to an upload and a delete, and a file that is stored in chunks.
 
+use std::str::FromStr;
+
 use http::HeaderName;
 use serde::{Deserialize, Serialize};
 
@@ -53,17 +55,42 @@ pub struct DeleteResponse {
 /// On the answer to a read: the file is in chunks, and its ETag is no sum of its bytes.
 pub const FILE_STORE: HeaderName = HeaderName::from_static("x-file-store");
 
+/// On an upload that `/submit` relays: the client's query, which the fields of its form must not
+/// contradict.
+#[doc(hidden)]
+pub const SUBMIT_QUERY: HeaderName = HeaderName::from_static("dulse-submit-query");
+
+/// A boolean parameter of the fid API, in the spellings and letter cases that clients send.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct QueryFlag(pub bool);
+
+impl FromStr for QueryFlag {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.to_ascii_lowercase().as_str() {
+            "true" | "t" | "1" | "yes" | "y" | "on" => Ok(Self(true)),
+            "false" | "f" | "0" | "no" | "n" | "off" => Ok(Self(false)),
+            _ => Err("expected true or false"),
+        }
+    }
+}
+
 /// What a needle says that stands for a file in chunks. Other programs write null for what is empty.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ChunkList {
     /// The file's name.
+    #[serde(alias = "Name")]
     pub name: Option<String>,
     /// Its type.
+    #[serde(alias = "Mime")]
     pub mime: Option<String>,
     /// Its length in bytes, which follows from the chunks.
     #[serde(skip_deserializing)]
     pub size: u64,
     /// Its parts.
+    #[serde(alias = "Chunks")]
     pub chunks: Option<Vec<Chunk>>,
 }
 
@@ -82,10 +109,12 @@ impl ChunkList {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Chunk {
     /// The needle.
+    #[serde(alias = "Fid")]
     pub fid: Fid,
     /// Where in the file it begins.
-    #[serde(default)]
+    #[serde(default, alias = "Offset")]
     pub offset: u64,
     /// Its length in bytes.
+    #[serde(alias = "Size")]
     pub size: u64,
 }

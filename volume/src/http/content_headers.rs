@@ -7,7 +7,10 @@
 use std::borrow::Cow;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
-use dulse_shared::net::conditional::{Validators, http_date};
+use dulse_shared::{
+    net::conditional::{Validators, http_date},
+    wire::{Code, Problem},
+};
 
 use super::{needle_path::NeedlePath, pair_headers::add_pairs, query::Query};
 use crate::format::NeedleMeta;
@@ -72,6 +75,21 @@ pub(super) fn etag(checksum: u32) -> String {
     etag
 }
 
+/// Refuses the parameters that [`Described`] could not honour.
+pub(super) fn check_query(query: Query<'_>) -> Result<(), Problem> {
+    if query.is_empty() {
+        return Ok(());
+    }
+    query.flag("dl")?;
+    for (parameter, _) in OVERRIDES {
+        if query.value(parameter).is_some_and(|value| HeaderValue::from_str(&value).is_err()) {
+            let text = format!("invalid parameter {parameter}: it contains a control character");
+            return Err(Problem::new(Code::BadRequest, text));
+        }
+    }
+    Ok(())
+}
+
 impl Described<'_> {
     /// The headers of an answer with content.
     pub(super) fn headers(&self) -> HeaderMap {
@@ -79,9 +97,7 @@ impl Described<'_> {
         add_pairs(&self.meta.pairs, &mut headers);
         headers.insert(header::ACCEPT_RANGES, const { HeaderValue::from_static("bytes") });
         headers.insert(header::CONTENT_TYPE, self.content_type());
-        if let Some(disposition) = self.content_disposition() {
-            headers.entry(header::CONTENT_DISPOSITION).or_insert(disposition);
-        }
+        self.add_disposition(&mut headers);
         self.add_validators(&mut headers);
         self.override_by_query(&mut headers);
         if !headers.get(header::CONTENT_TYPE).is_some_and(is_harmless) {
@@ -131,13 +147,24 @@ impl Described<'_> {
         stored.map(|name| String::from_utf8_lossy(name))
     }
 
-    fn content_disposition(&self) -> Option<HeaderValue> {
-        let name = match self.path.filename {
-            Some(name) => name.as_bytes(),
-            None => self.meta.name.as_deref().filter(|name| !name.is_empty())?,
+    /// One that a pair has set stays, unless it would keep `dl=true` from taking effect.
+    fn add_disposition(&self, headers: &mut HeaderMap) {
+        let is_download = self.query.is_true("dl");
+        if let Some(stored) = headers.get(header::CONTENT_DISPOSITION)
+            && (!is_download || stored.as_bytes().starts_with(b"attachment"))
+        {
+            return;
+        }
+        let stored_name = self.meta.name.as_deref().filter(|name| !name.is_empty());
+        let text = match (self.path.filename.map(str::as_bytes).or(stored_name), is_download) {
+            (Some(name), true) => disposition("attachment", name),
+            (Some(name), false) => disposition("inline", name),
+            (None, true) => "attachment".to_owned(),
+            (None, false) => return,
         };
-        let kind = if self.query.is_true("dl") { "attachment" } else { "inline" };
-        HeaderValue::try_from(disposition(kind, name)).ok()
+        if let Ok(value) = HeaderValue::try_from(text) {
+            headers.insert(header::CONTENT_DISPOSITION, value);
+        }
     }
 
     fn override_by_query(&self, headers: &mut HeaderMap) {
@@ -291,7 +318,7 @@ mod tests {
         let asked = headers(&meta, "/3/01637037d6/asked.txt", "dl=true");
         assert_header(&asked, "content-disposition", "attachment; filename=asked.txt");
         let nameless = headers(&NeedleMeta::default(), "/3,01637037d6", "dl=1");
-        assert!(!nameless.contains_key("content-disposition"));
+        assert_header(&nameless, "content-disposition", "attachment");
     }
 
     #[test]

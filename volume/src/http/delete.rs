@@ -17,7 +17,7 @@ use dulse_shared::{
 
 use super::{
     error::{read_problem, volume_not_here, write_problem},
-    manifest::Manifest,
+    manifest,
     needle_path::{self, NeedlePath},
     query::Query,
     s3_guard::S3Guard,
@@ -36,6 +36,7 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     let path = NeedlePath::parse(&path)?;
     let query = Query::new(request.uri.query());
     refuse_replica_traffic(query)?;
+    query.parsed::<u64>("ts")?;
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
@@ -44,12 +45,12 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     {
         return refused(problem);
     }
-    if !query.means_list()
-        && let Some(manifest) = list(&volume, path.fid).await?
+    if !query.means_list()?
+        && let Some(chunks) = chunks(&volume, path.fid).await?
     {
         let checked = volume.check_takes_deletes();
         checked.map_err(|refusal| write_problem(path.fid, &refusal.into()))?;
-        manifest.delete_chunks(state).await?;
+        manifest::delete_chunks(state, path.fid, chunks).await?;
     }
     match writer::delete(&volume, path.fid.key, path.fid.cookie).await {
         Ok(size) => Ok((StatusCode::ACCEPTED, Json(DeleteResponse { size })).into_response()),
@@ -57,10 +58,12 @@ pub(super) async fn delete(state: &PublicPort, request: &Parts) -> Result<Respon
     }
 }
 
-/// The list of chunks that a needle is. One that cannot be read keeps its chunks from being lost sight of.
-async fn list(volume: &Arc<Volume>, fid: Fid) -> Result<Option<Manifest>, Problem> {
+/// The chunks that a needle lists, if it is a manifest.
+async fn chunks(volume: &Arc<Volume>, fid: Fid) -> Result<Option<Vec<Fid>>, Problem> {
     match read_ends(volume, fid.key, fid.cookie).await {
-        Ok(needle) if needle.meta().is_chunk_manifest => Manifest::read(needle).await.map(Some),
+        Ok(needle) if needle.meta().is_chunk_manifest => {
+            manifest::listed_fids(needle).await.map(Some)
+        }
         // What is damaged can be deleted all the same.
         Ok(_) | Err(ReadError::NotFound | ReadError::Corrupt { .. }) => Ok(None),
         Err(error) => Err(read_problem(fid, &error)),

@@ -1,8 +1,8 @@
 //! A file in chunks: a needle that lists the needles which hold its parts.
 //!
-//! Chunks are asked for as clients do, but within this server, which knows where those are that it has
-//! not. A list is as short as a needle that is read whole: 15,000 chunks and more. One
-//! that cannot be used is an error: nobody wants it in place of the file.
+//! Chunks are asked for as clients do, but within this server, which knows where those are that it
+//! has not. A manifest that cannot be used is an error to read, since nobody wants it in place of
+//! the file, but it can be deleted.
 
 use std::{fmt::Display, io, ops::Range};
 
@@ -19,15 +19,17 @@ use dulse_shared::{
 };
 use futures_util::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 
-use super::{gunzip, router, state::PublicPort};
+use super::{gunzip, manifest_json, router, state::PublicPort};
 use crate::{
     answer_memory::Held,
     config::ReadMode,
     format::{MAX_NAME_LEN, NeedleMeta},
     large_needle::LargeNeedle,
-    reader::{Found, WHOLE_BODY_BYTES},
+    reader::Found,
 };
 
+/// Far more than an upload may have, because earlier releases and SeaweedFS stored any length.
+const MAX_STORED_BYTES: usize = 16 << 20;
 /// Chunks that are deleted at a time.
 const DELETED_AT_ONCE: usize = 8;
 /// The answer to a delete is a number.
@@ -49,28 +51,15 @@ impl Manifest {
         match found {
             Found::Whole(needle) => Self::parse(&needle.meta, &needle.data),
             // In a box: the answer to every other read would be as large.
-            Found::Large(needle) => Box::pin(Self::read(needle.clone())).await,
+            Found::Large(needle) => {
+                Self::parse(needle.meta(), &Box::pin(read_data(needle.clone())).await?)
+            }
         }
-    }
-
-    /// The same of a needle whose data was not read yet.
-    pub(super) async fn read(needle: LargeNeedle) -> Result<Self, Problem> {
-        if needle.data_len() > WHOLE_BODY_BYTES.into() {
-            return Err(too_long());
-        }
-        let meta = needle.meta().clone();
-        let data: Result<Vec<Bytes>, _> = needle.stream().try_collect().await;
-        Self::parse(&meta, &data.map_err(|error| unusable(&error))?.concat().into())
     }
 
     pub(super) fn parse(meta: &NeedleMeta, data: &Bytes) -> Result<Self, Problem> {
-        let plain = match meta.is_gzipped {
-            true => gunzip::collect(data, WHOLE_BODY_BYTES as usize).map_err(|e| unusable(&e))?,
-            false => Some(data.clone()),
-        };
-        let plain = plain.ok_or_else(too_long)?;
-        let mut list: ChunkList = serde_json::from_slice(&plain).map_err(|e| unusable(&e))?;
-        list.arrange().ok_or_else(|| unusable(&"its chunks are not contiguous"))?;
+        let plain = decompressed(meta, data)?;
+        let list = manifest_json::parse_stored(&plain).map_err(|why| unusable(&why))?;
         let ChunkList { name, mime, chunks, .. } = list;
         let chunks = chunks.unwrap_or_default();
         Ok(Self { name, mime, chunks, held: Held::new(plain.len()).with(plain) })
@@ -109,12 +98,38 @@ impl Manifest {
             .then(move |(chunk, part)| read_chunk(port.clone(), chunk, part))
             .try_flatten()
     }
+}
 
-    /// Deletes the chunks. Those that are gone already do no harm.
-    pub(super) async fn delete_chunks(self, port: &PublicPort) -> Result<(), Problem> {
-        let deletes = self.chunks.into_iter().map(|chunk| delete_chunk(port.clone(), chunk.fid));
-        stream::iter(deletes).buffer_unordered(DELETED_AT_ONCE).try_collect().await
+async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
+    if needle.data_len() > MAX_STORED_BYTES as u64 {
+        return Err(too_long());
     }
+    let data: Result<Vec<Bytes>, _> = needle.stream().try_collect().await;
+    Ok(data.map_err(|error| unusable(&error))?.concat().into())
+}
+
+fn decompressed(meta: &NeedleMeta, data: &Bytes) -> Result<Bytes, Problem> {
+    if !meta.is_gzipped || !gunzip::is_gzip(data) {
+        return Ok(data.clone());
+    }
+    gunzip::collect(data, MAX_STORED_BYTES).map_err(|error| unusable(&error))?.ok_or_else(too_long)
+}
+
+/// The chunks that a stored manifest names, even if it is invalid in other ways.
+pub(super) async fn listed_fids(needle: LargeNeedle) -> Result<Vec<Fid>, Problem> {
+    let meta = needle.meta().clone();
+    Ok(manifest_json::listed_fids(&decompressed(&meta, &read_data(needle).await?)?))
+}
+
+/// Deletes the chunks of the manifest `own`. Those that are gone already do no harm.
+pub(super) async fn delete_chunks(
+    port: &PublicPort,
+    own: Fid,
+    mut chunks: Vec<Fid>,
+) -> Result<(), Problem> {
+    chunks.retain(|chunk| *chunk != own);
+    let deletes = chunks.into_iter().map(|chunk| delete_chunk(port.clone(), chunk));
+    stream::iter(deletes).buffer_unordered(DELETED_AT_ONCE).try_collect().await
 }
 
 async fn read_chunk(
@@ -165,7 +180,7 @@ fn overlap(range: &Range<u64>, start: u64, end: u64) -> Range<u64> {
 }
 
 fn too_long() -> Problem {
-    unusable(&"it is longer than 1 MiB")
+    unusable(&format_args!("it is longer than {} MiB", MAX_STORED_BYTES >> 20))
 }
 
 fn unusable(why: &dyn Display) -> Problem {
@@ -191,6 +206,10 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
         Err(problem) => return Err(cannot(&problem.message)),
     };
     let status = answer.status();
+    // The needle has another cookie, so the listed chunk does not exist.
+    if status == StatusCode::BAD_REQUEST {
+        return Ok(());
+    }
     let body = to_bytes(answer.into_body(), MAX_ANSWER_BYTES).await.unwrap_or_default();
     // Deleted now or before. Any other answer has a reason in place of a size.
     let deleted = serde_json::from_slice::<DeleteResponse>(&body);
@@ -198,7 +217,7 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
 }
 
 /// A request for a needle as such, even if it is a list itself, with what another server asks for.
-fn request(
+pub(super) fn request(
     method: Method,
     fid: Fid,
     key: Option<&TokenKey>,
@@ -213,7 +232,10 @@ fn request(
 }
 
 /// Boxed, as an answer may ask for others in turn.
-fn ask(mut port: PublicPort, request: Parts) -> BoxFuture<'static, Result<Response, Problem>> {
+pub(super) fn ask(
+    mut port: PublicPort,
+    request: Parts,
+) -> BoxFuture<'static, Result<Response, Problem>> {
     port.settings.read_mode = ReadMode::Proxy;
     Box::pin(async move { router::serve(&port, &request, Body::empty()).await })
 }

@@ -16,9 +16,13 @@ mod holding;
 mod image;
 mod local;
 mod manifest;
+mod manifest_json;
+mod manifest_upload;
 mod needle_path;
 mod pages;
 mod pair_headers;
+#[cfg(test)]
+mod properties;
 mod query;
 mod read;
 mod router;

@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::wire::{Code, Problem, QueryFlag};
 use percent_encoding::percent_decode_str;
 
 /// The query of a request, undecoded.
@@ -33,15 +33,19 @@ impl<'a> Query<'a> {
         values.next().map(|(_, value)| decode(value))
     }
 
-    /// A parameter that says yes: `1`, `t`, `true` and the like. Everything else is no.
+    /// A boolean parameter, in any letter case; one that is present but empty counts as missing.
+    pub(super) fn flag(self, name: &str) -> Result<Option<bool>, Problem> {
+        Ok(self.parsed(name)?.map(|QueryFlag(is_set)| is_set))
+    }
+
+    /// Whether a boolean parameter is valid and true.
     pub(super) fn is_true(self, name: &str) -> bool {
-        let value = self.value(name).unwrap_or_default();
-        matches!(&*value, "1" | "t" | "T" | "true" | "TRUE" | "True")
+        matches!(self.flag(name), Ok(Some(true)))
     }
 
     /// Whether a list of chunks is meant itself, not the file that it stands for.
-    pub(super) fn means_list(self) -> bool {
-        self.value("cm").as_deref() == Some("false")
+    pub(super) fn means_list(self) -> Result<bool, Problem> {
+        Ok(self.flag("cm")? == Some(false))
     }
 
     /// A parameter of a certain type; one that is present but empty counts as missing.

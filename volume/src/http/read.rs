@@ -22,7 +22,7 @@ use futures_util::{StreamExt, stream};
 
 use super::{
     byte_ranges,
-    content_headers::{Described, etag},
+    content_headers::{self, Described, etag},
     error::{read_problem, volume_not_here},
     gunzip,
     image::{self, Transform},
@@ -49,6 +49,9 @@ static READERS: gunzip::Cores = gunzip::Cores::new(gunzip::cores);
 pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     let path = needle_path::decode(request.uri.path())?;
     let path = NeedlePath::parse(&path)?;
+    let query = Query::new(request.uri.query());
+    content_headers::check_query(query)?;
+    let (means_list, wants_deleted) = (query.means_list()?, query.flag("readDeleted")?);
     let id = path.fid.volume;
     let store = &state.settings.store;
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
@@ -60,6 +63,10 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     {
         found = Box::pin(read_as_counting(&volume, key, cookie, true)).await;
     }
+    if wants_deleted == Some(true) && matches!(found, Err(ReadError::NotFound)) {
+        let text = "readDeleted is not supported: restore a deleted file from a backup";
+        return Err(Problem::new(Code::BadRequest, text));
+    }
     let found = found.map_err(|error| read_problem(path.fid, &error))?;
     if let Some(guard) = S3Guard::of(state, &volume, path.fid) {
         guard.check_stored(found.meta())?;
@@ -68,11 +75,10 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         Found::Whole(needle) => etag(needle.checksum),
         Found::Large(needle) => etag(needle.checksum()),
     };
-    let query = Query::new(request.uri.query());
     if let Some(transform) = Transform::parse(query)? {
         return Box::pin(read_image(state, request, path, found, &etag, transform)).await;
     }
-    if found.meta().is_chunk_manifest && !query.means_list() {
+    if found.meta().is_chunk_manifest && !means_list {
         let manifest = Box::pin(Manifest::of(&found)).await?;
         let meta = manifest.describe(found.meta());
         return Box::pin(Answer::new(request, path, &meta, &etag).with_chunks(state, manifest))
@@ -99,7 +105,7 @@ async fn read_image(
     transform: Transform,
 ) -> Result<Response, Problem> {
     let (meta, len, source) = match found {
-        _ if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list() => {
+        _ if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list()? => {
             let manifest = Manifest::of(&found).await?;
             let len = manifest.len();
             (manifest.describe(found.meta()), len, manifest.stream(state, 0..len).boxed())

@@ -13,6 +13,7 @@ use axum::{
 use dulse_shared::{
     clock::BootTime,
     net::{
+        address::ServerAddress,
         gateway::{Caller, fid_api_closed},
         incoming::Incoming,
         server::Answer,
@@ -61,7 +62,9 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
     let permitted = match state.caller {
         Caller::Gateway => Ok(()),
         Caller::Public if state.s3_only => Err(fid_api_closed()),
-        Caller::Public => check_token(state, request),
+        Caller::Public => {
+            refuse_master_route(state, request).and_then(|()| check_token(state, request))
+        }
     };
     let mut answer = match permitted {
         Ok(()) => serve(state, request, body).await,
@@ -152,6 +155,23 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
         Ok(Some(server)) => Box::pin(forward::pass_on(state, request, body, &server)).await,
         Err(problem) => refuse(request, body, problem).await,
     }
+}
+
+/// Whoever confuses the two ports is told the right one.
+fn refuse_master_route(port: &PublicPort, request: &Parts) -> Result<(), Problem> {
+    let path = request.uri.path();
+    let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();
+    if !matches!(first, "submit" | "dir" | "vol" | "col" | "collection" | "cluster") {
+        return Ok(());
+    }
+    let masters = &port.settings.masters;
+    let master = masters.answering().first().map(ServerAddress::public);
+    let master = master.or_else(|| masters.reported_to().pop_first()).unwrap_or_default();
+    let text = format!(
+        "{path} is served by the master, and this is a volume server: send the request to {}",
+        port.http.url(&master, path)
+    );
+    Err(Problem::new(Code::BadFid, text))
 }
 
 fn check_token(port: &PublicPort, request: &Parts) -> Result<(), Problem> {

@@ -23,7 +23,7 @@ use super::{
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
-    upload::{UploadBudget, disposition_name, receive, test_dir},
+    upload::{UploadBudget, receive, test_dir},
 };
 use crate::format::{DataLen, NeedleMeta};
 
@@ -42,21 +42,25 @@ fn config() -> ProptestConfig {
     }
 }
 
+/// Where, which byte, and whether it is added, replaces another, or one is taken out.
+pub(super) type Edit = (Index, u8, u8);
+
+pub(super) fn edited(mut bytes: Vec<u8>, edits: Vec<Edit>) -> Vec<u8> {
+    for (at, byte, edit) in edits {
+        let at = at.index(bytes.len() + 1);
+        match edit % 3 {
+            0 => bytes.insert(at, byte),
+            1 if at < bytes.len() => bytes[at] = byte,
+            _ => drop(bytes.drain(at..(at + 1).min(bytes.len()))),
+        }
+    }
+    bytes
+}
+
 /// One of these texts with some bytes changed, added and taken out.
 fn spoilt(seeds: &'static [&'static str]) -> impl Strategy<Value = Vec<u8>> {
-    let edits = vec((any::<Index>(), any::<u8>(), 0..3_u8), 0..8);
-    (prop::sample::select(seeds), edits).prop_map(|(seed, edits)| {
-        let mut bytes = seed.as_bytes().to_vec();
-        for (at, byte, edit) in edits {
-            let at = at.index(bytes.len() + 1);
-            match edit {
-                0 => bytes.insert(at, byte),
-                1 if at < bytes.len() => bytes[at] = byte,
-                _ => drop(bytes.drain(at..(at + 1).min(bytes.len()))),
-            }
-        }
-        bytes
-    })
+    let edits = vec(any::<Edit>(), 0..8);
+    (prop::sample::select(seeds), edits).prop_map(|(seed, edits)| edited(seed.into(), edits))
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -104,7 +108,6 @@ proptest! {
     fn what_describes_a_file(
         disposition in spoilt(DISPOSITIONS), pairs in spoilt(PAIRS), kind in spoilt(TYPES),
     ) {
-        drop(disposition_name(&text(&disposition)));
         let meta = NeedleMeta {
             name: Some(disposition.into()),
             mime: Some(kind.into()),

@@ -13,7 +13,7 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, Ttl},
-    net::incoming::Incoming,
+    net::{gateway::Caller, incoming::Incoming},
     wire::{Code, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
@@ -21,6 +21,7 @@ use tokio::sync::oneshot;
 use super::{
     content_headers,
     error::{volume_not_here, write_problem},
+    manifest_upload,
     needle_path::{self, NeedlePath},
     query::Query,
     s3_guard::S3Guard,
@@ -62,6 +63,10 @@ async fn store(
     let (mut upload, room) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir()).await?;
     let file_len = upload.inspect().await?;
+    // A gateway lists what it has just written itself.
+    if options.is_chunk_manifest && state.caller == Caller::Public {
+        Box::pin(manifest_upload::check(state, path.fid, &upload)).await?;
+    }
     // The feature level may have been raised while the body arrived.
     guard_s3(state, &volume, path.fid, request).await?;
     let needle = NewNeedle {
@@ -163,10 +168,12 @@ struct Options {
 
 impl Options {
     fn parse(query: Query<'_>) -> Result<Self, Problem> {
+        // Every write is synced, whatever this says.
+        query.flag("fsync")?;
         Ok(Self {
             ts: query.parsed("ts")?.filter(|ts| *ts > 0),
             ttl: query.parsed("ttl")?,
-            is_chunk_manifest: query.is_true("cm"),
+            is_chunk_manifest: query.flag("cm")? == Some(true),
         })
     }
 
@@ -189,13 +196,12 @@ impl Options {
     }
 
     fn meta(&self, upload: &Upload, headers: &HeaderMap, volume: &Arc<Volume>) -> NeedleMeta {
-        let present =
-            |text: &str| (!text.is_empty()).then(|| Bytes::copy_from_slice(text.as_bytes()));
+        let present = |bytes: &Bytes| (!bytes.is_empty()).then(|| bytes.clone());
         NeedleMeta {
-            is_gzipped: upload.is_gzipped,
+            is_gzipped: upload.info.is_gzipped,
             is_chunk_manifest: self.is_chunk_manifest,
-            name: present(&upload.name),
-            mime: present(&upload.mime),
+            name: present(&upload.info.name),
+            mime: present(&upload.info.mime),
             last_modified_secs: Some(self.ts.unwrap_or_else(|| volume.clock().wall_secs())),
             ttl: self.ttl.unwrap_or_else(|| volume.ttl()),
             pairs: upload::pairs(headers),
@@ -206,11 +212,11 @@ impl Options {
 fn stored(upload: Upload, file_len: u64) -> Result<Response, Problem> {
     let headers = headers(&upload);
     let body = UploadResponse {
-        name: upload.name,
+        name: String::from_utf8_lossy(&upload.info.name).into_owned(),
         size: file_len,
         etag: format!("{:08x}", upload.checksum),
-        mime: upload.mime,
-        content_md5: upload.content_md5.unwrap_or_default(),
+        mime: String::from_utf8_lossy(&upload.info.mime).into_owned(),
+        content_md5: upload.info.content_md5.unwrap_or_default(),
     };
     let body = serde_json::to_vec(&body)
         .map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
@@ -229,7 +235,7 @@ fn headers(upload: &Upload) -> HeaderMap {
     if let Ok(etag) = HeaderValue::try_from(content_headers::etag(upload.checksum)) {
         headers.insert(header::ETAG, etag);
     }
-    let md5 = upload.content_md5.as_deref().map(HeaderValue::from_str);
+    let md5 = upload.info.content_md5.as_deref().map(HeaderValue::from_str);
     if let Some(Ok(md5)) = md5 {
         headers.insert("content-md5", md5);
     }

@@ -9,7 +9,7 @@ use std::{
 
 use dulse_shared::{
     clock::Clock,
-    id::{ClusterId, Collection, Cookie, NeedleKey, ReplicaPlacement, Ttl, VolumeId},
+    id::{ClusterId, Collection, Cookie, Fid, NeedleKey, ReplicaPlacement, Ttl, VolumeId},
     net::{
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
@@ -203,13 +203,25 @@ impl Server {
 
     /// Stores a needle in volume 3 that is flagged as gzip whatever it holds, as other programs do.
     pub async fn put_flagged_gzip(&self, key: u64, cookie: Cookie, data: &[u8]) {
+        let meta = NeedleMeta { is_gzipped: true, ..NeedleMeta::default() };
+        self.put_needle(NeedleKey::new(key).unwrap(), cookie, data, meta).await;
+    }
+
+    /// Stores a chunk manifest in volume 3 as earlier releases and SeaweedFS do.
+    pub async fn put_unchecked_manifest(&self, path: &str, data: &[u8]) {
+        let Fid { key, cookie, .. } = path[1..].parse().unwrap();
+        let meta = NeedleMeta { is_chunk_manifest: true, ..NeedleMeta::default() };
+        self.put_needle(key, cookie, data, meta).await;
+    }
+
+    async fn put_needle(&self, key: NeedleKey, cookie: Cookie, data: &[u8], meta: NeedleMeta) {
         let volume = self.store.volume(VolumeId::new(3).unwrap()).unwrap();
         let needle = NewNeedle {
-            key: NeedleKey::new(key).unwrap(),
+            key,
             cookie,
             data: bytes::Bytes::copy_from_slice(data).into(),
             checksum: crc32c::crc32c(data),
-            meta: NeedleMeta { is_gzipped: true, ..NeedleMeta::default() },
+            meta,
         };
         assert_eq!(writer::put(&volume, needle, false).await.unwrap(), PutOutcome::Stored);
     }

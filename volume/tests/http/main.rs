@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests are free to")]
 
 mod codes;
+mod exact_bytes;
+mod generated;
 mod golden;
 mod harness;
 mod images;
+mod manifests;
 mod pages;
 mod reads;
 mod writes;

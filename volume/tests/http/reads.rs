@@ -256,24 +256,17 @@ async fn a_list_that_lies_does_no_harm() {
     let server = Server::start().await;
     let other = "/3,02637037d6";
     server.put(other, &noise(1000)).await;
-    let store = async |fid: &str, size: usize, offset: usize| {
-        let chunk = serde_json::json!({ "fid": &fid[1..], "offset": offset, "size": size });
-        let list = serde_json::json!({ "chunks": [chunk] }).to_string();
-        let stored = server.put(&format!("{FID}?cm=true"), list.as_bytes()).await;
-        assert_eq!(stored.status, StatusCode::CREATED);
-        list
+    let store = async |fid: &str, size: usize| {
+        let list = serde_json::json!({ "chunks": [{ "fid": &fid[1..], "size": size }] });
+        server.put_unchecked_manifest(FID, list.to_string().as_bytes()).await;
     };
     for size in [999, 1001] {
-        store(other, size, 0).await;
+        store(other, size).await;
         assert!(fails_to_read(&server).await, "{size}");
     }
-    let gap = store(other, 1000, 1).await;
-    assert!(server.get(FID).await.text().contains("not contiguous"));
-    assert_eq!(server.get(&format!("{FID}?cm=false")).await.text(), gap);
-    store(FID, 1000, 0).await;
+    store(FID, 1000).await;
     assert!(fails_to_read(&server).await, "it lists itself");
-    let delete = server.request(Method::DELETE, FID);
-    assert_eq!(server.send(delete).await.text(), "{\"size\":0}", "its chunk was itself");
+    assert_eq!(server.delete(FID).await.status, StatusCode::ACCEPTED);
     assert_eq!(server.get(FID).await.status, StatusCode::NOT_FOUND);
 }
 

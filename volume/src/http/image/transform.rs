@@ -58,7 +58,7 @@ impl Transform {
         if (width, height, crop) == (0, 0, None) {
             return Ok(None);
         }
-        let mode = match query.value("mode").as_deref().unwrap_or_default() {
+        let mode = match query.value("mode").unwrap_or_default().to_ascii_lowercase().as_str() {
             "fit" => Mode::Fit,
             "fill" => Mode::Fill,
             "" if width == height => Mode::Fill,

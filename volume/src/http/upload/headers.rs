@@ -1,114 +1,199 @@
-//! What the headers of an upload say: name, type, pairs. Pure.
+//! What the headers of an upload, or of a form's part, say about the file. Pure.
 //!
-//! Whatever comes out fits the format's limits, except pairs, which are refused as a whole where
-//! the needle is encoded. A name never has a path before it.
+//! A header is honoured, or refused with a message that names it. Whatever comes out fits the
+//! format's limits, except pairs, which are refused as a whole where the needle is encoded.
 
-use axum::http::{HeaderMap, HeaderName};
+use std::collections::BTreeMap;
+
+use axum::http::{HeaderMap, HeaderValue};
 use bytes::Bytes;
-use percent_encoding::percent_decode_str;
-use serde_json::{Map, Value};
+use dulse_shared::wire::{Code, Problem};
+use serde_json::Value;
 
+use super::disposition::{Parameters, base_name};
 use crate::{
     format::{MAX_MIME_LEN, MAX_NAME_LEN},
     http::content_headers::{OCTET_STREAM, type_of_extension},
 };
 
-/// The MD5 of the body, base64.
-pub(super) const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5");
 /// Request headers with this prefix are stored with the needle, without it.
 const PAIR_PREFIX: &str = "seaweed-";
+/// Codings that leave the bytes as they are. Java clients often name their charset as one.
+const IDENTITY_CODINGS: [&str; 8] =
+    ["", "identity", "none", "binary", "7bit", "8bit", "utf-8", "utf8"];
+/// How much of a client's text a message repeats.
+const EXCERPT_BYTES: usize = 100;
 
-/// A header as text; `None` if it is missing or no text.
-pub(super) fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
-    let value = headers.get(name)?.as_bytes();
-    std::str::from_utf8(value).ok()
+/// What is known of a file besides its bytes.
+#[derive(Debug)]
+pub(in crate::http) struct FileInfo {
+    /// Without a path, and not always UTF-8; empty if none.
+    pub(in crate::http) name: Bytes,
+    /// The type to store; empty if none.
+    pub(in crate::http) mime: Bytes,
+    pub(in crate::http) is_gzipped: bool,
+    /// The MD5 that the client says the file has.
+    pub(in crate::http) content_md5: Option<String>,
 }
 
-/// The type to store: the one declared, unless that says nothing, else that of the extension.
-/// Empty if neither, or too long for the format.
-pub(super) fn mime_of_form_part(declared: &str, name: &str) -> String {
-    mime_of_body(if declared == OCTET_STREAM { "" } else { declared }, name)
-}
+impl FileInfo {
+    /// Of a body that is the file. `base` names one that brings no name.
+    pub(in crate::http) fn of_body(request: &HeaderMap, base: &str) -> Result<Self, Problem> {
+        check_whole(request)?;
+        let disposition = Parameters::parse(single(request, "Content-Disposition")?);
+        let file_name = disposition.file_name()?;
+        let names = [&file_name, disposition.value("name").unwrap_or_default(), base.as_bytes()];
+        let name = names.into_iter().find(|name| !name.is_empty()).unwrap_or_default();
+        Self::new(request, name, content_type(request))
+    }
 
-/// The same for a raw body, whose declared type is stored even if it says nothing.
-pub(super) fn mime_of_body(declared: &str, name: &str) -> String {
-    let mime = match declared {
-        "" => type_of_extension(name).unwrap_or_default(),
-        declared => declared.to_owned(),
-    };
-    if mime.len() > MAX_MIME_LEN { String::new() } else { mime }
-}
-
-/// The last segment of a path of either slash; empty if it is too long for the format.
-pub(super) fn base_name(path: &str) -> &str {
-    let base = path.rsplit(['/', '\\']).next().unwrap_or_default();
-    if base.len() > MAX_NAME_LEN { "" } else { base }
-}
-
-/// The name in a `Content-Disposition`: of the file, else of the field.
-pub(in crate::http) fn disposition_name(disposition: &str) -> Option<String> {
-    let named = |wanted| parameter(disposition, wanted);
-    extended_name(disposition).or_else(|| named("filename")).or_else(|| named("name"))
-}
-
-/// The name of a file in letters of any script, as `filename*` has it.
-pub(super) fn extended_name(disposition: &str) -> Option<String> {
-    // charset'language'percent-encoded
-    let extended = parameter(disposition, "filename*")?;
-    let encoded = extended.splitn(3, '\'').nth(2)?;
-    Some(percent_decode_str(encoded).decode_utf8_lossy().into_owned())
-}
-
-fn parameter(header: &str, wanted: &str) -> Option<String> {
-    parameters(header).find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
-}
-
-/// The parameters after the first semicolon, quotes undone.
-fn parameters(header: &str) -> impl Iterator<Item = (&str, String)> {
-    let mut rest = header.split_once(';').map_or("", |(_, rest)| rest);
-    std::iter::from_fn(move || {
-        let (name, after) = rest.split_once('=')?;
-        let name = name.trim_matches([' ', '\t', ';']);
-        let after = after.trim_start();
-        let (value, end) = match after.strip_prefix('"') {
-            Some(quoted) => unquote(quoted),
-            None => {
-                let end = after.find(';').unwrap_or(after.len());
-                (after.split_at(end).0.trim().to_owned(), after.split_at(end).1)
+    /// Of the file in a form.
+    pub(super) fn of_part(part: &HeaderMap, request: &HeaderMap) -> Result<Self, Problem> {
+        let name = Parameters::parse(single(part, "Content-Disposition")?).file_name()?;
+        // Clients declare this for every file, so the extension says more.
+        let declared = Some(content_type(part)).filter(|kind| *kind != OCTET_STREAM.as_bytes());
+        let mut info = Self::new(part, &name, declared.unwrap_or_default())?;
+        if let Some(of_request) = content_md5(request)? {
+            if info.content_md5.is_some_and(|of_part| of_part != of_request) {
+                let text = "the request and its file have different Content-MD5 headers; nothing \
+                            was stored: both must be the MD5 of the file";
+                return Err(Problem::new(Code::Md5Mismatch, text));
             }
+            info.content_md5 = Some(of_request);
+        }
+        Ok(info)
+    }
+
+    fn new(headers: &HeaderMap, path: &[u8], declared_type: &[u8]) -> Result<Self, Problem> {
+        let name = base_name(path);
+        check_len("file name", name, MAX_NAME_LEN)?;
+        check_len("Content-Type", declared_type, MAX_MIME_LEN)?;
+        if let Some(coding) = codings(headers, "Content-Transfer-Encoding").next() {
+            let why = format!("{coding:?} is not supported: send the file's bytes unencoded");
+            return Err(invalid("Content-Transfer-Encoding", &why));
+        }
+        let mime = match declared_type {
+            [] => type_of_extension(&String::from_utf8_lossy(name)).unwrap_or_default().into(),
+            declared => Bytes::copy_from_slice(declared),
         };
-        rest = end;
-        Some((name, value))
-    })
+        Ok(Self {
+            name: Bytes::copy_from_slice(name),
+            mime,
+            is_gzipped: is_gzipped(headers)?,
+            content_md5: content_md5(headers)?,
+        })
+    }
 }
 
-/// The text up to the closing quote, and what follows it.
-fn unquote(quoted: &str) -> (String, &str) {
-    let mut value = String::new();
-    let mut characters = quoted.chars();
-    while let Some(character) = characters.next() {
-        match character {
-            '"' => break,
-            '\\' => value.extend(characters.next()),
-            other => value.push(other),
+/// Checks the request headers of a form, before its body is read.
+pub(super) fn check_form(request: &HeaderMap) -> Result<(), Problem> {
+    if is_gzipped(request)? {
+        let why = "a whole form cannot be compressed: set the header on the file's part";
+        return Err(invalid("Content-Encoding", why));
+    }
+    check_whole(request)
+}
+
+/// Empty if there is none.
+pub(super) fn content_type(headers: &HeaderMap) -> &[u8] {
+    headers.get("content-type").map_or(&[], HeaderValue::as_bytes)
+}
+
+/// Whether the `Content-Type`, apart from its parameters, is `wanted`.
+pub(super) fn has_type(headers: &HeaderMap, wanted: &str) -> bool {
+    let essence = content_type(headers).split(|byte| *byte == b';').next().unwrap_or_default();
+    essence.trim_ascii().eq_ignore_ascii_case(wanted.as_bytes())
+}
+
+/// A header that can have only one value; empty if it is missing.
+pub(super) fn single<'a>(headers: &'a HeaderMap, name: &str) -> Result<&'a [u8], Problem> {
+    let mut values = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
+    let first = values.next().unwrap_or_default();
+    if values.any(|other| other != first) {
+        return Err(invalid(name, "it is repeated with different values"));
+    }
+    Ok(first)
+}
+
+fn content_md5(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+    let value = single(headers, "Content-MD5")?;
+    Ok((!value.is_empty()).then(|| excerpt(value)))
+}
+
+/// The codings in a header that change the bytes, in lower case.
+fn codings<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item = String> + use<'a> {
+    let values = headers.get_all(name).into_iter();
+    values
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+        .map(|coding| excerpt(coding.trim_ascii()).to_ascii_lowercase())
+        .filter(|coding| !IDENTITY_CODINGS.contains(&coding.as_str()))
+}
+
+fn is_gzipped(headers: &HeaderMap) -> Result<bool, Problem> {
+    let codings: Vec<_> = codings(headers, "Content-Encoding").take(2).collect();
+    match codings.join(", ").as_str() {
+        "" => Ok(false),
+        "gzip" | "x-gzip" => Ok(true),
+        other => {
+            let why = format!(
+                "{other:?} is not supported: use gzip, or omit the header to store the bytes as \
+                 they are"
+            );
+            Err(invalid("Content-Encoding", &why))
         }
     }
-    (value, characters.as_str())
 }
 
-/// The pairs of a request as JSON; empty without any.
+/// One piece of a resumable upload would replace the whole file.
+fn check_whole(request: &HeaderMap) -> Result<(), Problem> {
+    let range = excerpt(single(request, "Content-Range")?);
+    let is_whole = || {
+        let (last, total) = range.strip_prefix("bytes 0-")?.split_once('/')?;
+        Some(last.parse::<i64>().ok()?.checked_add(1)? == total.parse::<i64>().ok()?)
+    };
+    if range.is_empty() || is_whole() == Some(true) {
+        return Ok(());
+    }
+    let why = format!("{range:?} is not the whole file: send it whole, or use a chunk manifest");
+    Err(invalid("Content-Range", &why))
+}
+
+fn check_len(what: &str, value: &[u8], limit: usize) -> Result<(), Problem> {
+    if value.len() <= limit {
+        return Ok(());
+    }
+    Err(invalid(what, &format!("it has {} bytes, and the limit is {limit}", value.len())))
+}
+
+pub(super) fn invalid(what: &str, why: &str) -> Problem {
+    Problem::new(Code::BadRequest, format!("invalid {what}: {why}; nothing was stored"))
+}
+
+/// The start of a client's bytes as text.
+pub(in crate::http) fn excerpt(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(EXCERPT_BYTES)]).into_owned()
+}
+
+pub(super) fn latin1(bytes: &[u8]) -> String {
+    bytes.iter().copied().map(char::from).collect()
+}
+
+/// The pairs of a request as JSON; empty without any. A value that is not UTF-8 is read as
+/// Latin-1, in which Python and Node.js send headers. Repeated headers form a list, as in HTTP.
 pub(in crate::http) fn pairs(headers: &HeaderMap) -> Bytes {
-    let mut pairs = Map::new();
+    let mut pairs = BTreeMap::<String, Vec<String>>::new();
     for (name, value) in headers {
-        let stripped = name.as_str().strip_prefix(PAIR_PREFIX);
-        if let (Some(name), Ok(value)) = (stripped, value.to_str()) {
-            pairs.insert(canonical(name), Value::from(value));
+        if let Some(name) = name.as_str().strip_prefix(PAIR_PREFIX) {
+            let value = value.as_bytes();
+            let text = std::str::from_utf8(value).map_or_else(|_| latin1(value), str::to_owned);
+            pairs.entry(canonical(name)).or_default().push(text);
         }
     }
     if pairs.is_empty() {
         return Bytes::new();
     }
-    Value::Object(pairs).to_string().into()
+    let joined = pairs.into_iter().map(|(name, values)| (name, values.join(", ")));
+    joined.collect::<Value>().to_string().into()
 }
 
 /// `round-shape` as `Round-Shape`: requests arrive with names in lower case.
@@ -123,64 +208,56 @@ fn canonical(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
-
     use super::*;
+
+    fn headers(lines: &[(&str, &[u8])]) -> HeaderMap {
+        let parse = |(name, value): &(&str, &[u8])| {
+            (name.parse().unwrap(), HeaderValue::from_bytes(value).unwrap())
+        };
+        lines.iter().map(parse).collect()
+    }
 
     #[test]
     fn the_declared_type_wins_if_it_says_anything() {
-        for (declared, name, mime) in [
-            ("text/csv", "a.txt", "text/csv"),
-            ("application/octet-stream", "a.png", "image/png"),
-            ("application/octet-stream", "a.bin", ""),
-            ("", "a.png", "image/png"),
-            ("", "a", ""),
+        for (declared, name, of_part, of_body) in [
+            ("text/csv", "a.txt", "text/csv", "text/csv"),
+            (OCTET_STREAM, "a.png", "image/png", OCTET_STREAM),
+            (OCTET_STREAM, "a.bin", "", OCTET_STREAM),
+            ("", "a.png", "image/png", "image/png"),
+            ("", "a", "", ""),
         ] {
-            assert_eq!(mime_of_form_part(declared, name), mime, "{declared} {name}");
+            let disposition = format!("form-data; filename={name}");
+            let headers = headers(&[
+                ("content-type", declared.as_bytes()),
+                ("content-disposition", disposition.as_bytes()),
+            ]);
+            assert_eq!(FileInfo::of_part(&headers, &HeaderMap::new()).unwrap().mime, of_part);
+            assert_eq!(FileInfo::of_body(&headers, "").unwrap().mime, of_body);
         }
-        assert_eq!(mime_of_body(OCTET_STREAM, "a.png"), OCTET_STREAM);
-        assert_eq!(mime_of_body("", "a.png"), "image/png");
-        assert_eq!(mime_of_body(&"x".repeat(256), "a"), "");
     }
 
     #[test]
-    fn a_name_is_the_last_segment_of_a_path() {
-        for (path, name) in [
-            ("a.txt", "a.txt"),
-            ("/tmp/a.txt", "a.txt"),
-            ("C:\\dir\\a.txt", "a.txt"),
-            ("../../etc/passwd", "passwd"),
-            ("dir/", ""),
+    fn a_body_is_named_after_its_file_or_field_or_path() {
+        let longest = "x".repeat(MAX_NAME_LEN);
+        for (disposition, name) in [
+            ("form-data; name=field; filename=a", "a"),
+            ("form-data; name=field", "field"),
+            ("attachment", "base"),
+            (&format!("filename=dir/{longest}"), &longest),
         ] {
-            assert_eq!(base_name(path), name, "{path}");
-        }
-        assert_eq!(base_name(&"x".repeat(256)), "");
-        assert_eq!(base_name(&"x".repeat(255)).len(), 255);
-    }
-
-    #[test]
-    fn a_disposition_names_the_file_or_else_the_field() {
-        for (header, name) in [
-            ("attachment; filename=a.txt", Some("a.txt")),
-            ("form-data; name=\"file\"; filename=\"a b.txt\"", Some("a b.txt")),
-            ("inline; filename=\"a;\\\"b\"; x=y", Some("a;\"b")),
-            ("form-data; name=field", Some("field")),
-            ("attachment; FileName = a.txt ; x=y", Some("a.txt")),
-            ("attachment; filename=x; filename*=UTF-8''%E6%96%87.jpg", Some("文.jpg")),
-            ("attachment", None),
-            ("inline; filename=\"unclosed", Some("unclosed")),
-        ] {
-            assert_eq!(disposition_name(header).as_deref(), name, "{header}");
+            let headers = headers(&[("content-disposition", disposition.as_bytes())]);
+            assert_eq!(FileInfo::of_body(&headers, "base").unwrap().name, name);
         }
     }
 
     #[test]
     fn pairs_are_stored_without_prefix_in_canonical_case() {
-        let mut headers = HeaderMap::new();
-        assert!(pairs(&headers).is_empty());
-        headers.insert("host", HeaderValue::from_static("x"));
-        headers.insert("seaweed-shape", HeaderValue::from_static("round one"));
-        headers.insert("seaweed-big-color", HeaderValue::from_static("red"));
-        assert_eq!(pairs(&headers), r#"{"Big-Color":"red","Shape":"round one"}"#);
+        assert!(pairs(&headers(&[("host", b"x")])).is_empty());
+        let headers = headers(&[
+            ("seaweed-shape", b"round"),
+            ("seaweed-shape", b"caf\xe9"),
+            ("seaweed-big-color", "grün".as_bytes()),
+        ]);
+        assert_eq!(pairs(&headers), r#"{"Big-Color":"grün","Shape":"round, café"}"#);
     }
 }

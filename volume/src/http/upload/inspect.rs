@@ -25,11 +25,11 @@ static UPLOADS: Cores = Cores::new(gunzip::cores);
 impl Upload {
     /// Checks MD5 and gzip; the length of the file without compression.
     pub(in crate::http) async fn inspect(&self) -> Result<u64, Problem> {
-        if !self.is_gzipped && self.content_md5.is_none() {
+        if !self.info.is_gzipped && self.info.content_md5.is_none() {
             return Ok(self.data.data_len());
         }
-        let (data, is_gzipped) = (self.data.clone(), self.is_gzipped);
-        let expected = self.content_md5.clone();
+        let (data, is_gzipped) = (self.data.clone(), self.info.is_gzipped);
+        let expected = self.info.content_md5.clone();
         let work = move || inspect(&data, is_gzipped, expected.as_deref());
         if self.data.data_len() <= INLINE_BYTES {
             return work();

@@ -5,11 +5,12 @@
 
 mod budget;
 mod collector;
-mod form_body;
+mod disposition;
+mod form_fields;
+mod form_parser;
 mod headers;
 mod inspect;
 mod large_buffer;
-mod line_ends;
 mod multipart;
 mod raw;
 mod receive;
@@ -18,8 +19,8 @@ mod spooler;
 mod test_dir;
 
 #[cfg(test)]
-pub(super) use self::{headers::disposition_name, test_dir::test_dir};
+pub(super) use self::{headers::FileInfo, test_dir::test_dir};
 pub(super) use budget::{Room, UploadBudget};
 pub(crate) use collector::Collector;
-pub(super) use headers::pairs;
+pub(super) use headers::{excerpt, pairs};
 pub(super) use receive::{Upload, receive};

@@ -1,68 +1,84 @@
 //! A file in a multipart form.
 //!
-//! The file is the one part with a file name, whatever its field is called, or else the first
-//! part. The form is read to its end: one that breaks off stores nothing.
+//! The file is the part that most clearly is one, whatever its field is called; a form in which two
+//! parts could be is refused. The form is read to its end: one that breaks off stores nothing.
 
-use std::sync::Arc;
+use std::cmp::Ordering;
 
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, request::Parts};
 use bytes::Bytes;
 use dulse_shared::{
-    net::incoming::{Incoming, Pace, broke_off, max_body_bytes, too_large},
+    net::incoming::{Incoming, Pace, max_body_bytes, too_large},
     wire::{Code, Problem},
 };
-use multer::{Constraints, Field, Multipart, SizeLimit};
 
 use super::{
     budget::{Reservation, UploadBudget},
     collector::Collector,
-    form_body::{FormBody, Held, TooMuchOutsideParts},
-    headers,
-    line_ends::AmbiguousForm,
-    receive::{Upload, content_md5, is_gzipped},
+    disposition::Parameters,
+    form_fields::{FormFields, MAX_PARAMETER_BYTES, Rank, Role},
+    form_parser::{Event, FormError, FormParser},
+    headers::{self, FileInfo},
+    receive::Upload,
 };
-use crate::{disk::DataDir, format::DataLen};
+use crate::{disk::DataDir, format::DataLen, needle_data::NeedleData};
 
 /// Parts of a form at most: an upload is one file and the other fields of a web form.
 const MAX_PARTS: usize = 500;
 
 pub(super) async fn receive<'a>(
     budget: &'a UploadBudget,
-    request: &HeaderMap,
+    request: &Parts,
     body: &mut Incoming,
     dir: &'a DataDir,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
-    let kind = headers::text(request, &header::CONTENT_TYPE).unwrap_or_default();
-    let boundary = multer::parse_boundary(kind).map_err(|error| {
-        let text = format!(
-            "invalid Content-Type {kind:?} ({error}): expected multipart/form-data with a \
-             boundary (curl -F file=@FILE), or the file's own type for a raw upload"
-        );
-        Problem::new(Code::BadMultipart, text)
+    let boundary = boundary(&request.headers).ok_or_else(|| {
+        bad_form(format!(
+            "invalid Content-Type {:?}: expected multipart/form-data with a boundary (curl -F \
+             file=@FILE), or the file's own type for a raw upload",
+            headers::excerpt(headers::content_type(&request.headers))
+        ))
     })?;
-    let max_body_bytes = max_body_bytes(budget.max_needle_bytes);
+    headers::check_form(&request.headers)?;
     let expected = body.announced_len();
-    if expected.is_some_and(|len| len > max_body_bytes) {
+    if expected.is_some_and(|len| len > max_body_bytes(budget.max_needle_bytes)) {
         return Err(too_large(budget.max_needle_bytes));
     }
-    let reservation = budget.admit(expected, dir)?;
-    let limit = SizeLimit::new().whole_stream(max_body_bytes);
-    let (body, held) = FormBody::new(body, &boundary);
-    let form = Form {
-        parts: Multipart::with_constraints(body, boundary, Constraints::new().size_limit(limit)),
-        held,
+    let mut form = Form {
+        body,
+        parser: FormParser::new(&boundary),
+        received_bytes: 0,
         pace: Pace::with_patience(budget.patience),
         budget,
         dir,
-        reservation,
+        reservation: budget.admit(expected, dir)?,
         expected,
     };
-    form.receive(content_md5(request)).await
+    let File { headers, data, checksum } = form.file(&FormFields::of(request)).await?;
+    let info = FileInfo::of_part(&headers, &request.headers)?;
+    form.reservation.shrink_to(data.data_len());
+    Ok((Upload { data, checksum, info }, form.reservation))
+}
+
+/// `None` unless the request's type is that of a form and has a boundary.
+pub(super) fn boundary(request: &HeaderMap) -> Option<Vec<u8>> {
+    if !headers::has_type(request, "multipart/form-data") {
+        return None;
+    }
+    let parameters = Parameters::parse(headers::content_type(request));
+    parameters.value("boundary").filter(|boundary| !boundary.is_empty()).map(<[u8]>::to_vec)
+}
+
+struct File {
+    headers: HeaderMap,
+    data: NeedleData,
+    checksum: u32,
 }
 
 struct Form<'a, 'b> {
-    parts: Multipart<'b>,
-    held: Arc<Held>,
+    body: &'b mut Incoming,
+    parser: FormParser,
+    received_bytes: u64,
     pace: Pace,
     budget: &'a UploadBudget,
     dir: &'a DataDir,
@@ -70,123 +86,123 @@ struct Form<'a, 'b> {
     expected: Option<u64>,
 }
 
-impl<'a, 'b> Form<'a, 'b> {
-    async fn receive(
-        mut self,
-        md5_of_request: Option<String>,
-    ) -> Result<(Upload, Reservation<'a>), Problem> {
-        let mut file: Option<(Upload, bool)> = None;
-        let mut count = 0;
+impl Form<'_, '_> {
+    async fn file(&mut self, fields: &FormFields<'_>) -> Result<File, Problem> {
+        let (mut file, mut best_rank, mut is_tied, mut count) = (None, None, false, 0);
         while let Some(part) = self.next_part().await? {
             count += 1;
             if count > MAX_PARTS {
-                let text = format!("the multipart form has more than {MAX_PARTS} parts");
-                return Err(Problem::new(Code::BadMultipart, text));
+                return Err(bad_form(format!(
+                    "the multipart form has more than {MAX_PARTS} parts"
+                )));
             }
-            let is_named = !name_of(&part).is_empty();
-            let is_better = match &file {
-                None => true,
-                Some((_, was_named)) => is_named && !was_named,
+            let rank = match fields.role(&part)? {
+                Role::Candidate(rank) => rank,
+                Role::Parameter(name) => {
+                    fields.check_parameter(name, &self.parameter().await?)?;
+                    continue;
+                }
             };
-            if is_better {
-                // Room is taken for one of them.
-                drop(file.take());
-                file = Some((self.collect(part).await?, is_named));
-            } else if is_named {
-                return Err(Problem::new(
-                    Code::BadMultipart,
-                    "the multipart form has several files; nothing was stored: send one file per request",
-                ));
-            } else {
-                self.skip(part).await?;
+            match Some(rank).cmp(&best_rank) {
+                Ordering::Greater => {
+                    // Memory is reserved for one of them.
+                    drop(file.take());
+                    (file, best_rank, is_tied) =
+                        (Some(self.collect(part).await?), Some(rank), false);
+                }
+                Ordering::Equal if rank == Rank::NamedFile => {
+                    return Err(bad_form(
+                        "the multipart form has several files; nothing was stored: send one file \
+                         per request",
+                    ));
+                }
+                Ordering::Equal => is_tied = true,
+                Ordering::Less => {}
             }
         }
-        let Some((mut upload, _)) = file else {
-            return Err(Problem::new(
-                Code::BadMultipart,
-                "the multipart form is empty: send a file",
+        if is_tied {
+            return Err(bad_form(
+                "several parts of the multipart form could be the file; nothing was stored: give \
+                 the file's part a filename",
             ));
-        };
-        self.reservation.shrink_to(upload.data.data_len());
-        upload.content_md5 = md5_of_request.or(upload.content_md5);
-        Ok((upload, self.reservation))
+        }
+        file.ok_or_else(|| bad_form("the multipart form has no file: send one"))
     }
 
-    async fn next_part(&mut self) -> Result<Option<Field<'b>>, Problem> {
-        let next = self.reservation.wait(self.pace.wait(self.parts.next_field())).await?;
-        self.held.handed_out(0);
-        next.map_err(|error| self.problem(&error))
+    /// `None` at the end of a complete form.
+    async fn next_event(&mut self) -> Result<Option<Event>, Problem> {
+        loop {
+            if let Some(event) = self.parser.next_event().map_err(unreadable)? {
+                return Ok(Some(event));
+            }
+            let Some(piece) = self.reservation.wait(self.pace.next_chunk(self.body)).await? else {
+                return self.parser.finish().map(|()| None).map_err(unreadable);
+            };
+            self.received_bytes += piece.len() as u64;
+            if self.received_bytes > max_body_bytes(self.budget.max_needle_bytes) {
+                return Err(too_large(self.budget.max_needle_bytes));
+            }
+            self.parser.push(&piece);
+        }
     }
 
-    async fn next_chunk(&mut self, part: &mut Field<'b>) -> Result<Option<Bytes>, Problem> {
-        let next = self.reservation.wait(self.pace.wait(part.chunk())).await?;
-        let chunk = next.map_err(|error| self.problem(&error))?;
-        let bytes = chunk.as_ref().map_or(0, Bytes::len);
-        self.held.handed_out(bytes);
-        self.pace.earn(bytes);
-        Ok(chunk)
+    /// Skips what is left of the current part.
+    async fn next_part(&mut self) -> Result<Option<HeaderMap>, Problem> {
+        while let Some(event) = self.next_event().await? {
+            if let Event::Part(headers) = event {
+                return Ok(Some(headers));
+            }
+        }
+        Ok(None)
     }
 
-    async fn skip(&mut self, mut part: Field<'b>) -> Result<(), Problem> {
-        while self.next_chunk(&mut part).await?.is_some() {}
-        Ok(())
+    /// `None` at the end of the current part.
+    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Problem> {
+        Ok(match self.next_event().await? {
+            Some(Event::Data(chunk)) => Some(chunk),
+            Some(Event::PartEnd | Event::Part(_)) | None => None,
+        })
     }
 
-    async fn collect(&mut self, mut part: Field<'b>) -> Result<Upload, Problem> {
+    /// The value of the current part, or enough of it to see that it is invalid.
+    async fn parameter(&mut self) -> Result<Vec<u8>, Problem> {
+        let mut value = Vec::new();
+        while value.len() <= MAX_PARAMETER_BYTES
+            && let Some(chunk) = self.next_chunk().await?
+        {
+            value.extend_from_slice(&chunk);
+        }
+        Ok(value)
+    }
+
+    async fn collect(&mut self, headers: HeaderMap) -> Result<File, Problem> {
         let mut collector = Collector::new(self.dir, self.expected);
-        while let Some(chunk) = self.next_chunk(&mut part).await? {
+        while let Some(chunk) = self.next_chunk().await? {
             self.reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
             collector.push(chunk).await?;
         }
         let (data, checksum) = collector.finish().await?;
-        let name = headers::base_name(&name_of(&part)).to_owned();
-        let declared = headers::text(part.headers(), &header::CONTENT_TYPE).unwrap_or_default();
-        Ok(Upload {
-            data,
-            checksum,
-            mime: headers::mime_of_form_part(declared, &name),
-            name,
-            is_gzipped: is_gzipped(part.headers()),
-            content_md5: content_md5(part.headers()),
-        })
-    }
-
-    fn problem(&self, error: &multer::Error) -> Problem {
-        match error {
-            multer::Error::StreamSizeExceeded { .. } => too_large(self.budget.max_needle_bytes),
-            multer::Error::StreamReadFailed(cause)
-                if !cause.is::<TooMuchOutsideParts>() && !cause.is::<AmbiguousForm>() =>
-            {
-                broke_off(cause)
-            }
-            multer::Error::StreamReadFailed(cause) => unreadable(cause),
-            error => unreadable(error),
-        }
+        Ok(File { headers, data, checksum })
     }
 }
 
-/// The name of the file in a part; empty if none.
-fn name_of(part: &Field<'_>) -> String {
-    let disposition = headers::text(part.headers(), &header::CONTENT_DISPOSITION);
-    let extended = disposition.and_then(headers::extended_name);
-    extended.or_else(|| part.file_name().map(str::to_owned)).unwrap_or_default()
+fn bad_form(message: impl Into<String>) -> Problem {
+    Problem::new(Code::BadMultipart, message)
 }
 
-fn unreadable(cause: &dyn std::fmt::Display) -> Problem {
-    let text = format!(
+fn unreadable(cause: FormError) -> Problem {
+    bad_form(format!(
         "invalid multipart form: {cause}; nothing was stored: correct the form, or PUT the raw \
          file"
-    );
-    Problem::new(Code::BadMultipart, text)
+    ))
 }
 
 #[cfg(test)]
 mod tests {
-    use axum::{body::Body, http::HeaderValue};
+    use axum::{body::Body, http::Request};
     use futures_util::stream;
 
     use super::{super::test_dir::test_dir, *};
-    use crate::needle_data::NeedleData;
 
     async fn send_as(kind: &str, body: &str) -> Result<Upload, Problem> {
         // In pieces of seven bytes, so that boundaries are cut.
@@ -200,14 +216,14 @@ mod tests {
         body: &str,
     ) -> Result<Upload, Problem> {
         let budget = UploadBudget::new(max_needle_bytes);
-        let request =
-            HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_str(kind).unwrap())]);
+        let request = Request::post("/").header("content-type", kind).body(());
+        let request = request.unwrap().into_parts().0;
         let body = body.replace('\n', "\r\n").into_bytes();
         let pieces: Vec<_> =
             body.chunks(bytes).map(|piece| Ok::<_, std::io::Error>(piece.to_vec())).collect();
         let body = Body::from_stream(stream::iter(pieces));
         let (_, dir) = test_dir();
-        let mut body = Incoming::new(&request, body);
+        let mut body = Incoming::new(&request.headers, body);
         receive(&budget, &request, &mut body, &dir).await.map(|(upload, _)| upload)
     }
 
@@ -232,8 +248,8 @@ mod tests {
         let upload = upload.await.unwrap();
         assert_eq!(bytes_of(&upload), b"the file");
         assert_eq!(upload.checksum, crc32c::crc32c(b"the file"));
-        assert_eq!((upload.name.as_str(), upload.mime.as_str()), ("a.txt", "text/plain"));
-        assert_eq!(upload.content_md5.as_deref(), Some("abc"));
+        assert_eq!((upload.info.name, upload.info.mime), ("a.txt".into(), "text/plain".into()));
+        assert_eq!(upload.info.content_md5.as_deref(), Some("abc"));
     }
 
     #[tokio::test]
@@ -244,16 +260,24 @@ mod tests {
              the file\n--XX--\n",
         );
         let upload = upload.await.unwrap();
-        assert_eq!((bytes_of(&upload), upload.name.as_str()), (&b"the file"[..], "ü.txt"));
+        assert_eq!(bytes_of(&upload), b"the file");
+        assert_eq!(upload.info.name, "ü.txt");
     }
 
     #[tokio::test]
-    async fn without_names_the_first_part_is_the_file() {
-        let part =
-            |value: &str| format!("--XX\nContent-Disposition: form-data; name=\"a\"\n\n{value}\n");
-        let upload = send(&format!("{}{}--XX--\n", part("one"), part("two"))).await.unwrap();
-        assert_eq!((bytes_of(&upload), upload.name.as_str()), (&b"one"[..], ""));
-        let many = part("x").repeat(MAX_PARTS + 1);
+    async fn without_file_names_the_file_must_be_unambiguous() {
+        let part = |name: &str| {
+            format!("--XX\nContent-Disposition: form-data; name=\"{name}\"\n\n{name}\n")
+        };
+        let send_parts = async |names: &[&str]| {
+            send(&(names.iter().copied().map(part).collect::<String>() + "--XX--\n")).await
+        };
+        assert_eq!(bytes_of(&send_parts(&["a"]).await.unwrap()), b"a");
+        assert_eq!(bytes_of(&send_parts(&["a", "b", "file", "c"]).await.unwrap()), b"file");
+        for names in [["a", "b"], ["file", "file"]] {
+            assert!(send_parts(&names).await.unwrap_err().message.contains("could be the file"));
+        }
+        let many = part("file") + &part("x").repeat(MAX_PARTS);
         let error = send(&format!("{many}--XX--\n")).await.unwrap_err();
         assert_eq!(error.code, Code::BadMultipart);
     }

@@ -3,7 +3,7 @@
 //! Its bytes are stored as they came, whatever type they are said to have. The bound on a needle's
 //! length holds from the first byte on, for bodies of unknown length too.
 
-use axum::http::{HeaderMap, header};
+use axum::http::HeaderMap;
 use dulse_shared::{
     net::incoming::{Incoming, Pace, too_large},
     wire::Problem,
@@ -12,8 +12,8 @@ use dulse_shared::{
 use super::{
     budget::{Reservation, UploadBudget},
     collector::Collector,
-    headers,
-    receive::{Upload, content_md5, is_gzipped},
+    headers::FileInfo,
+    receive::Upload,
 };
 use crate::disk::DataDir;
 
@@ -25,6 +25,7 @@ pub(super) async fn receive<'a>(
     base: &str,
     dir: &'a DataDir,
 ) -> Result<(Upload, Reservation<'a>), Problem> {
+    let info = FileInfo::of_body(request, base)?;
     let expected = body.announced_len();
     if expected.is_some_and(|len| len > budget.max_needle_bytes) {
         return Err(too_large(budget.max_needle_bytes));
@@ -38,24 +39,7 @@ pub(super) async fn receive<'a>(
     }
     reservation.shrink_to(collector.len());
     let (data, checksum) = collector.finish().await?;
-    let name = name(request, base);
-    let declared = headers::text(request, &header::CONTENT_TYPE).unwrap_or_default();
-    let upload = Upload {
-        data,
-        checksum,
-        mime: headers::mime_of_body(declared, &name),
-        name,
-        is_gzipped: is_gzipped(request),
-        content_md5: content_md5(request),
-    };
-    Ok((upload, reservation))
-}
-
-fn name(request: &HeaderMap, base: &str) -> String {
-    let disposition = headers::text(request, &header::CONTENT_DISPOSITION);
-    let given = disposition.and_then(headers::disposition_name);
-    let given = given.as_deref().filter(|name| !name.is_empty());
-    headers::base_name(given.unwrap_or(base)).to_owned()
+    Ok((Upload { data, checksum, info }, reservation))
 }
 
 #[cfg(test)]
@@ -121,8 +105,8 @@ mod tests {
         let upload = send(&["a=b", "&c"], &form).await.unwrap();
         assert!(matches!(upload.data, NeedleData::Memory(data) if data == "a=b&c"));
         assert_eq!(upload.checksum, crc32c::crc32c(b"a=b&c"));
-        assert_eq!(upload.name, "3,01637037d6");
-        assert_eq!(upload.mime, "application/x-www-form-urlencoded");
+        assert_eq!(upload.info.name, "3,01637037d6");
+        assert_eq!(upload.info.mime, "application/x-www-form-urlencoded");
     }
 
     #[tokio::test]
@@ -133,8 +117,11 @@ mod tests {
             ("content-md5", "xyz"),
         ];
         let upload = send(&["x"], &headers).await.unwrap();
-        assert_eq!((upload.name.as_str(), upload.mime.as_str()), ("a.png", "image/png"));
-        assert_eq!((upload.is_gzipped, upload.content_md5.as_deref()), (true, Some("xyz")));
+        assert_eq!((upload.info.name, upload.info.mime), ("a.png".into(), "image/png".into()));
+        assert_eq!(
+            (upload.info.is_gzipped, upload.info.content_md5.as_deref()),
+            (true, Some("xyz"))
+        );
     }
 
     #[tokio::test]

@@ -1,0 +1,228 @@
+//! The JSON of a chunk manifest, in the spellings that clients' serializers produce. Pure.
+//!
+//! An upload must describe exactly one file. A stored manifest may come from SeaweedFS or from a
+//! release that checked nothing, so it is read wherever its meaning is clear.
+
+use std::{borrow::Cow, fmt};
+
+use axum::http::HeaderValue;
+use dulse_shared::{
+    id::Fid,
+    wire::{Chunk, ChunkList},
+};
+use serde::{
+    Deserialize, Deserializer,
+    de::{MapAccess, Visitor},
+};
+use serde_json::value::RawValue;
+
+use super::upload::excerpt;
+use crate::format::{MAX_MIME_LEN, MAX_NAME_LEN};
+
+const FIELDS: [&str; 4] = ["name", "mime", "size", "chunks"];
+const CHUNK_FIELDS: [&str; 3] = ["fid", "offset", "size"];
+/// Up to this, a float holds every integer.
+const MAX_EXACT_FLOAT: f64 = (1_u64 << 53) as f64;
+
+/// The manifest with its chunks in order, or a reason that names the field at fault.
+pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
+    let json = text(json);
+    let object = Object::parse(&json)?;
+    object.check_unambiguous(&FIELDS)?;
+    let chunks = each_chunk(&object, |chunk| {
+        chunk.check_unambiguous(&CHUNK_FIELDS)?;
+        parse_chunk(chunk)
+    })?;
+    // Serializers omit the empty list of an empty file, but another field may be a misspelled one.
+    if let (None, Some(unknown)) = (object.field("chunks"), object.unknown_field()) {
+        return Err(format!("the field chunks is missing, and {unknown:?} is unknown"));
+    }
+    let Arranged { chunks, size, gap } = arrange(chunks)?;
+    gap.map_or(Ok(()), Err)?;
+    check_size(object.number("size")?, size)?;
+    let name = object.header_text("name", MAX_NAME_LEN)?;
+    let mime = object.header_text("mime", MAX_MIME_LEN)?;
+    if mime.as_ref().is_some_and(|mime| HeaderValue::from_str(mime).is_err()) {
+        return Err("mime contains a control character".to_owned());
+    }
+    Ok(ChunkList { name, mime, size, chunks: Some(chunks) })
+}
+
+/// As in SeaweedFS, offsets only order the chunks. Data that is evidently missing is an error.
+pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
+    let json = text(json);
+    let object = Object::parse(&json)?;
+    let Arranged { chunks, size, gap } = arrange(each_chunk(&object, parse_chunk)?)?;
+    if gap.is_some() || chunks.is_empty() {
+        check_size(object.number("size").unwrap_or_default(), size)?;
+    }
+    let [name, mime] = ["name", "mime"].map(|field| object.string(field).unwrap_or_default());
+    Ok(ChunkList { name, mime, size, chunks: Some(chunks) })
+}
+
+/// Every valid fid in the list of chunks.
+pub(super) fn listed_fids(json: &[u8]) -> Vec<Fid> {
+    let json = text(json);
+    let chunks = Object::parse(&json).and_then(|object| object.list("chunks")).unwrap_or_default();
+    chunks.into_iter().filter_map(|chunk| Object::parse(chunk.get()).ok()?.fid().ok()).collect()
+}
+
+/// .NET writes a byte order mark, and names may be in a legacy encoding.
+fn text(json: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json))
+}
+
+fn each_chunk(
+    manifest: &Object<'_>,
+    parse: impl Fn(&Object<'_>) -> Result<Chunk, String>,
+) -> Result<Vec<Chunk>, String> {
+    let chunks = manifest.list("chunks")?.into_iter().enumerate().map(|(index, chunk)| {
+        let chunk = Object::parse(chunk.get()).and_then(|chunk| parse(&chunk));
+        chunk.map_err(|why| format!("chunks[{index}]: {why}"))
+    });
+    chunks.collect()
+}
+
+fn parse_chunk(chunk: &Object<'_>) -> Result<Chunk, String> {
+    Ok(Chunk {
+        fid: chunk.fid()?,
+        offset: chunk.number("offset")?.unwrap_or(0),
+        size: chunk.number("size")?.ok_or("size is missing")?,
+    })
+}
+
+/// A declared size of 0 is the default of a field that was not set.
+fn check_size(declared: Option<u64>, size: u64) -> Result<(), String> {
+    match declared.filter(|declared| ![0, size].contains(declared)) {
+        Some(declared) => Err(format!("size is {declared}, but the chunks have {size} bytes")),
+        None => Ok(()),
+    }
+}
+
+struct Arranged {
+    /// Each begins where the one before it ends.
+    chunks: Vec<Chunk>,
+    size: u64,
+    /// The first declared offset that says otherwise.
+    gap: Option<String>,
+}
+
+/// Without any offsets, the order is that of the list.
+fn arrange(mut chunks: Vec<Chunk>) -> Result<Arranged, String> {
+    let has_offsets = chunks.iter().any(|chunk| chunk.offset != 0);
+    if has_offsets {
+        chunks.sort_by_key(|chunk| (chunk.offset, chunk.size != 0));
+    }
+    let (mut size, mut gap) = (0_u64, None);
+    for Chunk { fid, offset, size: chunk_size } in &mut chunks {
+        if has_offsets && *offset != size && gap.is_none() {
+            gap = Some(format!(
+                "the chunks are not contiguous: {fid} has the offset {offset} instead of {size}"
+            ));
+        }
+        *offset = size;
+        size = size.checked_add(*chunk_size).ok_or("the chunks' total size exceeds 64 bits")?;
+    }
+    Ok(Arranged { chunks, size, gap })
+}
+
+/// The fields of a JSON object that are not null, unparsed. Their names have no letter case.
+struct Object<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'a> Object<'a> {
+    fn parse(json: &'a str) -> Result<Self, String> {
+        // The message would repeat a value of any length.
+        if !json.trim_start().starts_with('{') {
+            return Err(format!("expected a JSON object, found {:?}", excerpt(json.as_bytes())));
+        }
+        serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"))
+    }
+
+    fn spellings(&self, name: &str) -> impl Iterator<Item = &(String, &'a RawValue)> {
+        self.0.iter().filter(move |(known, _)| known.eq_ignore_ascii_case(name))
+    }
+
+    /// Of several the last, but lower case first: earlier releases read nothing else.
+    fn field(&self, name: &str) -> Option<&'a RawValue> {
+        self.spellings(name).max_by_key(|(known, _)| known == name).map(|(_, value)| *value)
+    }
+
+    fn check_unambiguous(&self, names: &[&str]) -> Result<(), String> {
+        for name in names {
+            let chosen = self.field(name).map(RawValue::get);
+            if self.spellings(name).any(|(_, value)| Some(value.get()) != chosen) {
+                return Err(format!("{name} is repeated with different values"));
+            }
+        }
+        Ok(())
+    }
+
+    fn unknown_field(&self) -> Option<String> {
+        let is_known = |name: &str| FIELDS.iter().any(|known| known.eq_ignore_ascii_case(name));
+        self.0.iter().find(|(name, _)| !is_known(name)).map(|(name, _)| excerpt(name.as_bytes()))
+    }
+
+    fn typed<T>(
+        &self,
+        name: &str,
+        expected: &str,
+        parse: impl Fn(&'a str) -> Option<T>,
+    ) -> Result<Option<T>, String> {
+        let Some(value) = self.field(name).map(RawValue::get) else { return Ok(None) };
+        let invalid = || format!("{name} must be {expected}, found {}", excerpt(value.as_bytes()));
+        parse(value).map(Some).ok_or_else(invalid)
+    }
+
+    fn string(&self, name: &str) -> Result<Option<String>, String> {
+        self.typed(name, "a string", |json| serde_json::from_str(json).ok())
+    }
+
+    fn header_text(&self, name: &str, limit: usize) -> Result<Option<String>, String> {
+        match self.string(name)? {
+            Some(text) if text.len() > limit => Err(format!("{name} is longer than {limit} bytes")),
+            text => Ok(text),
+        }
+    }
+
+    fn list(&self, name: &str) -> Result<Vec<&'a RawValue>, String> {
+        Ok(self.typed(name, "a list", |json| serde_json::from_str(json).ok())?.unwrap_or_default())
+    }
+
+    /// Serializers also write 64-bit integers as strings, or as floats.
+    fn number(&self, name: &str) -> Result<Option<u64>, String> {
+        self.typed(name, "a whole number of bytes", |json| {
+            let digits = json.trim_matches('"');
+            digits.parse().ok().or_else(|| {
+                let float: f64 = digits.parse().ok()?;
+                let is_whole = float.fract() == 0.0 && (0.0..MAX_EXACT_FLOAT).contains(&float);
+                is_whole.then_some(float as u64)
+            })
+        })
+    }
+
+    fn fid(&self) -> Result<Fid, String> {
+        let parse = |json| serde_json::from_str(json).ok();
+        self.typed("fid", "a fid such as \"3,01637037d6\"", parse)?.ok_or("fid is missing".into())
+    }
+}
+
+impl<'de> Deserialize<'de> for Object<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Object(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Object<'de> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a JSON object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some((name, value)) = map.next_entry::<String, Option<&RawValue>>()? {
+            self.0.extend(value.map(|value| (name, value)));
+        }
+        Ok(self)
+    }
+}

@@ -1,0 +1,81 @@
+//! Checks an uploaded chunk manifest before it is stored, so that its file can be read.
+//!
+//! The checks find a client's mistakes. A chunk whose server does not answer in time is not one, so
+//! it does not fail the upload.
+
+use std::{io::Read, time::Duration};
+
+use axum::http::{Method, StatusCode, header};
+use dulse_shared::{
+    id::Fid,
+    wire::{Chunk, Code, Problem},
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::time::timeout;
+
+use super::{gunzip, manifest, manifest_json, state::PublicPort, upload::Upload};
+use crate::reader::{WHOLE_BODY_BYTES, on_blocking_pool};
+
+/// About 15,000 chunks. A manifest of this length is still read in one piece.
+const MAX_MANIFEST_BYTES: usize = WHOLE_BODY_BYTES as usize;
+const CHECKED_AT_ONCE: usize = 16;
+/// Well below the 15 s that a server waits for a write that it has forwarded.
+const CHECK_LIMIT: Duration = Duration::from_secs(5);
+
+/// Refuses an upload to `own` that is not a valid manifest of existing chunks.
+pub(super) async fn check(port: &PublicPort, own: Fid, upload: &Upload) -> Result<(), Problem> {
+    let chunks = parse(upload).await?;
+    if chunks.iter().any(|chunk| (chunk.fid.volume, chunk.fid.key) == (own.volume, own.key)) {
+        return Err(invalid(&format!("it lists its own fid {own} as a chunk: assign another one")));
+    }
+    let checks = stream::iter(chunks).map(|chunk| check_chunk(port.clone(), chunk));
+    let checked = timeout(CHECK_LIMIT, checks.buffer_unordered(CHECKED_AT_ONCE).try_collect());
+    checked.await.unwrap_or(Ok(()))
+}
+
+async fn parse(upload: &Upload) -> Result<Vec<Chunk>, Problem> {
+    let (data, is_gzipped) = (upload.data.clone(), upload.info.is_gzipped);
+    let parsed = on_blocking_pool(move || {
+        let mut bytes = Vec::new();
+        data.reader().take(MAX_MANIFEST_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+        let json = match is_gzipped {
+            _ if bytes.len() > MAX_MANIFEST_BYTES => None,
+            true => gunzip::collect(&bytes, MAX_MANIFEST_BYTES)?,
+            false => Some(bytes.into()),
+        };
+        Ok(json.map(|json| manifest_json::parse_upload(&json)))
+    });
+    let parsed = parsed.await.map_err(|error| {
+        Problem::new(Code::Internal, format!("cannot read the uploaded chunk manifest: {error}"))
+    })?;
+    let parsed = parsed.ok_or_else(|| invalid("it is longer than 1 MiB: use larger chunks"))?;
+    Ok(parsed.map_err(|why| invalid(&why))?.chunks.unwrap_or_default())
+}
+
+async fn check_chunk(port: PublicPort, Chunk { fid, size, .. }: Chunk) -> Result<(), Problem> {
+    let missing = || invalid(&format!("chunk {fid} does not exist: upload the chunks first"));
+    let forbidden = || Problem::new(Code::Forbidden, format!("access to chunk {fid} is denied"));
+    let request = manifest::request(Method::HEAD, fid, port.settings.tokens.read.as_ref(), &port);
+    let request = request.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+    let answer = match manifest::ask(port, request).await {
+        Ok(answer) => answer,
+        Err(problem) if problem.code == Code::VolumeNotFound => return Err(missing()),
+        Err(problem) if problem.code == Code::Forbidden => return Err(forbidden()),
+        Err(_) => return Ok(()),
+    };
+    let headers = answer.headers();
+    let len = headers.get(header::CONTENT_LENGTH).and_then(|len| len.to_str().ok()?.parse().ok());
+    match (answer.status(), len) {
+        (StatusCode::OK, Some::<u64>(len)) if len != size => {
+            Err(invalid(&format!("the size of chunk {fid} is {len}, not {size}")))
+        }
+        // A 404 with an error body comes from a server that the volume has just left.
+        (StatusCode::NOT_FOUND, _) if !headers.contains_key(header::CONTENT_TYPE) => Err(missing()),
+        (StatusCode::FORBIDDEN, _) => Err(forbidden()),
+        _ => Ok(()),
+    }
+}
+
+fn invalid(why: &str) -> Problem {
+    Problem::new(Code::BadRequest, format!("invalid chunk manifest: {why}; nothing was stored"))
+}

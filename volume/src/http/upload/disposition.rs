@@ -1,0 +1,198 @@
+//! The parameters of `Content-Disposition` and `Content-Type`, as clients really write them. Pure.
+//!
+//! Values are bytes: a name in an undeclared legacy encoding, such as GBK, is kept as it was sent.
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use dulse_shared::wire::Problem;
+use percent_encoding::percent_decode;
+
+use super::headers::{excerpt, invalid, latin1};
+
+/// The `name=value` pairs of a header, unquoted.
+#[derive(Debug)]
+pub(super) struct Parameters<'a>(Vec<(&'a [u8], Vec<u8>)>);
+
+impl<'a> Parameters<'a> {
+    /// Tolerates a missing type, semicolon or closing quote, and unescaped quotes and backslashes.
+    pub(super) fn parse(header: &'a [u8]) -> Self {
+        let (mut rest, mut parameters) = (header, Vec::new());
+        while let Some(equals) = memchr::memchr(b'=', rest) {
+            let mut words = rest[..equals].trim_ascii_end().rsplit(|byte| !is_name_byte(*byte));
+            let name = words.next().unwrap_or_default();
+            let after = rest[equals + 1..].trim_ascii_start();
+            let value;
+            (value, rest) = after.strip_prefix(b"\"").map_or_else(|| bare(after), quoted);
+            parameters.push((name, value));
+        }
+        Self(parameters)
+    }
+
+    pub(super) fn value(&self, name: &str) -> Option<&[u8]> {
+        let found = self.0.iter().find(|(known, _)| known.eq_ignore_ascii_case(name.as_bytes()));
+        found.map(|(_, value)| value.as_slice())
+    }
+
+    /// Whether a file name is given in any form, even one that is invalid, and is not empty.
+    pub(super) fn names_a_file(&self) -> bool {
+        self.0.iter().any(|(name, value)| {
+            let stem = name.split(|byte| *byte == b'*').next().unwrap_or_default();
+            stem.eq_ignore_ascii_case(b"filename") && !value.is_empty()
+        })
+    }
+
+    /// The file name with any path before it; empty if there is none.
+    pub(super) fn file_name(&self) -> Result<Vec<u8>, Problem> {
+        let plain = self.value("filename").filter(|name| !name.is_empty());
+        let plain = plain.map(|name| decode_mime_word(name).unwrap_or_else(|| name.to_vec()));
+        let Some(extended) = self.value("filename*").filter(|name| !name.is_empty()) else {
+            return plain.map_or_else(|| self.continued_name(), Ok);
+        };
+        // RFC 6266 makes `filename` the fallback for a `filename*` that is not understood.
+        match (split_charset(extended), plain) {
+            (Ok((charset, name)), _) => Ok(transcode(charset, percent_decode(name).collect())),
+            (Err(_), Some(plain)) => Ok(plain),
+            (Err(problem), None) => Err(problem),
+        }
+    }
+
+    /// A name in the sections of RFC 2231: `filename*0`, `filename*1*` and so on.
+    fn continued_name(&self) -> Result<Vec<u8>, Problem> {
+        let (mut name, mut charset) = (Vec::new(), &b""[..]);
+        for number in 0..MAX_SECTIONS {
+            if let Some(section) = self.value(&format!("filename*{number}")) {
+                name.extend_from_slice(section);
+            } else if let Some(mut section) = self.value(&format!("filename*{number}*")) {
+                if number == 0 {
+                    (charset, section) = split_charset(section)?;
+                }
+                name.extend(percent_decode(section));
+            } else if name.is_empty() && self.names_a_file() {
+                return Err(invalid("Content-Disposition", "the file name has no first section"));
+            } else {
+                break;
+            }
+        }
+        Ok(transcode(charset, name))
+    }
+}
+
+/// More sections than this make a name that is too long to store.
+const MAX_SECTIONS: usize = 256;
+
+fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'*' | b'-' | b'_')
+}
+
+/// Whether `rest` is empty, or begins with a semicolon or with the next parameter.
+fn ends_value(rest: &[u8]) -> bool {
+    // Bounded, because this is asked at every space and quote of a header.
+    let mut ahead = rest.iter().take(64).skip_while(|byte| matches!(byte, b' ' | b'\t' | b','));
+    match ahead.next() {
+        None | Some(b';') => true,
+        Some(first) => {
+            first.is_ascii_alphabetic() && ahead.find(|byte| !is_name_byte(**byte)) == Some(&b'=')
+        }
+    }
+}
+
+/// A value without quotes, and what follows it.
+fn bare(text: &[u8]) -> (Vec<u8>, &[u8]) {
+    let is_end = |at: &usize| matches!(text[*at], b';' | b' ' | b'\t') && ends_value(&text[*at..]);
+    let (value, rest) = text.split_at((0..text.len()).find(is_end).unwrap_or(text.len()));
+    (value.to_vec(), rest)
+}
+
+/// The text up to the closing quote, and what follows it. Windows paths come without escapes, so
+/// a backslash escapes only a quote or another backslash.
+fn quoted(mut rest: &[u8]) -> (Vec<u8>, &[u8]) {
+    let mut value = Vec::new();
+    loop {
+        let byte;
+        (byte, rest) = match rest {
+            [] => return (value, rest),
+            [b'"', after @ ..] if ends_value(after) => return (value, after),
+            [b'\\', b'"'] => (b'\\', &rest[1..]),
+            [b'\\', escaped @ (b'"' | b'\\'), after @ ..] => (*escaped, after),
+            [byte, after @ ..] => (*byte, after),
+        };
+        value.push(byte);
+    }
+}
+
+/// The first and the last field of `charset'language'percent-encoded`.
+fn split_charset(extended: &[u8]) -> Result<(&[u8], &[u8]), Problem> {
+    let mut fields = extended.splitn(3, |byte| *byte == b'\'');
+    fields.next().zip(fields.nth(1)).ok_or_else(|| {
+        let why = format!("expected filename*=UTF-8''NAME, found {:?}", excerpt(extended));
+        invalid("Content-Disposition", &why)
+    })
+}
+
+/// `=?charset?B?base64?=`, as .NET writes names that are not ASCII.
+fn decode_mime_word(name: &[u8]) -> Option<Vec<u8>> {
+    let mut fields = name.strip_prefix(b"=?")?.strip_suffix(b"?=")?.splitn(3, |byte| *byte == b'?');
+    let (charset, encoding, text) = (fields.next()?, fields.next()?, fields.next()?);
+    let decoded = BASE64.decode(text).ok().filter(|_| encoding.eq_ignore_ascii_case(b"b"))?;
+    Some(transcode(charset, decoded))
+}
+
+fn transcode(charset: &[u8], name: Vec<u8>) -> Vec<u8> {
+    if charset.eq_ignore_ascii_case(b"iso-8859-1") { latin1(&name).into_bytes() } else { name }
+}
+
+/// The last segment of a path with either kind of slash.
+pub(super) fn base_name(path: &[u8]) -> &[u8] {
+    let is_utf8 = std::str::from_utf8(path).is_ok();
+    let (mut start, mut follows_lead_byte) = (0, false);
+    for (at, byte) in path.iter().enumerate() {
+        if *byte == b'/' || (*byte == b'\\' && !follows_lead_byte) {
+            start = at + 1;
+        }
+        // In GBK, Big5 and Shift JIS, the second byte of a character may be that of a backslash.
+        follows_lead_byte = !is_utf8 && !follows_lead_byte && !byte.is_ascii();
+    }
+    &path[start..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_name_is_read_in_every_spelling() {
+        let cases: &[(&[u8], &[u8])] = &[
+            (b"attachment; filename=a b.txt", b"a b.txt"),
+            (b"filename=\"a.txt\"", b"a.txt"),
+            (b"attachment; FileName = a.txt ; x=y", b"a.txt"),
+            (b"form-data; name=\"f\" filename=\"a.txt\"", b"a.txt"),
+            (b"form-data; name=f filename=a.txt", b"a.txt"),
+            (b"form-data; name=\"x; filename=b\"; flag; filename=a", b"a"),
+            (b"inline; filename=\"a;\\\"b\"; x=y", b"a;\"b"),
+            (b"inline; filename=\"a \"b\".txt\"", b"a \"b\".txt"),
+            (b"inline; filename=\"unclosed", b"unclosed"),
+            (b"inline; filename=\"C:\\dir\\a.txt\"", b"a.txt"),
+            (b"inline; filename=\"../../etc/passwd\"", b"passwd"),
+            (b"inline; filename=\"C:\\\xd6\xd0\\\x95\\\"", b"\x95\\"),
+            (b"inline; filename=\"caf\xe9.txt\"", b"caf\xe9.txt"),
+            (b"inline; filename=x; filename*=UTF-8''%E6%96%87.jpg", "文.jpg".as_bytes()),
+            (b"inline; filename*=ISO-8859-1'fr'caf%E9", "café".as_bytes()),
+            (b"inline; filename*=broken; filename=a", b"a"),
+            (b"inline; filename*0*=utf-8''%C3; filename*1*=%BC; filename*2=.c", "ü.c".as_bytes()),
+            (b"inline; filename=\"=?utf-8?B?w7w/?=\"", "ü?".as_bytes()),
+            (b"attachment", b""),
+        ];
+        for (header, name) in cases {
+            let parameters = Parameters::parse(header);
+            assert_eq!(base_name(&parameters.file_name().unwrap()), *name, "{}", excerpt(header));
+            assert_eq!(parameters.names_a_file(), !name.is_empty(), "{}", excerpt(header));
+        }
+    }
+
+    #[test]
+    fn an_invalid_file_name_is_an_error() {
+        for header in ["inline; filename*=a.txt", "inline; filename*1=a.txt"] {
+            let error = Parameters::parse(header.as_bytes()).file_name().unwrap_err();
+            assert!(error.message.contains("Content-Disposition"), "{error}");
+        }
+    }
+}

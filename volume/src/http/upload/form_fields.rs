@@ -1,0 +1,86 @@
+//! What a part of a form is: the file, a parameter, or a field of the client's own. Pure.
+//!
+//! Parameters decide where and how a file is stored before its form is read, so they belong in the
+//! query. A field that would set one is refused, unless the query says the same.
+
+use std::borrow::Cow;
+
+use axum::http::{HeaderMap, request::Parts};
+use dulse_shared::wire::{Problem, SUBMIT_QUERY};
+
+use super::{
+    disposition::Parameters,
+    headers::{excerpt, has_type, invalid, single},
+};
+use crate::http::{content_headers::OCTET_STREAM, query::Query};
+
+const UPLOAD_PARAMETERS: [&str; 3] = ["ttl", "ts", "cm"];
+/// These matter only to `/submit`, which also assigns the fid.
+const PLACEMENT_PARAMETERS: [&str; 6] =
+    ["collection", "replication", "disk", "dataCenter", "rack", "dataNode"];
+/// Longer than any valid value.
+pub(super) const MAX_PARAMETER_BYTES: usize = 1 << 10;
+
+/// How clearly a part is the file, from least to most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Rank {
+    Field,
+    /// How libraries send a buffer, and browsers an empty file input.
+    UnnamedFile,
+    NamedFile,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Role {
+    Candidate(Rank),
+    Parameter(&'static str),
+}
+
+/// The parameters of the request that the client sent.
+#[derive(Debug)]
+pub(super) struct FormFields<'a> {
+    query: Cow<'a, str>,
+    is_submit: bool,
+}
+
+impl<'a> FormFields<'a> {
+    pub(super) fn of(request: &'a Parts) -> Self {
+        match request.headers.get(SUBMIT_QUERY) {
+            Some(query) => {
+                Self { query: String::from_utf8_lossy(query.as_bytes()), is_submit: true }
+            }
+            None => {
+                Self { query: request.uri.query().unwrap_or_default().into(), is_submit: false }
+            }
+        }
+    }
+
+    pub(super) fn role(&self, part: &HeaderMap) -> Result<Role, Problem> {
+        let disposition = Parameters::parse(single(part, "Content-Disposition")?);
+        if disposition.names_a_file() {
+            return Ok(Role::Candidate(Rank::NamedFile));
+        }
+        let field = disposition.value("name").unwrap_or_default();
+        let is_field = |name: &str| field.eq_ignore_ascii_case(name.as_bytes());
+        let placement = PLACEMENT_PARAMETERS.into_iter().filter(|_| self.is_submit);
+        if let Some(name) = UPLOAD_PARAMETERS.into_iter().chain(placement).find(|it| is_field(it)) {
+            return Ok(Role::Parameter(name));
+        }
+        let is_file = is_field("file")
+            || disposition.value("filename").is_some()
+            || has_type(part, OCTET_STREAM);
+        Ok(Role::Candidate(if is_file { Rank::UnnamedFile } else { Rank::Field }))
+    }
+
+    pub(super) fn check_parameter(&self, name: &str, value: &[u8]) -> Result<(), Problem> {
+        let in_query = Query::new(Some(&self.query)).value(name).unwrap_or_default();
+        if value.is_empty() || value == in_query.as_bytes() {
+            return Ok(());
+        }
+        let why = format!(
+            "parameters are not read from a multipart form: add ?{name}={} to the URL",
+            excerpt(value)
+        );
+        Err(invalid(&format!("form field {name:?}"), &why))
+    }
+}
