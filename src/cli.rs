@@ -8,16 +8,20 @@ mod client_args;
 mod duration;
 mod paths;
 mod server_args;
+mod settings;
+#[cfg(test)]
+mod tests;
 
 use std::{ffi::OsString, path::PathBuf};
 
-use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 pub(crate) use self::{
     client_args::{DeleteArgs, GetArgs, LookupArgs, Masters, OutputArgs, PutArgs, StatusArgs},
     duration::parse_duration,
     paths::{data_dir, listed_dir, server_dirs},
     server_args::{ClusterArgs, ListenArgs, MasterArgs, ServerArgs, StoreArgs, VolumeArgs},
+    settings::Settings,
 };
 use crate::{
     administration::CollectionCommand,
@@ -88,24 +92,49 @@ pub(crate) enum Command {
 impl Cli {
     /// Reads the arguments (program name first), the environment and the configuration file.
     pub(crate) fn read(args: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
+        Self::from_arg_matches(&Self::merge(args)?).map_err(Exit::Clap)
+    }
+
+    /// Parses the arguments together with the settings that they leave open.
+    fn merge(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Exit> {
         let args = seaweedfs_flags::rewrite(args);
         let mut args = args.map_err(|reason| Exit::Usage(reason.to_owned()))?;
-        let parser = paths::expand_in(Self::command());
-        let matches = parser.clone().try_get_matches_from(&args).map_err(Exit::Clap)?;
-        let Some(path) = matches.get_one::<PathBuf>("config") else {
-            return Self::from_arg_matches(&matches).map_err(Exit::Clap);
+        let mut parser = paths::expand_in(Self::command());
+        let alone = parser.try_get_matches_from_mut(&args);
+        let matches = match alone {
+            Ok(ref matches) => matches.clone(),
+            // The environment or the file may have it.
+            Err(ref error) if error.kind() == ErrorKind::MissingRequiredArgument => {
+                let lenient = paths::expand_in(Self::command()).ignore_errors(true);
+                lenient.try_get_matches_from(&args).map_err(Exit::Clap)?
+            }
+            Err(error) => return Err(Exit::Clap(error)),
         };
-        let blame = |what: String| {
-            Exit::Usage(format!("cannot use the configuration file {}: {what}", path.display()))
-        };
-        let (command, given) = innermost(&matches);
-        let flags = config_file::read_flags(path, given).map_err(blame)?;
+        let (name, given) = innermost(&matches);
+        let command = name.split(' ').skip(1).try_fold(&parser, clap::Command::find_subcommand);
+        let mut settings = Settings::new(command.unwrap_or(&parser), given);
+        let mut sources = settings.read_variables(&name).map_err(Exit::Usage)?;
+        if let Some(path) = matches.get_one::<PathBuf>("config") {
+            let source = format!("the configuration file {}", path.display());
+            config_file::read(path, &mut settings)
+                .map_err(|problem| Exit::Usage(format!("cannot use {source}: {problem}")))?;
+            sources.push(source);
+        }
+        let flags = settings.into_flags();
+        if flags.is_empty() {
+            return alone.map_err(Exit::Clap);
+        }
         // Behind -- there are no flags.
         let end = args.iter().position(|arg| arg == "--").unwrap_or(args.len());
         args.splice(end..end, flags);
-        // The arguments were fine without the file.
-        let cli = parser.try_get_matches_from(args).and_then(|all| Self::from_arg_matches(&all));
-        cli.map_err(|error| blame(format!("{} ({command})", reason(&error))))
+        parser.try_get_matches_from(args).map_err(|error| match error.kind() {
+            ErrorKind::MissingRequiredArgument => Exit::Clap(error),
+            _ => Exit::Usage(format!(
+                "cannot use {}: {} ({name})",
+                sources.join(" or "),
+                reason(&error)
+            )),
+        })
     }
 }
 

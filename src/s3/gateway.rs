@@ -79,7 +79,14 @@ pub(crate) struct S3Args {
     #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
     s3_gc_grace: Duration,
     /// Whether /metrics has each bucket's name, usage and quota [default: true, but false for `dulse s3`].
-    #[arg(long, value_name = "BOOL", env = "DULSE_S3_BUCKET_METRICS")]
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "DULSE_S3_BUCKET_METRICS",
+        num_args = 0..=1,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
     s3_bucket_metrics: Option<bool>,
 }
 

@@ -1,0 +1,119 @@
+//! Turns settings from outside the command line into flags of the command that is run.
+//!
+//! A setting is added only if no source of higher precedence has it. clap reads the variables that flags
+//! declare. Every other flag has a variable named after its command, so that exporting `DULSE_COLLECTION` for
+//! `dulse put` does not restrict `dulse export`, and no variable confirms every deletion.
+
+use std::ffi::{OsStr, OsString};
+
+use clap::{
+    Arg, ArgAction, ArgMatches, Command,
+    builder::{BoolishValueParser, TypedValueParser},
+    parser::ValueSource,
+};
+
+/// Flags that are two forms of one setting.
+const ALTERNATIVES: [[&str; 2]; 1] = [["catalog_url", "catalog_url_file"]];
+
+/// The flags to append to a command line.
+pub(crate) struct Settings<'a> {
+    command: &'a Command,
+    given: &'a ArgMatches,
+    from_variables: Vec<&'a Arg>,
+    flags: Vec<OsString>,
+}
+
+impl<'a> Settings<'a> {
+    /// For a command, and what its command line and declared variables gave it.
+    pub(crate) fn new(command: &'a Command, given: &'a ArgMatches) -> Self {
+        Self { command, given, from_variables: Vec::new(), flags: Vec::new() }
+    }
+
+    /// Adds the variables that clap does not know, and returns their names. `name` is the whole command.
+    pub(super) fn read_variables(&mut self, name: &str) -> Result<Vec<String>, String> {
+        let mut used = Vec::new();
+        for flag in flags_of(self.command).filter(|flag| flag.get_env().is_none()) {
+            let variable = variable_of(name, flag);
+            if let Some(value) = std::env::var_os(&variable).filter(|_| !self.is_overridden(flag)) {
+                self.add(flag, &value).map_err(|problem| format!("{variable} {problem}"))?;
+                self.from_variables.push(flag);
+                used.push(variable);
+            }
+        }
+        Ok(used)
+    }
+
+    /// The flag with this name or alias.
+    pub(crate) fn flag(&self, name: &str) -> Option<&'a Arg> {
+        flags_of(self.command).find(|flag| {
+            flag.get_long() == Some(name)
+                || flag.get_all_aliases().is_some_and(|all| all.contains(&name))
+        })
+    }
+
+    /// Whether the command line or the environment has this setting.
+    pub(crate) fn is_overridden(&self, flag: &Arg) -> bool {
+        let id = flag.get_id().as_str();
+        // Compose files leave an unset variable empty.
+        let has_text = |id| self.given.get_raw(id).into_iter().flatten().any(|it| !it.is_empty());
+        let mut forms = ALTERNATIVES.into_iter().filter(|forms| forms.contains(&id)).flatten();
+        self.is_given(id)
+            || self.from_variables.contains(&flag)
+            || forms.any(|id| self.is_given(id) && has_text(id))
+    }
+
+    fn is_given(&self, id: &str) -> bool {
+        // Asking for the source of an unknown id panics.
+        self.given.ids().any(|known| known == id)
+            && self.given.value_source(id) != Some(ValueSource::DefaultValue)
+    }
+
+    /// Adds one use of a flag. A flag without a value is added if `value` is true.
+    pub(crate) fn add(&mut self, flag: &Arg, value: &OsStr) -> Result<(), &'static str> {
+        let mut argument = OsString::from(format!("--{}", flag.get_long().unwrap_or_default()));
+        if flag.get_action().takes_values() {
+            argument.extend([OsStr::new("="), value]);
+        } else {
+            let is_set = BoolishValueParser::new().parse_ref(self.command, None, value);
+            if !is_set.map_err(|_| "must be true or false")? {
+                return Ok(());
+            }
+        }
+        self.flags.push(argument);
+        Ok(())
+    }
+
+    /// Leaves a name that is no flag for clap to refuse, which suggests a similar one.
+    pub(crate) fn add_unknown(&mut self, name: &str) -> Result<(), String> {
+        let is_word = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        if !is_word || ["config", "help", "version"].contains(&name) {
+            return Err(format!("{name:?} is not a setting"));
+        }
+        self.flags.push(format!("--{name}=").into());
+        Ok(())
+    }
+
+    pub(crate) fn into_flags(self) -> Vec<OsString> {
+        self.flags
+    }
+}
+
+/// The flags that are settings: all but `--config`, `--help` and `--version`.
+pub(super) fn flags_of(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|flag| {
+        matches!(flag.get_action(), ArgAction::Set | ArgAction::Append | ArgAction::SetTrue)
+            && flag.get_long().is_some_and(|name| name != "config")
+    })
+}
+
+/// `DULSE_CLUSTER_WAIT_TIMEOUT` for `--timeout` of `dulse cluster wait`, unless the flag declares a variable.
+pub(super) fn variable_of(command: &str, flag: &Arg) -> String {
+    match flag.get_env() {
+        Some(declared) => declared.to_string_lossy().into_owned(),
+        None => {
+            let words = format!("{command} {}", flag.get_long().unwrap_or_default());
+            words.replace([' ', '-'], "_").to_ascii_uppercase()
+        }
+    }
+}
