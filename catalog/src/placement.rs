@@ -11,6 +11,9 @@ pub const PREFIX: char = '#';
 pub const PLACEMENT_KEY: &str = "#placement";
 /// The key of the latest [`Fault`], in the embedded catalog.
 pub const FAULT_KEY: &str = "#fault";
+/// From feature level 3, the embedded catalog has this row from the loss of an S3 volume until a check finds
+/// that no object lacks its data. Its value is not read.
+pub const DATA_LOSS_KEY: &str = "#data-loss";
 
 /// What a back end may be used for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use dulse_shared::{
 
 use self::obstacle::obstacles;
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, s3_status},
     cluster_state::{ClusterState, Command, Deletion},
     coding::{coding_status, needs_narrower_code},
     colocation::{Departure, departure},
@@ -39,14 +39,17 @@ const DELETED_AT_ONCE: usize = 8_192;
 struct Doomed {
     volumes: Vec<Deletion>,
     needles: u64,
+    /// Whether one is an S3 volume that is not known to be empty.
+    may_hold_objects: bool,
 }
 
 impl Doomed {
     fn of<'a>(configs: impl Iterator<Item = &'a VolumeConfig>, topology: &Topology) -> Self {
-        let mut doomed = Self { volumes: Vec::new(), needles: 0 };
+        let mut doomed = Self { volumes: Vec::new(), needles: 0, may_hold_objects: false };
         for config in configs {
-            let needles = topology.reports_of(config).map(|(_, report)| report.live_needles);
-            doomed.needles += needles.max().unwrap_or(0);
+            let needles = topology.reports_of(config).map(|(_, report)| report.live_needles).max();
+            doomed.needles += needles.unwrap_or(0);
+            doomed.may_hold_objects |= config.collection.is_s3() && needles != Some(0);
             doomed.volumes.push(Deletion { id: config.id, epoch: config.epoch });
         }
         doomed
@@ -268,7 +271,7 @@ pub(crate) async fn forget(
         0 => "no volumes were lost".to_owned(),
         _ => format!("lost {}", lost.names()),
     };
-    delete_all(cluster, lost.volumes).await?;
+    delete_all(cluster, &lost).await?;
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
     let mut done = format!("removed {address} from the cluster; {given_up}");
@@ -354,7 +357,7 @@ pub(crate) async fn delete(
     // One that begins a new epoch meanwhile is passed over, and looked at again.
     let mut left = doomed;
     for _ in 0..ATTEMPTS {
-        delete_all(cluster, left.volumes).await?;
+        delete_all(cluster, &left).await?;
         left = look();
         if left.volumes.is_empty() {
             cluster.refresh();
@@ -367,8 +370,11 @@ pub(crate) async fn delete(
     Err(Problem::new(Code::Conflict, message))
 }
 
-async fn delete_all(cluster: &Cluster, volumes: Vec<Deletion>) -> Result<(), Problem> {
-    for volumes in volumes.chunks(DELETED_AT_ONCE) {
+async fn delete_all(cluster: &Cluster, doomed: &Doomed) -> Result<(), Problem> {
+    if doomed.may_hold_objects {
+        s3_status::record_data_loss(cluster).await?;
+    }
+    for volumes in doomed.volumes.chunks(DELETED_AT_ONCE) {
         let ids = volumes.iter().map(|deletion| deletion.id).collect();
         tracing::info!("deleting {} at an operator's request", named(ids));
         cluster.log.propose(Command::DeleteVolumes { volumes: volumes.to_vec() }).await?;

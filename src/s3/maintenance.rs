@@ -1,14 +1,19 @@
 //! The commands that check and repair S3's data: check, rebuild, purge and confirm-clock.
 
-use std::{cell::Cell, collections::BTreeSet, io::Write};
+use std::{cell::Cell, collections::BTreeSet, io::Write, slice};
 
 use clap::Args;
+use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_client::{Client, ClientError, S3Catalog, backup::inventory};
 use dulse_s3::{
     Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OnConflict, OrphanAction, RebuildReport,
     check_bucket_name, check_rows,
 };
-use dulse_shared::{id::VolumeId, size::ByteSize, wire::Problem};
+use dulse_shared::{
+    id::VolumeId,
+    size::ByteSize,
+    wire::{Commit, Problem},
+};
 
 use super::{S3AdminArgs, progress::with_progress, remote};
 use crate::{
@@ -108,8 +113,11 @@ impl Maintenance {
         Ok(self.scan(OrphanAction::Quarantine, drop).await?.orphans)
     }
 
-    /// Prints the faulty rows. Returns the number of all rows, and of those.
+    /// Prints the faulty rows. Returns the number of all rows, and of those. If there are none, that ends
+    /// the finding of a volume that was lost before the check began.
     async fn check_rows(&self) -> Result<(u64, u64), Exit> {
+        let key = DATA_LOSS_KEY.to_owned();
+        let loss = self.catalog.rows(slice::from_ref(&key)).await.map_err(unreachable_cluster)?;
         let mut faults = 0;
         let report = |finding: String| {
             faults += 1;
@@ -119,6 +127,11 @@ impl Maintenance {
             .over_rows("checked", check_rows(&self.gateway, report))
             .await
             .map_err(Exit::Failed)?;
+        if let ([Some(loss)], 0) = (loss.as_slice(), faults) {
+            let (expect, rows) = (vec![(key.clone(), loss.revision)], vec![(key, None)]);
+            let commit = Commit { expect, rows, ..Commit::default() };
+            self.catalog.commit(&commit).await.map_err(unreachable_cluster)?;
+        }
         Ok((rows, faults))
     }
 

@@ -1,10 +1,13 @@
 //! S3's background work and its catalog's state, as gateways last published them in the embedded catalog.
 
-use dulse_catalog::placement::{FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
-use dulse_shared::wire::{S3Status, bounded_sentence};
+use dulse_catalog::placement::{DATA_LOSS_KEY, FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
+use dulse_shared::wire::{Commit, FeatureLevel, Problem, S3Status, bounded_sentence};
 
 use super::Cluster;
-use crate::health::{Finding, Verdict};
+use crate::{
+    cluster_state::Command,
+    health::{Finding, Verdict},
+};
 
 /// Gateways publish one finding for each kind of trouble.
 const MAX_FINDINGS: usize = 32;
@@ -35,7 +38,24 @@ pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Find
     let published = status.iter().flat_map(|status| &status.findings);
     let published =
         published.map(|(code, message)| Finding::new(Verdict::AtRisk, code.clone(), message));
-    published.chain(migration(cluster)).chain(fault(cluster)).collect()
+    published.chain(migration(cluster)).chain(fault(cluster)).chain(data_loss(cluster)).collect()
+}
+
+/// Call it before S3 volumes are given up: their objects stay listed, and no other finding covers them.
+pub(crate) async fn record_data_loss(cluster: &Cluster) -> Result<(), Problem> {
+    if cluster.feature_level() >= FeatureLevel::CONVERGENCE {
+        let rows = vec![(DATA_LOSS_KEY.to_owned(), Some("{}".into()))];
+        let commits = vec![Commit { rows, ..Commit::default() }];
+        cluster.log.propose(Command::ChangeCatalog { commits }).await?;
+    }
+    Ok(())
+}
+
+fn data_loss(cluster: &Cluster) -> Option<Finding> {
+    let message = "an S3 volume was given up, so objects may be unreadable: restore the volume from a \
+                   backup, or upload again or delete the objects that `dulse s3 check` names; then run it again";
+    let row = cluster.log.catalog_row(DATA_LOSS_KEY);
+    row.map(|_| Finding::new(Verdict::AtRisk, "S3_DATA_LOST", message))
 }
 
 fn migration(cluster: &Cluster) -> Option<Finding> {

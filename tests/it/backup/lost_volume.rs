@@ -94,6 +94,32 @@ fn a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_
 }
 
 #[test]
+fn giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data() {
+    let mut server = Server::builder().start();
+    let root = store_cat(&server, b"the cat's bytes");
+    let volume = volume_with(server.dir(), b"the cat's bytes");
+    let (dat, _) = find(server.dir(), b"the cat's bytes");
+    server.kill9();
+    for suffix in ["dat", "idx", "vif", "dulse"] {
+        fs::remove_file(dat.with_extension(suffix)).unwrap();
+    }
+    server.restart();
+    let is_reported =
+        || get(&format!("{}/cluster/health", server.master_url())).text().contains("S3_DATA_LOST");
+    let check = || {
+        let words = ["s3", "check", "--master", &server.master_address()];
+        run(dulse().args(words)).status.success()
+    };
+    succeeds(&server, "volume delete --yes", volume.as_ref());
+    eventually("the finding", LIMIT, || is_reported().then_some(()));
+    assert!(!check());
+    assert!(is_reported());
+    assert_eq!(root.send(Method::DELETE, "/photos/cat", &[], Vec::new()).status, 204);
+    assert!(check());
+    eventually("its end", LIMIT, || (!is_reported()).then_some(()));
+}
+
+#[test]
 fn an_s3_volume_is_deleted_only_when_it_is_empty() {
     let server = Server::builder().flag("--s3-gc-grace=1s").start();
     let root = store_cat(&server, b"the cat's bytes");
@@ -106,4 +132,6 @@ fn an_s3_volume_is_deleted_only_when_it_is_empty() {
         let words = ["volume", "delete", &volume, "--yes", "--master", &server.master_address()];
         run(dulse().args(words)).status.success().then_some(())
     });
+    let health = get(&format!("{}/cluster/health", server.master_url())).text();
+    assert!(!health.contains("S3_DATA_LOST"), "{health}");
 }
