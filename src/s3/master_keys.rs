@@ -122,8 +122,8 @@ impl MasterKeysArgs {
         }
         if keys.iter().any(|key| key.state == KeyState::Active && !key.missing_on.is_empty()) {
             eprintln!(
-                "a gateway without an active version is not ready: give it the cluster's key file. \
-                 If no copy of that version is left, confirm its loss with --replace FINGERPRINT"
+                "a gateway without an active version cannot encrypt with that key, and is not ready \
+                 if it is the default key: give it the cluster's key file. If no copy of that version is left, confirm its loss with --replace FINGERPRINT"
             );
         }
         Ok(())

@@ -16,11 +16,10 @@ use parking_lot::Mutex;
 use super::Cluster;
 use crate::{
     cluster_state::{ClusterState, Command, Recovery},
+    plan::recovery::ids_above,
     topology::Topology,
 };
 
-/// Volume ids to skip, because servers that have not reported yet may use them.
-const VOLUME_ID_MARGIN: u32 = 10_000;
 /// Two heartbeats.
 const WITNESS_LIMIT: Duration = Duration::from_secs(1);
 const WITNESS_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -160,8 +159,7 @@ pub(crate) async fn avoid_reported_ids(cluster: &Cluster) -> Result<(), Problem>
 }
 
 async fn skip_volume_ids(cluster: &Cluster, highest: u32) -> Result<(), Problem> {
-    let next_volume_id = highest.checked_add(VOLUME_ID_MARGIN).unwrap_or(highest.wrapping_add(1));
-    let recovery = Recovery { cluster: cluster.cluster_id()?, next_key: 1, next_volume_id };
+    let recovery = Recovery { next_key: 1, ..ids_above(cluster.cluster_id()?, 0, highest) };
     cluster.log.propose(Command::RecoverCluster(recovery)).await?;
     Ok(())
 }
