@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-const BYPASS: &str = "x-amz-bypass-governance-retention";
+pub(super) const BYPASS: &str = "x-amz-bypass-governance-retention";
 
 /// Also records in the context what was read, so that the handler acts on what was authorized.
 pub(super) async fn check(cx: &mut Context) -> S3Result<()> {

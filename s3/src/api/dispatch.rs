@@ -14,6 +14,7 @@ use s3s::{
 use super::{
     absent_settings, bucket_access,
     context::Context,
+    delete_objects::delete_objects,
     errors, listing,
     operations::Handlers,
     quota,
@@ -58,6 +59,7 @@ async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
         "ListObjectsV2" => Box::pin(listing::list_v2(cx)).await,
         "ListObjectVersions" => Box::pin(listing::list_versions(cx)).await,
         "ListMultipartUploads" => Box::pin(listing::list_uploads(cx)).await,
+        "DeleteObjects" => Box::pin(delete_objects(cx)).await,
         "GetBucketPolicy" => Box::pin(bucket_access::policy(cx)).await,
         "GetBucketUsage" => Box::pin(quota::usage(cx)).await,
         "PutBucketQuota" => Box::pin(quota::put(cx)).await,

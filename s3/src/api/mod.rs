@@ -18,6 +18,7 @@ mod conditions;
 mod context;
 mod cors;
 mod delete;
+mod delete_objects;
 mod dispatch;
 mod encryption;
 mod errors;

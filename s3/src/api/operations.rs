@@ -79,9 +79,6 @@ operations! { cx, input:
     delete_object(DeleteObjectInput) -> DeleteObjectOutput {
         delete::delete_object(cx.store(), &input, preconditions(&cx.head)).await?
     }
-    delete_objects(DeleteObjectsInput) -> DeleteObjectsOutput {
-        delete::delete_objects(cx, input).await?
-    }
 
     create_multipart_upload(CreateMultipartUploadInput) -> CreateMultipartUploadOutput {
         multipart::create(cx, input).await?

@@ -30,7 +30,7 @@ pub(crate) struct History<'a> {
     pub(crate) null: Option<StoredVersion>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum EtagPattern {
     Any,
     OneOf(Vec<String>),

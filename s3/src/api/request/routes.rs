@@ -247,7 +247,7 @@ pub(crate) const ON_BUCKET: &[Operation] = &[
     operation("GetBucketReplication", "GET", "replication", Bucket(Action::ListBucket)),
     operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket)),
     operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket)),
-    operation("DeleteObjects", "POST", "delete", Delete).body(BodyKind::Xml).headers(&[BYPASS]),
+    operation("DeleteObjects", "POST", "delete", Delete).body(BodyKind::XmlTree).headers(&[BYPASS]),
     operation("ListMultipartUploads", "GET", "uploads", Bucket(Action::ListBucketMultipartUploads))
         .parameters(&[
             "delimiter",

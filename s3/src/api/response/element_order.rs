@@ -18,7 +18,6 @@ fn first_children(parent: &str) -> &'static str {
         "CompleteMultipartUploadResult" => "Location Bucket Key ETag",
         "CopyObjectResult" | "CopyPartResult" => "LastModified ETag",
         "DefaultRetention" => "Mode",
-        "Deleted" | "Error" => "Key VersionId",
         "GetObjectAttributesResponse" => "ETag Checksum ObjectParts StorageClass",
         "ListPartsResult" => {
             "Bucket Key UploadId Initiator Owner StorageClass ChecksumAlgorithm ChecksumType \
@@ -99,12 +98,12 @@ mod tests {
             let entries = |entry: fn(&str) -> String| -> String {
                 keys.iter().map(|key| entry(&escape(key))).collect()
             };
-            let written = entries(|key| format!("<Error a=\"b\"><Code/><Key>{key}</Key></Error>"));
+            let written = entries(|key| format!("<Rule a=\"b\"><Status/><ID>{key}</ID></Rule>"));
             let expected =
-                entries(|key| format!("<Error a=\"b\"><Key>{key}</Key><Code></Code></Error>"));
+                entries(|key| format!("<Rule a=\"b\"><ID>{key}</ID><Status></Status></Rule>"));
             prop_assert_eq!(
-                arrange(&format!("{XML_DECLARATION}<DeleteResult>{written}</DeleteResult>")).unwrap(),
-                format!("{XML_DECLARATION}<DeleteResult xmlns=\"{NAMESPACE}\">{expected}</DeleteResult>")
+                arrange(&format!("{XML_DECLARATION}<Rules>{written}</Rules>")).unwrap(),
+                format!("{XML_DECLARATION}<Rules xmlns=\"{NAMESPACE}\">{expected}</Rules>")
             );
         }
     }
