@@ -31,7 +31,8 @@ from job import Job
 from isolation import isolate
 from process import ScriptError
 
-JOB_LIMIT_S = 900
+# OpenTofu has needed more than ten minutes on an overloaded machine.
+JOB_LIMIT_S = 1800
 
 
 @dataclass(frozen=True)

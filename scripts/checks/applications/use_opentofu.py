@@ -3,6 +3,7 @@
 import json
 import shutil
 from pathlib import Path
+from typing import Any
 
 from job import Job, run_command
 
@@ -41,7 +42,7 @@ def run(job: Job) -> None:
     tofu("init", "-backend-config=backend.hcl")
     tofu("apply", "-auto-approve")
     verify_buckets(job)
-    verify_user(job, Credentials(*json.loads(tofu("output", "-json", "key"))))
+    verify_user(job, Credentials(*read_state(job)["outputs"]["key"]["value"]))
     job.expect.contains("the plan after apply", tofu("plan"), NO_CHANGES)
     job.expect.equal("the state bucket", job.keys(), ["main.tfstate"])
 
@@ -68,7 +69,7 @@ def run(job: Job) -> None:
     users = {user["UserName"] for user in job.iam.list_users()["Users"]}
     job.expect.equal("buckets after destroy", buckets & {SITE, ARCHIVE, job.bucket}, {job.bucket})
     job.expect.equal("users after destroy", users & {"tofu-app", "tofu-forced", "bystander"}, {"bystander"})
-    job.expect.equal("resources in the state", json.loads(job.read("main.tfstate"))["resources"], [])
+    job.expect.equal("resources in the state", read_state(job)["resources"], [])
 
 
 def verify_buckets(job: Job) -> None:
@@ -95,6 +96,10 @@ def verify_user(job: Job, key: Credentials) -> None:
     put = job.client("s3", job.endpoints[2], key).put_object
     job.expect.succeeds("the new user's upload", put, Bucket=SITE, Key="uploads/a", Body=b"a")
     job.expect.equal("its upload elsewhere", outcome(put, Bucket=SITE, Key="public/a", Body=b"a"), "AccessDenied")
+
+
+def read_state(job: Job) -> Any:
+    return json.loads(job.read("main.tfstate"))
 
 
 def read_anonymously(job: Job) -> tuple[int, bytes]:
