@@ -1,10 +1,9 @@
 //! The one mapping from the gateway's errors to S3's error codes, and what an error carries besides.
 
 use dulse_shared::{net::conditional::http_date, wire::Code};
-use http::StatusCode;
+use http::{HeaderName, HeaderValue, StatusCode};
 use s3s::{S3Error, S3ErrorCode};
 
-use super::request::head::header_of;
 use crate::{
     error::{AccountFault, Error},
     metadata::xml::Element,
@@ -94,9 +93,10 @@ pub(super) fn with_headers(
     mut error: S3Error,
     headers: impl IntoIterator<Item = (&'static str, String)>,
 ) -> S3Error {
-    error.set_headers(
-        headers.into_iter().flat_map(|(name, value)| header_of(name, &value)).collect(),
-    );
+    let header = |(name, value): (_, String)| {
+        Some((HeaderName::from_static(name), HeaderValue::try_from(value).ok()?))
+    };
+    error.set_headers(headers.into_iter().filter_map(header).collect());
     error
 }
 

@@ -11,7 +11,7 @@ use super::{
         form::Form,
         head::{Head, header_of},
     },
-    response::additions::{XML_DECLARATION, escape_controls},
+    response::xml_document::{XML_DECLARATION, escape_controls},
 };
 
 pub(super) struct Success {

@@ -8,7 +8,10 @@ use std::iter;
 use s3s::S3Result;
 
 use self::Outcome::{ForAccount, ForUser, NoLoginProfile};
-use super::{call::Call, iam, service::Names};
+use super::{
+    call::{Call, Names},
+    iam,
+};
 use crate::{
     api::access::enforce,
     auth::{authorize::Resource, policy::action::Action},

@@ -26,6 +26,9 @@ use crate::{
     gateway::Gateway,
 };
 
+/// Of parameters.
+pub(super) type Names = &'static [&'static str];
+
 pub(super) struct Call<'a> {
     pub(super) gateway: &'a Gateway,
     pub(super) head: &'a Head,

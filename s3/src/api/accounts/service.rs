@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     absent::{self, Absent},
-    call::{Call, invalid},
+    call::{Call, Names, invalid},
     iam, sts,
 };
 use crate::{
@@ -41,8 +41,6 @@ use crate::{
 
 /// The longest policy, percent-encoded, with the other parameters.
 const MAX_BODY_BYTES: usize = 64 << 10;
-
-pub(super) type Names = &'static [&'static str];
 
 /// Each operation, and the parameters that it honours.
 pub(in crate::api) const OPERATIONS: &[(&str, Names)] = &[

@@ -1,15 +1,12 @@
 //! What a handler adds to its response beyond the fields that `s3s` knows.
 
 use axum::{body::Body, response::Response};
-use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use parking_lot::Mutex;
 use s3s::{S3Error, s3_error};
 
-use super::element_order::arrange;
+use super::{element_order::arrange, xml_document::escape_controls};
 use crate::error::{Error, Result};
-
-pub(crate) const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 
 type XmlEdit = Box<dyn FnOnce(&str) -> String + Send>;
 
@@ -101,19 +98,4 @@ impl State {
         };
         Ok(())
     }
-}
-
-/// An XML parser reads a literal carriage return as a line feed.
-pub(crate) fn escape_controls(xml: Bytes) -> Bytes {
-    if xml.iter().all(|byte| *byte >= b' ') {
-        return xml;
-    }
-    let mut escaped = Vec::with_capacity(xml.len());
-    for byte in xml {
-        match byte {
-            ..b' ' => escaped.extend(format!("&#{byte};").bytes()),
-            _ => escaped.push(byte),
-        }
-    }
-    escaped.into()
 }

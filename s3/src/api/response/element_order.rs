@@ -5,7 +5,7 @@
 
 use quick_xml::{Reader, events::Event};
 
-use super::{additions::XML_DECLARATION, xml_document::NAMESPACE};
+use super::xml_document::{NAMESPACE, XML_DECLARATION};
 
 /// The children that come first in an element. Others follow, and repeated ones keep their order.
 fn first_children(parent: &str) -> &'static str {

@@ -7,9 +7,8 @@ use s3s::S3Error;
 
 use super::{
     access_log::Entry,
-    additions::XML_DECLARATION,
     error_messages::{explanation_of, message_of, status_of},
-    xml_document::element,
+    xml_document::{XML_DECLARATION, element},
 };
 use crate::api::{errors::ErrorElements, request::query::Query};
 

@@ -17,7 +17,7 @@ use http::{HeaderValue, header};
 use s3s::S3Result;
 use tokio::{sync::oneshot, time::timeout};
 
-use super::additions::{Additions, XML_DECLARATION};
+use super::{additions::Additions, xml_document::XML_DECLARATION};
 use crate::api::request::head::Head;
 
 const INTERVAL: Duration = Duration::from_millis(500);

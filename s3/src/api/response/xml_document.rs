@@ -3,11 +3,11 @@
 use std::fmt::Display;
 
 use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
 use http::header;
 use quick_xml::escape::partial_escape;
 
-use super::additions::{XML_DECLARATION, escape_controls};
-
+pub(crate) const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
 pub(crate) const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
 /// An element with text.
@@ -22,4 +22,19 @@ pub(crate) fn optional(name: &str, text: Option<impl Display>) -> String {
 pub(crate) fn respond(root: &str) -> Response {
     let body = escape_controls([XML_DECLARATION, root].concat().into());
     ([(header::CONTENT_TYPE, "application/xml")], body).into_response()
+}
+
+/// An XML parser reads a literal carriage return as a line feed.
+pub(crate) fn escape_controls(xml: Bytes) -> Bytes {
+    if xml.iter().all(|byte| *byte >= b' ') {
+        return xml;
+    }
+    let mut escaped = Vec::with_capacity(xml.len());
+    for byte in xml {
+        match byte {
+            ..b' ' => escaped.extend(format!("&#{byte};").bytes()),
+            _ => escaped.push(byte),
+        }
+    }
+    escaped.into()
 }
