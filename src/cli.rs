@@ -26,7 +26,7 @@ pub(crate) use self::{
 use crate::{
     administration::CollectionCommand,
     benchmark::BenchmarkArgs,
-    cluster::ClusterCommand,
+    cluster::{ClusterCommand, survivor},
     config_file,
     exit::Exit,
     offline::{CheckArgs, ExportArgs, ImportEcArgs},
@@ -111,6 +111,7 @@ impl Cli {
             Err(error) => return Err(Exit::Clap(error)),
         };
         let (name, given) = innermost(&matches);
+        survivor::refuse_master_flag(given)?;
         let command = name.split(' ').skip(1).try_fold(&parser, clap::Command::find_subcommand);
         let mut settings = Settings::new(command.unwrap_or(&parser), given);
         let mut sources = settings.read_variables(&name).map_err(Exit::Usage)?;

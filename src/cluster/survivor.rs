@@ -2,6 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
+use clap::{ArgMatches, parser::ValueSource};
 use dulse_master::Survivor;
 use dulse_shared::{
     net::{
@@ -32,6 +33,16 @@ impl Consent {
             (false, true) => Self::Explicit,
         }
     }
+}
+
+/// A conflict declared to clap would also refuse `DULSE_MASTER`, which operators export for all commands.
+pub(crate) fn refuse_master_flag(given: &ArgMatches) -> Result<(), Exit> {
+    let is_typed = |id| given.value_source(id) == Some(ValueSource::CommandLine);
+    if given.try_contains_id("survivor").unwrap_or(false) && is_typed("master") {
+        let message = "--survivor takes no --master: it finds the other masters in the directory";
+        return Err(Exit::Usage(message.to_owned()));
+    }
+    Ok(())
 }
 
 pub(crate) async fn continue_alone(

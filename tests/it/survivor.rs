@@ -34,6 +34,13 @@ fn upload(url: &str, body: &str) -> String {
 }
 
 #[test]
+fn masters_cannot_be_named_beside_the_survivor() {
+    let dir = tempfile::tempdir().unwrap();
+    let (has_succeeded, text) = recover(dir.path(), &["--master", "127.0.0.1:1"]);
+    assert!(!has_succeeded && text.contains("--survivor takes no --master"), "{text}");
+}
+
+#[test]
 fn a_machine_that_lost_two_masters_disks_continues_with_the_catalog_of_the_third() {
     let disks = Disks::choose();
     let builder = || disks.server(&[1, 2, 3, 4]).flag("--default-replication=002");
