@@ -51,6 +51,11 @@ const MAX_ANSWER_BYTES: usize = 4 << 10;
 const REPAIR_LIMIT: Duration = Duration::from_secs(30);
 const REPAIR_PAUSE: Duration = Duration::from_millis(500);
 
+/// Compiles the manual's example as a documentation test.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/rust-client.md")]
+struct Guide;
+
 /// A way to a cluster. Cheap to clone; clones share connections and what they know.
 #[derive(Clone, Debug)]
 pub struct Client {

@@ -39,10 +39,6 @@ mod tracked_upload;
 mod upload;
 mod volume_work;
 
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/rust-client.md")]
-mod guide {}
-
 pub use catalog::S3Catalog;
 pub use client::{AssignOptions, Client};
 pub use cluster_health::{ClusterHealth, Finding, HealthyServer};

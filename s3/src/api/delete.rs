@@ -1,4 +1,4 @@
-//! The operation DeleteObject.
+//! The operation DeleteObject, which DeleteObjects repeats for each key.
 
 use s3s::{S3Error, S3Result, dto::*, s3_error};
 
