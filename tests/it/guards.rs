@@ -147,3 +147,33 @@ fn uploads_that_name_no_disk_type_use_the_only_one() {
         try_assign(&master, "").ok().filter(|it| it.url.starts_with(&hdd.volume_url()))
     });
 }
+
+#[test]
+fn a_first_hdd_server_takes_no_uploads_that_need_two_and_its_loss_is_reported() {
+    for (replication, is_enough) in [("001", false), ("000", true)] {
+        let flag = format!("--default-replication={replication}");
+        let (scratch, master) =
+            (tempfile::tempdir().unwrap(), Server::builder().role(Role::Master).flag(flag).start());
+        let _ssds = ["a", "b"].map(|name| {
+            let dir = format!("--dir={}:ssd", scratch.path().join(name).display());
+            master.volume_server().no_dir().flag(dir).start()
+        });
+        eventually("a fid", LIMIT, || try_assign(&master, "").ok());
+        let health = || get(&format!("{}/cluster/health", master.master_url())).json();
+        let await_alive = |count: usize| {
+            eventually("the master notices", LIMIT, || {
+                let servers = health()["servers"].as_array()?.clone();
+                (servers.iter().filter(|it| it["is_alive"] == true).count() == count).then_some(())
+            })
+        };
+        let mut hdd = master.volume_server().start();
+        await_alive(3);
+        hdd.kill9();
+        await_alive(2);
+        eventually("uploads work, or the status says that they do not", LIMIT, || {
+            let is_refused = try_assign(&master, "").is_err();
+            let is_reported = health()["verdict"] == "unavailable";
+            (is_refused == is_enough && is_reported == is_enough).then_some(())
+        });
+    }
+}

@@ -9,7 +9,7 @@ use crate::{
     cluster::Cluster,
     coding::{Picture, is_complete},
     convergence::{ServedLayout, plan_space},
-    placement::{LocationWish, PlacementError, rooms},
+    placement::{LocationWish, rooms},
     plan::new_volumes::{Growth, GrowthError},
     volume_layout::{LayoutKey, Layouts, Standing, Turn, Wanted},
 };
@@ -31,16 +31,13 @@ pub(super) fn examine(
     let (layouts, wish) = (cluster.layouts(), &LocationWish::default());
     let mut blocked: Vec<(GrowthError, Vec<&LayoutKey>)> = Vec::new();
     let mut limited = None;
-    for ServedLayout { key, is_in_use } in served {
+    for ServedLayout { key, .. } in served {
         let growth = Growth { key, wish, failing };
         let Err(error) = growth.plan(picture.state, picture.topology, |_| 1, &mut rand::rng())
         else {
             continue;
         };
-        // Where all disks have a type, clients may always name one.
-        let is_unused =
-            !is_in_use && matches!(error, GrowthError::NoServers(PlacementError::NoSuchDisk(_)));
-        if is_unused || has_volume(picture, &layouts, key, failing) {
+        if has_volume(picture, &layouts, key, failing) {
             limited.get_or_insert((key, error));
         } else if let Some((_, keys)) = blocked.iter_mut().find(|(known, _)| *known == error) {
             keys.push(key);

@@ -90,6 +90,7 @@ pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: Se
 
 /// The disk type for requests that name none: `hdd`, unless the cluster has no such disk. Then it is the type
 /// that most servers have. A server that is merely down counts, so an outage moves no uploads to another type.
+/// Nor do the first `hdd` servers, while they are too few for the replicas that the volumes have.
 pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
     let has_left = |id| state.leaving.contains(&id) || is_forgotten(state, topology, id);
     let mut servers: BTreeMap<&DiskType, usize> = BTreeMap::new();
@@ -101,8 +102,14 @@ pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskTyp
     let hdd = DiskType::default();
     // After a master's restart, only its volumes tell of a server that has not reported yet.
     let is_awaited = |id| topology.server(id).is_none() && !has_left(id);
-    let mut members = state.configs().filter(|it| it.disk == hdd).flat_map(|it| &it.members);
-    if servers.contains_key(&hdd) || members.any(|member| is_awaited(member.server)) {
+    let on_hdd = || state.configs().filter(|it| it.disk == hdd);
+    let needed = match on_hdd().next() {
+        Some(_) => 1,
+        None => state.configs().map(|it| it.placement.copies()).min().unwrap_or(1),
+    };
+    if servers.remove(&hdd).is_some_and(|count| count >= needed)
+        || on_hdd().flat_map(|it| &it.members).any(|member| is_awaited(member.server))
+    {
         return hdd.clone();
     }
     let commonest = servers.into_iter().max_by_key(|(_, count)| *count);
