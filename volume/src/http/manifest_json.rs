@@ -3,7 +3,7 @@
 //! An upload must describe exactly one file. A stored manifest may come from SeaweedFS or from a
 //! release that checked nothing, so it is read wherever its meaning is clear.
 
-use std::{borrow::Cow, fmt};
+use std::{borrow::Cow, collections::BTreeSet, fmt};
 
 use axum::http::HeaderValue;
 use dulse_shared::{
@@ -48,13 +48,21 @@ pub(super) fn parse_upload(json: &[u8]) -> Result<ChunkList, String> {
     Ok(ChunkList { name, mime, size, chunks: Some(chunks) })
 }
 
-/// As in SeaweedFS, offsets only order the chunks. Data that is evidently missing is an error.
+/// As in SeaweedFS, offsets only order the chunks, unless they suggest that data is missing or repeated.
 pub(super) fn parse_stored(json: &[u8]) -> Result<ChunkList, String> {
     let json = text(json);
     let object = Object::parse(&json)?;
-    let Arranged { chunks, size, gap } = arrange(each_chunk(&object, parse_chunk)?)?;
+    let listed = each_chunk(&object, parse_chunk)?;
+    // Some clients number their chunks in the field `offset`.
+    let offsets: BTreeSet<u64> = listed.iter().map(|chunk| chunk.offset).collect();
+    let are_numbered = offsets.into_iter().eq(0..listed.len() as u64);
+    let Arranged { chunks, size, gap } = arrange(listed)?;
+    let declared = object.number("size").unwrap_or_default();
     if gap.is_some() || chunks.is_empty() {
-        check_size(object.number("size").unwrap_or_default(), size)?;
+        check_size(declared, size)?;
+    }
+    if let Some(gap) = gap.filter(|_| !are_numbered && declared != Some(size)) {
+        return Err(gap);
     }
     let [name, mime] = ["name", "mime"].map(|field| object.string(field).unwrap_or_default());
     Ok(ChunkList { name, mime, size, chunks: Some(chunks) })

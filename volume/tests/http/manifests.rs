@@ -87,6 +87,8 @@ async fn an_unusable_manifest_is_never_read_as_a_file_but_can_be_deleted() {
         ("hello", 2),
         (r#"{"size":11,"parts":[{"fid":$A,"size":6}]}"#, 2),
         (r#"{"size":11,"chunks":[{"fid":$B,"size":5,"offset":6}]}"#, 1),
+        (r#"{"chunks":[{"fid":$B,"size":5,"offset":6}]}"#, 1),
+        (r#"{"chunks":[{"fid":$A,"size":6},{"fid":$B,"size":5,"offset":12}]}"#, 0),
         (r#"{"chunks":[{"fid":$A},null,{"fid":"x"},{"fid":$B,"size":-1}]}"#, 0),
         (r#"{"chunks":[{"fid":"3,02637037d7","size":6},{"fid":$B,"size":5}]}"#, 1),
     ] {

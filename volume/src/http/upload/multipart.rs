@@ -89,6 +89,7 @@ struct Form<'a, 'b> {
 impl Form<'_, '_> {
     async fn file(&mut self, fields: &FormFields<'_>) -> Result<File, Problem> {
         let (mut file, mut best_rank, mut is_tied, mut count) = (None, None, false, 0);
+        let mut has_field = false;
         while let Some(part) = self.next_part().await? {
             count += 1;
             if count > MAX_PARTS {
@@ -103,6 +104,7 @@ impl Form<'_, '_> {
                     continue;
                 }
             };
+            has_field |= rank == Rank::Field;
             match Some(rank).cmp(&best_rank) {
                 Ordering::Greater => {
                     // Memory is reserved for one of them.
@@ -120,7 +122,10 @@ impl Form<'_, '_> {
                 Ordering::Less => {}
             }
         }
-        if is_tied {
+        // A browser sends an unused file input so, and the content may be in a field instead.
+        let is_unused_input = best_rank == Some(Rank::UnnamedFile)
+            && file.as_ref().is_some_and(|file| file.data.data_len() == 0);
+        if is_tied || (is_unused_input && has_field) {
             return Err(bad_form(
                 "several parts of the multipart form could be the file; nothing was stored: give \
                  the file's part a filename",
@@ -277,6 +282,9 @@ mod tests {
         for names in [["a", "b"], ["file", "file"]] {
             assert!(send_parts(&names).await.unwrap_err().message.contains("could be the file"));
         }
+        let unused_input = "--XX\nContent-Disposition: form-data; name=\"f\"; filename=\"\"\n\n\n";
+        let error = send(&format!("{}{unused_input}--XX--\n", part("text"))).await.unwrap_err();
+        assert!(error.message.contains("could be the file"));
         let many = part("file") + &part("x").repeat(MAX_PARTS);
         let error = send(&format!("{many}--XX--\n")).await.unwrap_err();
         assert_eq!(error.code, Code::BadMultipart);
