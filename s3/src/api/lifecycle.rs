@@ -201,7 +201,7 @@ fn check_filter(rule: &LifecycleRule) -> S3Result<()> {
         ));
     }
     let above = filter.object_size_greater_than.or(and.object_size_greater_than);
-    // Clients send 0 for a bound that is not set.
+    // Earlier releases accepted an upper bound of 0, which matches no object.
     if let (Some(above), Some(below @ 1..)) =
         (above, filter.object_size_less_than.or(and.object_size_less_than))
         && above >= below

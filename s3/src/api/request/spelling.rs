@@ -98,8 +98,14 @@ fn parse_time(text: &str) -> Option<OffsetDateTime> {
         let sign = start.as_bytes().get(start.len().checked_sub(3)?)?;
         parse(format!("{start}:{minutes}")).filter(|_| b"+-".contains(sign))
     };
-    let as_http_date =
-        || OffsetDateTime::from_unix_timestamp(parse_http_date(text)?.cast_signed()).ok();
+    // HTTP's parser guesses the century of a short year, and turns any time before 1970 into that year.
+    let as_http_date = || {
+        let time =
+            OffsetDateTime::from_unix_timestamp(parse_http_date(text)?.cast_signed()).ok()?;
+        let is_near = |year: i32| year.abs_diff(time.year()) <= 1;
+        let has_year = text.split([' ', '-']).any(|word| word.parse().is_ok_and(is_near));
+        (has_year && time != OffsetDateTime::UNIX_EPOCH).then_some(time)
+    };
     completed.or_else(with_colon_in_offset).or_else(as_http_date)
 }
 
@@ -171,13 +177,16 @@ mod tests {
             assert_eq!(parse_time(text), None, "{text}");
         }
         assert_eq!(parse_time("2030-01-01T00:00:00 PST"), None);
+        for text in ["Mon, 01 Jan 0001 00:00:00 GMT", "Tuesday, 01-Jan-75 00:00:00 GMT"] {
+            assert_eq!(parse_time(text), None, "{text}");
+        }
         assert!(Kind::Time.respell("9999-12-31T23:59:59-01:00").is_err());
     }
 
     proptest! {
         #[test]
         fn fuzz_spellings(
-            secs in 0..253_000_000_000_i64,
+            secs in 1..253_000_000_000_i64,
             offset_minutes in -840..840_i32,
             style in 0..4,
             days: i32,
