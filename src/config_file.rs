@@ -4,7 +4,10 @@
 //! `--volume-size-limit`. Settings become flags of the command, so that one parser reads and checks a
 //! setting wherever it stands. No key is ignored: it takes effect, is overridden, or is an error.
 
-use std::path::Path;
+use std::{
+    any::TypeId,
+    path::{Path, PathBuf},
+};
 
 use clap::Arg;
 use dulse_shared::text_file;
@@ -66,13 +69,20 @@ fn texts(flag: &Arg, value: &Value) -> Result<Vec<String>, &'static str> {
         Value::Array(items) if items.is_empty() && !flag.get_default_values().is_empty() => {
             Ok(vec![String::new()])
         }
+        // No file, as in `s3-access-log = false`.
+        Value::Boolean(false) if is_optional_path(flag) => Ok(Vec::new()),
         Value::Array(items) => items.iter().map(|item| text(flag, item)).collect(),
         value => Ok(vec![text(flag, value)?]),
     }
 }
 
+/// Whether the flag names a file that a command can do without.
+fn is_optional_path(flag: &Arg) -> bool {
+    flag.get_value_parser().type_id() == TypeId::of::<PathBuf>() && flag.get_id() != "dir"
+}
+
 fn text(flag: &Arg, value: &Value) -> Result<String, &'static str> {
-    let is_boolean = flag.get_value_parser().type_id() == std::any::TypeId::of::<bool>();
+    let is_boolean = flag.get_value_parser().type_id() == TypeId::of::<bool>();
     match value {
         Value::String(text) => Ok(text.clone()),
         Value::Boolean(_) if !is_boolean => Err("needs a value, not true or false"),
@@ -139,6 +149,7 @@ mod tests {
     #[test]
     fn false_and_an_empty_list_are_values() {
         assert_eq!(flags("s3-bucket-metrics = false").unwrap(), ["--s3-bucket-metrics=false"]);
+        assert!(flags("s3-access-log = false").unwrap().is_empty());
         assert_eq!(flags("s3-domain = []\npeers = []").unwrap(), ["--s3-domain="]);
     }
 

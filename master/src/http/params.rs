@@ -6,7 +6,7 @@
 use std::{fmt::Display, str::FromStr, time::Duration};
 
 use axum::{
-    body::Body,
+    body::{Body, HttpBody},
     http::{HeaderMap, header},
 };
 use bytes::Bytes;
@@ -53,7 +53,8 @@ impl Params {
     ) -> Result<Self, Problem> {
         let Self(from_query) = Self::from_query(query);
         let body_type = body_type(headers);
-        if body_type.starts_with("multipart/") {
+        // Some clients send one Content-Type with every request.
+        if body_type.starts_with("multipart/") && body.size_hint().exact() != Some(0) {
             return Err(bad_request(
                 "this route does not accept multipart forms: send parameters in the query string \
                  or a URL-encoded body (with curl, use -d instead of -F)",
