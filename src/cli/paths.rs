@@ -65,6 +65,8 @@ pub(crate) fn data_dir(path: PathBuf) -> Result<PathBuf, String> {
          each of them, as in `--dir /a --dir /b`"
     } else if missing.split('/').any(|name| name.starts_with(['$', '~'])) {
         "contains a variable or ~user, which is not expanded: write the full path"
+    } else if [":hdd", ":ssd", ":nvme"].iter().any(|end| missing.to_lowercase().ends_with(end)) {
+        "names a disk type, which only `dulse volume` takes: remove it"
     } else {
         return Ok(path);
     };
@@ -72,4 +74,18 @@ pub(crate) fn data_dir(path: PathBuf) -> Result<PathBuf, String> {
         "--dir {} {problem}. To use this literal name, create the directory first",
         path.display()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_type_does_not_become_part_of_a_new_directorys_name() {
+        let scratch = tempfile::tempdir().unwrap();
+        let given = [scratch.path().join("disk:ssd")];
+        assert!(server_dirs(&given).unwrap_err().contains("disk type"));
+        std::fs::create_dir(&given[0]).unwrap();
+        assert_eq!(server_dirs(&given).unwrap(), given);
+    }
 }
