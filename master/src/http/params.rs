@@ -45,25 +45,34 @@ impl Params {
         Self(decode_pairs(query.unwrap_or_default().as_bytes()))
     }
 
-    /// From body and query of a request; a body that is no form is left alone.
+    /// From body and query of a request; another body than a form must name no parameter.
     pub(super) async fn read(
         query: Option<&str>,
         headers: &HeaderMap,
         body: Body,
     ) -> Result<Self, Problem> {
         let Self(from_query) = Self::from_query(query);
+        if body.size_hint().exact() == Some(0) {
+            return Ok(Self(from_query));
+        }
         let body_type = body_type(headers);
-        // Some clients send one Content-Type with every request.
-        if body_type.starts_with("multipart/") && body.size_hint().exact() != Some(0) {
+        if body_type.starts_with("multipart/") {
             return Err(bad_request(
                 "this route does not accept multipart forms: send parameters in the query string \
                  or a URL-encoded body (with curl, use -d instead of -F)",
             ));
         }
+        let form = read_form(body, FORM_LIMIT).await?;
         if body_type != "application/x-www-form-urlencoded" {
+            // Clients also send `{}` or `null` for no body.
+            if form.contains(&b'=') || form.contains(&b':') {
+                return Err(bad_request(
+                    "cannot read parameters from this request body: send them in the query string, \
+                     or with Content-Type: application/x-www-form-urlencoded",
+                ));
+            }
             return Ok(Self(from_query));
         }
-        let form = read_form(body, FORM_LIMIT).await?;
         let mut pairs = decode_pairs(&form);
         pairs.extend(from_query);
         Ok(Self(pairs))
@@ -208,7 +217,28 @@ fn decode(text: &[u8]) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+    use proptest::{collection::vec, prelude::*};
+
     use super::*;
+
+    proptest! {
+        #[test]
+        fn fuzz_parameters_are_read_as_sent_or_refused(
+            name in "[cC][oO]llection",
+            collection in vec(prop_oneof![any::<u8>(), b'a'..=b'z'], 0..8),
+            junk in "((count|TTL|disk|replication)=|[&=%+0-9a-fé-]){0,16}",
+        ) {
+            let query = format!("{name}={}&{junk}", percent_encode(&collection, NON_ALPHANUMERIC));
+            let params = Params::from_query(Some(&query));
+            if let Ok(key) = params.layout_key(|_| "000".parse().unwrap(), DiskType::default()) {
+                prop_assert_eq!(key.collection.as_str().as_bytes(), collection);
+            }
+            if let (Ok(count), Some(text)) = (params.count(), params.value("count")) {
+                prop_assert_eq!(Ok(u128::from(count)), text.parse::<u128>().map(|it| it.max(1)));
+            }
+        }
+    }
 
     #[test]
     fn names_and_values_are_decoded_and_empty_ones_count_as_absent() {
@@ -243,11 +273,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_urlencoded_body_wins_over_the_query_and_another_body_is_left_alone() {
+    async fn an_urlencoded_body_wins_over_the_query_and_parameters_in_another_body_are_refused() {
         let mut headers = HeaderMap::new();
         let body = || Body::from("count=5");
-        let params = Params::read(Some("count=2"), &headers, body()).await.unwrap();
+        let params = Params::read(Some("count=2"), &headers, "{}".into()).await.unwrap();
         assert_eq!(params.value("count"), Some("2"));
+        for other in [body(), r#"{"count":5}"#.into()] {
+            let refused = Params::read(Some("count=2"), &headers, other).await;
+            assert_eq!(refused.unwrap_err().code, Code::BadRequest);
+        }
         let kind = "application/x-www-form-urlencoded; charset=utf-8";
         headers.insert(header::CONTENT_TYPE, kind.parse().unwrap());
         let params = Params::read(Some("count=2&ttl=1m"), &headers, body()).await.unwrap();
