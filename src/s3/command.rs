@@ -58,6 +58,9 @@ pub(crate) enum S3Command {
         /// Move unreferenced needles into quarantine first.
         #[arg(long)]
         quarantine: bool,
+        /// End the finding S3_DATA_LOST although objects still lack their data, such as locked versions.
+        #[arg(long)]
+        accept_loss: bool,
         #[command(flatten)]
         data: DataArgs,
     },
@@ -107,12 +110,12 @@ pub(crate) async fn administer(command: S3Command) -> Result<(), Exit> {
         S3Command::AddMasterKey(args) => args.run()?,
         S3Command::MasterKeys(args) => args.run().await?,
         S3Command::Catalog(command) => catalog::run(command).await?,
-        S3Command::Check { quarantine, data } => {
+        S3Command::Check { quarantine, accept_loss, data } => {
             let maintenance = data.connect().await?;
             if quarantine {
                 maintenance.quarantine().await?;
             }
-            maintenance.check().await?;
+            maintenance.check(accept_loss).await?;
         }
         S3Command::Rebuild { options, key_file, data } => {
             data.connect_with(key_file.read()?).await?.rebuild(options).await?;

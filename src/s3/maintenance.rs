@@ -113,9 +113,9 @@ impl Maintenance {
         Ok(self.scan(OrphanAction::Quarantine, drop).await?.orphans)
     }
 
-    /// Prints the faulty rows. Returns the number of all rows, and of those. If there are none, that ends
-    /// the finding of a volume that was lost before the check began.
-    async fn check_rows(&self) -> Result<(u64, u64), Exit> {
+    /// Prints the faulty rows. Returns the number of all rows, and of those. If there are none, or the loss
+    /// is accepted, that ends the finding of a volume that was lost before the check began.
+    async fn check_rows(&self, accepts_loss: bool) -> Result<(u64, u64), Exit> {
         let key = DATA_LOSS_KEY.to_owned();
         let loss = self.catalog.rows(slice::from_ref(&key)).await.map_err(unreachable_cluster)?;
         let mut faults = 0;
@@ -127,7 +127,9 @@ impl Maintenance {
             .over_rows("checked", check_rows(&self.gateway, report))
             .await
             .map_err(Exit::Failed)?;
-        if let ([Some(loss)], 0) = (loss.as_slice(), faults) {
+        if let [Some(loss)] = loss.as_slice()
+            && (faults == 0 || accepts_loss)
+        {
             let (expect, rows) = (vec![(key.clone(), loss.revision)], vec![(key, None)]);
             let commit = Commit { expect, rows, ..Commit::default() };
             self.catalog.commit(&commit).await.map_err(unreachable_cluster)?;
@@ -135,8 +137,8 @@ impl Maintenance {
         Ok((rows, faults))
     }
 
-    pub(super) async fn check(&self) -> Result<(), Exit> {
-        let (rows, mut faults) = self.check_rows().await?;
+    pub(super) async fn check(&self, accepts_loss: bool) -> Result<(), Exit> {
+        let (rows, mut faults) = self.check_rows(accepts_loss).await?;
         let print = |needle| say(&format!("unreferenced: {needle}"));
         let Scanned { needles, orphans } = self.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
@@ -171,8 +173,11 @@ impl Maintenance {
             .await
             .map_err(failed)?;
         if !run.undelete.is_empty() {
-            say(&format!("{} deleted or overwritten uploads match --undelete", report.undeleted));
-            if report.undeleted == 0 {
+            say(&format!(
+                "{} uploads that counted as deleted or overwritten match --undelete",
+                report.undeleted
+            ));
+            if report.undeleted + report.adopted == 0 && report.conflicts.is_empty() {
                 say(
                     "--undelete restores only what is in quarantine, which `dulse s3 purge` lists; \
                      an ordinary deletion puts nothing there",
@@ -181,7 +186,7 @@ impl Maintenance {
         }
         print_objects(&report);
         print_lost_settings(&report);
-        let (_, faults) = self.check_rows().await?;
+        let (_, faults) = self.check_rows(false).await?;
         let steps = remaining_steps(&report, &unavailable, faults);
         steps.iter().for_each(|step| eprintln!("{step}"));
         if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Told) }

@@ -58,7 +58,12 @@ pub(crate) async fn check_rows(storage: &Storage, mut report: impl FnMut(String)
 type Finding = (Arc<str>, String);
 
 fn name_of(key: &str) -> String {
-    key.get(1..).unwrap_or_default().replace('\0', "/").escape_debug().to_string()
+    let fields: Vec<&str> = key.get(1..).unwrap_or_default().split('\0').collect();
+    let name = match fields.as_slice() {
+        [bucket, key, version] => format!("{bucket}/{key} (version {version})"),
+        _ => fields.join("/"),
+    };
+    name.escape_debug().to_string()
 }
 
 /// A part's row names only its upload, so its object has to be searched for.

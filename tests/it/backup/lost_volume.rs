@@ -10,6 +10,7 @@ use crate::{
     harness::{Role, Server, dulse, eventually, run},
     http::{get, send},
     needles::Needles,
+    s3_client::Caller,
 };
 
 fn address(server: &Server) -> String {
@@ -95,6 +96,21 @@ fn a_forgotten_volume_regains_its_replicas_and_a_returning_server_does_not_undo_
 
 #[test]
 fn giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data() {
+    give_up_an_s3_volume(|server, root| {
+        assert_eq!(root.send(Method::DELETE, "/photos/cat", &[], Vec::new()).status, 204);
+        administer(server, "s3 check");
+    });
+}
+
+#[test]
+fn the_loss_of_an_s3_volume_can_be_accepted() {
+    give_up_an_s3_volume(|server, _| {
+        fails(server, "s3 check", "--accept-loss".as_ref(), "1 errors")
+    });
+}
+
+/// Asserts that the loss is a finding until `resolve` has run.
+fn give_up_an_s3_volume(resolve: impl Fn(&Server, &Caller)) {
     let mut server = Server::builder().start();
     let root = store_cat(&server, b"the cat's bytes");
     let volume = volume_with(server.dir(), b"the cat's bytes");
@@ -114,8 +130,7 @@ fn giving_up_an_s3_volume_is_a_finding_until_no_object_lacks_its_data() {
     eventually("the finding", LIMIT, || is_reported().then_some(()));
     assert!(!check());
     assert!(is_reported());
-    assert_eq!(root.send(Method::DELETE, "/photos/cat", &[], Vec::new()).status, 204);
-    assert!(check());
+    resolve(&server, &root);
     eventually("its end", LIMIT, || (!is_reported()).then_some(()));
 }
 
