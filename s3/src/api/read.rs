@@ -51,9 +51,6 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
     };
     let (object, key) = (&version.value, key.as_ref());
     let mut headers = object_headers::describe(object)?;
-    if let Some(upload) = part.and(object.upload.as_ref()) {
-        insert(&mut headers, "x-amz-mp-parts-count", upload.count)?;
-    }
     if let Some(envelope) = &object.encryption {
         for (name, value) in ResponseHeaders::new(&cx.head).of(envelope) {
             insert(&mut headers, name, value)?;

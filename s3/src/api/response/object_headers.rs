@@ -45,6 +45,9 @@ pub(crate) fn describe(object: &Object) -> Result<HeaderMap> {
     if let Some(id) = object.version_id() {
         insert(&mut headers, "x-amz-version-id", id)?;
     }
+    if let Some(upload) = &object.upload {
+        insert(&mut headers, "x-amz-mp-parts-count", upload.count)?;
+    }
     add_metadata(&mut headers, &object.metadata)?;
     Ok(headers)
 }
