@@ -80,7 +80,7 @@ fn an_unreachable_database_gives_503_and_a_finding_while_files_are_served() {
     let server = server(&url).env("RUST_LOG", "debug,openraft=error").start();
     let response = get(&format!("{}/bucket/key", server.s3_url()));
     assert_eq!(response.status, 503);
-    assert!(response.text().contains("database is unavailable</Message>"), "{}", response.text());
+    assert!(response.text().contains("database is unavailable)</Message>"), "{}", response.text());
     assert_eq!(get(&format!("{}/readyz", server.s3_url())).status, 503);
     await_finding(&server, "S3_CATALOG_UNAVAILABLE", true);
     assert_eq!(get(&format!("{}/dir/assign", server.master_url())).status, 200);

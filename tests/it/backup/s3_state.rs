@@ -89,8 +89,9 @@ fn describe(response: &Answer) -> String {
         return response.status.to_string();
     }
     let headers = response.headers.iter().map(|(name, value)| (name.as_str(), value));
-    let headers: BTreeMap<_, _> =
-        headers.filter(|(name, _)| *name != "date" && !name.contains("request-id")).collect();
+    let headers: BTreeMap<_, _> = headers
+        .filter(|(name, _)| !["date", "x-amz-id-2"].contains(name) && !name.contains("request-id"))
+        .collect();
     let start = String::from_utf8_lossy(&response.body[..response.body.len().min(2000)]);
     format!("200 {headers:?} {:08x} {start}", crc32c::crc32c(&response.body))
 }

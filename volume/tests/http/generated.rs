@@ -28,10 +28,12 @@ const FILE_HEADERS: &[&[u8]] = &[
     b"Content-Disposition: form-data; name=f; filename*=UTF-8''%C3%BC",
     b"Content-Disposition: form-data; name=f; filename*0=a; filename*1=b",
     b"Content-Disposition: form-data; name=f;\n\tfilename=a",
+    b"Content-Transfer-Encoding: BINARY\nContent-Disposition: form-data; filename=a",
+];
+const UNNAMED_FILE_HEADERS: &[&[u8]] = &[
     b"Content-Disposition: form-data; name=f; filename=\"\"",
     b"Content-Disposition: form-data; name=file",
     b"Content-Disposition: form-data; name=f\nContent-Type: application/octet-stream",
-    b"Content-Transfer-Encoding: BINARY\nContent-Disposition: form-data; filename=a",
 ];
 const DOUBTFUL_FILE_HEADERS: &[&[u8]] = &[
     b"",
@@ -56,7 +58,7 @@ pub(crate) struct Form {
 impl Form {
     pub(crate) fn arbitrary() -> impl Strategy<Value = Self> {
         let fields = || vec((select(FIELD_HEADERS), concatenated(DATA, 3)), 0..3);
-        let file = (select(FILE_HEADERS), concatenated(DATA, 12));
+        let file = (select([FILE_HEADERS, UNNAMED_FILE_HEADERS].concat()), concatenated(DATA, 12));
         let flaws =
             (weighted(0.1, select(DOUBTFUL_FILE_HEADERS)), weighted(0.1, select(COLLISIONS)));
         let frame = (select(&["", "\u{feff}", "preamble\r\n"]), select(&["\r\n", "\n"]));
@@ -65,6 +67,11 @@ impl Form {
                 if let Some(collision) = collision {
                     file = [b"a", collision, &file].concat();
                 }
+                // Beside fields, an empty part without a file name may be an unused file input.
+                let may_be_unused = file.is_empty()
+                    && UNNAMED_FILE_HEADERS.contains(&headers)
+                    && before.len() + after.len() > 0;
+                let is_valid = doubtful.is_none() && collision.is_none() && !may_be_unused;
                 let file_part = (doubtful.unwrap_or(headers), file.clone());
                 let mut body = preamble.as_bytes().to_vec();
                 for (headers, data) in before.into_iter().chain([file_part]).chain(after) {
@@ -75,7 +82,7 @@ impl Form {
                     body.extend([end.as_bytes(), &data, end.as_bytes()].concat());
                 }
                 body.extend(format!("--{BOUNDARY}--{end}").bytes());
-                Self { body, file, is_valid: doubtful.is_none() && collision.is_none() }
+                Self { body, file, is_valid }
             },
         )
     }
