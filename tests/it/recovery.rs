@@ -188,6 +188,32 @@ fn a_server_that_is_both_recovers_from_its_own_volumes() {
 }
 
 #[test]
+fn a_volume_that_was_not_written_since_its_server_restarted_is_writable_after_a_recovery() {
+    let mut master = Server::builder().role(Role::Master).start();
+    let mut volume = master.volume_server().start();
+    let fid = submit(&master.master_url(), "kept");
+    volume.kill9();
+    volume.restart();
+    let await_writable = |volume: &Server| {
+        eventually("the volume is writable", LIMIT, || {
+            let status = get(&format!("{}/status", volume.volume_url())).json();
+            (status["Volumes"][0]["State"] == "writable").then_some(())
+        })
+    };
+    await_writable(&volume);
+    lose(std::slice::from_mut(&mut master));
+    master.await_ready();
+    eventually("a recovery", LIMIT, || {
+        recover(&master.master_address(), &[&volume], &[]).status.success().then_some(())
+    });
+    let wait = ["cluster", "wait", "--healthy", "--servers=1", "--timeout=20s", "--master"];
+    let waited = run(dulse().args(wait).arg(master.master_address()));
+    assert!(waited.status.success(), "{}", said(&waited));
+    let volume_of = |fid: &str| fid.split(',').next().unwrap().to_owned();
+    assert_eq!(volume_of(&submit(&master.master_url(), "more")), volume_of(&fid));
+}
+
+#[test]
 fn a_lone_master_that_founded_anew_takes_its_old_cluster_back() {
     let mut master = Server::builder().role(Role::Master).start();
     let volume = master.volume_server().start();

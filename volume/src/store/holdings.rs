@@ -100,7 +100,10 @@ fn look_at_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut 
         found.left_out.push(format!("{} {reason}", path.display()));
         return;
     }
-    let config = sidecar.config;
+    // A volume with one member writes a new epoch to its sidecar only before its next append.
+    let served = store.open_volume(sidecar.config.id).map(|volume| volume.config());
+    let served = served.filter(|served| served.epoch > sidecar.config.epoch);
+    let config = served.map_or(sidecar.config, |served| (*served).clone());
     let newer = |known: &VolumeConfig| known.epoch >= config.epoch;
     if !found.configs.get(&config.id).is_some_and(newer) {
         found.configs.insert(config.id, config);
