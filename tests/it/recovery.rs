@@ -192,15 +192,15 @@ fn a_volume_that_was_not_written_since_its_server_restarted_is_writable_after_a_
     let mut master = Server::builder().role(Role::Master).start();
     let mut volume = master.volume_server().start();
     let fid = submit(&master.master_url(), "kept");
-    volume.kill9();
-    volume.restart();
-    let await_writable = |volume: &Server| {
+    // The recovered masters begin one new epoch by themselves.
+    for _ in 0..2 {
+        volume.kill9();
+        volume.restart();
         eventually("the volume is writable", LIMIT, || {
             let status = get(&format!("{}/status", volume.volume_url())).json();
             (status["Volumes"][0]["State"] == "writable").then_some(())
-        })
-    };
-    await_writable(&volume);
+        });
+    }
     lose(std::slice::from_mut(&mut master));
     master.await_ready();
     eventually("a recovery", LIMIT, || {
