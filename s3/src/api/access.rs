@@ -28,6 +28,8 @@ use crate::{
     },
 };
 
+/// A denial names its key separately, and DeleteObjects returns up to a thousand of them.
+const MAX_QUOTED_ARN_BYTES: usize = 256;
 pub(super) const BYPASS: &str = "x-amz-bypass-governance-retention";
 
 /// Also records in the context what was read, so that the handler acts on what was authorized.
@@ -399,6 +401,9 @@ pub(super) fn enforce(
             )
         }
     };
-    let arn = resource.arn();
+    let mut arn = resource.arn();
+    if arn.len() > MAX_QUOTED_ARN_BYTES {
+        arn.replace_range(arn.floor_char_boundary(MAX_QUOTED_ARN_BYTES).., "…");
+    }
     Err(s3_error!(AccessDenied, "access denied: {caller} may not {action} on {arn}: {cause}"))
 }

@@ -18,7 +18,7 @@ use super::{
     request::head::check_key,
     response::{
         error_messages::message_of,
-        xml_document::{NAMESPACE, element, optional, respond},
+        xml_document::{NAMESPACE, XML_DECLARATION, optional, push_element, respond_with_document},
     },
     xml_body::malformed,
 };
@@ -33,6 +33,8 @@ use crate::{
 
 const MAX_KEYS: usize = 1_000;
 const CONCURRENT_KEYS: usize = 64;
+/// Enough for most entries of the response, besides their key.
+const ENTRY_BYTES: usize = 512;
 
 /// An `Object` element of the request.
 #[derive(PartialEq, Debug)]
@@ -55,24 +57,34 @@ pub(super) async fn delete_objects(cx: &Context) -> S3Result<Response> {
     let deletions: Vec<_> = objects.iter().map(|it| delete_listed(cx, it, bypass)).collect();
     let outcomes: Vec<_> = stream::iter(deletions).buffered(CONCURRENT_KEYS).collect().await;
 
-    let (mut deleted, mut errors) = (String::new(), String::new());
-    for (object, outcome) in objects.iter().zip(outcomes) {
-        let (key, version) = (element("Key", object.key), optional("VersionId", object.version_id));
-        match outcome {
-            Ok(_) if is_quiet => {}
-            Ok(DeleteObjectOutput { delete_marker, version_id, .. }) => {
-                let marker = optional("DeleteMarker", delete_marker);
-                let id = optional("DeleteMarkerVersionId", delete_marker.and(version_id));
-                deleted.extend(["<Deleted>", &key, &version, &marker, &id, "</Deleted>"]);
-            }
-            Err(error) => {
-                let code = element("Code", error.code().as_str());
-                let message = element("Message", message_of(&error));
-                errors.extend(["<Error>", &key, &version, &code, &message, "</Error>"]);
-            }
+    let mut results: Vec<_> = objects.iter().zip(outcomes).collect();
+    results.retain(|(_, outcome)| !is_quiet || outcome.is_err());
+    results.sort_by_key(|(_, outcome)| outcome.is_err());
+    let capacity = results.iter().map(|(object, _)| object.key.len() + ENTRY_BYTES).sum();
+    let mut xml = String::with_capacity(capacity);
+    xml.extend([XML_DECLARATION, "<DeleteResult xmlns=\"", NAMESPACE, "\">"]);
+    for (object, outcome) in results {
+        write_result(&mut xml, object, outcome);
+    }
+    Ok(respond_with_document(xml + "</DeleteResult>"))
+}
+
+fn write_result(xml: &mut String, object: &Listed<'_>, outcome: S3Result<DeleteObjectOutput>) {
+    let name = if outcome.is_ok() { "Deleted" } else { "Error" };
+    xml.extend(["<", name, ">"]);
+    push_element(xml, "Key", object.key);
+    *xml += &optional("VersionId", object.version_id);
+    match outcome {
+        Ok(DeleteObjectOutput { delete_marker, version_id, .. }) => {
+            *xml += &optional("DeleteMarker", delete_marker);
+            *xml += &optional("DeleteMarkerVersionId", delete_marker.and(version_id));
+        }
+        Err(error) => {
+            push_element(xml, "Code", error.code().as_str());
+            push_element(xml, "Message", &message_of(&error));
         }
     }
-    Ok(respond(&format!("<DeleteResult xmlns=\"{NAMESPACE}\">{deleted}{errors}</DeleteResult>")))
+    xml.extend(["</", name, ">"]);
 }
 
 /// The objects, and whether only errors are to be reported.
@@ -178,7 +190,7 @@ mod tests {
     use proptest::{collection::vec, prelude::*, sample::Index};
 
     use super::*;
-    use crate::api::xml_body::from_xml;
+    use crate::api::{response::xml_document::element, xml_body::from_xml};
 
     fn root(content: &str) -> Element {
         Element::parse(format!("<Delete>{content}</Delete>").as_bytes()).unwrap()
