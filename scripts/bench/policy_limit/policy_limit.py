@@ -10,8 +10,8 @@ the request's headers. The bucket's, the user's and the session's policies all h
 CPU time of the whole server for the first request under them, which also parses them. Writes are denied, so it includes
 no commit. The costliest candidates are measured again, and the median counts.
 
-The same request under policies of one statement shows what is not due to policies. The check fails if policies add
-20 ms to a request, or if no request reaches the work limit.
+The same request under policies of one statement shows what is not due to policies. The check fails if a request
+costs 20 ms, or if no request reaches the work limit.
 
 Needs Linux. The server listens on free ports of loopback.
 """
@@ -61,7 +61,7 @@ def median_ms(subject: Subject, workload: Workload, candidate: Candidate, has_po
 
 
 def run(subject: Subject, options: argparse.Namespace) -> None:
-    random, notes, most_added_ms = Random(options.seed), [], 0.0
+    random, notes, most_ms = Random(options.seed), [], 0.0
     if not subject.measure(Workload.GET, SEEDS[0]).is_over_limit:
         raise ScriptError("the first candidate does not reach the work limit")
     print(f"| Request | Candidates | Most CPU, ms | Under small policies, ms | Below {TARGET_MS} ms |")
@@ -74,10 +74,10 @@ def run(subject: Subject, options: argparse.Namespace) -> None:
         verdict = "met" if total_ms < TARGET_MS else "missed"
         print(f"| {workload} | {len(ranked)} | {total_ms:.1f} | {base_ms:.1f} | {verdict} |", flush=True)
         notes.append(f"{workload}: {worst}")
-        most_added_ms = max(most_added_ms, total_ms - base_ms)
-    print("", *notes, f"\nPolicies add at most {most_added_ms:.1f} ms to a request.", sep="\n")
-    if most_added_ms >= TARGET_MS:
-        raise ScriptError(f"policies must add less than {TARGET_MS} ms")
+        most_ms = max(most_ms, total_ms)
+    print("", *notes, f"\nThe costliest request takes {most_ms:.1f} ms.", sep="\n")
+    if most_ms >= TARGET_MS:
+        raise ScriptError(f"a request must cost less than {TARGET_MS} ms")
 
 
 def main() -> None:
