@@ -1,5 +1,5 @@
 -- Each fid of the file that FIDS names is put once, by one thread, or treated as METHOD says. The
--- body is BODY's bytes, if it names a file; QUERY is what follows the path. With PACE_MS each
+-- body is BODY's bytes, if it names a file. With PACE_MS each
 -- connection pauses for about that long before a request.
 -- A thread that has used up its fids stops and says so: no fid is ever put twice.
 
@@ -21,10 +21,10 @@ function init(args)
   end
   wrk.headers["Content-Type"] = "application/octet-stream"
   paths, next_path, exhausted = {}, 1, 0
-  local line, query = 0, os.getenv("QUERY") or ""
+  local line = 0
   for fid in io.lines(os.getenv("FIDS")) do
     if line % count == number then
-      paths[#paths + 1] = "/" .. fid .. query
+      paths[#paths + 1] = "/" .. fid
     end
     line = line + 1
   end

@@ -1,5 +1,5 @@
 //! A day in the life of a cluster: servers come, leave and die, masters are restarted, and clients of the
-//! library notice none of it. `scripts/day.sh` prints its steps.
+//! library notice none of it. `--nocapture` prints its steps.
 
 use std::{process::Output, thread::sleep, time::Duration};
 
