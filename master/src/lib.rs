@@ -1,57 +1,59 @@
 //! The master: agrees with its peers on which volumes exist, who holds them and which ids are
-//! handed out, and tells clients where to write and read.
+//! allocated, and tells clients where to write and read.
+//!
+//! The layers, top first. Each imports only those below it.
+//!
+//! - `server`: starts a master and its loops.
+//! - `http`: the routes and the status pages.
+//! - `recovery`: continues a cluster after its masters have lost their quorum.
+//! - `admin`: operator commands, such as drain, move and repair.
+//! - `health`: the assessment that every page, command and metric shows.
+//! - `catalog_service`: serves the embedded catalog from the leader.
+//! - `assign`: assigns fids.
+//! - `convergence`: raises replication, and moves data to free capacity.
+//! - `coding`: schedules erasure coding and the repair of shards.
+//! - `control`: heartbeats, failure detection, failover, repair and volume growth.
+//! - `cluster`: the handle to the replicated state, the topology and the layouts.
+//! - `plan`: the leader's decisions, as pure functions.
+//! - `volume_layout`: where each volume is, and which are writable.
+//! - `placement`: chooses servers for replicas.
+//! - `topology`: what the volume servers report.
+//! - `raft`: the replicated log, elections and membership.
+//! - `catalog`: this master's store of the embedded catalog.
+//! - `cluster_state`: the replicated state machine.
+//! - `storage`: database files that wait while the disk is full.
+//! - `finding`: one cause of bad health.
+//! - `config`: the settings.
 
+mod admin;
 mod assign;
 mod catalog;
+mod catalog_service;
 mod cluster;
-mod cluster_log;
 pub mod cluster_state;
 mod coding;
-mod colocation;
 mod config;
-mod continuation;
-mod contradiction;
+mod control;
 mod convergence;
-mod copies;
-mod copy_rooms;
-mod desired_state;
-mod error;
-mod event_board;
-mod events;
-mod executor;
-mod full_disk;
-mod gauges;
-mod graphs;
+mod finding;
 mod health;
-mod heartbeat;
 mod http;
-mod key_range;
-mod leader;
-mod leases;
-mod moves;
 mod placement;
 pub mod plan;
 mod raft;
-mod rebuild_budget;
 mod recovery;
-mod removal;
-mod replicas;
 mod server;
 #[cfg(test)]
-mod simulated_file;
-#[cfg(test)]
 mod simulation;
+mod storage;
 #[cfg(test)]
 mod testing;
 mod topology;
-mod trouble;
 mod volume_layout;
-mod watch;
 
-pub use catalog::CatalogService;
-pub use colocation::Colocation;
+pub use catalog_service::CatalogService;
+pub use cluster::boards::Colocation;
 pub use config::{MasterConfig, MasterOptions, VolumesBeside};
-pub use error::MasterStartError;
 pub use placement::check_copies;
 pub use raft::{Survivor, SurvivorError};
-pub use server::Master;
+pub use server::{Master, MasterStartError};

@@ -17,9 +17,11 @@ use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 
 use crate::{
-    cluster_log::ClusterLog,
-    cluster_state::{ClusterState, Command, Outcome},
-    desired_state::{DesiredChange, DesiredState, Proposal, ReplicatedState},
+    cluster::ClusterLog,
+    cluster_state::{
+        ClusterState, Command, Outcome,
+        desired::{DesiredChange, DesiredState, Proposal, ReplicatedState},
+    },
     raft::{Leadership, ProposeError},
     volume_layout::{LayoutKey, Place},
 };

@@ -15,7 +15,7 @@ use crc32c::crc32c;
 use parking_lot::RwLock;
 use redb::backends::FileBackend;
 
-use crate::full_disk::{Retries, RetryingFile};
+use crate::storage::full_disk::{Retries, RetryingFile};
 
 const PAGE_BYTES: usize = 4096;
 /// A flush writes up to hundreds of megabytes. Synced at once, they would stall every other sync on the disk.

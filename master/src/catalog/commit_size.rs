@@ -20,12 +20,12 @@ pub(crate) fn text_bytes(commit: &Commit) -> usize {
 }
 
 /// An upper bound of its size as JSON.
-pub(super) fn json_bytes(commit: &Commit) -> usize {
+pub(crate) fn json_bytes(commit: &Commit) -> usize {
     COMMIT_FRAMING_BYTES + texts(commit).map(json_text_bytes).sum::<usize>()
 }
 
 /// An upper bound of a text's size as an element of a JSON list.
-pub(super) fn json_text_bytes(text: &str) -> usize {
+pub(crate) fn json_text_bytes(text: &str) -> usize {
     let escaped =
         |byte: u8| usize::from(byte == b'"' || byte == b'\\') + 5 * usize::from(byte < b' ');
     TEXT_FRAMING_BYTES + text.len() + text.bytes().map(escaped).sum::<usize>()

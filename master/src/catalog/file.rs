@@ -21,7 +21,7 @@ use super::{
     corruption::{corrupt, failed, guarded},
     shadow::Shadow,
 };
-use crate::full_disk::Retries;
+use crate::storage::full_disk::Retries;
 
 /// Pages that are kept in memory; the kernel keeps more.
 const CACHE_BYTES: usize = 64 << 20;

@@ -7,19 +7,14 @@
 //! is replaced by another master's ([`transfer`]) or, as a last resort, salvaged ([`salvage`]).
 
 mod checked_file;
-mod commit_queue;
 mod commit_size;
 mod corruption;
 mod file;
-mod forwarder;
-mod lineage;
 mod merge;
-mod offer_deadlines;
+mod outdated;
 mod persist;
-mod routes;
 mod rows;
 mod salvage;
-mod service;
 mod shadow;
 mod shrink;
 mod state;
@@ -28,7 +23,7 @@ mod tests;
 mod transfer;
 mod view;
 
-pub(crate) use commit_size::text_bytes;
+pub(crate) use commit_size::{json_bytes, json_text_bytes, text_bytes};
 pub(crate) use corruption::is_corrupt;
+pub(crate) use outdated::mark_outdated;
 pub(crate) use rows::{CATALOG_FILE, Catalog};
-pub use service::CatalogService;

@@ -21,7 +21,7 @@ use super::{
     state::State,
     view::View,
 };
-use crate::full_disk::FullDisk;
+use crate::storage::full_disk::FullDisk;
 
 impl Catalog {
     /// A flush that fails on a full disk.

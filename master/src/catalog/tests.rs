@@ -9,7 +9,7 @@ use dulse_shared::wire::{Commit, FeatureLevel, Fold, Item, Row, Scan};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{Catalog, file::CatalogFile, view::View};
-use crate::simulated_file::{Operation, SimulatedFile};
+use crate::storage::simulated_file::{Operation, SimulatedFile};
 
 const SEEDS: u64 = 150;
 const STEPS: usize = 400;

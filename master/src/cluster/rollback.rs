@@ -1,5 +1,5 @@
 //! What follows a rollback of the masters, and how one is detected below feature level 3. From that level on,
-//! `catalog/lineage.rs` detects it, and servers keep their last position only in case the masters go back.
+//! `catalog_service/lineage.rs` detects it, and servers keep their last position only in case the masters go back.
 //!
 //! A leader has applied all that its predecessors committed. So if a volume server saw the catalog at a later
 //! entry than the one at which this leader took over, history was lost. The catalog is then marked as outdated
@@ -9,14 +9,14 @@ use std::{collections::BTreeSet, time::Duration};
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
-    wire::{CatalogPosition, Code, Commit, FeatureLevel, OUTDATED_KEY, Problem},
+    wire::{CatalogPosition, Code, FeatureLevel, OUTDATED_KEY, Problem},
 };
 use parking_lot::Mutex;
 
 use super::Cluster;
 use crate::{
-    cluster_state::{ClusterState, Command, Recovery},
-    plan::recovery::ids_above,
+    catalog::mark_outdated,
+    cluster_state::{ClusterState, Command, Recovery, ids_above},
     topology::Topology,
 };
 
@@ -84,12 +84,6 @@ async fn record_rollback(cluster: &Cluster) -> Result<(), Problem> {
 /// After a rollback of the masters, whose lost history may have created volumes.
 pub(crate) async fn skip_lost_volume_ids(cluster: &Cluster) -> Result<(), Problem> {
     skip_volume_ids(cluster, cluster.log.read(|state| state.next_volume_id)).await
-}
-
-/// Unconditional, so that a salvage keeps it and a rebuild that began earlier cannot remove it.
-pub(crate) fn mark_outdated() -> Command {
-    let rows = vec![(OUTDATED_KEY.to_owned(), Some("{}".into()))];
-    Command::ChangeCatalog { commits: vec![Commit { rows, ..Commit::default() }] }
 }
 
 /// The new position for a server that was examined in `tenure`, if it has S3 volumes. A drained server

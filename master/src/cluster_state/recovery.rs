@@ -15,6 +15,12 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Outcome, Refusal};
 
+/// Far above what a leader has in hand (a million keys), and what clients upload late.
+const KEY_MARGIN: u64 = 1 << 32;
+
+/// Far above what is created and lost in between.
+const VOLUME_ID_MARGIN: u32 = 10_000;
+
 /// A cluster that is taken over, and where it goes on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Recovery {
@@ -75,13 +81,19 @@ impl ClusterState {
     }
 }
 
+/// Ids that are safe after lost masters, of whose ids these are the highest known.
+pub(crate) fn ids_above(cluster: ClusterId, max_key: u64, max_id: u32) -> Recovery {
+    let next_volume_id = max_id.checked_add(VOLUME_ID_MARGIN).unwrap_or(max_id.wrapping_add(1));
+    Recovery { cluster, next_key: max_key.saturating_add(KEY_MARGIN), next_volume_id }
+}
+
 #[cfg(test)]
 mod tests {
     use dulse_shared::wire::{Epoch, Incarnation};
 
     use super::*;
     use crate::{
-        cluster_state::{Command, Deletion, writable_config},
+        cluster_state::{Command, Deletion, state::writable_config},
         testing::{cluster, server, volume},
     };
 

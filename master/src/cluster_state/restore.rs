@@ -5,7 +5,7 @@
 use dulse_shared::wire::{Epoch, LastWritable, Member, VolumeSpec};
 use serde::{Deserialize, Serialize};
 
-use super::{ClusterState, Outcome, Refusal, writable_config};
+use super::{ClusterState, Outcome, Refusal, state::writable_config};
 
 /// A volume that starts over on one server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

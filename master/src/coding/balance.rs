@@ -6,51 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
     id::ServerId,
-    wire::{CodingStage, CopiesChanged, DiskType, ShardId, ShardReport, VolumeConfig},
+    wire::{CodingStage, DiskType, ShardId, ShardReport, VolumeConfig},
 };
 
 use super::{
     begin::Picture,
-    board::{CodingBoard, Survey},
     repair::is_rebuilding,
     sites::{Sites, other_holders},
 };
 use crate::{
-    cluster::Cluster,
+    cluster::boards::{CodingBoard, Survey},
     cluster_state::ClusterState,
     plan::balance::{Load, MAX_MOVES, TOLERANCE, loads},
-    removal::said,
 };
 
-/// Has shards moved; `None` if no move helps.
-pub(crate) fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> {
-    let survey = cluster.coding.survey();
-    let under_way = moves_under_way(&cluster.coding);
-    if under_way > 0 {
-        let left = if is_dry_run { 0 } else { under_way };
-        return Some(CopiesChanged { left, ..said(format!("moving {under_way} shards")) });
-    }
-    let (planned, lines) = cluster.look(|state, topology| {
-        let planned = plan_shard_moves(Picture { state, topology }, &survey);
-        let line = |(id, to): (&ShardId, &ServerId)| {
-            format!("shard {} of volume {} to {}", id.number, id.volume, topology.name_of(*to))
-        };
-        let lines = planned.iter().map(line).collect::<Vec<_>>().join("\n");
-        (planned, lines)
-    });
-    let left = if is_dry_run { 0 } else { planned.len() };
-    if planned.is_empty() {
-        return None;
-    }
-    if !is_dry_run {
-        *cluster.coding.moves.lock() = planned;
-        cluster.coding.wake.notify_one();
-    }
-    Some(CopiesChanged { left, ..said(lines) })
-}
-
 /// The planned moves of shards that still exist.
-fn moves_under_way(board: &CodingBoard) -> usize {
+pub(crate) fn moves_under_way(board: &CodingBoard) -> usize {
     let survey = board.survey();
     let exists = |id: &ShardId| {
         let facts = survey.volumes.get(&id.volume);
@@ -114,7 +85,10 @@ pub(crate) fn shard_targets(
 }
 
 /// At most one shard of each volume, from its fullest holder to the emptiest server that may have it.
-fn plan_shard_moves(picture: Picture<'_>, survey: &Survey) -> BTreeMap<ShardId, ServerId> {
+pub(crate) fn plan_shard_moves(
+    picture: Picture<'_>,
+    survey: &Survey,
+) -> BTreeMap<ShardId, ServerId> {
     let Picture { state, topology } = picture;
     let coded = || survey.volumes.keys().filter_map(|id| state.volume(*id));
     let disks: BTreeSet<&DiskType> = coded().map(|config| &config.disk).collect();

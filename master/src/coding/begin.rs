@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     cluster_state::{ClusterState, Recoding, TWO_REPLICAS},
-    copy_rooms::CopyRooms,
+    placement::CopyRooms,
     plan::coding::{begin_decoding, begin_encoding},
     topology::{Topology, VolumeServer, host_of},
 };
@@ -34,7 +34,7 @@ pub(crate) struct Picture<'a> {
 
 impl Picture<'_> {
     /// Begins a new generation with this code, or with the automatic one.
-    pub(super) fn encode(
+    pub(crate) fn encode(
         self,
         config: &VolumeConfig,
         code: Option<ErasureCode>,
@@ -55,7 +55,7 @@ impl Picture<'_> {
     }
 
     /// Begins to turn the members into full replicas.
-    pub(super) fn decode(self, config: &VolumeConfig, coding: &Coding) -> Result<Recoding, String> {
+    pub(crate) fn decode(self, config: &VolumeConfig, coding: &Coding) -> Result<Recoding, String> {
         let recoding = self.recoding(config, begin_decoding(coding));
         let mut staying =
             self.topology.reports_of(config).filter(|(at, _)| !recoding.dismissed.contains(&at.id));
@@ -83,7 +83,7 @@ impl Picture<'_> {
     }
 
     /// The step to a coding state, without the members that it does not need.
-    pub(super) fn recoding(self, config: &VolumeConfig, coding: Option<Coding>) -> Recoding {
+    pub(crate) fn recoding(self, config: &VolumeConfig, coding: Option<Coding>) -> Recoding {
         let next = VolumeConfig { coding: coding.clone().map(Box::new), ..config.clone() };
         // In any other state the members' logs may differ.
         let dismissed = match config.state {

@@ -13,11 +13,13 @@ use dulse_shared::{
 use futures_util::future::join_all;
 
 use super::{
-    board::Survey,
     planner::{CodingPlanner, Work},
     poll::Poller,
 };
-use crate::{cluster::Cluster, cluster_state::Command};
+use crate::{
+    cluster::{Cluster, boards::Survey},
+    cluster_state::Command,
+};
 
 /// Between two turns while volumes are converted or repaired, and otherwise.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);

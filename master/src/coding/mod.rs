@@ -1,17 +1,15 @@
 //! Erasure coding on a master. Every master polls the volume servers, and the leader acts on what they report.
 //! The safety decisions are in [`crate::plan::coding`].
 //!
-//! - `poll`, `board`: what is known. `tolerance`, `status`, `metrics`: what is shown.
+//! - `poll`: what is known. `tolerance`, `status`, `metrics`: what is shown.
 //! - `sites`: codes and places for shards. `begin`: the first step of an encoding or decoding.
-//! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: what is due. `operator`: what is asked for.
+//! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: what is due.
 //! - `planner`: one turn's decisions. `coordinator`: the loop.
 
 mod balance;
 mod begin;
-mod board;
 mod coordinator;
 mod metrics;
-mod operator;
 mod planner;
 mod poll;
 mod recycle;
@@ -22,12 +20,12 @@ mod stalled_decoding;
 mod status;
 mod tolerance;
 
-pub(crate) use balance::{balance_shards, has_shard_work, movable_shards, shard_targets};
+pub(crate) use balance::{
+    has_shard_work, movable_shards, moves_under_way, plan_shard_moves, shard_targets,
+};
 pub(crate) use begin::Picture;
-pub(crate) use board::{CodingBoard, Survey};
 pub(crate) use coordinator::Coordinator;
 pub(crate) use metrics::register_metrics;
-pub(crate) use operator::change_coding;
 #[cfg(test)]
 pub(crate) use planner::CodingPlanner;
 pub(crate) use planner::is_short_of;

@@ -12,16 +12,14 @@ use dulse_shared::{
 
 use super::{
     begin::Picture,
-    board::Survey,
     recycle::is_empty,
     repair::{Repair, Repairs},
     schedule::{Schedule, deserved_code, is_strong_enough},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
-    cluster::Cluster,
-    cluster_state::Recoding,
-    desired_state::DesiredChange,
+    cluster::{Cluster, boards::Survey},
+    cluster_state::{Recoding, desired::DesiredChange},
     plan::coding::{CodingStep, plan_coding, plan_discards},
 };
 

@@ -12,8 +12,7 @@ use dulse_shared::{
 };
 use futures_util::future::join_all;
 
-use super::board::Survey;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, boards::Survey};
 
 /// A server that takes longer counts as unreachable in this poll.
 const LIMIT: Duration = Duration::from_secs(3);

@@ -7,8 +7,9 @@ use std::collections::HashMap;
 
 use dulse_shared::wire::{CodingStage, Condition, FeatureLevel, VolumeConfig};
 
-use super::{begin::Picture, board::Survey, sites::Sites};
+use super::{begin::Picture, sites::Sites};
 use crate::{
+    cluster::boards::Survey,
     cluster_state::Recoding,
     placement::{ServerRoom, can_place},
 };

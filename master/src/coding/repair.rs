@@ -19,12 +19,12 @@ use dulse_shared::{
 use super::{
     balance::shard_targets,
     begin::Picture,
-    board::{CodingBoard, Survey},
     schedule::{has_capacity, is_complete},
     sites::{Sites, other_holders},
     stalled_decoding::StalledDecoding,
 };
 use crate::{
+    cluster::boards::{CodingBoard, Survey, spare_shards},
     cluster_state::Recoding,
     placement::{ServerRoom, is_forgotten},
     plan::coding::{CodingView, adopt_shard},
@@ -105,13 +105,6 @@ impl Repairs {
         });
         planned.collect()
     }
-}
-
-/// The shards beyond the k that are needed. `None` if there are too few to rebuild any.
-pub(super) fn spare_shards(view: &CodingView<'_>, generation: &Generation) -> Option<usize> {
-    let numbers = 0..generation.code.total_shards();
-    let present = numbers.filter(|number| view.shard(generation, *number).is_some()).count();
-    present.checked_sub(generation.code.data_shards())
 }
 
 /// Why a draining server's shard can neither move nor be given up for a narrower code.

@@ -14,13 +14,13 @@ use dulse_shared::{
 
 use super::{
     begin::{Picture, check_kind},
-    board::{CodingBoard, CodingSettings, Survey},
     recycle::recycle,
     repair::is_rebuilding,
     sites::Sites,
     stalled_decoding::StalledDecoding,
 };
 use crate::{
+    cluster::boards::{CodingBoard, CodingSettings, Survey},
     cluster_state::{ClusterState, Recoding},
     placement::is_forgotten,
     volume_layout::CROWDED_PERCENT,

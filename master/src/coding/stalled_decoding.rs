@@ -8,8 +8,9 @@ use dulse_shared::{
     wire::{CodingJobState, CodingStage, CodingTask, VolumeConfig, VolumeReport, VolumeState},
 };
 
-use super::{begin::Picture, board::Survey};
+use super::begin::Picture;
 use crate::{
+    cluster::boards::Survey,
     cluster_state::Move,
     placement::{ServerRoom, place_copy, rooms},
     topology::{VolumeServer, with_index},

@@ -9,13 +9,12 @@ use dulse_shared::{
 };
 
 use super::{
-    board::Survey,
     sites::Domains,
     tolerance::{DomainMap, Holdings, Scope, may_hold_data},
 };
 use crate::{
-    cluster::Cluster,
-    health::{Finding, Verdict, named},
+    cluster::{Cluster, boards::Survey},
+    finding::{Finding, Verdict, named},
     plan::coding::CodingView,
     topology::Topology,
 };

@@ -10,11 +10,10 @@ use dulse_shared::{
     wire::{Coding, VolumeConfig, VolumeState},
 };
 
-use super::board::Survey;
 use crate::{
+    cluster::boards::Survey,
     cluster_state::ClusterState,
-    replicas::has_sound_copy,
-    topology::{Topology, VolumeServer, host_of},
+    topology::{Topology, VolumeServer, has_sound_copy, host_of},
 };
 
 /// What fails as one.

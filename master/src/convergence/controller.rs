@@ -10,7 +10,9 @@ use super::{
     space::Cargo,
 };
 use crate::{
-    cluster::Cluster, cluster_state::Command, desired_state::DesiredChange, raft::ProposeError,
+    cluster::Cluster,
+    cluster_state::{Command, desired::DesiredChange},
+    raft::ProposeError,
 };
 
 const PAUSE: Duration = Duration::from_millis(500);

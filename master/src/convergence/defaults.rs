@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 
 use crate::{
     cluster::Cluster,
-    desired_state::{DefaultReplication, DesiredChange},
+    cluster_state::desired::{DefaultReplication, DesiredChange},
 };
 
 /// `GET` on a master's cluster port, answered by its [`DefaultReplication`].

@@ -1,25 +1,25 @@
 //! What the leader does without an operator, beyond repair and erasure coding. It needs feature level 3.
 //!
-//! - `board`: this master's flags, and which layouts are in use.
+//! - `served`: which layouts are in use.
 //! - `defaults`: records the default replication on which all voters agree.
 //! - `raise`: gives the volumes of a lower default their replicas.
 //! - `space`: moves replicas and shards when that lets a layout grow.
 //! - `planner`: which of these is due, or the move of a stub that cannot be decoded.
 //! - `controller`: the loop.
 
-mod board;
 mod controller;
 mod defaults;
 mod planner;
 mod raise;
+mod served;
 mod space;
 
-pub(crate) use board::{ConvergenceBoard, ServedLayout, Settings, served_layouts};
 pub(crate) use controller::run;
 pub(crate) use defaults::{DEFAULT_REPLICATION_ROUTE, record_default};
 #[cfg(test)]
 pub(crate) use planner::{ConvergencePlanner, Step};
 pub(crate) use raise::{next_raise, pending_raises};
+pub(crate) use served::{ServedLayout, served_layouts};
 #[cfg(test)]
 pub(crate) use space::Cargo;
 pub(crate) use space::plan_space;

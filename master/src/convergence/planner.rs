@@ -11,17 +11,16 @@ use dulse_shared::{
 };
 
 use super::{
-    board::{ServedLayout, served_layouts},
     raise::{next_raise, pending_raises},
+    served::{ServedLayout, served_layouts},
     space::{Cargo, plan_space},
 };
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, boards::Survey},
     cluster_state::Move,
-    coding::{Picture, StalledDecoding, Survey, has_shard_work, is_complete},
-    copy_rooms::CopyRooms,
-    placement::{can_place, rooms},
-    replicas::is_being_made,
+    coding::{Picture, StalledDecoding, has_shard_work, is_complete},
+    control::replication::is_being_made,
+    placement::{CopyRooms, can_place, rooms},
     volume_layout::Layouts,
 };
 

@@ -10,9 +10,9 @@ use dulse_shared::{
 };
 
 use crate::{
+    cluster_state::desired::{DefaultReplication, DesiredState},
     coding::Picture,
-    copy_rooms::CopyRooms,
-    desired_state::{DefaultReplication, DesiredState},
+    placement::CopyRooms,
     topology::replica_bytes,
 };
 

@@ -12,13 +12,11 @@ use dulse_shared::{
 };
 
 use crate::{
+    cluster::boards::Survey,
     cluster_state::Move,
-    coding::{Picture, Survey, movable_shards, shard_targets},
-    copy_rooms::CopyRooms,
-    placement::{MIN_VOLUME_SPACE_BYTES, ServerRoom, can_place, rooms},
-    plan::replication::Room,
-    replicas::has_sound_copy,
-    topology::VolumeServer,
+    coding::{Picture, movable_shards, shard_targets},
+    placement::{CopyRooms, MIN_VOLUME_SPACE_BYTES, Room, ServerRoom, can_place, rooms},
+    topology::{VolumeServer, has_sound_copy},
     volume_layout::LayoutKey,
 };
 

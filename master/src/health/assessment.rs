@@ -6,14 +6,14 @@ use dulse_shared::wire::{CodingStatus, MasterReport, Member, S3Status, Warning};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Finding, Health, Report, Verdict, masters, progress, servers, tolerance::Tolerance, uploads,
+    Health, Report, disks, masters, progress, s3_status, servers, tolerance::Tolerance, uploads,
     volumes,
 };
 use crate::{
-    cluster::{Cluster, s3_status, upgrade},
+    cluster::{Cluster, upgrade},
     coding::{self, Picture},
     convergence::served_layouts,
-    trouble,
+    finding::{Finding, Verdict},
 };
 
 /// Followers receive it from the leader, so new fields need defaults.
@@ -69,7 +69,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         let counts = volumes::examine(&mut report, picture, &layouts, &erasure_coding, has_leader);
         let is_read =
             |id| layouts.volumes.get(&id).is_some_and(|volume| !volume.holders.is_empty());
-        report.findings.extend(trouble::findings(topology, is_read));
+        report.findings.extend(disks::findings(topology, is_read));
         if has_leader {
             let failing = match vantage {
                 Vantage::Leader { failing } => *failing,

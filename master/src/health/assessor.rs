@@ -14,7 +14,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::assessment::{Assessment, Vantage, assess};
-use crate::{cluster::Cluster, executor::Executor};
+use crate::{cluster::Cluster, control::growth::Executor};
 
 /// `POST` with a `null` body to the leader's cluster port, answered by its [`Assessment`].
 pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";

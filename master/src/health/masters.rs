@@ -2,7 +2,8 @@
 
 use dulse_shared::wire::{MasterReport, MasterRole};
 
-use super::{Report, Verdict, assessment::Vantage};
+use super::{Report, assessment::Vantage};
+use crate::finding::Verdict;
 
 /// A master that has not responded to the leader for this long is unreachable.
 const SILENCE_MS: u64 = 3_000;

@@ -9,13 +9,14 @@ use dulse_shared::{
     wire::{VolumeConfig, VolumeState},
 };
 
-use super::{Report, Verdict, named};
+use super::Report;
 use crate::{
     cluster::Cluster,
+    cluster_state::desired::DesiredState,
     coding::{Picture, drain_obstacle, is_complete, is_short_of},
     convergence::{next_raise, pending_raises},
-    copy_rooms::CopyRooms,
-    desired_state::DesiredState,
+    finding::{Verdict, named},
+    placement::CopyRooms,
     plan::new_volumes::listed,
 };
 

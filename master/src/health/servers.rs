@@ -2,9 +2,10 @@
 
 use dulse_shared::{capacity::Work, size::ByteSize, wire::DirReport};
 
-use super::{Report, Verdict};
+use super::Report;
 use crate::{
     coding::Picture,
+    finding::Verdict,
     plan::new_volumes::listed,
     topology::{Topology, usable_bytes},
     volume_layout::Layouts,

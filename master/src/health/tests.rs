@@ -4,15 +4,15 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::Clock,
-    wire::{DirReport, Incarnation, Member, VolumeReport},
+    id::VolumeId,
+    wire::{Condition, DirReport, Incarnation, Member, VolumeReport},
 };
 
 use super::*;
 use crate::{
-    cluster::Cluster,
-    cluster_state::Command,
-    convergence::Settings,
-    desired_state::DefaultReplication,
+    cluster::{Cluster, boards::Settings},
+    cluster_state::{Command, desired::DefaultReplication},
+    finding::{Verdict, named},
     testing::{LIMIT, LoneLog, dir, heartbeat, plain_layout, report, server, volume},
 };
 

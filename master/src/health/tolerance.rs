@@ -3,7 +3,10 @@
 use dulse_shared::wire::{MasterReport, MasterRole};
 use serde::{Deserialize, Serialize};
 
-use crate::coding::{DomainMap, Holdings, Picture, Scope, Survey, may_hold_data};
+use crate::{
+    cluster::boards::Survey,
+    coding::{DomainMap, Holdings, Picture, Scope, may_hold_data},
+};
 
 /// The further simultaneous losses after which every volume is still readable. Each is `None` without volumes, or
 /// if it is unknown.

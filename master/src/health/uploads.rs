@@ -4,11 +4,12 @@ use std::collections::HashSet;
 
 use dulse_shared::wire::{DiskType, FeatureLevel, Member};
 
-use super::{Report, Verdict};
+use super::Report;
 use crate::{
     cluster::Cluster,
     coding::{Picture, is_complete},
     convergence::{ServedLayout, plan_space},
+    finding::Verdict,
     placement::{LocationWish, rooms},
     plan::new_volumes::{Growth, GrowthError},
     volume_layout::{LayoutKey, Layouts, Standing, Turn, Wanted},

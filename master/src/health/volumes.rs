@@ -11,12 +11,14 @@ use dulse_shared::{
     wire::{CodingStatus, Condition, VolumeConfig, VolumeState},
 };
 
-use super::{Report, Verdict, gravity, named};
+use super::{Report, gravity};
 use crate::{
     coding::Picture,
-    copy_rooms::CopyRooms,
+    control::replication::is_being_made,
+    finding::{Verdict, named},
+    placement::CopyRooms,
     plan::new_volumes::listed,
-    replicas::{has_sound_copy, is_being_made},
+    topology::has_sound_copy,
     volume_layout::{Layouts, PlacedVolume, Repairs, Standing},
 };
 

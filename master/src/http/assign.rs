@@ -13,7 +13,7 @@ use dulse_shared::{
     wire::{AssignResponse, Problem},
 };
 
-use super::{location_wish::require_known_place, params::Params, render::json, state::HttpState};
+use super::{location_filter::require_known_place, params::Params, render::json, state::HttpState};
 use crate::assign::Assignment;
 
 /// Answers `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,

@@ -27,17 +27,21 @@ use super::{
     state::{HttpState, Serving},
 };
 use crate::{
-    assign::Assignment,
-    cluster::{rollback, upgrade},
-    coding,
-    colocation::{self, COLOCATIONS, Colocations, MOVE_MASTER},
-    continuation,
+    admin::{
+        coding,
+        colocation::{self, COLOCATIONS, MOVE_MASTER},
+        dispatch,
+    },
+    assign::{
+        Assignment,
+        forward::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
+    },
+    cluster::{boards::Colocations, rollback, upgrade},
+    cluster_state::desired::DefaultReplication,
+    control::heartbeat,
     convergence::DEFAULT_REPLICATION_ROUTE,
-    copies,
-    desired_state::DefaultReplication,
     health::{ASSESSMENT_ROUTE, Assessment},
-    leader::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
-    recovery,
+    recovery::{continuation, takeover},
 };
 
 /// A full report of 100,000 volumes is about 40 MB; more volumes than that a server cannot have.
@@ -88,7 +92,7 @@ async fn grow(
 ) -> Result<Json<Grown>, Problem> {
     let call = parsed(body, "growth")?;
     state.cluster.log.require_leadership()?;
-    leader::grow(&state.assigner, &call).await.map(Json)
+    forward::grow(&state.assigner, &call).await.map(Json)
 }
 
 async fn move_master(
@@ -151,7 +155,7 @@ async fn change_copies(
         return continuation::forget(&state.cluster, server, *is_sure).await.map(Json);
     }
     state.cluster.log.require_leadership()?;
-    copies::change(&state.cluster, &state.peers, &asked).await.map(Json)
+    dispatch::change(&state.cluster, &state.peers, &asked).await.map(Json)
 }
 
 async fn change_coding(
@@ -172,7 +176,7 @@ async fn recover(
 ) -> Result<Json<RecoveryOutcome>, Problem> {
     let asked = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
-    recovery::recover(cluster, assigner, peers, &asked).await.map(Json)
+    takeover::recover(cluster, assigner, peers, &asked).await.map(Json)
 }
 
 /// The device numbers of a volume server's directories, separated by commas. Earlier releases send none.
@@ -212,7 +216,7 @@ async fn heartbeat(
         let (code, sentence) = ("OTHER_ACCESS".to_owned(), sentence.to_owned());
         heartbeat.warnings.push(Warning { code, sentence });
     }
-    state.cluster.check_cluster(&heartbeat)?;
+    heartbeat::check_cluster(&state.cluster, &heartbeat)?;
     let witness = format!("volume server {}", heartbeat.url);
     if let Some(reason) = state.cluster.log.check_timeline(&witness, stored.timeline) {
         return Err(Problem::new(Code::Conflict, reason));
@@ -223,7 +227,7 @@ async fn heartbeat(
     state.assigner.keys.keep_above(heartbeat.max_key);
     let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
     let tenure = rollback::examine(&state.cluster, seen).await;
-    let message = state.cluster.heartbeat(heartbeat).await?;
+    let message = heartbeat::receive(&state.cluster, heartbeat).await?;
     let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
     state.cluster.update_topology(|topology, _| ((), topology.note_file_systems(server, devices)));
     let (feature_level, codes_by_default) =

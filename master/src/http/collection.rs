@@ -19,7 +19,10 @@ use super::{
     state::HttpState,
     status::VERSION,
 };
-use crate::{copies, leader::at_leader, removal::check_deletable};
+use crate::{
+    admin::{dispatch, removal::check_deletable},
+    cluster::forward::at_leader,
+};
 
 /// A command of the masters for each few thousand volumes.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -41,7 +44,7 @@ pub(super) async fn delete(
     check_deletable(&collection)?;
     let asked = ChangeCopies::DeleteCollection { collection, is_sure: true };
     let (cluster, peers) = (&state.cluster, &state.peers);
-    let here = || copies::change(cluster, peers, &asked);
+    let here = || dispatch::change(cluster, peers, &asked);
     let call = || asked.clone();
     let done: CopiesChanged = at_leader(cluster, peers, "/admin/copies", call, LIMIT, here).await?;
     render::json(StatusCode::OK, &params, &done)

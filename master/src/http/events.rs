@@ -15,7 +15,7 @@ use super::{
     render::json,
     state::HttpState,
 };
-use crate::event_board::NumberedEvent;
+use crate::cluster::boards::NumberedEvent;
 
 #[derive(Serialize)]
 struct EventsResponse {

@@ -8,13 +8,13 @@ use axum::{
 use dulse_shared::wire::Problem;
 
 use super::{
-    location_wish::require_known_place,
+    location_filter::require_known_place,
     params::{Params, bad_request},
     render::json,
     state::HttpState,
 };
 use crate::{
-    leader::{GrowCall, grow_anywhere},
+    assign::forward::{GrowCall, grow_anywhere},
     plan::growth::MAX_ASKED,
 };
 

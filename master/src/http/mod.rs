@@ -12,7 +12,7 @@ mod deprecated;
 mod events;
 mod grow;
 mod health;
-mod location_wish;
+mod location_filter;
 mod lookup;
 mod params;
 mod relay;

@@ -21,12 +21,11 @@ use dulse_shared::{
 
 use super::relay::Relay;
 use crate::{
-    assign::{AssignRequest, Assigner, Assignment},
+    assign::{AssignRequest, Assigner, Assignment, forward::assign_anywhere},
     cluster::Cluster,
     coding::coding_status,
+    control::liveness::Watches,
     health::Assessor,
-    leader::assign_anywhere,
-    watch::Watches,
 };
 
 /// Shared by all handlers of both ports. One counter is all that a clone costs: each request makes

@@ -16,7 +16,7 @@ use dulse_shared::{
 
 use super::{
     client_body::{ClientBody, Passage},
-    location_wish::require_known_place,
+    location_filter::require_known_place,
     params::{Params, bad_request},
     relay::{Target, Upload},
     render::json,

@@ -34,12 +34,11 @@ use crate::{
     assign::Assigner,
     cluster::Cluster,
     cluster_state::Command,
-    executor::Executor,
+    control::{growth::Executor, liveness::Watches},
     health::Assessor,
     testing::{
         LIMIT, LoneLog, cluster, dir, foreign, heartbeat, plain_layout, report, report_of, server,
     },
-    watch::Watches,
 };
 
 /// A needle may have this many bytes in these tests.

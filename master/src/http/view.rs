@@ -15,13 +15,12 @@ use serde::Serialize;
 
 use super::{state::HttpState, status};
 use crate::{
+    cluster::boards::NumberedEvent,
     cluster_state::ClusterState,
-    event_board::NumberedEvent,
-    health::{Assessment, Health, Tolerance, gravity},
+    health::{Assessment, Health, Tolerance, disks, gravity},
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
     topology::{Topology, VolumeServer},
-    trouble,
     volume_layout::{Capacity, Layouts, Repairs, Standing},
 };
 
@@ -361,7 +360,7 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
 
 /// What the standing means, and what a member says about it.
 fn reason_in_words(standing: Standing, config: &VolumeConfig, topology: &Topology) -> String {
-    match trouble::reason_of(config, topology) {
+    match disks::reason_of(config, topology) {
         Some(reason) => format!("{}; {reason}", standing.sentence()),
         None => standing.sentence().to_owned(),
     }

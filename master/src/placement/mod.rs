@@ -3,18 +3,25 @@
 //! Pure: room is passed in as a list, chance as a generator. A placement is found whenever one
 //! exists. What may be created at all is not decided here.
 
+mod capacity;
 mod choice;
 mod error;
-mod room;
-mod wish;
+mod location;
+mod pending;
+mod targets;
 
+pub(crate) use capacity::{
+    MIN_VOLUME_SPACE_BYTES, ServerRoom, default_disk, is_forgotten, rooms, takes_volumes,
+};
 pub use choice::check_copies;
 pub(crate) use choice::{can_place, choose_server, place_copy, place_volumes};
 pub(crate) use error::PlacementError;
-pub(crate) use room::{
-    MIN_VOLUME_SPACE_BYTES, ServerRoom, default_disk, is_forgotten, rooms, takes_volumes,
-};
-pub(crate) use wish::LocationWish;
+pub(crate) use location::LocationWish;
+pub(crate) use pending::is_to_be_created;
+#[cfg(test)]
+pub(crate) use pending::reserves_slot;
+pub(crate) use targets::CopyRooms;
+pub use targets::Room;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -9,11 +9,8 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::{ClusterState, Move},
-    copy_rooms::CopyRooms,
-    placement::takes_volumes,
-    plan::replication::Room,
-    replicas::has_sound_copy,
-    topology::Topology,
+    placement::{CopyRooms, Room, takes_volumes},
+    topology::{Topology, has_sound_copy},
 };
 
 /// Servers are evenly full when they differ by less than this part of their disks.

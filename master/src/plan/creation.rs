@@ -10,6 +10,7 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::{ClusterState, Deletion},
+    placement::is_to_be_created,
     topology::{Topology, VolumeServer},
 };
 
@@ -21,30 +22,6 @@ pub(crate) struct Creation {
     pub(crate) member: Member,
     /// `host:port` of its cluster listener.
     pub(crate) cluster_url: String,
-}
-
-/// Whether the server still has to make this volume, of which it is a member.
-pub(crate) fn is_to_be_created(
-    state: &ClusterState,
-    config: &VolumeConfig,
-    server: &VolumeServer,
-) -> bool {
-    state.unmade.contains(&config.id)
-        && server.takes_writes()
-        && !server.ever_had(config.id)
-        && server.unserved_reason(config.id).is_none()
-}
-
-/// Whether the volume takes one of the slots that the server reports as empty: it is still to be
-/// made, or its files are there and not served. What a missing directory holds takes none of the slots
-/// of those that are there.
-pub(crate) fn reserves_slot(
-    state: &ClusterState,
-    config: &VolumeConfig,
-    server: &VolumeServer,
-) -> bool {
-    !server.counts_in_slots(config.id)
-        && (state.unmade.contains(&config.id) || server.unserved_reason(config.id).is_some())
 }
 
 /// Volumes that every member has made, and of which that is not noted.
@@ -118,6 +95,7 @@ mod tests {
     use super::*;
     use crate::{
         cluster_state::Command,
+        placement::reserves_slot,
         testing::{heartbeat, plain_layout, report, server, volume},
     };
 

@@ -17,12 +17,7 @@ use dulse_shared::{
     },
 };
 
-use crate::cluster_state::{ClusterState, Recovery};
-
-/// Far above what a leader has in hand (a million keys), and what clients upload late.
-const KEY_MARGIN: u64 = 1 << 32;
-/// Far above what is created and lost in between.
-const VOLUME_ID_MARGIN: u32 = 10_000;
+use crate::cluster_state::{ClusterState, Recovery, ids_above};
 
 /// What is taken over.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -164,12 +159,6 @@ fn recovery(
         next_key: if is_known && !has_news { state.next_key } else { key.max(state.next_key) },
         next_volume_id: if is_used { state.next_volume_id } else { id },
     }
-}
-
-/// Ids that are safe after lost masters, of whose ids these are the highest known.
-pub(crate) fn ids_above(cluster: ClusterId, max_key: u64, max_id: u32) -> Recovery {
-    let next_volume_id = max_id.checked_add(VOLUME_ID_MARGIN).unwrap_or(max_id.wrapping_add(1));
-    Recovery { cluster, next_key: max_key.saturating_add(KEY_MARGIN), next_volume_id }
 }
 
 /// Masters that live go on handing out ids, whatever others do.

@@ -18,6 +18,7 @@ use dulse_shared::{
 };
 
 use crate::cluster_state::{NextEpoch, VolumeChange};
+pub use crate::placement::Room;
 
 /// What the leader knows of a volume.
 #[derive(Clone, Debug)]
@@ -44,20 +45,6 @@ pub struct CopyView {
     pub may_have_lease: bool,
     /// What it said last of its copy.
     pub report: Option<LogReport>,
-}
-
-/// Where a copy can be made instead of one that is missing.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Room {
-    /// It is not time yet: who is missing may come back.
-    Later,
-    /// Not for now: those with room are given other copies first, or an operator said that who is missing
-    /// comes back. The volume is read meanwhile.
-    Busy,
-    /// No server has room.
-    Nowhere,
-    /// On this server, which has none.
-    On(ServerId),
 }
 
 type Next = (Vec<Member>, NextEpoch);

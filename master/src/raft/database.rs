@@ -29,8 +29,8 @@ use super::{
     type_config::{Entry, LogId, NodeId, SnapshotMeta, Vote},
 };
 use crate::{
-    desired_state::ReplicatedState,
-    full_disk::{Retries, RetryingFile},
+    cluster_state::desired::ReplicatedState,
+    storage::full_disk::{Retries, RetryingFile},
 };
 
 /// The database's name in the master's directory.

@@ -16,9 +16,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::DeserializeOwn
 use super::type_config::{
     Entry, LeaderId, LogId, Membership, NodeId, Payload, Peer, SnapshotMeta, StoredMembership, Vote,
 };
-use crate::{
-    cluster_state::{ClusterState, Command},
-    desired_state::{DesiredChange, DesiredState, Proposal, ReplicatedState},
+use crate::cluster_state::{
+    ClusterState, Command,
+    desired::{DesiredChange, DesiredState, Proposal, ReplicatedState},
 };
 
 /// The version that every shape but the snapshot has today.

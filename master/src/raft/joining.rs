@@ -16,7 +16,7 @@ use super::{
     node::Raft,
     type_config::Membership,
 };
-use crate::health::{Finding, Verdict};
+use crate::finding::{Finding, Verdict};
 
 const CODE: &str = "MASTERS_MISSING";
 /// An empty master introduces itself several times a second, or every two if a peer is silent.

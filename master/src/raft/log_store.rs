@@ -24,7 +24,10 @@ use super::{
     storage_thread::Storage,
     type_config::{Entry, LogId, TypeConfig, Vote},
 };
-use crate::{catalog::text_bytes, cluster_state::Command, desired_state::Proposal};
+use crate::{
+    catalog::text_bytes,
+    cluster_state::{Command, desired::Proposal},
+};
 
 /// An append ends with the entry that reaches this size, so that it delays no heartbeat for long.
 const APPEND_BYTES: usize = 256 << 10;

@@ -27,7 +27,7 @@ use super::{
     status::Status,
     type_config::{Core, Membership, NodeId, Peer, TypeConfig},
 };
-use crate::desired_state::DesiredChange;
+use crate::cluster_state::desired::DesiredChange;
 
 /// How long a request waits for a learner to catch up. One that needs longer asks for its vote itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{joining, node::Raft, rpc, type_config::NodeId};
-use crate::health::{Finding, Verdict};
+use crate::finding::{Finding, Verdict};
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// A follower is stalled if it lacks an entry that the leader had this many rounds ago.

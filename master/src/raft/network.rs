@@ -32,7 +32,7 @@ use super::{
     timing::Timing,
     type_config::{NodeId, Peer, TypeConfig, Vote},
 };
-use crate::desired_state::ReplicatedState;
+use crate::cluster_state::desired::ReplicatedState;
 
 type RpcError = RPCError<TypeConfig>;
 type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;

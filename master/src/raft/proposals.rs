@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 use super::{error::ProposeError, type_config::Core};
-use crate::{cluster_state::Outcome, desired_state::Proposal};
+use crate::cluster_state::{Outcome, desired::Proposal};
 
 /// Commands under way at a time; each holds its place in memory until it is applied.
 const MAX_PROPOSALS: usize = 1_024;

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{error::ProposeError, monitor, node::Raft, rpc, type_config::NodeId};
-use crate::{cluster::rollback::mark_outdated, cluster_state::Command};
+use crate::{catalog::mark_outdated, cluster_state::Command};
 
 /// The pause after a failed round doubles from the first to the last.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(200);

@@ -38,7 +38,7 @@ use super::{
     sole_voter, timeline,
     type_config::{NodeId, TypeConfig, Vote},
 };
-use crate::desired_state::ReplicatedState;
+use crate::cluster_state::desired::ReplicatedState;
 
 /// Votes and the like: a few hundred bytes.
 const MAX_SMALL_BYTES: usize = 64 << 10;

@@ -31,8 +31,10 @@ use super::{
 };
 use crate::{
     catalog::{Catalog, is_corrupt},
-    cluster_state::{ClusterState, Command, Outcome},
-    desired_state::{DesiredState, Proposal, ReplicatedState},
+    cluster_state::{
+        ClusterState, Command, Outcome,
+        desired::{DesiredState, Proposal, ReplicatedState},
+    },
 };
 
 type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;

@@ -21,7 +21,7 @@ use super::{
     timing::{MIN_ELECTION_TIMEOUT, Timing},
     type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
 };
-use crate::full_disk::FullDisk;
+use crate::storage::full_disk::FullDisk;
 
 /// Who leads, as far as this master knows.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -16,7 +16,7 @@ use super::{
     format::SnapshotJson,
     type_config::{Entry, LogId, SnapshotMeta, TypeConfig, Vote},
 };
-use crate::{desired_state::ReplicatedState, full_disk::FullDisk};
+use crate::{cluster_state::desired::ReplicatedState, storage::full_disk::FullDisk};
 
 /// Writes that may wait. Raft itself waits for most of its writes, so this is never near full;
 /// past it, appending waits too.

@@ -31,8 +31,10 @@ use super::{
 };
 use crate::{
     catalog::CATALOG_FILE,
-    continuation::{Continuation, changes_volumes},
-    desired_state::ReplicatedState,
+    cluster_state::{
+        continuation::{Continuation, changes_volumes},
+        desired::ReplicatedState,
+    },
 };
 
 /// Why a directory cannot continue alone. The text says what to do.

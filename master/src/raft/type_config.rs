@@ -8,7 +8,7 @@ use openraft::{alias, impls::leader_id_std};
 use serde::{Deserialize, Serialize};
 
 use super::state_machine::StateMachine;
-use crate::{cluster_state::Outcome, desired_state::Proposal};
+use crate::cluster_state::{Outcome, desired::Proposal};
 
 openraft::declare_raft_types!(
     /// The types of our Raft.

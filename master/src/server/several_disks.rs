@@ -11,8 +11,8 @@ use dulse_shared::{
 
 use super::Master;
 use crate::{
-    colocation::{Colocation, MOVE_MASTER, REQUEST_LIMIT},
-    leader::not_answered,
+    admin::colocation::{MOVE_MASTER, REQUEST_LIMIT},
+    cluster::{boards::Colocation, forward::not_answered},
 };
 
 impl Master {

@@ -1,13 +1,19 @@
 //! A whole master on ports of its own, asked over HTTP.
 
+use std::time::Duration;
+
 use dulse_shared::{
-    net::listening::Listening,
+    clock::Clock,
+    net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks},
     wire::{Code, Condition, ForeignVolume, Heartbeat, HeartbeatAnswer, ProblemBody, VolumeReport},
 };
 use serde_json::Value;
 
 use super::*;
-use crate::testing::{foreign, heartbeat, report};
+use crate::{
+    config::MasterConfig,
+    testing::{foreign, heartbeat, report},
+};
 
 struct Running {
     master: Master,

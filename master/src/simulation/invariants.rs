@@ -11,12 +11,11 @@ use rand::{SeedableRng, rngs::SmallRng};
 use super::volume_server::SimServer;
 use crate::{
     cluster_state::ClusterState,
-    contradiction::Disagreement,
     placement::{
         LocationWish, PlacementError, ServerRoom, place_volumes,
         tests::{is_right, keeps_rules},
     },
-    topology::{Topology, VolumeServer},
+    topology::{Topology, VolumeServer, contradiction::Disagreement},
     volume_layout::Layouts,
 };
 

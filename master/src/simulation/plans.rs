@@ -15,13 +15,13 @@ use super::{
 };
 use crate::{
     cluster_state::{Command, Outcome},
-    placement::{LocationWish, PlacementError, ServerRoom, place_volumes, rooms},
+    placement::{LocationWish, PlacementError, Room, ServerRoom, place_volumes, rooms},
     plan::{
         admission::{Admission, plan_admission},
         creation::plan_creations,
         expiry::plan_deletions,
         growth::{Need, need_of, volumes_to_grow},
-        replication::{CopyView, Room, VolumeView, plan_epoch},
+        replication::{CopyView, VolumeView, plan_epoch},
     },
     topology::Topology,
     volume_layout::LayoutKey,

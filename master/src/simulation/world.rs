@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     cluster_state::{ClusterState, Command, Outcome},
-    heartbeat::{deleted_volumes, newer_configs},
+    control::heartbeat::{deleted_volumes, newer_configs},
     testing::LIMIT,
     topology::Topology,
     volume_layout::{LayoutKey, Layouts, Place},

@@ -4,10 +4,11 @@
 //!
 //! Pure: time is passed in, nothing here does I/O.
 
+pub(crate) mod contradiction;
 mod roster;
 mod server;
 
 pub(crate) use roster::{Received, Rejection, SILENCE_LIMIT, Topology};
 pub(crate) use server::{
-    Change, Loss, VolumeServer, host_of, replica_bytes, usable_bytes, with_index,
+    Change, Loss, VolumeServer, has_sound_copy, host_of, replica_bytes, usable_bytes, with_index,
 };

@@ -12,8 +12,8 @@ use dulse_shared::{
     id::{ServerId, VolumeId},
     traffic::Traffic,
     wire::{
-        DirReport, DiskType, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED, UnservedVolume,
-        VolumeReport, Warning, bounded_sentence,
+        Condition, DirReport, DiskType, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
+        UnservedVolume, VolumeReport, Warning, bounded_sentence,
     },
 };
 
@@ -349,4 +349,10 @@ fn bounded(unserved: Vec<UnservedVolume>) -> Vec<UnservedVolume> {
 
 fn or_default(text: &str, default: &str) -> String {
     if text.is_empty() { default } else { text }.to_owned()
+}
+
+pub(crate) fn has_sound_copy(server: &VolumeServer, id: VolumeId) -> bool {
+    server.volumes.get(&id).is_some_and(|report| {
+        !matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
+    })
 }

@@ -16,10 +16,11 @@ use super::{
 };
 use crate::{
     cluster_state::ClusterState,
-    contradiction::{find_contradictions, is_same_kind},
-    placement::default_disk,
-    plan::creation::is_to_be_created,
-    topology::{Topology, VolumeServer},
+    placement::{default_disk, is_to_be_created},
+    topology::{
+        Topology, VolumeServer,
+        contradiction::{find_contradictions, is_same_kind},
+    },
 };
 
 /// A volume filled to this share of the limit, in percent, counts as nearly full.

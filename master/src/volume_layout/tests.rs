@@ -2,11 +2,14 @@
 
 mod scale;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
-    wire::{Condition, Heartbeat, Incarnation, Member, VolumeReport, VolumeState},
+    id::VolumeId,
+    wire::{
+        Condition, Epoch, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport, VolumeState,
+    },
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 

@@ -28,7 +28,7 @@ use tokio::net::TcpListener;
 
 use super::{LIMIT, address, eventually, free_port, grant, granted};
 use crate::{
-    key_range::KeyRange,
+    cluster::key_range::KeyRange,
     raft::{
         ProposeError, Raft, RaftConfig, bootstrap,
         format::Version,

@@ -400,7 +400,7 @@ fn another_version_is_refused_and_an_unknown_field_is_not() {
 #[test]
 fn the_desired_state_keeps_its_format() {
     let (meta, state) = snapshot();
-    let mut state = crate::desired_state::ReplicatedState::from(state);
+    let mut state = crate::cluster_state::desired::ReplicatedState::from(state);
     for change in [
         r#"{"do":"record_replication","default":{"placement":"000","is_implicit":true}}"#,
         r#"{"do":"record_replication","default":{"placement":"002","is_implicit":false}}"#,
@@ -437,7 +437,7 @@ fn a_recovery_from_a_survivor_keeps_its_format() {
         golden_entry(EntryPayload::Normal(proposal), &format!(r#"{{"desired":{change}}}"#));
     }
     let text = r#"{"timeline":7,"continuation":{"index":9,"is_pending":true}}"#;
-    let desired: crate::desired_state::DesiredState = serde_json::from_str(text).unwrap();
+    let desired: crate::cluster_state::desired::DesiredState = serde_json::from_str(text).unwrap();
     assert!(desired.is_recovering() && !desired.timeline.is_initial());
     assert_eq!(serde_json::to_string(&desired).unwrap(), text);
 }

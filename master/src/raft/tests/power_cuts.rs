@@ -17,7 +17,7 @@ use crate::{
         database::{Change, Database, DatabaseError},
         type_config::NodeId,
     },
-    simulated_file::{Operation, SimulatedFile},
+    storage::simulated_file::{Operation, SimulatedFile},
 };
 
 /// Lives, and how often each is cut short.

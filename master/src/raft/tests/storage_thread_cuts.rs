@@ -26,7 +26,7 @@ use crate::{
         storage_thread::Storage,
         type_config::{LogId, TypeConfig},
     },
-    simulated_file::{Operation, SimulatedFile},
+    storage::simulated_file::{Operation, SimulatedFile},
 };
 
 const SEEDS: u64 = 80;

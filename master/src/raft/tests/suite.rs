@@ -21,7 +21,7 @@ use crate::{
         storage_thread::Storage,
         type_config::{Entry, LogId, TypeConfig, Vote},
     },
-    simulated_file::SimulatedFile,
+    storage::simulated_file::SimulatedFile,
 };
 
 fn spawn(mut database: Database) -> (LogStore, Storage) {

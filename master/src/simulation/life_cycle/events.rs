@@ -16,7 +16,10 @@ use super::{
     server::{SimServer, VOLUME_BYTES},
     world::{ROUND, World},
 };
-use crate::{cluster_state::Command, desired_state::DefaultReplication, plan::balance::plan_moves};
+use crate::{
+    cluster_state::{Command, desired::DefaultReplication},
+    plan::balance::plan_moves,
+};
 
 /// A fill ends after this many bursts even if space is left, which bounds the cost of a seed.
 const MAX_BURSTS: usize = 40;

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     cluster_state::Recoding,
     convergence::served_layouts,
-    health::{Finding, Verdict},
+    finding::{Finding, Verdict},
     placement::MIN_VOLUME_SPACE_BYTES,
 };
 

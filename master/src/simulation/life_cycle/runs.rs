@@ -16,7 +16,7 @@ use super::{
     oracles::{self, Checked, Oracle, Violation},
     world::{ROUND, World},
 };
-use crate::{desired_state::DefaultReplication, simulation::runs::from_environment};
+use crate::{cluster_state::desired::DefaultReplication, simulation::runs::from_environment};
 
 const EVENTS: usize = 6;
 

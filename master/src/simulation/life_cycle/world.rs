@@ -22,16 +22,24 @@ use super::{
     server::{Needles, VOLUME_BYTES},
 };
 use crate::{
-    cluster::Cluster,
-    cluster_log::ClusterLog,
-    cluster_state::{Command, Recoding},
-    coding::{CodingPlanner, Survey},
+    cluster::{
+        Cluster, ClusterLog,
+        boards::{Settings, Survey},
+    },
+    cluster_state::{
+        Command, Recoding,
+        desired::{DefaultReplication, DesiredChange, Proposal},
+    },
+    coding::CodingPlanner,
     config::MasterOptions,
-    convergence::{Cargo, ConvergencePlanner, Settings, Step},
-    desired_state::{DefaultReplication, DesiredChange, Proposal},
-    health::{Assessment, Vantage, Verdict, assess},
+    control::{
+        heartbeat::receive,
+        replication::{RepairPlanner, Turn},
+    },
+    convergence::{Cargo, ConvergencePlanner, Step},
+    finding::Verdict,
+    health::{Assessment, Vantage, assess},
     plan::{creation::plan_notes, expiry::plan_deletions},
-    replicas::{RepairPlanner, Turn},
     testing::{self, LoneLog},
 };
 
@@ -191,7 +199,7 @@ impl World {
     pub(super) fn exchange_heartbeats(&mut self) {
         for at in self.fleet.running() {
             let heartbeat = self.fleet[at].heartbeat();
-            let response = self.cluster().heartbeat(heartbeat).now_or_never().unwrap().unwrap();
+            let response = receive(self.cluster(), heartbeat).now_or_never().unwrap().unwrap();
             response.configs.iter().for_each(|config| self.fleet.accept(at, config));
             for volume in
                 response.deleted.into_iter().chain(response.surplus.into_iter().map(|(id, _)| id))

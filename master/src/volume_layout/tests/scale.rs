@@ -5,7 +5,7 @@ use std::{hint::black_box, time::Duration};
 
 use dulse_shared::{
     clock::{BootTime, Clock},
-    wire::{Heartbeat, VolumeReport},
+    wire::{Heartbeat, VolumeConfig, VolumeReport},
 };
 
 use super::super::*;

@@ -1,7 +1,7 @@
 //! A master continues alone although the other two are only cut off from it.
 
 use super::{WRONG_LEADER_WAIT, grown, has_voters, sleep};
-use crate::{desired_state::DesiredChange, raft::Survivor};
+use crate::{cluster_state::desired::DesiredChange, raft::Survivor};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_that_were_wrongly_given_up_share_no_key_with_the_survivor_and_stop() {

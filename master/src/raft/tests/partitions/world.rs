@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use tokio::{net::TcpListener, time::sleep};
 
 use crate::{
-    key_range::KeyRange,
+    cluster::key_range::KeyRange,
     raft::{
         Raft, RaftConfig,
         status::Status,

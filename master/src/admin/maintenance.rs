@@ -1,0 +1,32 @@
+//! Maintenance periods, during which a stopped server's replicas are not replaced.
+
+use dulse_shared::wire::{Code, Problem};
+
+use super::addresses::find_server;
+use crate::{cluster::Cluster, cluster_state::Command};
+
+/// Who is away for longer is lost.
+const LONGEST_WAIT_SECS: u64 = 24 * 3600;
+
+pub(super) async fn wait_for(
+    cluster: &Cluster,
+    address: &str,
+    secs: u64,
+) -> Result<String, Problem> {
+    if secs > LONGEST_WAIT_SECS {
+        let message = "the maintenance period must not exceed one day: for a longer outage, stop \
+                       the server and let its volumes be re-replicated";
+        return Err(Problem::new(Code::BadRequest, message));
+    }
+    let server =
+        cluster.look(|_, topology| find_server(topology, address).map(|found| found.id))?;
+    let until_secs = cluster.clock.wall_secs() + secs;
+    cluster.log.propose(Command::AwaitServer { server, until_secs }).await?;
+    Ok(match secs {
+        0 => format!("{address} is no longer in maintenance"),
+        _ => format!(
+            "{address} is in maintenance for {secs} s: while it is down, its volumes are \
+             read-only and are not re-replicated"
+        ),
+    })
+}

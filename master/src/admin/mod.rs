@@ -1,0 +1,16 @@
+//! Operator commands, which only the leader serves. A command validates its request and commits the intent. The
+//! loops in `control` and `coding` then copy the data, so the work survives a change of leader.
+//!
+//! `dispatch` is the entry point for commands on replicas, servers and collections, and `coding` for erasure
+//! coding.
+
+mod addresses;
+pub(crate) mod coding;
+pub(crate) mod colocation;
+pub(crate) mod dispatch;
+mod maintenance;
+mod moves;
+pub(crate) mod removal;
+mod repair;
+mod replication;
+pub(crate) mod response;

@@ -1,0 +1,57 @@
+//! `dulse collection replication`: raises the replication of a collection.
+
+use dulse_shared::{
+    id::{Collection, ReplicaPlacement},
+    wire::{Code, Problem, VolumeConfig},
+};
+
+use crate::{
+    cluster::Cluster,
+    cluster_state::{Command, Outcome},
+    placement::{LocationWish, check_copies, place_volumes, rooms},
+};
+
+pub(super) async fn replicate(
+    cluster: &Cluster,
+    collection: &Collection,
+    placement: ReplicaPlacement,
+) -> Result<String, Problem> {
+    check_copies(placement).map_err(|message| Problem::new(Code::BadRequest, message))?;
+    cluster.look(|state, topology| {
+        let of_it = state.configs().find(|config| config.collection == *collection);
+        let disk = of_it.map(|config| config.disk.clone()).unwrap_or_default();
+        let placed = rooms(topology, state, &disk).and_then(|mut rooms| {
+            // Whether there is room shows when copies are made; a full server may have the others.
+            rooms.iter_mut().for_each(|room| room.free_slots = room.free_slots.max(1));
+            place_volumes(placement, &LocationWish::default(), rooms, 1, &mut rand::rng())
+        });
+        let placed =
+            placed.map_err(|error| Problem::new(Code::NoWritableVolume, error.to_string()));
+        let has_more = |config: &&VolumeConfig| {
+            config.collection == *collection && config.placement.copies() > placement.copies()
+        };
+        match state.configs().find(has_more) {
+            None => placed.map(drop),
+            Some(config) => {
+                let message = format!(
+                    "reducing replication is not supported: volume {} of the collection already \
+                     has {} replicas",
+                    config.id,
+                    config.placement.copies()
+                );
+                Err(Problem::new(Code::BadRequest, message))
+            }
+        }
+    })?;
+    let command = Command::PlaceCollection { collection: collection.clone(), placement };
+    let changed = match cluster.log.propose(command).await? {
+        Outcome::Changed { ids } => ids.len(),
+        _ => 0,
+    };
+    cluster.refresh();
+    Ok(format!(
+        "new volumes will have {} replicas; {changed} existing volumes are replicated in turn and \
+         are read-only during the copy: see `dulse status` for progress",
+        placement.copies()
+    ))
+}

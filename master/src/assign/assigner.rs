@@ -1,0 +1,280 @@
+//! Handing out fids: a needle key from the granted range, a random cookie, a writable volume whose
+//! turn it is. No round trip to the other masters, no disk, no lock that is held for long; only
+//! when nothing is writable does a caller wait, for the layout to grow.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_shared::{
+    clock::BootTime,
+    id::{Cookie, Fid, NeedleKey, VolumeId},
+    wire::{Code, Problem},
+};
+use rand::RngExt;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use crate::{
+    cluster::{
+        Cluster,
+        key_range::{KeyRange, MAX_GRANT},
+    },
+    control::growth::{Executor, Progress},
+    placement::LocationWish,
+    plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
+    volume_layout::{ExpectedBytes, LayoutKey, Place, RoomyVolume, Turn, VolumeLayout, Wanted},
+};
+
+/// Longest wait for a layout's first volumes.
+const GROWTH_LIMIT: Duration = Duration::from_secs(10);
+/// Volumes whose servers were restarted are waited for so long before others are made.
+const RETURN_LIMIT: Duration = Duration::from_secs(2);
+/// A layout gets about so many assigns before it is given volumes on more servers.
+const SPREAD_EVERY: u32 = 100;
+/// How often somebody who waits for volume servers to join looks again.
+const JOIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// What is asked for.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct AssignRequest {
+    /// How many fids, 1 to [`crate::cluster::key_range::MAX_GRANT`].
+    pub(crate) count: u64,
+    pub(crate) key: LayoutKey,
+    /// Where in the cluster.
+    pub(crate) wish: LocationWish,
+    /// Bytes that each will have; 0 if nobody says.
+    #[serde(default)]
+    pub(crate) data_bytes: u64,
+    /// How many volumes the layout gets if it has to grow; the layout knows best if nobody says.
+    pub(crate) volumes_to_grow: Option<usize>,
+    /// The volume server in the asking gateway's process, which it would like to be the primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) near: Option<String>,
+}
+
+/// What was handed out.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Assignment {
+    pub(crate) fid: Fid,
+    pub(crate) count: u64,
+    /// A live member of the volume.
+    pub(crate) place: Arc<Place>,
+}
+
+pub(crate) struct Assigner {
+    cluster: Arc<Cluster>,
+    executor: Arc<Executor>,
+    pub(crate) keys: KeyRange,
+    /// What was assigned lately.
+    expected: ExpectedBytes,
+}
+
+impl Assigner {
+    /// Hands out fids in volumes of `cluster`, which `executor` grows.
+    pub(crate) fn new(cluster: Arc<Cluster>, executor: Arc<Executor>) -> Self {
+        let keys = KeyRange::new(cluster.log.clone());
+        Self { cluster, executor, keys, expected: ExpectedBytes::default() }
+    }
+
+    /// Hands out fids in a volume other than those in `avoid`, which just refused a write.
+    pub(crate) async fn assign(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<Assignment, Problem> {
+        self.cluster.log.require_leadership()?;
+        if !(1..=MAX_GRANT).contains(&request.count) {
+            let message = format!(
+                "invalid count {}: a request can assign 1 to {MAX_GRANT} fids",
+                request.count
+            );
+            return Err(Problem::new(Code::BadRequest, message));
+        }
+        if self.cluster.layouts().layouts.contains_key(&request.key) {
+            self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
+        }
+        let (volume, place) =
+            match self.pick_near(request, avoid).or_else(|| self.pick(request, avoid)) {
+                Some(picked) => picked,
+                None => {
+                    let anywhere = self.wait_for_writable(request, avoid).await;
+                    let anywhere =
+                        anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
+                    self.pick_near(request, avoid).unwrap_or(anywhere)
+                }
+            };
+        let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
+            Problem::new(
+                Code::Internal,
+                "internal error: cannot assign a fid because the invalid needle key 0 was \
+                 allocated",
+            )
+        })?;
+        let fid = Fid { volume, key, cookie: Cookie::random() };
+        Ok(Assignment { fid, count: request.count, place })
+    }
+
+    /// Who makes new volumes.
+    pub(crate) fn executor(&self) -> &Executor {
+        &self.executor
+    }
+
+    /// A volume whose primary is the server `near`. If the layout has none, one is created for later calls.
+    fn pick_near(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<Place>)> {
+        let (key, url) = (&request.key, request.near.as_ref()?);
+        if !self.cluster.look(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
+            return None;
+        }
+        let wish = LocationWish { data_node: Some(url.clone()), ..request.wish.clone() };
+        let layouts = self.cluster.layouts();
+        let layout = layouts.layouts.get(key)?;
+        // A layout without writable volumes grows anyway, and returning ones need no replacement.
+        if layout.writable.stock(&wish).volumes == 0
+            && layout.returning == 0
+            && !layout.writable.ids().is_empty()
+        {
+            self.executor.grow_ahead(key, &wish, Some(1));
+        }
+        self.pick_at(request, &wish, avoid)
+    }
+
+    fn pick(&self, request: &AssignRequest, avoid: &[VolumeId]) -> Option<(VolumeId, Arc<Place>)> {
+        self.pick_at(request, &request.wish, avoid)
+    }
+
+    /// `wish` may be narrower than the request's, which alone decides about growth.
+    fn pick_at(
+        &self,
+        request: &AssignRequest,
+        wish: &LocationWish,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<Place>)> {
+        let layouts = self.cluster.layouts();
+        let now = self.cluster.clock.boot();
+        let layout = layouts.layouts.get(&request.key)?;
+        let stock = layout.writable.stock(&request.wish);
+        if need_of(stock) == Need::Soon {
+            self.grow_ahead(request);
+        }
+        let wanted_bytes = request.data_bytes.saturating_mul(request.count);
+        let expected_bytes = |volume| self.expected.of(volume, now).saturating_add(wanted_bytes);
+        let wanted = Wanted { avoid, wish, turn: Turn::at(now), expected_bytes: &expected_bytes };
+        let (volume, place) = layout.writable.pick(&wanted, &mut rand::rng())?;
+        self.expect(request, layout, volume, now);
+        if rand::rng().random_ratio(1, SPREAD_EVERY) {
+            self.spread(request, layout);
+        }
+        Some((volume.id, place.clone()))
+    }
+
+    /// Gives a layout that is used a lot a volume on a server that has none of it.
+    fn spread(&self, AssignRequest { key, wish, .. }: &AssignRequest, layout: &VolumeLayout) {
+        let idle = self.cluster.look(|state, topology| {
+            let server = idle_server(state, topology, &layout.writable, &key.disk, wish)?;
+            Some(LocationWish { data_node: Some(server.url.clone()), ..wish.clone() })
+        });
+        if let Some(there) = idle {
+            self.executor.grow_ahead(key, &there, Some(1));
+        }
+    }
+
+    /// Counts what will be written to a volume that was picked. If that makes it nearly full, and
+    /// others as well, the layout grows.
+    fn expect(
+        &self,
+        request: &AssignRequest,
+        layout: &VolumeLayout,
+        volume: RoomyVolume,
+        now: BootTime,
+    ) {
+        let each = if request.data_bytes > 0 { request.data_bytes } else { layout.needle_bytes };
+        let bytes = each.saturating_mul(request.count);
+        self.expected.add(volume.id, bytes, now);
+        let expected_bytes = |volume| self.expected.of(volume, now);
+        if expected_bytes(volume.id) < volume.until_crowded_bytes {
+            return;
+        }
+        let stock = layout.writable.stock(&request.wish);
+        if expected_need_of(&layout.writable, stock, &expected_bytes) == Need::Soon {
+            self.grow_ahead(request);
+        }
+    }
+
+    fn grow_ahead(&self, request: &AssignRequest) {
+        self.executor.grow_ahead(&request.key, &request.wish, request.volumes_to_grow);
+    }
+
+    async fn wait_for_writable(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<(VolumeId, Arc<Place>), Problem> {
+        let grown = tokio::time::timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid));
+        grown.await.unwrap_or_else(|_| {
+            let message = format!(
+                "no writable volumes: volume creation timed out after {GROWTH_LIMIT:?}; try \
+                 again, and check the volume server logs if this persists"
+            );
+            Err(Problem::new(Code::NoWritableVolume, message))
+        })
+    }
+
+    async fn grow_until_writable(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Result<(VolumeId, Arc<Place>), Problem> {
+        let AssignRequest { key, wish, volumes_to_grow, .. } = request;
+        let mut layouts = self.cluster.watch_layouts();
+        let (mut has_grown, begun) = (false, self.cluster.clock.boot());
+        loop {
+            let current = layouts.borrow_and_update().clone();
+            if let Some(picked) = self.pick(request, avoid) {
+                return Ok(picked);
+            }
+            let is_returning = current.layouts.get(key).is_some_and(|layout| layout.returning > 0);
+            let is_early = self.cluster.clock.since(begun) < RETURN_LIMIT;
+            if self.cluster.awaits_servers(&current, key) || (is_returning && is_early) {
+                // Either a server joins, or the time to wait for it passes.
+                let _ = tokio::time::timeout(JOIN_PAUSE, layouts.changed()).await;
+                continue;
+            }
+            if has_grown {
+                return Err(all_refuse());
+            }
+            let Some(mut progress) = self.executor.grow(&current, key, wish, *volumes_to_grow)
+            else {
+                continue;
+            };
+            tokio::select! {
+                _ = layouts.changed() => {}
+                ended = end_of(&mut progress) => {
+                    ended?;
+                    has_grown = true;
+                }
+            }
+        }
+    }
+}
+
+/// The end of a growth; one whose task is gone was stopped with the process.
+async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<(), Problem> {
+    let is_over = |progress: &Progress| *progress != Progress::Running;
+    match progress.wait_for(is_over).await.as_deref() {
+        Ok(Progress::Ended(result)) => result.clone(),
+        Ok(Progress::Running) | Err(_) => {
+            let message = "cannot assign a fid: the master is shutting down; use another master, \
+                           or try again";
+            Err(Problem::new(Code::NotReady, message))
+        }
+    }
+}
+
+fn all_refuse() -> Problem {
+    let message = "no writable volumes: all eligible volumes reject writes; run `dulse status` \
+                   for the cause";
+    Problem::new(Code::NoWritableVolume, message)
+}

@@ -1,0 +1,6 @@
+//! Fid assignment. `assigner` serves it on the leader, and `forward` takes a follower's requests there.
+
+mod assigner;
+pub(crate) mod forward;
+
+pub(crate) use assigner::{AssignRequest, Assigner, Assignment};

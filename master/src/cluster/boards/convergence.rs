@@ -1,0 +1,58 @@
+//! This master's flags, and what it has seen of uploads. None of it is replicated.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use dulse_shared::clock::BootTime;
+use parking_lot::Mutex;
+
+use crate::{cluster_state::desired::DefaultReplication, volume_layout::LayoutKey};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Settings {
+    pub(crate) default_replication: DefaultReplication,
+    pub(crate) s3_only: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ConvergenceBoard {
+    settings: OnceLock<Settings>,
+    /// Only layouts that have volumes, so that made-up requests neither fill it nor affect the verdict.
+    pub(crate) requested_at: Mutex<HashMap<LayoutKey, BootTime>>,
+    refused_assigns: AtomicU64,
+    /// The voters whose default replication differs from this master's.
+    pub(crate) dissenters: Mutex<Vec<String>>,
+}
+
+impl ConvergenceBoard {
+    pub(crate) fn configure(&self, settings: Settings) {
+        self.settings.get_or_init(|| settings);
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        self.settings.get().copied().unwrap_or_default()
+    }
+
+    /// Notes an assignment that was requested in a layout with volumes.
+    pub(crate) fn note_request(&self, key: &LayoutKey, now: BootTime) {
+        let mut requested_at = self.requested_at.lock();
+        match requested_at.get_mut(key) {
+            Some(at) => *at = now,
+            None => drop(requested_at.insert(key.clone(), now)),
+        }
+    }
+
+    pub(crate) fn note_refusal(&self) {
+        self.refused_assigns.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The assignments that this master has refused, for lack of a writable volume or a leader.
+    pub(crate) fn refused_assigns(&self) -> u64 {
+        self.refused_assigns.load(Ordering::Relaxed)
+    }
+}

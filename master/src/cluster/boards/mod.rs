@@ -1,0 +1,16 @@
+//! In-memory state that a loop shares with the routes and with other loops. None of it is replicated.
+//!
+//! A board holds data and queries on it. The work is done in the layer of the same name.
+
+mod coding;
+mod colocation;
+mod continuation;
+mod convergence;
+mod events;
+
+pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
+pub use colocation::Colocation;
+pub(crate) use colocation::{ColocationBoard, Colocations, Permission};
+pub(crate) use continuation::AwaitedServers;
+pub(crate) use convergence::{ConvergenceBoard, Settings};
+pub(crate) use events::{EventBoard, NumberedEvent};

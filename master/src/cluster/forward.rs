@@ -1,0 +1,131 @@
+//! What only the leader can do, asked of any master: followers ask the leader on its cluster port.
+//!
+//! While no master leads, a request waits for the next leader, which comes within a second unless
+//! too few masters are left. A leader that does not answer is given up as soon as another one is
+//! known.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
+    wire::{Code, Problem},
+};
+use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
+
+use super::Cluster;
+use crate::raft::Leadership;
+
+/// A request waits this long for somebody to lead: an election and the first grant of keys take
+/// less. A client with other masters to ask should not be kept from them for longer.
+const LEADER_WAIT: Duration = Duration::from_millis(1_500);
+/// Between two looks at who leads.
+const LOOK_PAUSE: Duration = Duration::from_millis(10);
+/// A leader that handed over still responds to the requests that it took before.
+const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
+
+/// Does `here` what is asked if this master leads; else asks the leader, at `path`, with `body`.
+/// Only for requests that are safe to repeat.
+pub(crate) async fn at_leader<Q, A, F>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    path: &str,
+    body: impl Fn() -> Q,
+    limit: Duration,
+    here: impl Fn() -> F,
+) -> Result<A, Problem>
+where
+    Q: Serialize + Sync,
+    A: DeserializeOwned,
+    F: Future<Output = Result<A, Problem>>,
+{
+    let body = &body;
+    let there =
+        |leader| async move { ask_leader(cluster, peers, leader, path, &body(), limit).await };
+    route_to_leader(cluster, here, there).await
+}
+
+/// One attempt of a request that is safe to repeat. It ends as soon as another master leads.
+pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    leader: ServerAddress,
+    path: &str,
+    body: &Q,
+    limit: Duration,
+) -> Result<A, Problem> {
+    let address = leader.cluster();
+    tokio::select! {
+        answer = peers.post(&address, path, body, limit) => {
+            answer.map_err(|error| not_answered(&leader, error))
+        }
+        () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
+    }
+}
+
+/// Calls `here` if this master leads, else `there` with the leader. Retries across an election for as
+/// long as they fail with [`Code::NoLeader`].
+pub(crate) async fn route_to_leader<A, H, T>(
+    cluster: &Cluster,
+    here: impl Fn() -> H,
+    there: impl Fn(ServerAddress) -> T,
+) -> Result<A, Problem>
+where
+    H: Future<Output = Result<A, Problem>>,
+    T: Future<Output = Result<A, Problem>>,
+{
+    let mut deadline = None;
+    loop {
+        let done = if cluster.log.is_elected() {
+            here().await
+        } else if let Leadership { leader: Some(leader), is_leader: false, .. } =
+            cluster.log.leadership()
+        {
+            there(leader).await
+        } else {
+            Err(cluster.log.not_leading(None))
+        };
+        if !matches!(&done, Err(problem) if problem.code == Code::NoLeader) {
+            return done;
+        }
+        let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
+        tokio::time::sleep(LOOK_PAUSE).await;
+        if Instant::now() >= deadline {
+            return done;
+        }
+    }
+}
+
+/// Resolves a little after a master other than `leader` is known to lead.
+pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
+    while cluster.log.leadership().leader.is_none_or(|known| known == *leader) {
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+    tokio::time::sleep(LAST_RESPONSE_WAIT).await;
+}
+
+/// Resolves when the present leader is not known to lead any more.
+async fn another_leads(cluster: &Cluster) {
+    let present = cluster.log.leadership().leader;
+    while cluster.log.leadership().leader == present {
+        tokio::time::sleep(LOOK_PAUSE).await;
+    }
+}
+
+pub(crate) fn not_answered(leader: &ServerAddress, error: PeerError) -> Problem {
+    match error {
+        // It stops, or found out that it leads no more.
+        PeerError::Refused { code: Some(Code::NotReady), message, .. } => {
+            Problem::new(Code::NoLeader, message)
+        }
+        PeerError::Refused { code: Some(code), message, .. } => Problem::new(code, message),
+        error => {
+            let message =
+                format!("cannot forward the request to the leader {}: {error}", leader.public());
+            Problem::new(Code::NoLeader, message)
+        }
+    }
+}

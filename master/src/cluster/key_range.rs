@@ -1,0 +1,184 @@
+//! Needle keys handed out from memory, without asking the other masters each time.
+//!
+//! Invariant: a key is handed out at most once in the life of the cluster, whatever clocks, pauses
+//! or mistaken leaders do. A range comes from a `GrantKeys` that this master itself committed, is
+//! used in the term in which it was asked for and no other, and is never written down: what is left of
+//! it when the process or the term ends is lost, as is a range whose grant was committed but not heard
+//! of. Keys are 64 bits wide; grants are small all the same, because some clients can only handle keys
+//! below 2³².
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_shared::wire::{Code, Problem};
+use parking_lot::RwLock;
+use tokio::{sync::Mutex, time::timeout};
+
+use super::ClusterLog;
+use crate::cluster_state::{Command, Outcome};
+
+/// Keys in a grant: a second of assigns at full speed, and little to lose at a restart.
+const GRANT: u64 = 100_000;
+/// The most that one caller can have.
+pub(crate) const MAX_GRANT: u64 = 1 << 20;
+/// A key at most this far above all granted ones was invented by a client that counts on; keys
+/// go on above it. One further away is an accident, and would waste most of the key space.
+pub(crate) const MAX_JUMP: u64 = 1 << 24;
+/// The caller ahead may wait for a grant for so long.
+const LIMIT: Duration = Duration::from_secs(5);
+
+/// Hands out needle keys while this master leads.
+pub(crate) struct KeyRange {
+    log: Arc<dyn ClusterLog>,
+    range: RwLock<Range>,
+    /// Keys below this were seen on volume servers.
+    at_least: AtomicU64,
+    /// Held by whoever asks for the next range, so that one is asked for at a time.
+    asking: Mutex<()>,
+}
+
+/// The keys of a grant.
+#[derive(Default)]
+struct Range {
+    term: u64,
+    /// The next to be handed out.
+    next: AtomicU64,
+    /// One past the last.
+    end: u64,
+}
+
+impl KeyRange {
+    /// An empty range.
+    pub(crate) fn new(log: Arc<dyn ClusterLog>) -> Self {
+        let (range, at_least, asking) = Default::default();
+        Self { log, range, at_least, asking }
+    }
+
+    /// The first of `count` consecutive keys, at least one and at most [`MAX_GRANT`], that are nobody
+    /// else's. Waits for the next range when this one has run out.
+    pub(crate) async fn take(&self, count: u64) -> Result<u64, Problem> {
+        if let Some(first) = self.take_here(count) {
+            return Ok(first);
+        }
+        let asking = timeout(LIMIT, self.asking.lock()).await;
+        let _asking = asking.map_err(|_| {
+            let message =
+                "cannot assign a fid: the masters timed out allocating needle keys; try again";
+            Problem::new(Code::NoLeader, message)
+        })?;
+        // Somebody may have got a range while this waited for its turn.
+        if let Some(first) = self.take_here(count) {
+            return Ok(first);
+        }
+        let Some(term) = self.log.confirmed_term() else {
+            return Err(self.log.not_leading(self.log.leadership().leader));
+        };
+        let at_least = self.at_least.load(Ordering::Relaxed);
+        let command = Command::GrantKeys { count: count.max(GRANT), at_least };
+        match self.log.propose(command).await? {
+            Outcome::Keys { first, count: granted } => {
+                let next = AtomicU64::new(first.saturating_add(count));
+                *self.range.write() = Range { term, next, end: first.saturating_add(granted) };
+                Ok(first)
+            }
+            Outcome::Refused { refusal } => {
+                Err(Problem::new(Code::NoWritableVolume, refusal.to_string()))
+            }
+            other => Err(Problem::new(
+                Code::Internal,
+                format!(
+                    "internal error: needle key allocation returned the unexpected result {other:?}"
+                ),
+            )),
+        }
+    }
+
+    /// The same from the range in hand.
+    fn take_here(&self, count: u64) -> Option<u64> {
+        let term = self.log.confirmed_term()?;
+        let range = self.range.read();
+        let at_least = self.at_least.load(Ordering::Relaxed);
+        let after = |next: u64| {
+            let end = next.max(at_least).checked_add(count)?;
+            (range.term == term && end <= range.end).then_some(end)
+        };
+        let taken = range.next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after);
+        taken.ok().map(|next| next.max(at_least))
+    }
+
+    /// Keeps all keys handed out from now on above `key`, which a volume server has on its disk, unless
+    /// it is too far above the granted ones to be followed.
+    pub(crate) fn keep_above(&self, key: u64) {
+        if key <= self.log.read(|state| state.next_key).saturating_add(MAX_JUMP) {
+            self.at_least.fetch_max(key.saturating_add(1), Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::testing::LoneLog;
+
+    fn keys() -> KeyRange {
+        KeyRange::new(Arc::new(LoneLog::founded(true)))
+    }
+
+    #[tokio::test]
+    async fn many_callers_at_once_never_get_a_key_twice() {
+        let keys = keys();
+        let caller = async |n: u64| {
+            let mut taken = Vec::new();
+            for round in 0..400 {
+                let count = 1 + (n * 7 + round) % 90;
+                let first = keys.take(count).await.unwrap();
+                taken.extend(first..first + count);
+                tokio::task::yield_now().await;
+            }
+            taken
+        };
+        let taken = futures_util::future::join_all((0..8).map(caller)).await;
+        let taken: Vec<u64> = taken.into_iter().flatten().collect();
+        let distinct: BTreeSet<u64> = taken.iter().copied().collect();
+        assert_eq!(distinct.len(), taken.len());
+        assert!(taken.len() > usize::try_from(GRANT).unwrap());
+        assert!(!distinct.contains(&0));
+    }
+
+    #[tokio::test]
+    async fn a_range_is_used_in_its_own_term_only() {
+        let log = Arc::new(LoneLog::founded(true));
+        let keys = KeyRange::new(log.clone());
+        assert_eq!(keys.take(1).await, Ok(1));
+        assert_eq!(keys.take(1).await, Ok(2));
+        log.elect_again();
+        assert_eq!(keys.take(1).await, Ok(GRANT + 1));
+    }
+
+    #[tokio::test]
+    async fn who_does_not_lead_has_no_keys() {
+        let keys = KeyRange::new(Arc::new(LoneLog::founded(false)));
+        assert_eq!(keys.take(1).now_or_never().unwrap().unwrap_err().code, Code::NoLeader);
+    }
+
+    #[tokio::test]
+    async fn keys_go_on_above_one_that_a_client_invented_unless_it_is_far_away() {
+        let keys = keys();
+        assert_eq!(keys.take(1).await, Ok(1));
+        keys.keep_above(5_000);
+        assert_eq!(keys.take(1).await, Ok(5_001));
+        keys.keep_above(3_000);
+        keys.keep_above(1_000_000);
+        keys.keep_above(1 << 40);
+        assert_eq!(keys.take(1).await, Ok(1_000_001));
+    }
+}

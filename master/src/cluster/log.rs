@@ -1,0 +1,259 @@
+//! What the master needs of the agreed state, whoever keeps it.
+//!
+//! In a running master that is Raft; in a test a single state in memory. The trait is small so
+//! that everything above it is tested without consensus.
+
+use std::sync::Arc;
+
+use dulse_shared::{
+    id::ClusterId,
+    net::address::ServerAddress,
+    wire::{ChangeMasters, Code, MasterReport, Problem, Row, Timeline},
+};
+use futures_util::{FutureExt, future::BoxFuture};
+
+use crate::{
+    cluster_state::{
+        ClusterState, Command, Outcome,
+        desired::{DesiredChange, DesiredState},
+    },
+    finding::Finding,
+    raft::{Leadership, ProposeError, Raft},
+};
+
+/// The agreed state and the way to change it.
+pub(crate) trait ClusterLog: Send + Sync {
+    /// Commits and applies a command; what applying it gave. Only the leader can.
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// The same for the desired state. Only from feature level 3 on.
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
+
+    /// The applied desired state. Do not call it while the state is shown.
+    fn desired(&self) -> Arc<DesiredState>;
+
+    /// Shows the applied state, under a short lock: `look` must not block.
+    fn show(&self, look: &mut dyn FnMut(&ClusterState));
+
+    /// A number that grows with every change of the state.
+    fn applied(&self) -> u64;
+
+    fn leadership(&self) -> Leadership;
+
+    /// The term in which this master leads, if it does.
+    fn confirmed_term(&self) -> Option<u64> {
+        let Leadership { is_leader, term, .. } = self.leadership();
+        is_leader.then_some(term)
+    }
+
+    /// Whether the masters elected this one, though their cluster may have no name yet.
+    fn is_elected(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
+    /// Whether this master leads, and was confirmed so recently that no successor exists yet, whatever
+    /// election timeouts the others have.
+    fn may_grant_leases(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
+    /// Whether this master is a survivor that has yet to catch up from the volume servers.
+    fn is_recovering(&self) -> bool {
+        self.desired().is_recovering()
+    }
+
+    /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
+    fn check_timeline(&self, _witness: &str, _theirs: Timeline) -> Option<String> {
+        None
+    }
+
+    /// All masters; none where there is but this one.
+    fn masters(&self) -> Vec<MasterReport> {
+        Vec::new()
+    }
+
+    /// Every member and every address in `--peers`, and whether a master responds there now. Takes about a
+    /// second at most.
+    fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
+        std::future::ready(Vec::new()).boxed()
+    }
+
+    /// The masters that run, but refuse the leader's heartbeats until their disks have space.
+    fn masters_with_full_disks(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Changes who the masters are. Only the leader can.
+    fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>>;
+
+    /// What keeps the masters from coming together, as far as this one knows.
+    fn obstacle(&self) -> Option<String> {
+        None
+    }
+
+    /// A row of this master's own catalog, which may lag. `None` if it is absent or unreadable.
+    fn catalog_row(&self, _key: &str) -> Option<Row> {
+        None
+    }
+
+    /// What is wrong with the masters' replication or catalogs.
+    fn findings(&self) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// A volume server of `cluster` reported while this master is in no cluster.
+    fn hear_cluster(&self, _server: &str, _cluster: ClusterId) {}
+}
+
+impl ClusterLog for Raft {
+    fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.proposals.propose(command).boxed()
+    }
+
+    fn propose_desired(
+        &self,
+        change: DesiredChange,
+    ) -> BoxFuture<'_, Result<Outcome, ProposeError>> {
+        self.proposals.propose(change).boxed()
+    }
+
+    fn desired(&self) -> Arc<DesiredState> {
+        self.applied.desired()
+    }
+
+    fn show(&self, look: &mut dyn FnMut(&ClusterState)) {
+        self.applied.read(look);
+    }
+
+    fn applied(&self) -> u64 {
+        self.applied.index()
+    }
+
+    fn leadership(&self) -> Leadership {
+        self.status.leadership()
+    }
+
+    fn confirmed_term(&self) -> Option<u64> {
+        self.status.confirmed_term()
+    }
+
+    fn is_elected(&self) -> bool {
+        self.status.is_elected()
+    }
+
+    fn is_recovering(&self) -> bool {
+        self.applied.is_recovering()
+    }
+
+    fn check_timeline(&self, witness: &str, theirs: Timeline) -> Option<String> {
+        Self::check_timeline(self, witness, theirs)
+    }
+
+    fn masters(&self) -> Vec<MasterReport> {
+        self.status.masters()
+    }
+
+    fn reachable_masters(&self) -> BoxFuture<'_, Vec<(String, bool)>> {
+        Self::reachable_masters(self).boxed()
+    }
+
+    fn masters_with_full_disks(&self) -> Vec<String> {
+        Self::masters_with_full_disks(self)
+    }
+
+    fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>> {
+        async move {
+            match change {
+                ChangeMasters::Add(address) => self.members.add(&address).await,
+                ChangeMasters::Remove(address) => self.members.remove(&address).await,
+                ChangeMasters::Transfer(address) => {
+                    self.members.transfer_to(address.as_ref()).await
+                }
+            }
+        }
+        .boxed()
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        Self::obstacle(self)
+    }
+
+    fn may_grant_leases(&self) -> bool {
+        self.status.may_grant_leases()
+    }
+
+    fn findings(&self) -> Vec<Finding> {
+        Self::findings(self)
+    }
+
+    fn catalog_row(&self, key: &str) -> Option<Row> {
+        self.catalog.rows(&[key.to_owned()]).ok()?.pop()?
+    }
+
+    fn hear_cluster(&self, server: &str, cluster: ClusterId) {
+        self.naming.hear_cluster(server, cluster);
+    }
+}
+
+impl dyn ClusterLog {
+    /// Computes something from the applied state, under a short lock.
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
+        let mut read = Some(read);
+        let mut result = None;
+        self.show(&mut |state| result = read.take().map(|read| read(state)));
+        #[expect(clippy::expect_used, reason = "show calls its argument exactly once")]
+        result.expect("the state was shown")
+    }
+
+    /// Whether this master does.
+    pub(crate) fn leads(&self) -> bool {
+        self.confirmed_term().is_some()
+    }
+
+    /// An error that names the leader, unless this master is it.
+    pub(crate) fn require_leadership(&self) -> Result<(), Problem> {
+        if self.leads() {
+            return Ok(());
+        }
+        Err(self.not_leading(self.leadership().leader))
+    }
+
+    /// Why no master leads, if none is known to: a sentence.
+    pub(crate) fn why_leaderless(&self) -> Option<String> {
+        let leadership = self.leadership();
+        let has_leader = leadership.is_leader || leadership.leader.is_some();
+        let why = match self.obstacle() {
+            None if has_leader => return None,
+            None => "fids cannot be assigned; check that a majority of the masters is running"
+                .to_owned(),
+            Some(obstacle) => obstacle,
+        };
+        Some(format!("the cluster has no leader: {why}"))
+    }
+
+    /// Says that this master does not lead but, perhaps, `leader`; or why nobody does.
+    pub(crate) fn not_leading(&self, leader: Option<ServerAddress>) -> Problem {
+        match self.obstacle() {
+            Some(why) if leader.is_none() => {
+                Problem::new(Code::NoLeader, format!("the cluster has no leader: {why}"))
+            }
+            _ => ProposeError::NotLeader { leader }.into(),
+        }
+    }
+}
+
+/// For commands that are safe to repeat. Catalog commits are not, and have their own mapping.
+impl From<ProposeError> for Problem {
+    fn from(error: ProposeError) -> Self {
+        let code = match error {
+            ProposeError::NotLeader { .. } | ProposeError::Unknown { .. } => Code::NoLeader,
+            ProposeError::Overloaded => Code::Overloaded,
+            ProposeError::TooLarge { .. } => Code::Internal,
+            ProposeError::Stopped => Code::NotReady,
+        };
+        Self::new(code, error.to_string())
+    }
+}

@@ -1,0 +1,21 @@
+//! This master's knowledge of the cluster, which every loop and route shares as a [`Cluster`].
+//!
+//! - `handle`: the replicated state, the topology and the layouts built from both, within `rebuild_budget`.
+//! - `log`: reads and proposes changes to the replicated state. `forward`: takes a request to the leader.
+//! - `leases`, `key_range`: what the leader grants from memory.
+//! - `boards`, `events`: what the loops publish.
+//! - `upgrade`, `rollback`: raising the feature level, and detecting masters that lost history.
+
+pub(crate) mod boards;
+mod events;
+pub(crate) mod forward;
+mod handle;
+pub(crate) mod key_range;
+mod leases;
+mod log;
+mod rebuild_budget;
+pub(crate) mod rollback;
+pub(crate) mod upgrade;
+
+pub(crate) use handle::Cluster;
+pub(crate) use log::ClusterLog;

@@ -1,0 +1,290 @@
+//! What the cluster converges to, as far as [`ClusterState`] does not say it. Replicated with Raft from
+//! [`FeatureLevel::CONVERGENCE`] on.
+//!
+//! It is a separate type because `ClusterState` and `Command` are public, and cannot gain members. Like them it
+//! is pure and deterministic.
+//!
+//! [`FeatureLevel::CONVERGENCE`]: dulse_shared::wire::FeatureLevel::CONVERGENCE
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
+
+use dulse_shared::{
+    id::{ReplicaPlacement, VolumeId},
+    wire::{ErasureCode, Timeline, VolumeConfig},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ClusterState, Command, Outcome, Recovery,
+    continuation::{self, Continuation},
+};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct DesiredState {
+    /// The default on which all voters last agreed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) default_replication: Option<DefaultReplication>,
+    /// Volumes that were created under a lower implicit default. It may list deleted ones.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    outgrown: BTreeSet<VolumeId>,
+    /// The codes of volumes that were forced to a narrower one, or to replicas.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) wanted_codes: BTreeMap<VolumeId, ErasureCode>,
+    /// The addresses of masters that an operator removed. They do not join from `--peers`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) removed_masters: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Timeline::is_initial")]
+    pub(crate) timeline: Timeline,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) continuation: Option<Continuation>,
+}
+
+/// The replication of an upload that names none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct DefaultReplication {
+    pub(crate) placement: ReplicaPlacement,
+    /// It follows from the cluster's shape, and not from `--default-replication`.
+    pub(crate) is_implicit: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case")]
+pub(crate) enum DesiredChange {
+    RecordReplication {
+        default: DefaultReplication,
+    },
+    /// Gives an outgrown volume the default replication. Repair then adds its replicas.
+    RaiseReplication {
+        volume: VolumeId,
+    },
+    /// Sets or clears the code that a volume returns to.
+    WantCode {
+        volume: VolumeId,
+        code: Option<ErasureCode>,
+    },
+    RemoveMaster {
+        address: String,
+    },
+    AdmitMaster {
+        address: String,
+    },
+    /// Takes over a cluster whose masters are lost, and which was recovered from a survivor before.
+    RecoverOnTimeline {
+        recovery: Recovery,
+        timeline: Timeline,
+    },
+    /// Takes over newer configurations from sidecars.
+    AdoptVolumes {
+        volumes: Vec<Arc<VolumeConfig>>,
+    },
+    FinishContinuation,
+}
+
+impl DesiredState {
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.continuation.is_some_and(|continuation| continuation.is_pending)
+    }
+
+    /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
+    pub(crate) fn outgrown<'a>(
+        &'a self,
+        state: &'a ClusterState,
+        default: DefaultReplication,
+    ) -> impl Iterator<Item = &'a VolumeConfig> {
+        state.configs().filter(move |config| self.is_outgrown(state, config, default))
+    }
+
+    fn is_outgrown(
+        &self,
+        state: &ClusterState,
+        config: &VolumeConfig,
+        default: DefaultReplication,
+    ) -> bool {
+        let had_implicit_default = self
+            .default_replication
+            .is_some_and(|recorded| recorded.is_implicit && recorded.placement == config.placement);
+        config.placement.copies() < default.placement.copies()
+            && !state.placements.contains_key(&config.collection)
+            && (had_implicit_default || self.outgrown.contains(&config.id))
+    }
+
+    /// Applies one committed change.
+    pub(crate) fn apply(&mut self, state: &mut ClusterState, change: &DesiredChange) -> Outcome {
+        let mut ids = Vec::new();
+        match change {
+            DesiredChange::RecordReplication { default } => {
+                self.outgrown = self.outgrown(state, *default).map(|config| config.id).collect();
+                self.default_replication = Some(*default);
+            }
+            DesiredChange::RaiseReplication { volume } => ids.extend(self.raise(state, *volume)),
+            DesiredChange::WantCode { volume, code } => {
+                match code {
+                    Some(code) => self.wanted_codes.insert(*volume, *code),
+                    None => self.wanted_codes.remove(volume),
+                };
+                self.wanted_codes.retain(|id, _| state.volumes.contains_key(id));
+            }
+            DesiredChange::RemoveMaster { address } => {
+                self.removed_masters.insert(address.clone());
+            }
+            DesiredChange::AdmitMaster { address } => {
+                self.removed_masters.remove(address);
+            }
+            DesiredChange::RecoverOnTimeline { recovery, timeline } => {
+                let outcome = state.apply(&Command::RecoverCluster(*recovery));
+                if matches!(outcome, Outcome::Founded { .. }) {
+                    self.timeline = self.timeline.max(*timeline);
+                }
+                return outcome;
+            }
+            DesiredChange::AdoptVolumes { volumes } => continuation::adopt(state, volumes),
+            DesiredChange::FinishContinuation => {
+                self.continuation.iter_mut().for_each(|it| it.is_pending = false);
+            }
+        }
+        Outcome::Changed { ids }
+    }
+
+    /// The epoch stays: the next one brings the new replicas.
+    fn raise(&mut self, state: &mut ClusterState, id: VolumeId) -> Option<VolumeId> {
+        let default = self.default_replication?;
+        let is_due = self.is_outgrown(state, state.volume(id)?, default);
+        self.outgrown.remove(&id);
+        let config = state.volumes.get_mut(&id).filter(|_| is_due)?;
+        Arc::make_mut(config).placement = default.placement;
+        Some(id)
+    }
+}
+
+/// Everything that the masters replicate, apart from the catalog.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ReplicatedState {
+    pub(crate) cluster: ClusterState,
+    pub(crate) desired: Arc<DesiredState>,
+}
+
+/// A change of the [`ReplicatedState`]: one entry of the Raft log.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Proposal {
+    Cluster(Command),
+    /// Propose it only at feature level 3 or higher: older masters cannot read it.
+    Desired(DesiredChange),
+}
+
+impl ReplicatedState {
+    pub(crate) fn apply(&mut self, proposal: &Proposal) -> Outcome {
+        match proposal {
+            Proposal::Cluster(command) => self.cluster.apply(command),
+            Proposal::Desired(change) => {
+                Arc::make_mut(&mut self.desired).apply(&mut self.cluster, change)
+            }
+        }
+    }
+}
+
+impl From<ClusterState> for ReplicatedState {
+    fn from(cluster: ClusterState) -> Self {
+        Self { cluster, desired: Arc::default() }
+    }
+}
+
+impl From<Command> for Proposal {
+    fn from(command: Command) -> Self {
+        Self::Cluster(command)
+    }
+}
+
+impl From<DesiredChange> for Proposal {
+    fn from(change: DesiredChange) -> Self {
+        Self::Desired(change)
+    }
+}
+
+/// Raft's own log shows it.
+impl fmt::Display for Proposal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::Incarnation;
+
+    use super::*;
+    use crate::testing::{plain_layout, server};
+
+    fn default(placement: &str, is_implicit: bool) -> DefaultReplication {
+        DefaultReplication { placement: placement.parse().unwrap(), is_implicit }
+    }
+
+    fn create(state: &mut ReplicatedState, collection: &str) {
+        let (key, members) = (plain_layout(), vec![vec![(server(1), Incarnation(1))]]);
+        let collection = collection.parse().unwrap();
+        state.cluster.apply(&Command::CreateVolumes {
+            collection,
+            placement: key.placement,
+            ttl: key.ttl,
+            disk: key.disk,
+            members,
+        });
+    }
+
+    fn record(state: &mut ReplicatedState, default: DefaultReplication) {
+        state.apply(&DesiredChange::RecordReplication { default }.into());
+    }
+
+    /// The replicas that each volume has after it was asked to be raised.
+    fn raise_all(state: &mut ReplicatedState) -> Vec<usize> {
+        for id in state.cluster.volumes.keys().copied().collect::<Vec<_>>() {
+            state.apply(&DesiredChange::RaiseReplication { volume: id }.into());
+        }
+        state.cluster.configs().map(|config| config.placement.copies()).collect()
+    }
+
+    #[test]
+    fn only_the_volumes_of_an_implicit_default_follow_its_rise() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("000", true));
+        create(&mut state, "");
+        create(&mut state, "pinned");
+        let (collection, placement) = ("pinned".parse().unwrap(), ReplicaPlacement::default());
+        state.cluster.apply(&Command::PlaceCollection { collection, placement });
+        record(&mut state, default("001", true));
+        // Its upload asked for one replica.
+        create(&mut state, "");
+        assert_eq!(raise_all(&mut state), [2, 1, 1]);
+    }
+
+    #[test]
+    fn volumes_of_an_explicit_or_unrecorded_default_stay() {
+        for before in [Some(default("000", false)), None] {
+            let mut state = ReplicatedState::default();
+            before.into_iter().for_each(|before| record(&mut state, before));
+            create(&mut state, "");
+            record(&mut state, default("001", true));
+            assert_eq!(raise_all(&mut state), [1]);
+        }
+    }
+
+    #[test]
+    fn a_default_that_falls_again_raises_nothing() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("000", true));
+        create(&mut state, "");
+        record(&mut state, default("001", true));
+        record(&mut state, default("000", true));
+        assert_eq!(state.desired.outgrown, BTreeSet::new());
+        assert_eq!(raise_all(&mut state), [1]);
+    }
+}

@@ -1,0 +1,137 @@
+//! Keeps volumes with several copies whole, and moves copies: the leader's loop.
+//!
+//! It tells servers the newest configurations, asks how far logs go, and has Raft begin the epochs that
+//! follow from that. Which those are is decided by [`RepairPlanner`].
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use dulse_shared::{
+    id::{ClusterId, ServerId, VolumeId},
+    net::{
+        peer::{PeerClient, PeerError},
+        tasks::Tasks,
+    },
+    wire::CopyReport,
+};
+use tokio::{task::JoinSet, time::timeout};
+
+use super::planner::{RepairPlanner, Turn};
+use crate::{
+    cluster::Cluster,
+    cluster_state::{Command, NextEpoch, VolumeChange},
+    finding::named,
+};
+
+/// Between two looks while epochs follow each other, and otherwise.
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(500);
+/// While all are whole: new layouts end it.
+const IDLE_PAUSE: Duration = Duration::from_secs(2);
+/// Epochs that wait for longer than this wait for something that takes its time.
+const BUSY: Duration = Duration::from_secs(30);
+/// Answers are waited for so long; what comes later counts the next time.
+const ANSWER_PAUSE: Duration = Duration::from_millis(50);
+/// A server syncs each volume that it is told of.
+const LIMIT: Duration = Duration::from_secs(10);
+
+type Asked = (ServerId, Vec<VolumeId>, Result<Vec<CopyReport>, PeerError>);
+
+pub(crate) struct Replicas {
+    cluster: Arc<Cluster>,
+    peers: PeerClient,
+    planner: RepairPlanner,
+    /// Servers that have not answered yet.
+    asking: HashSet<ServerId>,
+    answers: JoinSet<Asked>,
+}
+
+impl Replicas {
+    pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, repair_delay: Duration) -> Self {
+        let planner = RepairPlanner::new(cluster.clone(), repair_delay);
+        Self { cluster, peers, planner, asking: HashSet::new(), answers: JoinSet::new() }
+    }
+
+    pub(crate) async fn run(mut self, tasks: Tasks) {
+        let mut layouts = self.cluster.watch_layouts();
+        while !tasks.is_stopping() {
+            let pause = self.turn().await;
+            tokio::select! {
+                () = tokio::time::sleep(pause) => {}
+                _ = layouts.changed() => {}
+                () = tasks.stopped() => {}
+            }
+        }
+    }
+
+    /// Asks, plans and commits once; how long to wait before the next time.
+    async fn turn(&mut self) -> Duration {
+        let (cluster, due) = match self.planner.begin_turn() {
+            Turn::Follower => return PAUSE,
+            Turn::AwaitsServers => return BUSY_PAUSE,
+            Turn::Due(_, due) if due.is_empty() => return IDLE_PAUSE,
+            Turn::Due(cluster, due) => (cluster, due),
+        };
+        self.ask(cluster, &due).await;
+        let (volumes, ended) = self.planner.end_turn(&due);
+        if !ended.is_empty() {
+            tracing::info!("the replica move of {} has ended", named(ended.clone()));
+            let volumes = ended.into_iter().map(|id| (id, None)).collect();
+            drop(self.cluster.log.propose(Command::MoveCopies { volumes }).await);
+        }
+        if volumes.is_empty() {
+            return if self.planner.has_recent_work(BUSY) { BUSY_PAUSE } else { PAUSE };
+        }
+        volumes.iter().for_each(log_change);
+        match self.cluster.log.propose(Command::ChangeVolumes { volumes }).await {
+            Ok(_) => self.cluster.refresh(),
+            Err(error) => {
+                tracing::warn!("cannot update the replica sets of volumes, will retry: {error}");
+            }
+        }
+        Duration::ZERO
+    }
+
+    /// Tells every server with a copy, or that is given one, the newest configuration, and takes note of
+    /// how far its log goes.
+    async fn ask(&mut self, cluster: ClusterId, due: &[VolumeId]) {
+        for (server, (address, request)) in self.planner.requests(cluster, due) {
+            if self.asking.insert(server) {
+                let peers = self.peers.clone();
+                let volumes = request.volumes.iter().map(|config| config.id).collect();
+                self.answers.spawn(async move {
+                    let answer = peers.post(&address, "/replica/configure", &request, LIMIT).await;
+                    (server, volumes, answer)
+                });
+            }
+        }
+        let collect = async {
+            while let Some(Ok(asked)) = self.answers.join_next().await {
+                self.take_answer(asked);
+            }
+        };
+        // Those that are slow hold nobody up.
+        drop(timeout(ANSWER_PAUSE, collect).await);
+    }
+
+    fn take_answer(&mut self, (server, asked, answer): Asked) {
+        self.asking.remove(&server);
+        match answer {
+            Ok(reports) => self.planner.take_reports(server, asked, &reports),
+            Err(error) => {
+                tracing::debug!("cannot get the replication positions of server {server}: {error}");
+            }
+        }
+    }
+}
+
+fn log_change(change: &VolumeChange) {
+    let VolumeChange { id, members, to, .. } = change;
+    let copies = members.len();
+    match to {
+        NextEpoch::Seal => tracing::info!("volume {id} is read-only: {copies} replicas remain"),
+        NextEpoch::Repair { target } => {
+            tracing::info!("resynchronizing volume {id} on server {target}");
+        }
+        NextEpoch::Open => tracing::info!("volume {id} has {copies} replicas in sync"),
+    }
+}

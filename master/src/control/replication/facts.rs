@@ -1,0 +1,194 @@
+//! What the cluster state and the topology say about the replicas of one volume.
+
+use dulse_shared::{
+    capacity::Work,
+    id::VolumeId,
+    wire::{Condition, Member, Neighbour, VolumeConfig, VolumeState},
+};
+
+use crate::{
+    cluster_state::{ClusterState, Move},
+    placement::Room,
+    topology::{Topology, VolumeServer, has_sound_copy, replica_bytes},
+};
+
+/// Whether a member's copy is to be moved to another server.
+pub(super) fn has_leaving(state: &ClusterState, config: &VolumeConfig) -> bool {
+    config.members.iter().any(|member| state.is_leaving(config.id, member.server))
+}
+
+/// Whether a copy is gone from where it was.
+pub(crate) fn is_moved(moved: &Move, config: &VolumeConfig, topology: &Topology) -> bool {
+    let is_gone = topology.server(moved.from).is_some_and(|server| lacks(server, config.id));
+    is_gone && !config.has_member(moved.from)
+}
+
+/// Whether there is no room for a copy where it was to go.
+pub(super) fn is_in_vain(moved: &Move, config: &VolumeConfig, room: Room) -> bool {
+    let is_idle = config.state == VolumeState::Writable || !config.names(moved.to);
+    is_idle && config.has_member(moved.from) && room == Room::Nowhere
+}
+
+/// Whether its first files are still on their way.
+pub(crate) fn is_being_made(
+    state: &ClusterState,
+    topology: &Topology,
+    config: &VolumeConfig,
+) -> bool {
+    let is_alive = |server| topology.server(server).is_some_and(|server| server.is_alive);
+    state.unmade.contains(&config.id) && config.members.iter().all(|m| is_alive(m.server))
+}
+
+/// Whether a running server has nothing of the volume that it could answer with.
+pub(super) fn lacks(server: &VolumeServer, id: VolumeId) -> bool {
+    server.is_alive && server.seq > 0 && !server.volumes.contains_key(&id)
+}
+
+/// Whether a server has the replica of an unfinished repair, and still lacks the space for the rest. To
+/// resume that repair would only fail again.
+pub(super) fn cannot_resume(
+    server: &VolumeServer,
+    config: &VolumeConfig,
+    topology: &Topology,
+) -> bool {
+    let Some(own) = server.volumes.get(&config.id) else { return false };
+    own.was_never_written()
+        && !config.names(server.id)
+        && is_new_and_lacks_space(server, own.size_bytes, config, topology)
+}
+
+/// Whether a server was no member lately, and has no space for a replica beyond the `held_bytes` of it.
+fn is_new_and_lacks_space(
+    server: &VolumeServer,
+    held_bytes: u64,
+    config: &VolumeConfig,
+    topology: &Topology,
+) -> bool {
+    let work = if config.has_stubs() { Work::Reclaim } else { Work::Upload };
+    let mut written = topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
+    config.holders().all(|holder| holder.server != server.id)
+        && written.any(|(_, report)| {
+            replica_bytes(report).saturating_sub(held_bytes)
+                > server.usable_bytes(&config.disk, work)
+        })
+}
+
+/// The servers that have a copy of a volume, or are given one.
+pub(super) fn copies<'a>(
+    config: &'a VolumeConfig,
+    topology: &'a Topology,
+) -> impl Iterator<Item = &'a VolumeServer> {
+    let is_concerned =
+        |server: &&VolumeServer| config.names(server.id) || server.volumes.contains_key(&config.id);
+    topology.servers().filter(is_concerned)
+}
+
+/// The servers of a volume, and where they are reached. One that had it when it was last writable may have
+/// intact records in its trash.
+pub(crate) fn neighbours<'a>(
+    config: &'a VolumeConfig,
+    topology: &'a Topology,
+) -> impl Iterator<Item = Neighbour> + 'a {
+    let servers = topology.servers().filter(|server| {
+        config.names(server.id)
+            || server.volumes.contains_key(&config.id)
+            || config.holders().any(|holder| holder.server == server.id)
+            || config.has_shard_on(server.id)
+    });
+    servers.map(|server| Neighbour {
+        server: server.id,
+        url: server.url.clone(),
+        cluster_url: server.cluster_url.clone(),
+    })
+}
+
+/// Whether a member waits in vain for another.
+pub(super) fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
+    let mut reports = copies(config, topology).filter_map(|server| server.volumes.get(&config.id));
+    reports.any(|report| report.condition == Condition::Stuck && report.epoch == config.epoch)
+        || cannot_replace_damaged(config, topology)
+}
+
+/// Whether the target of a repair lacks the space to replace its damaged replica, which cannot also report that it
+/// is stuck.
+fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
+    let VolumeState::Repairing { target } = config.state else { return false };
+    topology.live_report(target, config.id).is_some_and(|(server, report)| {
+        report.condition == Condition::Damaged
+            && is_new_and_lacks_space(server, 0, config, topology)
+    })
+}
+
+/// Whether an operator said that a server of the volume comes back. Copying a stub is cheaper than refusing
+/// deletes until then.
+pub(super) fn is_awaited(
+    config: &VolumeConfig,
+    state: &ClusterState,
+    topology: &Topology,
+    now_secs: u64,
+) -> bool {
+    !config.has_stubs()
+        && config.holders().any(|member| {
+            let is_away = topology.server(member.server).is_none_or(|server| !server.is_alive);
+            is_away && state.awaited.get(&member.server).is_some_and(|until| now_secs < *until)
+        })
+}
+
+/// Whether it lacks members only because its code or its replication was raised. Then no server is worth waiting for.
+pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> bool {
+    let is_running = |holder: Member| {
+        let replica = topology.live_report(holder.server, config.id);
+        config.members.contains(&holder)
+            && replica.is_some_and(|(at, _)| at.incarnation == holder.run)
+    };
+    // A replicated volume that has lost a member is never writable with too few.
+    (config.coding.is_some() || config.state == VolumeState::Writable)
+        && config.members.len() < config.log_copies()
+        && config.holders().all(is_running)
+}
+
+/// Whether it has enough members and all of them run. It may still need a replica for one that is leaving, but no
+/// server is worth waiting for.
+pub(super) fn has_all_members(config: &VolumeConfig, topology: &Topology) -> bool {
+    let is_running = |member: &Member| {
+        let replica = topology.live_report(member.server, config.id);
+        replica.is_some_and(|(at, _)| at.incarnation == member.run && has_sound_copy(at, config.id))
+    };
+    config.members.len() >= config.log_copies() && config.members.iter().all(is_running)
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::BootTime,
+        wire::{Coding, CodingStage, Generation, GenerationId, Incarnation},
+    };
+
+    use super::*;
+    use crate::{
+        cluster_state::Command,
+        testing::{heartbeat, plain_layout, report, server, volume},
+    };
+
+    #[test]
+    fn a_coded_volume_waits_for_a_missing_member_but_not_for_an_additional_one() {
+        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: "001".parse().unwrap(),
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
+        });
+        let mut config = state.volume(volume(1)).unwrap().clone();
+        let (id, code, encoder) =
+            (GenerationId::from(1), "2+2".parse().unwrap(), config.members[0]);
+        let generations = vec![Generation { id, code, encoder, holders: Vec::new() }];
+        config.coding = Some(Box::new(Coding { stage: CodingStage::Coded, generations }));
+        let mut topology = Topology::default();
+        for (n, is_growing) in [(1, false), (2, true)] {
+            topology.receive(heartbeat(n, vec![report(1)]), BootTime::default()).unwrap();
+            assert_eq!(is_growing_its_log(&config, &topology), is_growing);
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! What volume servers say about their own disks, in words: directories that cannot be used, volumes
+//! that failed, volumes that have files and are not served.
+//!
+//! Pure. The standing of a volume says that something is wrong; this says what.
+
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Condition, UnservedVolume, VolumeConfig, bounded_sentence},
+};
+
+use crate::{
+    finding::{Finding, Verdict},
+    topology::{Topology, VolumeServer},
+};
+
+/// Sentences of one kind and server; its own page has all.
+const MAX_NAMED: usize = 10;
+
+/// What the servers that are alive report; `is_read` says whether a volume can be read elsewhere.
+pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for server in topology.alive() {
+        findings.extend(of_dirs(server));
+        findings.extend(server.warnings.iter().take(MAX_NAMED).map(|warning| {
+            let sentence = match &*warning.code {
+                // A working disk reports this for another one, which the sentence names.
+                "DISK_FAILED" => bounded_sentence(&warning.sentence),
+                _ => format!("{}: {}", server.url, bounded_sentence(&warning.sentence)),
+            };
+            Finding::new(Verdict::AtRisk, warning.code.clone(), sentence)
+        }));
+        findings.extend(of_troubled_volumes(server));
+        findings.extend(of_unserved_volumes(server, &is_read));
+    }
+    findings
+}
+
+/// What a member of a volume says about it, beyond its standing.
+pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<String> {
+    let mut servers = config.members.iter().filter_map(|member| topology.server(member.server));
+    servers.find_map(|server| {
+        let reported = server.volumes.get(&config.id).and_then(|report| report.trouble.as_deref());
+        let reason = reported.or_else(|| server.unserved_reason(config.id))?;
+        Some(format!("{} reports: {reason}", server.url))
+    })
+}
+
+fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
+    let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
+    troubled.take(MAX_NAMED).map(|(dir, trouble)| {
+        let sentence = format!("data directory {} on {} failed: {trouble}", dir.dir, server.url);
+        Finding::new(Verdict::Unavailable, "DIRECTORY_FAILED", sentence)
+    })
+}
+
+fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
+    let troubled = server.volumes.values().filter_map(|report| {
+        let trouble = report.trouble.as_deref()?;
+        let is_damaged = report.condition == Condition::Damaged;
+        let code = if is_damaged { "VOLUME_DAMAGED" } else { "VOLUME_FAILED" };
+        let sentence = format!("volume {} on {}: {trouble}", report.id, server.url);
+        Some(Finding::new(Verdict::AtRisk, code, sentence))
+    });
+    troubled.take(MAX_NAMED)
+}
+
+fn of_unserved_volumes(
+    server: &VolumeServer,
+    is_read: impl Fn(VolumeId) -> bool,
+) -> impl Iterator<Item = Finding> {
+    server.unserved.iter().take(MAX_NAMED).map(move |volume| {
+        let (verdict, hint) = match is_read(volume.id) {
+            true => (
+                Verdict::AtRisk,
+                "; other servers have replicas, so its remaining files can be moved away",
+            ),
+            false => (Verdict::Unavailable, ""),
+        };
+        let UnservedVolume { id, reason, .. } = volume;
+        let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
+        Finding::new(verdict, "VOLUME_NOT_SERVED", sentence)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::BootTime,
+        id::Collection,
+        wire::{DirReport, Heartbeat, VolumeReport, Warning},
+    };
+
+    use super::*;
+    use crate::testing::{dir, heartbeat, report, volume};
+
+    #[test]
+    fn a_server_s_own_reasons_reach_the_health_word_for_word() {
+        let failed = VolumeReport { trouble: Some("a sync failed".to_owned()), ..report(3) };
+        let unserved = UnservedVolume {
+            id: volume(4),
+            collection: Collection::default(),
+            reason: "4.dat is missing".to_owned(),
+        };
+        let gone = DirReport { trouble: Some("it was unmounted".to_owned()), ..dir(8, 0) };
+        let heartbeat = Heartbeat {
+            unserved: vec![unserved],
+            warnings: vec![Warning { code: "SLOW_SYNCS".into(), sentence: "they take 1 s".into() }],
+            dirs: vec![gone, dir(8, 1)],
+            ..heartbeat(1, vec![failed])
+        };
+        let mut topology = Topology::default();
+        topology.receive(heartbeat, BootTime::default()).unwrap();
+        let found = findings(&topology, |_| false).into_iter();
+        let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
+        let expected = [
+            ("DIRECTORY_FAILED", "data directory /data on 127.0.0.1:8081 failed: it was unmounted"),
+            ("SLOW_SYNCS", "127.0.0.1:8081: they take 1 s"),
+            ("VOLUME_FAILED", "volume 3 on 127.0.0.1:8081: a sync failed"),
+            ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),
+        ];
+        assert_eq!(found, expected.map(|(code, text)| (code.to_owned(), text.to_owned())));
+    }
+}

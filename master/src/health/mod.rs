@@ -1,0 +1,30 @@
+//! The cluster's health: one assessment, which pages, commands and metrics only render.
+//!
+//! "Healthy" means that uploads, reads and deletes work, and that the cluster is what its flags ask for. Each
+//! question is put to the function that serves the request or plans the work, and each finding names a cause and
+//! a remedy.
+//!
+//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `tolerance`: the questions.
+//! - `assessment`: their sum. `assessor`: how any master obtains it.
+
+mod assessment;
+mod assessor;
+pub(crate) mod disks;
+mod masters;
+mod progress;
+mod report;
+mod s3_status;
+mod servers;
+#[cfg(test)]
+mod tests;
+mod tolerance;
+mod uploads;
+mod volumes;
+
+pub(crate) use assessment::Assessment;
+#[cfg(test)]
+pub(crate) use assessment::{Vantage, assess};
+pub(crate) use assessor::{ASSESSMENT_ROUTE, Assessor};
+use report::Report;
+pub(crate) use report::{Health, gravity};
+pub(crate) use tolerance::Tolerance;

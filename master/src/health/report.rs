@@ -1,0 +1,80 @@
+//! The findings of an assessment, and the verdict that follows from them.
+
+use dulse_shared::wire::{Condition, Warning};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    finding::{Finding, Verdict},
+    volume_layout::Standing,
+};
+
+/// The verdict and why.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Health {
+    /// The gravest of the findings.
+    pub(crate) verdict: Verdict,
+    /// What the verdict means for those who use the cluster.
+    pub(crate) summary: String,
+    /// What was found, gravest first; empty when all is well.
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl Health {
+    pub(super) fn of(mut findings: Vec<Finding>, has_single_replicas: bool) -> Self {
+        findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
+        let verdict = findings.first().map_or(Verdict::Healthy, |finding| finding.verdict);
+        let summary = match verdict {
+            Verdict::Healthy if has_single_replicas => {
+                "Uploads, reads and deletes work. Some volumes have a single replica, and would be lost with their disk."
+            }
+            Verdict::Healthy => {
+                "Uploads, reads and deletes work, and every volume has all its replicas."
+            }
+            Verdict::AtRisk => "All data is readable, but the findings below need attention.",
+            Verdict::Unavailable => "Some data cannot currently be read or written.",
+        };
+        Self { verdict, summary: summary.to_owned(), findings }
+    }
+}
+
+/// What the questions have found so far.
+#[derive(Default)]
+pub(super) struct Report {
+    pub(super) findings: Vec<Finding>,
+    pub(super) notices: Vec<Warning>,
+}
+
+impl Report {
+    pub(super) fn find(
+        &mut self,
+        verdict: Verdict,
+        code: &'static str,
+        sentence: impl Into<String>,
+    ) {
+        self.findings.push(Finding::new(verdict, code, sentence));
+    }
+
+    pub(super) fn notice(&mut self, code: &str, sentence: impl Into<String>) {
+        self.notices.push(Warning { code: code.to_owned(), sentence: sentence.into() });
+    }
+}
+
+/// Standings that are part of a volume's ordinary life are no findings.
+pub(crate) const fn gravity(standing: Standing) -> Option<(Verdict, &'static str)> {
+    match standing {
+        Standing::Writable | Standing::Closed | Standing::Creating | Standing::Stopping => None,
+        Standing::Behind => Some((Verdict::AtRisk, "VOLUME_BEHIND")),
+        Standing::MissingCopies => Some((Verdict::AtRisk, "VOLUME_UNDER_REPLICATED")),
+        Standing::OnServer(condition) => match condition {
+            Condition::LowSpace | Condition::NoRoom => Some((Verdict::AtRisk, "LOW_SPACE")),
+            Condition::Corrupt => Some((Verdict::AtRisk, "VOLUME_CORRUPT")),
+            Condition::Damaged => Some((Verdict::AtRisk, "VOLUME_DAMAGED")),
+            Condition::Failed => Some((Verdict::AtRisk, "VOLUME_FAILED")),
+            _ => None,
+        },
+        Standing::Diverged => Some((Verdict::AtRisk, "VOLUME_DIVERGED")),
+        Standing::OtherKind => Some((Verdict::Unavailable, "VOLUME_OTHER_KIND")),
+        Standing::NotThere => Some((Verdict::Unavailable, "VOLUME_MISSING")),
+        Standing::ServerGone => Some((Verdict::Unavailable, "VOLUME_UNAVAILABLE")),
+    }
+}

@@ -1,0 +1,76 @@
+//! S3's background work and its catalog's state, as gateways last published them in the embedded catalog.
+
+use dulse_catalog::placement::{DATA_LOSS_KEY, FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
+use dulse_shared::wire::{S3Status, bounded_sentence};
+
+use crate::{
+    cluster::Cluster,
+    finding::{Finding, Verdict},
+};
+
+/// Gateways publish one finding for each kind of trouble.
+const MAX_FINDINGS: usize = 32;
+/// A fault that was not renewed for this long is that of a gateway that has stopped.
+const FAULT_LIFETIME_MS: u64 = 30_000;
+
+/// From this master's own copy of the catalog; `None` until a gateway has published one. Do not call it
+/// inside [`Cluster::look`].
+pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
+    let row = cluster.log.catalog_row(S3Status::KEY)?;
+    let mut status = serde_json::from_str(&row.value).unwrap_or_else(|error| {
+        let message = format!("the status that an S3 gateway published is invalid: {error}");
+        S3Status {
+            findings: vec![("S3_STATUS_INVALID".to_owned(), message)],
+            ..S3Status::default()
+        }
+    });
+    status.findings.truncate(MAX_FINDINGS);
+    for (_, message) in &mut status.findings {
+        *message = bounded_sentence(message);
+    }
+    Some(status)
+}
+
+/// The findings of `status` and of the catalog's placement, which are all at risk. Do not call it inside
+/// [`Cluster::look`].
+pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Finding> {
+    let published = status.iter().flat_map(|status| &status.findings);
+    let published =
+        published.map(|(code, message)| Finding::new(Verdict::AtRisk, code.clone(), message));
+    published.chain(migration(cluster)).chain(fault(cluster)).chain(data_loss(cluster)).collect()
+}
+
+fn data_loss(cluster: &Cluster) -> Option<Finding> {
+    let message = "an S3 volume was given up, so objects may be unreadable: restore the volume from a \
+                   backup, or upload again or delete the objects that `dulse s3 check` names; then run it again";
+    let row = cluster.log.catalog_row(DATA_LOSS_KEY);
+    row.map(|_| Finding::new(Verdict::AtRisk, "S3_DATA_LOST", message))
+}
+
+fn migration(cluster: &Cluster) -> Option<Finding> {
+    let row = cluster.log.catalog_row(PLACEMENT_KEY)?;
+    let placement: Placement = serde_json::from_str(&row.value).ok()?;
+    let message = "S3 writes are paused while the catalog is migrated: if `dulse s3 catalog migrate` is not \
+                   running, run it again, or cancel it with --abort";
+    matches!(placement.state, State::Frozen | State::Receiving)
+        .then(|| Finding::new(Verdict::AtRisk, "S3_CATALOG_MIGRATING", message))
+}
+
+fn fault(cluster: &Cluster) -> Option<Finding> {
+    let row = cluster.log.catalog_row(FAULT_KEY)?;
+    let Fault { gateway, refusal, at_ms } = serde_json::from_str(&row.value).ok()?;
+    let (code, message) = match refusal {
+        Some(reason) => {
+            ("S3_CATALOG_REFUSED", format!("the S3 gateway {gateway} is refused: {reason}"))
+        }
+        None => (
+            "S3_CATALOG_UNAVAILABLE",
+            format!(
+                "the S3 gateway {gateway} cannot use the catalog's database: check the database, and the \
+                 gateway's log for the cause"
+            ),
+        ),
+    };
+    (cluster.wall_ms().abs_diff(at_ms) < FAULT_LIFETIME_MS)
+        .then(|| Finding::new(Verdict::AtRisk, code, bounded_sentence(&message)))
+}

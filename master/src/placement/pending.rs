@@ -1,0 +1,29 @@
+//! Volumes that are assigned to a server which does not serve them yet.
+
+use dulse_shared::wire::VolumeConfig;
+
+use crate::{cluster_state::ClusterState, topology::VolumeServer};
+
+/// Whether the server still has to make this volume, of which it is a member.
+pub(crate) fn is_to_be_created(
+    state: &ClusterState,
+    config: &VolumeConfig,
+    server: &VolumeServer,
+) -> bool {
+    state.unmade.contains(&config.id)
+        && server.takes_writes()
+        && !server.ever_had(config.id)
+        && server.unserved_reason(config.id).is_none()
+}
+
+/// Whether the volume takes one of the slots that the server reports as empty: it is still to be
+/// made, or its files are there and not served. What a missing directory holds takes none of the slots
+/// of those that are there.
+pub(crate) fn reserves_slot(
+    state: &ClusterState,
+    config: &VolumeConfig,
+    server: &VolumeServer,
+) -> bool {
+    !server.counts_in_slots(config.id)
+        && (state.unmade.contains(&config.id) || server.unserved_reason(config.id).is_some())
+}

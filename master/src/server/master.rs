@@ -1,0 +1,312 @@
+//! A running master: two listeners, Raft, and the loops that act on what time and other masters bring.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use axum::{
+    Extension, Router,
+    extract::{Request, State},
+    middleware::{self, Next},
+    response::Response,
+};
+use dulse_shared::{
+    clock::Clock,
+    history::History,
+    net::{
+        address::ServerAddress,
+        gateway::Caller,
+        metrics::{Metrics, RequestMetrics},
+        peer::PeerClient,
+        port::Port,
+        tasks::Tasks,
+    },
+};
+
+use super::{error::MasterStartError, gauges::Gauges, graphs::ClusterTraffic};
+use crate::{
+    assign::Assigner,
+    catalog_service::CatalogService,
+    cluster::{Cluster, boards::Settings, upgrade},
+    cluster_state::desired::DefaultReplication,
+    coding::{self, Coordinator},
+    config::{MasterConfig, MasterOptions},
+    control::{growth::Executor, liveness::Watches, replication::Replicas},
+    convergence,
+    health::Assessor,
+    http::{HttpState, Relay, Serving, cluster_routes, public_router},
+    raft::{Raft, RaftConfig},
+    recovery::continuation,
+};
+
+/// How often silence is noticed: a server that fell silent counts as dead at most this much late.
+const TICK: Duration = Duration::from_millis(500);
+/// How often interrupted creations and expired volumes are looked for.
+const UNFINISHED_TICK: Duration = Duration::from_secs(1);
+/// How often a master that just started looks whether somebody leads.
+const READY_PAUSE: Duration = Duration::from_millis(20);
+/// Between two pictures made of what was applied: a follower's lookups are late by this much, and
+/// many changes in a row make one picture.
+const APPLIED_PAUSE: Duration = Duration::from_millis(20);
+
+/// A master that serves until the tasks it was started with stop.
+pub struct Master {
+    public_address: SocketAddr,
+    cluster_address: SocketAddr,
+    pub(super) raft: Raft,
+    catalog: CatalogService,
+    pub(super) door: Router,
+    pub(super) cluster_routes: Router,
+    pub(super) http: HttpState,
+}
+
+impl Master {
+    /// Takes the ports and the data directory, opens the agreed state and serves.
+    pub async fn start(
+        config: MasterConfig,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, MasterStartError> {
+        Self::start_with(config, MasterOptions::default(), clock, metrics, tasks).await
+    }
+
+    /// Like [`Master::start`], with options.
+    pub async fn start_with(
+        config: MasterConfig,
+        options: MasterOptions,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, MasterStartError> {
+        let (at, identity) = (&config.listening, config.listening.identity.as_ref());
+        let public = Port::open_for_clients(at, config.port, "--master-port").await?;
+        let flag = "--master-cluster-port";
+        let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
+        let (public_address, cluster_address) = (public.address, cluster.address);
+        let address = advertised(&at.advertise, public_address, cluster_address)?;
+        check_peers(&config.peers, &address)?;
+        let raft_config = RaftConfig {
+            dir: config.dir.clone(),
+            address,
+            peers: config.peers.clone(),
+            // Of its own: connections belong to the threads that opened them.
+            client: PeerClient::new(identity),
+            beside: config.beside.clone(),
+            options,
+        };
+        let (client, forwarding) = (PeerClient::new(identity), PeerClient::new(identity));
+        let raft = Raft::start(raft_config, tasks).await?;
+        raft.register_metrics(&metrics);
+        let http = serving(config, options, &raft, client, clock, metrics, tasks);
+        // Its own connections, which then live on the threads that use them.
+        let (agreed, peers) = (http.cluster.clone(), forwarding);
+        let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
+        spawn_loops(&http, tasks);
+        spawn_follower(http.cluster.clone(), raft.clone(), tasks);
+        let door = public_router(http.clone());
+        let cluster_routes =
+            serve(http.clone(), (public, door.clone()), cluster, &raft, &catalog, tasks);
+        Ok(Self { public_address, cluster_address, raft, catalog, door, cluster_routes, http })
+    }
+
+    /// Where the public port listens.
+    pub fn public_address(&self) -> SocketAddr {
+        self.public_address
+    }
+
+    /// Where the cluster port listens.
+    pub fn cluster_address(&self) -> SocketAddr {
+        self.cluster_address
+    }
+
+    /// The public port's routes for an S3 gateway in this process. Never serve it on a port.
+    pub fn door(&self) -> Router {
+        self.door.clone().layer(Extension(Caller::Gateway))
+    }
+
+    /// Raises the feature level if this master and the volume server in its process are the whole cluster.
+    /// Call it once that server is ready.
+    pub async fn finalize_upgrade_if_alone(&self) {
+        if let Err(problem) = upgrade::finalize_if_alone(&self.http.cluster, &self.http.peers).await
+        {
+            tracing::warn!("cannot finalize the upgrade: {problem}");
+        }
+        // Before the first upload, so that its volume is raised if the server gains peers.
+        convergence::record_default(&self.http.cluster, &self.http.peers).await;
+    }
+
+    /// Tells the page for files where this process answers S3.
+    pub fn note_s3(&self, port: u16) {
+        let _ = self.http.s3_port.set(port);
+    }
+
+    /// Which object is where.
+    pub fn catalog(&self) -> &CatalogService {
+        &self.catalog
+    }
+
+    /// Resolves once a master leads the cluster, this one or another; not before all peers are there,
+    /// if it has to be founded.
+    pub async fn ready(&self) {
+        while !self.is_ready() {
+            tokio::time::sleep(READY_PAUSE).await;
+        }
+    }
+
+    /// Whether this master has the cluster's state and knows a leader.
+    pub fn is_ready(&self) -> bool {
+        let leadership = self.raft.status.leadership();
+        let has_leader = leadership.is_leader || leadership.leader.is_some();
+        has_leader && self.raft.applied.read(|state| state.cluster.is_some())
+    }
+
+    /// Lets another master lead, before this one stops.
+    pub async fn leave(&self) {
+        self.raft.leave().await;
+        self.catalog.await_witness().await;
+    }
+
+    /// Closes the agreed state. The tasks were stopped and drained before.
+    pub async fn stop(&self) {
+        self.raft.stop().await;
+    }
+}
+
+/// What others are told: ports that were picked included.
+fn advertised(
+    host: &str,
+    public: SocketAddr,
+    cluster: SocketAddr,
+) -> Result<ServerAddress, MasterStartError> {
+    let address = format!("{host}:{}.{}", public.port(), cluster.port());
+    address.parse().map_err(|_| MasterStartError::Advertise { address: host.to_owned() })
+}
+
+/// What answers requests, once Raft runs; the loop that keeps copies whole begins.
+fn serving(
+    config: MasterConfig,
+    options: MasterOptions,
+    raft: &Raft,
+    peers: PeerClient,
+    clock: Clock,
+    metrics: Metrics,
+    tasks: &Tasks,
+) -> HttpState {
+    let limit_bytes = config.volume_size_limit_bytes;
+    let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
+    let default_replication = DefaultReplication {
+        placement: config.default_replication,
+        is_implicit: options.is_replication_implicit,
+    };
+    cluster.convergence.configure(Settings { default_replication, s3_only: options.s3_only });
+    let replicas = Replicas::new(cluster.clone(), peers.clone(), config.repair_delay);
+    tasks.spawn("replicas", replicas.run(tasks.clone()));
+    cluster.coding.configure(options.into());
+    coding::register_metrics(&metrics, cluster.clone());
+    let coordinator = Coordinator::new(cluster.clone(), peers.clone());
+    tasks.spawn("erasure coding", coordinator.run(tasks.clone()));
+    let executor = Arc::new(Executor::new(cluster.clone(), peers.clone(), tasks.clone()));
+    tasks.spawn("convergence", convergence::run(cluster.clone(), peers.clone(), tasks.clone()));
+    let recovery = continuation::run(cluster.clone(), raft.clone(), peers.clone(), tasks.clone());
+    tasks.spawn_in_background(recovery);
+    let assessor = Arc::new(Assessor::new(cluster.clone(), executor.clone(), peers.clone()));
+    tasks.spawn("assessment", assessor.clone().keep_relaying(tasks.clone()));
+    Arc::new(Serving {
+        assessor,
+        assigner: Arc::new(Assigner::new(cluster.clone(), executor)),
+        relay: Relay::new(config.listening.tls.as_ref().map(|tls| &tls.authorities)),
+        watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
+        cluster,
+        peers,
+        max_needle_bytes: config.max_needle_bytes,
+        access: config.listening.access_with(options.s3_only),
+        s3_only: options.s3_only,
+        tokens: config.listening.tokens,
+        dir: config.dir,
+        metrics,
+        tasks: tasks.clone(),
+        s3_port: OnceLock::new(),
+        history: History::default(),
+    })
+}
+
+fn spawn_loops(http: &HttpState, tasks: &Tasks) {
+    let cluster = http.cluster.clone();
+    let gauges = Gauges::register(&http.metrics, http.assessor.clone());
+    let inner = tasks.clone();
+    tasks.spawn("master tick", async move {
+        while inner.pause(TICK).await {
+            cluster.tick();
+            gauges.update(&cluster);
+        }
+    });
+    let (http_too, inner, mut traffic) = (http.clone(), tasks.clone(), ClusterTraffic::default());
+    tasks.spawn("history", async move {
+        let look = || traffic.look(&http_too.cluster, &http_too.assessor);
+        http_too.history.keep(http_too.cluster.clock.clone(), inner, look).await;
+    });
+    let (assigner, inner) = (http.assigner.clone(), tasks.clone());
+    tasks.spawn("unfinished volumes", async move {
+        while inner.pause(UNFINISHED_TICK).await {
+            assigner.executor().complete_creations().await;
+            assigner.executor().delete_expired().await;
+        }
+    });
+}
+
+/// Lookups are answered from this master's own picture, so what was agreed on enters it as soon as it
+/// is applied.
+fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
+    let inner = tasks.clone();
+    tasks.spawn("applied changes", async move {
+        let mut seen = raft.applied.index();
+        loop {
+            tokio::select! {
+                applied = raft.applied.after(seen) => seen = applied,
+                () = inner.stopped() => return,
+            }
+            cluster.refresh();
+            if !inner.pause(APPLIED_PAUSE).await {
+                return;
+            }
+        }
+    });
+}
+
+/// Begins to answer. The cluster port is served by Raft's threads, which have nothing else to do; what
+/// takes longer there goes on in the background. Returns that port's routes without Raft's.
+fn serve(
+    http: HttpState,
+    (public, door): (Port, Router),
+    cluster: Port,
+    raft: &Raft,
+    catalog: &CatalogService,
+    tasks: &Tasks,
+) -> Router {
+    let (metrics, clock) = (http.metrics.clone(), http.cluster.clock.clone());
+    let requests = RequestMetrics::register(&metrics, "master");
+    public.serve(door, requests, clock.clone(), tasks);
+    let background = middleware::from_fn_with_state(tasks.clone(), in_background);
+    let routes = cluster_routes(http).merge(catalog.routes());
+    let routes = routes.layer(background);
+    let requests = RequestMetrics::register(&metrics, "master_cluster");
+    let tasks = tasks.on(raft.runtime().clone());
+    cluster.serve_cluster(routes.clone().merge(raft.routes()), requests, clock, &tasks);
+    routes
+}
+
+async fn in_background(State(tasks): State<Tasks>, request: Request, next: Next) -> Response {
+    tasks.done_in_background(next.run(request)).await
+}
+
+/// Others have to reach this master by what it calls itself.
+fn check_peers(peers: &[ServerAddress], here: &ServerAddress) -> Result<(), MasterStartError> {
+    if peers.is_empty() || peers.contains(here) {
+        return Ok(());
+    }
+    let peers: Vec<String> = peers.iter().map(ToString::to_string).collect();
+    Err(MasterStartError::NotAmongPeers { here: here.to_string(), peers: peers.join(",") })
+}

@@ -1,0 +1,290 @@
+//! Lets a master's databases outlast a full disk.
+//!
+//! redb refuses all work after one failed write, and Raft ends on any storage error. So a write that lacks
+//! space does not fail: it waits beneath redb and is retried. To both, a full disk is a slow disk, and nothing
+//! is acknowledged before it is durable. Meanwhile [`FullDisk::is_full`] takes the master out of elections.
+
+use std::{
+    io,
+    ops::Bound,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use redb::{BackendError, StorageBackend};
+
+/// Between two attempts. A write that fails costs one system call.
+const RETRY_PAUSE: Duration = Duration::from_millis(if cfg!(test) { 5 } else { 250 });
+
+/// The writes of one master that wait for space. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FullDisk(Arc<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    may_wait: AtomicBool,
+    waiting: AtomicUsize,
+}
+
+impl FullDisk {
+    /// Whether a write is waiting for space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.0.waiting.load(Ordering::Acquire) > 0
+    }
+
+    /// Until this is called writes fail instead, because a master that is starting cannot say why it waits.
+    pub(crate) fn allow_waiting(&self) {
+        self.0.may_wait.store(true, Ordering::Release);
+    }
+
+    /// Fails the waiting writes, so that the master can stop.
+    pub(crate) fn stop_waiting(&self) {
+        self.0.may_wait.store(false, Ordering::Release);
+    }
+
+    /// Repeats `attempt` for as long as it lacks space. Blocks.
+    pub(crate) fn retry<T>(&self, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let mut result = attempt();
+        if !self.should_retry(&result) {
+            return result;
+        }
+        self.0.waiting.fetch_add(1, Ordering::AcqRel);
+        tracing::error!("the master's disk is full: it resumes as soon as space is freed");
+        while self.should_retry(&result) {
+            thread::sleep(RETRY_PAUSE);
+            result = attempt();
+        }
+        self.0.waiting.fetch_sub(1, Ordering::AcqRel);
+        if result.is_ok() {
+            tracing::info!("the master's disk has free space again");
+        }
+        result
+    }
+
+    fn should_retry<T>(&self, result: &io::Result<T>) -> bool {
+        use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+        let lacks_space =
+            |error: &io::Error| matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge);
+        result.as_ref().is_err_and(lacks_space) && self.0.may_wait.load(Ordering::Acquire)
+    }
+}
+
+/// Turns on the retries of one [`RetryingFile`], which its database owns.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Retries(Arc<OnceLock<FullDisk>>);
+
+impl Retries {
+    /// Call it between two transactions.
+    pub(crate) fn enable(&self, full_disk: &FullDisk) {
+        self.0.get_or_init(|| full_disk.clone());
+    }
+}
+
+/// A redb back end whose writes wait for space.
+#[derive(Debug)]
+pub(crate) struct RetryingFile<B> {
+    file: B,
+    retries: Retries,
+    /// The changes since the last sync. Some file systems report a full disk only then, and may have dropped
+    /// the pages, so a sync is never retried without writing them again.
+    unsynced: Mutex<Vec<Change>>,
+}
+
+#[derive(Debug)]
+enum Change {
+    Write { offset: u64, data: Vec<u8> },
+    SetLen(u64),
+}
+
+impl<B: StorageBackend> RetryingFile<B> {
+    pub(crate) fn new(file: B, retries: Retries) -> Self {
+        Self { file, retries, unsynced: Mutex::default() }
+    }
+
+    fn apply(&self, change: &Change) -> io::Result<()> {
+        match change {
+            Change::Write { offset, data } => self.file.write(*offset, data),
+            Change::SetLen(len) => self.file.set_len(*len),
+        }
+    }
+
+    fn apply_and_keep(&self, full_disk: &FullDisk, change: Change) -> io::Result<()> {
+        full_disk.retry(|| self.apply(&change))?;
+        self.unsynced.lock().push(change);
+        Ok(())
+    }
+}
+
+impl<B: StorageBackend> StorageBackend for RetryingFile<B> {
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        match self.retries.0.get() {
+            Some(full_disk) => self.apply_and_keep(full_disk, Change::SetLen(len)),
+            None => self.file.set_len(len),
+        }
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        match self.retries.0.get() {
+            Some(full_disk) => {
+                self.apply_and_keep(full_disk, Change::Write { offset, data: data.to_vec() })
+            }
+            None => self.file.write(offset, data),
+        }
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        let Some(full_disk) = self.retries.0.get() else {
+            return self.file.sync_data();
+        };
+        let unsynced = std::mem::take(&mut *self.unsynced.lock());
+        let mut is_retry = false;
+        full_disk.retry(|| {
+            if std::mem::replace(&mut is_retry, true) {
+                unsynced.iter().try_for_each(|change| self.apply(change))?;
+            }
+            self.file.sync_data()
+        })
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.file.read(offset, out)
+    }
+
+    fn close(&self) -> io::Result<()> {
+        self.file.close()
+    }
+
+    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.file.try_lock_range(start, end)
+    }
+
+    fn try_lock_shared_range(
+        &self,
+        start: Bound<u64>,
+        end: Bound<u64>,
+    ) -> Result<bool, BackendError> {
+        self.file.try_lock_shared_range(start, end)
+    }
+
+    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.file.lock_range(start, end)
+    }
+
+    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.file.lock_shared_range(start, end)
+    }
+
+    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
+        self.file.unlock_range(start, end)
+    }
+
+    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
+        self.file.query_lock_range(start, end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
+    use redb::{ReadableDatabase, TableDefinition};
+
+    use super::*;
+    use crate::storage::simulated_file::{Handle, Operation, SimulatedFile};
+
+    const ROWS: TableDefinition<u64, &[u8]> = TableDefinition::new("rows");
+
+    /// Reports the simulated faults as a full disk. A sync that fails there loses its writes.
+    #[derive(Debug)]
+    struct Filling {
+        file: Handle,
+        failures: Arc<AtomicUsize>,
+    }
+
+    impl Filling {
+        fn as_full(&self, result: io::Result<()>) -> io::Result<()> {
+            self.failures.fetch_add(result.is_err().into(), Ordering::Relaxed);
+            result.map_err(|_| io::ErrorKind::StorageFull.into())
+        }
+    }
+
+    impl StorageBackend for Filling {
+        fn len(&self) -> io::Result<u64> {
+            self.file.len()
+        }
+
+        fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+            self.file.read(offset, out)
+        }
+
+        fn set_len(&self, len: u64) -> io::Result<()> {
+            self.as_full(self.file.set_len(len))
+        }
+
+        fn sync_data(&self) -> io::Result<()> {
+            self.as_full(self.file.sync_data())
+        }
+
+        fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+            self.as_full(self.file.write(offset, data))
+        }
+    }
+
+    #[test]
+    fn commits_that_met_a_full_disk_survive_a_power_cut() {
+        let failures = Arc::new(AtomicUsize::new(0));
+        for seed in 0..10 {
+            let (disk, mut random) = (SimulatedFile::new(seed), SmallRng::seed_from_u64(seed));
+            let (full_disk, retries) = (FullDisk::default(), Retries::default());
+            let file = Filling { file: disk.open(), failures: failures.clone() };
+            let file = RetryingFile::new(file, retries.clone());
+            let database = redb::Builder::new().create_with_backend(file).unwrap();
+            retries.enable(&full_disk);
+            full_disk.allow_waiting();
+            for key in 0..8 {
+                let operations = [Operation::Write, Operation::Sync, Operation::SetLen];
+                disk.fail(operations[random.random_range(0..3)], 0);
+                let write = database.begin_write().unwrap();
+                write.open_table(ROWS).unwrap().insert(key, &[7; 5_000][..]).unwrap();
+                write.commit().unwrap();
+            }
+            assert!(!full_disk.is_full());
+            full_disk.stop_waiting();
+            disk.power_cut();
+            drop(database);
+
+            let database = redb::Builder::new().create_with_backend(disk.open()).unwrap();
+            let rows = database.begin_read().unwrap().open_table(ROWS).unwrap();
+            for key in 0..8 {
+                assert_eq!(rows.get(key).unwrap().unwrap().value(), [7; 5_000], "seed {seed}");
+            }
+        }
+        assert!(failures.load(Ordering::Relaxed) > 30);
+    }
+
+    #[test]
+    fn only_a_lack_of_space_waits_and_only_until_the_master_stops() {
+        let full_disk = FullDisk::default();
+        let fail = |kind: io::ErrorKind| full_disk.retry(|| Err::<(), _>(kind.into()));
+        assert!(fail(io::ErrorKind::StorageFull).is_err(), "while it starts");
+        full_disk.allow_waiting();
+        assert!(fail(io::ErrorKind::PermissionDenied).is_err());
+        thread::scope(|scope| {
+            let write = scope.spawn(|| fail(io::ErrorKind::StorageFull));
+            while !full_disk.is_full() {
+                thread::yield_now();
+            }
+            full_disk.stop_waiting();
+            assert!(write.join().unwrap().is_err());
+        });
+        assert!(!full_disk.is_full());
+    }
+}
