@@ -72,13 +72,13 @@ MUTATIONS = [
     ),
     Mutation(
         "build answers on a failed batch",
-        ENGINE + "log/judge.rs",
+        ENGINE + "log/validate.rs",
         [("existing.is_some_and(|existing| !existing.is_committed)", "false")],
         "faults::what_a_failed_batch_did_not_do_no_answer_of_it_builds_on",
     ),
     Mutation(
         "delete an expired needle whatever was written over it",
-        ENGINE + "log/judge.rs",
+        ENGINE + "log/validate.rs",
         [("existing.filter(|existing| existing.ts == written)", "existing.filter(|existing| existing.ts >= written)")],
         "expiry::a_needle_that_was_written_again_is_not_deleted_for_the_age_of_its_old_version",
     ),

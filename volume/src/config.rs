@@ -2,7 +2,7 @@
 
 mod dir_limits;
 
-use std::{num::NonZeroU64, path::PathBuf, str::FromStr};
+use std::{num::NonZeroU64, path::PathBuf, str::FromStr, time::Duration};
 
 use dulse_shared::{
     net::{address::ServerAddress, listening::Listening},
@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 pub use self::dir_limits::{DirLimits, MinFreeSpace, parse_max_volumes};
-use crate::{format::OffsetWidth, maintenance::Routine};
+use crate::format::OffsetWidth;
 
 /// The settings of a volume server.
 #[derive(Clone, Debug)]
@@ -42,6 +42,20 @@ pub struct VolumeServerConfig {
     pub repair_rate: NonZeroU64,
     /// What becomes of reads of volumes that are on other servers.
     pub read_mode: ReadMode,
+}
+
+/// What is done without being asked for.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct Routine {
+    /// Within this time every volume is read again; none scrubs only what is asked for.
+    pub scrub_interval: Option<Duration>,
+    /// Bytes that scrubs read in a second, at most, from each disk.
+    pub scrub_bytes_per_sec: NonZeroU64,
+    /// After a start, nothing routine is done for this long.
+    pub quiet_after_start: Duration,
+    /// The part of a volume file, above 0 and below 1, that is garbage before it is compacted; none
+    /// compacts only what is asked for.
+    pub garbage_threshold: Option<f64>,
 }
 
 /// What a server does with a read of a volume that it has not.

@@ -1,44 +1,41 @@
-//! The volume server: keeps needles in append-only volume files and answers for them.
+//! The volume server: stores needles in append-only volume files, replicates them and serves them.
 //!
-//! - [`mod@format`]: the files as bytes, pure.
-//! - [`disk`]: the only place that touches files.
-//! - [`engine`]: one volume: recovery, appends, lookups.
-//! - [`replica`]: one member of a volume's log, pure.
-//! - [`writer`], [`reader`]: a volume from the runtime's side.
-//! - [`shards`], `coding`: the files of erasure-coded volumes, and the work on them.
+//! Its layers, top first. Each imports only from those below it.
+//!
+//! - `compat`: the released paths of modules that have moved.
+//! - [`server`]: assembles, starts and stops a volume server.
+//! - [`offline`]: checks, repairs, exports and imports a directory that no server has open.
 //! - [`http`]: the public port.
-//! - [`maintenance`]: what is done to volumes in the background.
-//! - [`offline`]: a directory that no server has open.
+//! - `cluster`: heartbeats to the masters, and the routes of the cluster port.
+//! - `coding`: erasure coding jobs, and shard traffic between servers.
+//! - `replication`: log streams, file transfers and needle repairs between replicas.
+//! - [`maintenance`]: scrubs, vacuums and purges of the trash.
+//! - `io`: async reads and writes of needles, in bounded memory.
+//! - [`store`]: all volumes and directories of a server.
+//! - [`engine`]: one volume: its log, map, recovery and compaction.
+//! - [`replica`]: the replication protocol, as a pure state machine.
+//! - [`disk`]: data directories and files. Nothing else touches the file system.
+//! - `erasure`: the shard format, and reconstruction from any k shards.
+//! - [`config`]: the server's settings.
+//! - [`mod@format`]: the volume file format, as a pure codec.
 
-pub mod admin;
-mod answer_memory;
+mod cluster;
 mod coding;
+mod compat;
 pub mod config;
-pub mod copies;
 pub mod disk;
 pub mod engine;
-mod file_read;
+mod erasure;
 pub mod format;
-mod gauges;
-pub mod heartbeat;
 pub mod http;
-pub mod large_needle;
+mod io;
 pub mod maintenance;
-pub mod masters;
-pub mod needle_data;
 pub mod offline;
-mod pacer;
-pub mod purge;
-mod read_buffer;
-pub mod reader;
 pub mod replica;
+mod replication;
 pub mod server;
-pub mod shards;
 pub mod store;
-mod unserved;
-mod warnings;
-mod watch;
-pub mod writer;
 
+pub use compat::*;
 pub use config::{DirConfig, DirLimits, VolumeServerConfig, check_volume_size_limit};
 pub use server::{VolumeOptions, VolumeServer, VolumeStartError};

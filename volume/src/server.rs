@@ -25,10 +25,13 @@ use dulse_shared::{
 use tokio::sync::{mpsc::UnboundedReceiver, watch};
 
 use crate::{
-    admin::cluster_routes,
+    cluster::{
+        admin::cluster_routes,
+        heartbeat::{Introduction, Reports, report_to_all},
+        masters::Masters,
+    },
     coding::{self, CodingService},
     config::{VolumeServerConfig, offset_width},
-    copies::{Links, warn_primaries},
     disk::{DataDirError, Disk, FileSystems, RealDisk, open_data_dirs_on},
     engine::{
         clock_trust::ClockTrust,
@@ -38,14 +41,11 @@ use crate::{
         open::Opener,
         volume::Shared,
     },
-    gauges,
-    heartbeat::{Introduction, Reports},
     http::{HttpSettings, PublicPort},
-    maintenance::Maintenance,
-    masters::{Masters, report_to_all},
-    purge,
-    reader::on_blocking_pool,
-    store::Store,
+    io::blocking::on_blocking_pool,
+    maintenance::{Maintenance, purge},
+    replication::{Links, warn_primaries},
+    store::{Store, gauges},
 };
 
 /// A process runs one volume server per disk. Those whose directories share a file system must not claim its space

@@ -2,15 +2,17 @@
 //!
 //! One that the masters have not agreed on is open and not served: see `foreign`.
 
-mod copies;
 mod deletion;
 mod foreign;
+pub(crate) mod gauges;
 mod holdings;
 mod level;
+mod parallel;
+mod replicas;
 mod restore;
-mod side_by_side;
 mod stored_lineage;
 mod stubs;
+mod unserved;
 mod witness;
 
 use std::{
@@ -29,10 +31,10 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 pub use self::{
-    copies::Neighbours,
     foreign::{Foreign, ForeignVolumes},
+    replicas::Neighbours,
 };
-use self::{level::StoredLevel, side_by_side::side_by_side};
+use self::{level::StoredLevel, parallel::side_by_side, unserved::Unserved};
 pub(crate) use self::{
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
@@ -47,8 +49,7 @@ use crate::{
         open::Opener,
         volume::{Shared, Volume},
     },
-    shards::ShardAccess,
-    unserved::Unserved,
+    erasure::ShardAccess,
 };
 
 /// A new volume has room for so much at least.

@@ -10,13 +10,13 @@ use super::{
     jobs::{JobId, Progress},
 };
 use crate::{
-    disk::VolumeFile,
+    disk::{Stub, VolumeFile},
     engine::{
         base::{base_of, conversion_of, is_open_member, may_switch, stub_file},
         compact::{Output, convert},
         volume::Volume,
     },
-    shards::{BaseReader, ShardAccess, Stub, confirm_shards, find_descriptor, spare_shards},
+    erasure::{BaseReader, ShardAccess, confirm_shards, find_descriptor, spare_shards},
 };
 
 /// Conversions at a time. A decoding writes a whole volume.

@@ -27,8 +27,8 @@ use super::{
 use crate::{
     disk::{DataDir, DirSpace, FileRange, VolumeFile, write_all_at},
     engine::{base::read_base, volume::Volume},
+    erasure::{BaseRow, Descriptor, ROW_BYTES, ShardAccess, StripeEncoder, Trailer},
     format::append_crc,
-    shards::{BaseRow, Descriptor, ROW_BYTES, ShardAccess, StripeEncoder, Trailer},
 };
 
 /// Between two looks whether the encoding was cancelled, while a holder is awaited.

@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use crate::reader::on_blocking_pool;
+use crate::io::blocking::on_blocking_pool;
 
 /// How long the end of a job is reported.
 const REPORTED_FOR: Duration = Duration::from_secs(120);

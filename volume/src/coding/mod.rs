@@ -3,6 +3,7 @@
 //! - `service`: polls and orders. `jobs`: what runs, and how it ended.
 //! - `encode`, `verify`, `rebuild`, `convert`: one kind of job each.
 //! - `routes`, `remote`: the two ends of shard traffic between servers.
+//! - `shard_store`: the shards in this server's data directories.
 
 mod convert;
 mod encode;
@@ -11,9 +12,10 @@ mod rebuild;
 mod remote;
 mod routes;
 mod service;
+mod shard_store;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 pub(crate) use routes::routes;
 pub(crate) use service::CodingService;
-#[cfg(test)]
-pub(crate) use verify::Verifier;

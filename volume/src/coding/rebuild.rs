@@ -6,7 +6,7 @@ use std::io;
 use dulse_shared::wire::{CodingOrder, Epoch};
 
 use super::{CodingService, jobs::Progress};
-use crate::shards::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES, Trailer, find_descriptor};
+use crate::erasure::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES, Trailer, find_descriptor};
 
 pub(super) fn rebuild(
     service: &CodingService,

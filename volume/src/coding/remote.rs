@@ -14,10 +14,14 @@ use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::runtime::Handle;
 
-use super::routes::{self, ShardQuery};
+use super::{
+    routes::{self, ShardQuery},
+    shard_store::ShardStore,
+};
 use crate::{
-    reader::on_blocking_pool,
-    shards::{Distance, PAGE_BYTES, ShardAccess, ShardFile, ShardStore, Trailer},
+    disk::ShardFile,
+    erasure::{Distance, PAGE_BYTES, ShardAccess, Trailer},
+    io::blocking::on_blocking_pool,
     store::{Neighbours, Store, shared_neighbours},
 };
 

@@ -21,9 +21,7 @@ use serde::Deserialize;
 
 use super::{CodingService, remote::read_local};
 use crate::{
-    engine::base::base_of,
-    reader::on_blocking_pool,
-    shards::{ShardFile, Trailer},
+    disk::ShardFile, engine::base::base_of, erasure::Trailer, io::blocking::on_blocking_pool,
 };
 
 pub(super) const PAGES: &str = "/shards/pages";

@@ -16,17 +16,17 @@ use super::{
     jobs::{JobId, Jobs},
     rebuild::rebuild,
     remote::RemoteShards,
+    shard_store::ShardStore,
     verify::verify,
 };
 use crate::{
-    copies::Links,
     engine::{
         base::{is_open_member, replica_report},
         volume::Volume,
     },
-    pacer::Pacer,
-    reader::on_blocking_pool,
-    shards::{ShardAccess, ShardStore},
+    erasure::ShardAccess,
+    io::{blocking::on_blocking_pool, pacer::Pacer},
+    replication::Links,
     store::{Store, connect_stubs},
 };
 

@@ -10,11 +10,11 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{CodingService, jobs::Progress};
 use crate::{
-    format::append_crc,
-    shards::{
+    erasure::{
         BaseReader, Descriptor, PAGE_BYTES, PAYLOAD_BYTES, Pages, RecordStream, ShardChecksum,
         codec_of, confirm_shards,
     },
+    format::append_crc,
 };
 
 pub(super) fn verify(

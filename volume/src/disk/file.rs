@@ -15,7 +15,7 @@ use std::{
 
 use dulse_shared::disk::parent;
 
-use crate::shards::Stub;
+use super::Stub;
 
 /// No larger piece of a file is cached as one; pieces lie at multiples of their length.
 pub const CACHED_AS_ONE_BYTES: u64 = 2 << 20;

@@ -6,8 +6,13 @@ mod names;
 mod open_dirs;
 mod real;
 mod room;
+pub(crate) mod seaweedfs_shards;
+mod shard_file;
 pub mod simulated;
 mod space;
+pub(crate) mod stub;
+#[cfg(test)]
+mod test_dir;
 mod trash;
 
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
@@ -21,5 +26,9 @@ pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 pub use real::{RealDisk, RealFile};
 pub(crate) use room::FileSystems;
+pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
 pub(crate) use space::{Claim, DirSpace, NoSpace};
+pub(crate) use stub::Stub;
+#[cfg(test)]
+pub(crate) use test_dir::test_dir;
 pub use trash::{Trash, TrashedVolume};

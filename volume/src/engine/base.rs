@@ -15,9 +15,9 @@ use super::{
     volume::Volume,
 };
 use crate::{
-    disk::{VolumeFile, read_exact_at},
+    disk::{Stub, VolumeFile, read_exact_at},
+    erasure::{BaseRow, RecordStream},
     format::{CURRENT_VERSION, Superblock, record_len},
-    shards::{BaseRow, RecordStream, Stub},
 };
 
 /// Bytes that are read at once.

@@ -21,6 +21,7 @@ pub mod lease;
 pub mod log;
 pub mod map;
 pub mod metrics;
+pub(crate) mod needle_data;
 mod obstacle;
 pub mod open;
 mod published;

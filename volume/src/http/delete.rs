@@ -26,8 +26,10 @@ use super::{
 };
 use crate::{
     engine::volume::Volume,
-    reader::{ReadError, read_ends},
-    writer,
+    io::{
+        reader::{ReadError, read_ends},
+        writer,
+    },
 };
 
 /// Deletes the needle that the path names, and before it the chunks that it lists.

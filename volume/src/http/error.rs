@@ -10,8 +10,8 @@ use dulse_shared::{
 
 use crate::{
     engine::{log::WriteError, volume::Refusal},
-    reader::ReadError,
-    shards::UNAVAILABLE,
+    erasure::UNAVAILABLE,
+    io::reader::ReadError,
     store::Store,
 };
 

@@ -9,7 +9,7 @@ use dulse_shared::{
 use futures_util::future::BoxFuture;
 
 use super::state::{HttpSettings, PublicPort};
-use crate::reader::{Found, read_needle};
+use crate::io::reader::{Found, read_needle};
 
 impl LocalVolumes for PublicPort {
     fn url(&self) -> &str {

@@ -19,13 +19,11 @@ use dulse_shared::{
 };
 use futures_util::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 
-use super::{gunzip, manifest_json, router, state::PublicPort};
+use super::{manifest_json, router, state::PublicPort};
 use crate::{
-    answer_memory::Held,
     config::ReadMode,
     format::{MAX_NAME_LEN, NeedleMeta},
-    large_needle::LargeNeedle,
-    reader::Found,
+    io::{gunzip, large_needle::LargeNeedle, reader::Found, response_memory::Held},
 };
 
 /// Far more than an upload may have, because earlier releases and SeaweedFS stored any length.

@@ -13,8 +13,8 @@ use dulse_shared::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::timeout;
 
-use super::{gunzip, manifest, manifest_json, state::PublicPort, upload::Upload};
-use crate::reader::{WHOLE_BODY_BYTES, on_blocking_pool};
+use super::{manifest, manifest_json, state::PublicPort, upload::Upload};
+use crate::io::{blocking::on_blocking_pool, gunzip, reader::WHOLE_BODY_BYTES};
 
 /// About 15,000 chunks. A manifest of this length is still read in one piece.
 const MAX_MANIFEST_BYTES: usize = WHOLE_BODY_BYTES as usize;

@@ -10,7 +10,6 @@ mod delete;
 mod directory;
 mod error;
 mod forward;
-pub(crate) mod gunzip;
 mod holders;
 mod holding;
 mod image;
@@ -36,4 +35,3 @@ mod write;
 
 pub use holding::Holding;
 pub use state::{HttpSettings, PublicPort};
-pub(crate) use upload::Collector;

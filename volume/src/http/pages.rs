@@ -23,7 +23,7 @@ use dulse_shared::{
 use serde::Serialize;
 
 use super::{state::PublicPort, status};
-use crate::{masters::Contradiction, store::Foreign};
+use crate::{cluster::masters::Contradiction, store::Foreign};
 
 /// Answers with the page at the path; `None` for what may be a needle. HEAD is answered as GET; the body
 /// is left out on the way.

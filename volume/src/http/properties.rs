@@ -24,9 +24,12 @@ use super::{
     content_headers, manifest_json,
     query::Query,
     tests::edited,
-    upload::{FileInfo, UploadBudget, pairs, receive, test_dir},
+    upload::{FileInfo, UploadBudget, pairs, receive},
 };
-use crate::format::{MAX_MIME_LEN, MAX_NAME_LEN};
+use crate::{
+    disk::test_dir,
+    format::{MAX_MIME_LEN, MAX_NAME_LEN},
+};
 
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_time().build().unwrap());

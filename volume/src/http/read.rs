@@ -24,7 +24,6 @@ use super::{
     byte_ranges,
     content_headers::{self, Described, etag},
     error::{read_problem, volume_not_here},
-    gunzip,
     image::{self, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
@@ -33,10 +32,13 @@ use super::{
     state::PublicPort,
 };
 use crate::{
-    answer_memory::{self, Held, SMALL_BYTES},
     format::NeedleMeta,
-    large_needle::LargeNeedle,
-    reader::{Found, ReadError, read_as_counting, read_needle},
+    io::{
+        gunzip,
+        large_needle::LargeNeedle,
+        reader::{Found, ReadError, read_as_counting, read_needle},
+        response_memory::{self, Held, SMALL_BYTES},
+    },
 };
 
 /// More gzip than this is decompressed on the blocking pool: it takes a millisecond.
@@ -153,7 +155,7 @@ impl<'a> Answer<'a> {
     async fn with_unzipped(&self, headers: HeaderMap, data: Bytes) -> Result<Response, Problem> {
         let zipped = data.clone();
         let unzip = move || {
-            let is_short = answer_memory::is_short();
+            let is_short = response_memory::is_short();
             let longest = if is_short { SMALL_BYTES as usize } else { gunzip::MAX_COLLECTED_BYTES };
             let plain = gunzip::collect(&zipped, longest)?;
             Ok(plain.map(|plain| Held::new(plain.len()).with(plain)))
@@ -186,7 +188,7 @@ impl<'a> Answer<'a> {
         // A file that cannot be read from its beginning is an error that can be told.
         match data.as_mut().peek().await {
             Some(Err(error)) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
-            _ => Ok(respond(status, headers, answer_memory::body(data))),
+            _ => Ok(respond(status, headers, response_memory::body(data))),
         }
     }
 
@@ -206,11 +208,11 @@ impl<'a> Answer<'a> {
             return Ok(unsatisfiable(len));
         };
         if status == StatusCode::OK {
-            return Ok(respond(status, headers, answer_memory::body(needle.stream())));
+            return Ok(respond(status, headers, response_memory::body(needle.stream())));
         }
         let fid = self.described.path.fid;
         let part = needle.stream_range(range).await.map_err(|error| read_problem(fid, &error))?;
-        Ok(respond(status, headers, answer_memory::body(part)))
+        Ok(respond(status, headers, response_memory::body(part)))
     }
 
     fn selection(&self, len: u64) -> Selection {
@@ -279,7 +281,7 @@ impl<'a> Answer<'a> {
             return Ok(head_only(headers, len.map_err(|error| self.broken_gzip(&error))?));
         }
         headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("none"));
-        let body = answer_memory::body(gunzip::decompress(zipped));
+        let body = response_memory::body(gunzip::decompress(zipped));
         Ok(respond(StatusCode::OK, headers, body))
     }
 

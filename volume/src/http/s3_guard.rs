@@ -18,7 +18,7 @@ use super::{error::read_problem, state::PublicPort, upload};
 use crate::{
     engine::volume::Volume,
     format::NeedleMeta,
-    reader::{ReadError, describe},
+    io::reader::{ReadError, describe},
 };
 
 /// The pair in which a gateway records the object that a needle belongs to.

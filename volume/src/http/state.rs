@@ -21,7 +21,8 @@ use dulse_shared::{
 
 use super::{directory::Directory, holders::Holders, upload::UploadBudget};
 use crate::{
-    config::ReadMode, copies::Links, maintenance::Maintenance, masters::Masters, store::Store,
+    cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Links,
+    store::Store,
 };
 
 /// What the public port is made of.

@@ -10,7 +10,7 @@ use dulse_shared::{
 use serde::Serialize;
 
 use super::state::HttpSettings;
-use crate::{engine::volume::Volume, masters::Contradiction, store::Foreign};
+use crate::{cluster::masters::Contradiction, engine::volume::Volume, store::Foreign};
 
 /// The state of a foreign volume that no master has refused.
 pub(super) const NOT_ADMITTED: &str = "waiting for a master to admit it";

@@ -23,9 +23,12 @@ use super::{
     manifest::Manifest,
     needle_path::{self, NeedlePath},
     query::Query,
-    upload::{UploadBudget, receive, test_dir},
+    upload::{UploadBudget, receive},
 };
-use crate::format::{DataLen, NeedleMeta};
+use crate::{
+    disk::test_dir,
+    format::{DataLen, NeedleMeta},
+};
 
 const CASES: u32 = 100_000;
 const FID: &str = "3,01637037d6";

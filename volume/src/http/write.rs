@@ -29,10 +29,9 @@ use super::{
     upload::{self, Room, Upload},
 };
 use crate::{
-    engine::{log::WriteError, volume::Volume},
+    engine::{log::WriteError, needle_data::NeedleData, volume::Volume},
     format::{DataLen, NeedleMeta, NewNeedle},
-    needle_data::NeedleData,
-    writer::{self, PutOutcome},
+    io::writer::{self, PutOutcome},
 };
 
 /// A needle up to this long is not worth a task: a full queue of them is a gigabyte.

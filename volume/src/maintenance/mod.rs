@@ -1,6 +1,7 @@
 //! What a volume server does to its volumes in the background, one thing at a time on each disk.
 
 mod metrics;
+pub(crate) mod purge;
 mod schedule;
 mod scrub_file;
 mod scrub_job;
@@ -9,5 +10,6 @@ mod vacuum_job;
 mod vacuum_schedule;
 mod worker;
 
-pub use schedule::Routine;
 pub use server::Maintenance;
+
+pub use crate::config::Routine;

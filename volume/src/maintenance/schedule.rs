@@ -4,23 +4,9 @@
 //! so a volume is due that much before its interval is over: whichever order they come due in, the
 //! last one is not late.
 
-use std::{num::NonZeroU64, time::Duration};
-
 use dulse_shared::id::VolumeId;
 
-/// What is done without being asked for.
-#[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Routine {
-    /// Within this time every volume is read again; none scrubs only what is asked for.
-    pub scrub_interval: Option<Duration>,
-    /// Bytes that scrubs read in a second, at most, from each disk.
-    pub scrub_bytes_per_sec: NonZeroU64,
-    /// After a start, nothing routine is done for this long.
-    pub quiet_after_start: Duration,
-    /// The part of a volume file, above 0 and below 1, that is garbage before it is compacted; none
-    /// compacts only what is asked for.
-    pub garbage_threshold: Option<f64>,
-}
+use crate::config::Routine;
 
 /// A volume as the schedule sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +33,8 @@ pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) ->
 
 #[cfg(test)]
 mod tests {
+    use std::{num::NonZeroU64, time::Duration};
+
     use super::*;
 
     const DAY: u64 = 86_400;

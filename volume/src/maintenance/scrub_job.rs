@@ -17,7 +17,7 @@ use crate::{
         scrub::{ScrubEnd, ScrubFindings},
         volume::Volume,
     },
-    pacer::Pacer,
+    io::pacer::Pacer,
 };
 
 impl Worker {

@@ -15,13 +15,13 @@ use dulse_shared::{
 
 use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
-    schedule::Routine,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
     worker::Worker,
 };
 use crate::{
+    config::Routine,
     engine::{base::base_of, volume::Volume},
-    reader::on_blocking_pool,
+    io::blocking::on_blocking_pool,
     store::Store,
 };
 

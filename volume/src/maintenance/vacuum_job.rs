@@ -20,13 +20,12 @@ use super::{
     worker::{Job, Worker},
 };
 use crate::{
-    disk::VolumeFile,
+    disk::{Stub, VolumeFile},
     engine::{
         base::{base_of, stub_file, takes_slot},
         compact::{Compacted, CompactionError, compacted_bytes},
         volume::Volume,
     },
-    shards::Stub,
 };
 
 /// After a step a vacuum rests for this many times as long as the step took, so that most of a busy

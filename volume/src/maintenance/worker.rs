@@ -16,11 +16,10 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
-    schedule::Routine,
     scrub_file::ScrubFile,
     vacuum_job::Vacuums,
 };
-use crate::{disk::DataDir, engine::volume::Volume, store::Store};
+use crate::{config::Routine, disk::DataDir, engine::volume::Volume, store::Store};
 
 /// How often routine work is looked for, and where space is short.
 const TICK: Duration = Duration::from_secs(30);

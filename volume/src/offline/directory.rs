@@ -6,12 +6,11 @@
 use std::{collections::BTreeSet, io, path::Path};
 
 use crate::{
-    disk::{DirEntry, Disk, IDENTITY_FILE, VolumeName},
+    disk::{DirEntry, Disk, IDENTITY_FILE, VolumeName, parse_shard_name},
     engine::{
         check::Finding,
         open::{Leftovers, find_leftovers, stray_names},
     },
-    shards::parse_shard_name,
 };
 
 /// Why nothing can be done with a directory: a sentence that says what to do.

@@ -33,11 +33,11 @@ use crate::{
         open::{Files, OpenError, Subject, empty_needles, read_sidecar},
         records::Scanner,
     },
+    erasure::BaseReader,
     format::{
         CURRENT_VERSION, DecodeError, Needle, Offset, OffsetWidth, RowSize, Version, record_len,
     },
-    http::gunzip,
-    shards::BaseReader,
+    io::gunzip,
 };
 
 /// Names that are tried for a needle.

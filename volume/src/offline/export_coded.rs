@@ -10,10 +10,10 @@ use dulse_shared::id::{ReplicaPlacement, Ttl};
 
 use super::shards::LocalShards;
 use crate::{
-    disk::{Disk, VolumeFile},
+    disk::{Disk, Stub, VolumeFile},
     engine::map::{Entry, NeedleMap},
+    erasure::{BaseReader, Descriptor, ShardAccess},
     format::{CURRENT_VERSION, RowSize, Superblock},
-    shards::{BaseReader, Descriptor, ShardAccess, Stub},
 };
 
 /// Where an export finds shards.

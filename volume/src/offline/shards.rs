@@ -16,9 +16,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::directory::OfflineError;
 use crate::{
-    disk::{Disk, OpenMode},
+    disk::{Disk, OpenMode, ShardFile, parse_shard_name},
     engine::check::Finding,
-    shards::{BaseReader, Descriptor, Distance, ShardAccess, ShardFile, Trailer, parse_shard_name},
+    erasure::{BaseReader, Descriptor, Distance, ShardAccess, Trailer},
 };
 
 /// The shard files of a directory.

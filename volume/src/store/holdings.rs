@@ -13,9 +13,8 @@ use dulse_shared::{
 
 use super::Store;
 use crate::{
-    disk::{DataDir, VolumeName},
+    disk::{DataDir, VolumeName, parse_shard_name},
     engine::{log::sidecar::Sidecar, open::read_sidecar},
-    shards::parse_shard_name,
 };
 
 /// By which files a volume is known.

@@ -4,12 +4,12 @@ use std::{io, sync::Arc};
 
 use super::{Neighbours, Store};
 use crate::{
-    disk::{OpenMode, VolumeFile, staged_path},
+    disk::{OpenMode, Stub, VolumeFile, staged_path},
     engine::{
         base::{base_of, holds_data, stub_file},
         volume::Volume,
     },
-    shards::{ShardAccess, Stub, confirm_shards},
+    erasure::{ShardAccess, confirm_shards},
 };
 
 /// Has all present and future stubs of `store` read through `access`.

@@ -19,7 +19,7 @@ use super::{
     Trash,
     purge::{Entry, EntryKind},
 };
-use crate::{disk::OpenMode, shards::ShardFile};
+use crate::disk::{OpenMode, ShardFile};
 
 #[derive(Debug)]
 pub(crate) struct TrashLedger {

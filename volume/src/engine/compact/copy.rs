@@ -26,8 +26,8 @@ use crate::{
         records::{LiveEntry, Scanned, Scanner, live_entries},
         volume::Volume,
     },
+    erasure::UNAVAILABLE,
     format::{IndexRow, Offset, RowSize, SUPERBLOCK_LEN, Superblock, Version},
-    shards::UNAVAILABLE,
 };
 
 /// Bytes that are read, and copied, at once, before others have their turn.

@@ -19,7 +19,7 @@ use crate::{
         log::WriteError,
         volume::{Refusal, Volume},
     },
-    shards::{BaseReader, ROW_BYTES},
+    erasure::{BaseReader, ROW_BYTES},
 };
 
 /// Bytes that may be left for the last round, while which writes wait: some milliseconds.

@@ -9,9 +9,10 @@ use dulse_shared::id::{NeedleKey, Ts};
 
 use super::{copy::Copy, run::CompactionError};
 use crate::{
+    disk::Stub,
     engine::{map::Entry, records::Scanner, volume::Volume},
+    erasure::{BaseReader, BaseRow, Descriptor},
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize, encode_tombstone},
-    shards::{BaseReader, BaseRow, Descriptor, Stub},
 };
 
 /// Index rows, and tombstones, that are written at once.

@@ -15,9 +15,9 @@ use dulse_shared::{
 use tokio::sync::oneshot;
 
 use super::{
-    judge::Batch,
-    lay::{RecordBytes, is_out_of_room},
+    append::{RecordBytes, is_out_of_room},
     queue::{Client, Heard, Outcome, Queued},
+    validate::Batch,
     volume_log::Log,
     write::{Write, WriteError, Written},
 };

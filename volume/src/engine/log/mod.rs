@@ -7,36 +7,36 @@
 //! - `volume_log`: the `Log` that the thread owns while it works. `checkpoint`: what a start reads.
 //! - `lay`, `fill`, `index_file`, [`sidecar`]: the files. `mend`: a record that the disk gives wrong.
 
+mod append;
+mod batching;
 mod checkpoint;
 mod commit;
 mod existing;
 mod fill;
 mod index_file;
-mod judge;
-mod lay;
-mod mend;
-mod parcel;
+mod outbox;
 mod pending;
 mod queue;
+mod repair;
 pub mod sidecar;
 mod snapshot;
 mod tail;
 mod thread;
+mod validate;
 mod volume_log;
-mod waiting;
 mod write;
 
-pub(in crate::engine) use self::{
-    existing::Existing, fill::FillAhead, pending::Pending, thread::enqueue_all, volume_log::Log,
-};
 pub use self::{
+    append::RecordBytes,
     fill::end_of_data,
     index_file::{IndexFile, load_rows},
-    lay::RecordBytes,
-    mend::{BadRecord, bad_record, mend, sound_record},
-    parcel::{Errand, Line, Outbox, Parcel, Records},
+    outbox::{Errand, Line, Outbox, Parcel, Records},
     queue::{Heard, Outcome, Queue},
+    repair::{BadRecord, bad_record, mend, sound_record},
     snapshot::Snapshot,
     thread::{close, enqueue, hear},
     write::{Write, WriteError, Written},
+};
+pub(in crate::engine) use self::{
+    existing::Existing, fill::FillAhead, pending::Pending, thread::enqueue_all, volume_log::Log,
 };

@@ -6,8 +6,8 @@ use dulse_shared::{clock::BootTime, id::ServerId, net::reply::Reply};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
-    lay::RecordBytes,
-    waiting::Waiting,
+    append::RecordBytes,
+    batching::Waiting,
     write::{Write, WriteError, Written},
 };
 use crate::replica::Message;

@@ -6,11 +6,11 @@ use std::{io, ops::Range};
 use dulse_shared::id::{LogIndex, ServerId};
 
 use super::{
+    append::{LayError, RecordBytes, is_out_of_room, lay},
     commit::{Brought, Failure},
     existing::Existing,
     fill::FillAhead,
-    lay::{LayError, RecordBytes, is_out_of_room, lay},
-    parcel::{Parcel, Records},
+    outbox::{Parcel, Records},
     pending::NewRecord,
     volume_log::Log,
 };

@@ -21,9 +21,9 @@ use tokio::{
 };
 
 use super::{
+    batching::BATCH_WRITES,
     queue::{Client, Heard, Next, NotQueued, Outcome, Queued},
     volume_log::Log,
-    waiting::BATCH_WRITES,
     write::{Write, WriteError, Written},
 };
 use crate::engine::volume::Volume;

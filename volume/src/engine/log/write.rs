@@ -5,9 +5,8 @@ use std::io;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use crate::{
-    engine::volume::Refusal,
+    engine::{needle_data::NeedleData, volume::Refusal},
     format::{DataLen, EncodeError, NewNeedle, TOMBSTONE_LEN},
-    needle_data::NeedleData,
 };
 
 /// About a millisecond of a disk's time.

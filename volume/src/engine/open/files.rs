@@ -12,14 +12,14 @@ use std::{
 
 use crate::{
     disk::{
-        Disk, NoFile, OpenMode, VolumeFile, VolumeName, read_exact_at, read_small_file, staged_path,
+        Disk, NoFile, OpenMode, Stub, VolumeFile, VolumeName, read_exact_at, read_small_file,
+        staged_path,
     },
     engine::log::{end_of_data, load_rows},
     format::{
         HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, SUPERBLOCK_LEN, Superblock, record_len,
         vif,
     },
-    shards::Stub,
 };
 
 /// Why a volume cannot be opened, and what to do. The others of the server are not concerned.

@@ -7,7 +7,7 @@ use std::{collections::HashSet, io};
 use dulse_shared::id::Ts;
 
 use crate::{
-    disk::VolumeFile,
+    disk::{Stub, VolumeFile},
     engine::{
         counters::Counters,
         log::{
@@ -21,7 +21,6 @@ use crate::{
         CURRENT_VERSION, DecodeError, IndexRow, Offset, OffsetWidth, RowSize, Superblock, Version,
         record_len,
     },
-    shards::Stub,
 };
 
 /// A record that was durable and does not verify.

@@ -12,14 +12,13 @@ use std::{
 use dulse_shared::id::{NeedleKey, VolumeId};
 
 use crate::{
-    disk::{DataDir, OpenMode, TrashedVolume, VolumeFile, read_small_file},
+    disk::{DataDir, OpenMode, Stub, TrashedVolume, VolumeFile, read_small_file},
     engine::{
         log::{BadRecord, Records, load_rows},
         records::{Scanned, Scanner},
         volume::Volume,
     },
     format::{CURRENT_VERSION, IndexRow, OffsetWidth, Version, vif},
-    shards::Stub,
 };
 
 /// A volume file, and where it has the versions of some needles.

@@ -7,8 +7,9 @@ use dulse_shared::{id::Fid, wire::ScrubFinding};
 
 use super::{ScrubEnd, ScrubFindings, cold_file::Pace};
 use crate::{
+    disk::Stub,
     engine::volume::Volume,
-    shards::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES, Stub},
+    erasure::{BaseReader, MAX_LOST_PAGES, PAGE_BYTES},
 };
 
 /// Pages that a holder verifies for one request.

@@ -16,7 +16,7 @@ use super::{
     render::render,
     transform::{Transform, invalid},
 };
-use crate::{http::gunzip, reader::on_blocking_pool};
+use crate::io::{blocking::on_blocking_pool, gunzip};
 
 const MAX_SOURCE_BYTES: usize = 32 << 20;
 /// How long a request waits for a worker and for its source.

@@ -14,11 +14,8 @@ use dulse_shared::{
 };
 use tokio::sync::Semaphore;
 
-use crate::disk::DataDir;
+use crate::{disk::DataDir, io::collector::SPOOLED_ABOVE_BYTES};
 
-/// An upload up to this is always kept in memory: about as much as a spooled one holds there anyway. A
-/// larger one is counted as spooled, even if `large_buffer` finds memory for it.
-pub(super) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
 /// Bytes of small uploads in memory at a time: hundreds of the longest, many thousands of usual
 /// ones.
 const MEMORY_BYTES: u64 = 256 << 20;
@@ -166,7 +163,8 @@ impl Reservation<'_> {
 mod tests {
     use tokio::time::Instant;
 
-    use super::{super::test_dir::test_dir, *};
+    use super::*;
+    use crate::disk::test_dir;
 
     const LARGE: u64 = SPOOLED_ABOVE_BYTES + 1;
     const LARGEST: u64 = 256 << 20;

@@ -11,9 +11,9 @@ use md5::{Digest, Md5};
 
 use super::Upload;
 use crate::{
+    engine::needle_data::NeedleData,
     format::DataLen,
-    http::gunzip::{self, Cores},
-    needle_data::NeedleData,
+    io::gunzip::{self, Cores},
 };
 
 /// More than this is summed and decompressed on the blocking pool: it takes a millisecond.

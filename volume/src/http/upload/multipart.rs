@@ -14,14 +14,15 @@ use dulse_shared::{
 
 use super::{
     budget::{Reservation, UploadBudget},
-    collector::Collector,
     disposition::Parameters,
     form_fields::{FormFields, MAX_PARAMETER_BYTES, Rank, Role},
     form_parser::{Event, FormError, FormParser},
     headers::{self, FileInfo},
     receive::Upload,
 };
-use crate::{disk::DataDir, format::DataLen, needle_data::NeedleData};
+use crate::{
+    disk::DataDir, engine::needle_data::NeedleData, format::DataLen, io::collector::Collector,
+};
 
 /// Parts of a form at most: an upload is one file and the other fields of a web form.
 const MAX_PARTS: usize = 500;
@@ -207,7 +208,8 @@ mod tests {
     use axum::{body::Body, http::Request};
     use futures_util::stream;
 
-    use super::{super::test_dir::test_dir, *};
+    use super::*;
+    use crate::disk::test_dir;
 
     async fn send_as(kind: &str, body: &str) -> Result<Upload, Problem> {
         // In pieces of seven bytes, so that boundaries are cut.

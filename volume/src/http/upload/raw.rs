@@ -11,11 +11,10 @@ use dulse_shared::{
 
 use super::{
     budget::{Reservation, UploadBudget},
-    collector::Collector,
     headers::FileInfo,
     receive::Upload,
 };
-use crate::disk::DataDir;
+use crate::{disk::DataDir, io::collector::Collector};
 
 /// Receives a raw body, named by its `Content-Disposition` or else `base`.
 pub(super) async fn receive<'a>(
@@ -50,8 +49,8 @@ mod tests {
     use dulse_shared::wire::Code;
     use futures_util::{StreamExt, stream};
 
-    use super::{super::test_dir::test_dir, *};
-    use crate::needle_data::NeedleData;
+    use super::*;
+    use crate::{disk::test_dir, engine::needle_data::NeedleData};
 
     async fn send(
         chunks: &[&'static str],

@@ -10,7 +10,7 @@ use super::{
     headers::{self, FileInfo},
     multipart, raw,
 };
-use crate::{disk::DataDir, needle_data::NeedleData};
+use crate::{disk::DataDir, engine::needle_data::NeedleData};
 
 /// An upload that was received whole.
 #[derive(Debug)]

@@ -20,4 +20,6 @@ mod verify;
 
 pub use import::{ImportOptions, ImportReport, Importer, Outcome, Phase, Progress};
 pub use layout::BlockSizes;
-pub use sources::{EcVolume, find_volumes, warn_about_shards};
+pub use sources::{EcVolume, find_volumes};
+
+pub use crate::disk::seaweedfs_shards::warn_about_shards;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
 use dulse_codec::MAX_SHARDS;
@@ -92,20 +92,4 @@ pub fn find_volumes(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Vec<EcVolume>, 
         volume.shards.sort_by_key(|(number, _)| *number);
     }
     Ok(volumes)
-}
-
-/// Logs a warning if `dir` holds erasure-coded volumes, which only an import can read.
-pub fn warn_about_shards(disk: &dyn Disk, dir: &Path) {
-    // The caller lists the directory too, and reports why it cannot.
-    let entries = disk.list(dir).unwrap_or_default();
-    let mut indexes = entries.iter().filter(|entry| entry.name.ends_with(".ecx"));
-    if let Some(first) = indexes.next() {
-        tracing::warn!(
-            "ignoring SeaweedFS erasure-coded volumes in {} ({} in all, such as {}): convert them \
-             with `dulse import-ec` unless that is already done",
-            dir.display(),
-            indexes.count() + 1,
-            first.name
-        );
-    }
 }

@@ -1,0 +1,144 @@
+//! The volume server's cluster port: what masters and operators ask of it.
+
+use std::sync::Arc;
+
+use axum::{
+    Json, Router,
+    extract::{Query, State},
+    http::HeaderMap,
+    routing::{get, post},
+};
+use dulse_shared::{
+    id::VolumeId,
+    net::feature_level::caller_level,
+    wire::{
+        Code, CreateVolume, FeatureLevel, HeldVolumes, Incarnation, LineageOffer, LineageReply,
+        Problem, ScrubReport, ServerIdentity, ServerLevels, StartScrub, StartVacuum, VacuumReport,
+        VolumeReport, WithSettings,
+    },
+};
+use serde::Deserialize;
+
+use super::masters::Masters;
+use crate::{
+    io::blocking::on_blocking_pool,
+    maintenance::Maintenance,
+    replication::{self, Links},
+    store::{Store, StoreError, StoredLineage},
+};
+
+/// The routes of the cluster port.
+pub(crate) fn cluster_routes(
+    links: Links,
+    maintenance: Maintenance,
+    masters: Arc<Masters>,
+    incarnation: Incarnation,
+) -> Router {
+    let store = links.store.clone();
+    let jobs = Router::new()
+        .route("/admin/scrub", get(scrub_report).post(start_scrub))
+        .route("/admin/vacuum", get(vacuum_report).post(start_vacuum))
+        .with_state(maintenance);
+    let identity = ServerIdentity { server: store.server(), incarnation };
+    let copies = replication::routes(links);
+    let held = Router::new()
+        .route("/admin/volumes", get(held_volumes))
+        .with_state((store.clone(), masters));
+    Router::new()
+        .route("/admin/identity", get(async move || Json(identity)))
+        .route(ServerLevels::ROUTE, get(levels))
+        .route(LineageOffer::ROUTE, post(store_lineage))
+        .route("/admin/volume/create", post(create_volume))
+        .with_state(store)
+        .merge(jobs)
+        .merge(held)
+        .merge(copies)
+}
+
+async fn levels(State(store): State<Store>) -> Json<ServerLevels> {
+    Json(ServerLevels { active: store.level().active(), supported: FeatureLevel::HIGHEST })
+}
+
+async fn store_lineage(
+    State(store): State<Store>,
+    Json(offer): Json<LineageOffer>,
+) -> Result<Json<LineageReply>, Problem> {
+    if (store.cluster(), store.server()) != (Some(offer.cluster), offer.server) {
+        return Err(Problem::new(Code::NotReady, "the lineage is meant for another volume server"));
+    }
+    let reply = on_blocking_pool(move || Ok(StoredLineage::of(&store).consider(&offer))).await;
+    reply.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
+}
+
+async fn start_scrub(
+    State(maintenance): State<Maintenance>,
+    Json(asked): Json<StartScrub>,
+) -> Json<ScrubReport> {
+    Json(maintenance.start_scrub(asked.volume))
+}
+
+/// Which volumes are asked about.
+#[derive(Deserialize)]
+struct Which {
+    volume: Option<VolumeId>,
+}
+
+async fn scrub_report(
+    State(maintenance): State<Maintenance>,
+    Query(which): Query<Which>,
+) -> Json<ScrubReport> {
+    Json(maintenance.scrub_report(which.volume))
+}
+
+async fn start_vacuum(
+    State(maintenance): State<Maintenance>,
+    Json(asked): Json<StartVacuum>,
+) -> Json<VacuumReport> {
+    Json(maintenance.start_vacuum(asked))
+}
+
+async fn vacuum_report(
+    State(maintenance): State<Maintenance>,
+    Query(which): Query<Which>,
+) -> Json<VacuumReport> {
+    Json(maintenance.vacuum_report(which.volume))
+}
+
+/// Reads a file for each volume.
+async fn held_volumes(
+    State((store, masters)): State<(Store, Arc<Masters>)>,
+    headers: HeaderMap,
+) -> Result<Json<WithSettings<HeldVolumes>>, Problem> {
+    // Older masters would recover the cluster at their own level.
+    store.level().active().admit("the caller", caller_level(&headers))?;
+    let masters = masters.answering().iter().map(ToString::to_string).collect();
+    let held = on_blocking_pool(move || {
+        // The timeline first: the volumes are then as the old masters left them.
+        let (timeline, coding) = (store.level().timeline(), store.level().codes_by_default());
+        Ok(WithSettings::new(store.held_volumes(masters), coding).on(timeline))
+    });
+    held.await.map(Json).map_err(|error| Problem::new(Code::Internal, error.to_string()))
+}
+
+async fn create_volume(
+    State(store): State<Store>,
+    Json(CreateVolume { cluster, config, servers }): Json<CreateVolume>,
+) -> Result<Json<VolumeReport>, Problem> {
+    store.neighbours().meet(servers);
+    let created = on_blocking_pool(move || Ok(store.create(cluster, config)));
+    let created = created.await.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+    Ok(Json(created?.report()))
+}
+
+impl From<StoreError> for Problem {
+    fn from(error: StoreError) -> Self {
+        let code = match error {
+            StoreError::NoCluster => Code::NotReady,
+            StoreError::OtherCluster { .. } => Code::OtherCluster,
+            StoreError::NoRoom(_) => Code::VolumeFull,
+            StoreError::Exists(_) => Code::Conflict,
+            StoreError::Disk(_) => Code::Internal,
+        };
+        Self::new(code, error.to_string())
+    }
+}

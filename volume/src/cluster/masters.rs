@@ -1,0 +1,282 @@
+//! Which masters this server reports to.
+//!
+//! At first those that were named. A master of the cluster that takes a report names them all, and
+//! then each of them is reported to. The named ones are asked again while none of those answers: all
+//! may have moved. Each is asked once in any case, so that one of another cluster is noticed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    time::Duration,
+};
+
+use dulse_shared::{
+    clock::BootTime,
+    id::VolumeId,
+    net::address::ServerAddress,
+    wire::{HeartbeatAnswer, MasterReport, Warning},
+};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::store::Store;
+
+/// How long a server that has not found its own cluster yet waits for other masters than the ones
+/// that say they are of another.
+const OWN_CLUSTER_LIMIT: Duration = Duration::from_secs(30);
+
+/// The masters, shared by all who report to one.
+#[derive(Debug)]
+pub struct Masters {
+    list: Mutex<List>,
+    /// Those to report to.
+    wanted: watch::Sender<HashSet<ServerAddress>>,
+    /// What they are told on behalf of the process that runs this server.
+    pub(crate) process_warnings: Mutex<Vec<Warning>>,
+}
+
+/// What the last report to an address came to.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    /// A master of this server's cluster took it.
+    Taken,
+    /// A master of another cluster refused it: why, in a sentence.
+    OtherCluster(String),
+    /// Nobody took it.
+    Failed,
+}
+
+/// A volume whose report the leader rejects.
+#[derive(Clone, Debug, serde::Serialize)]
+pub(crate) struct Contradiction {
+    pub(crate) volume: VolumeId,
+    pub(crate) master: String,
+    pub(crate) reason: String,
+}
+
+#[derive(Debug, Default)]
+struct List {
+    /// From the leader's last answer, foreign volumes included.
+    refused: Vec<Contradiction>,
+    named: Vec<ServerAddress>,
+    /// The masters of the cluster, by node.
+    told: BTreeMap<String, ServerAddress>,
+    outcomes: HashMap<ServerAddress, Outcome>,
+    /// A master of this server's cluster took a report of this run.
+    has_found_own: bool,
+    /// When a master of another cluster answered first.
+    heard_other: Option<BootTime>,
+}
+
+impl Masters {
+    /// With those that were named.
+    pub fn new(named: Vec<ServerAddress>) -> Self {
+        let list = List { named, ..List::default() };
+        let wanted = watch::Sender::new(list.wanted());
+        Self { wanted, list: Mutex::new(list), process_warnings: Mutex::default() }
+    }
+
+    /// Takes note of a report that `master` took, and of the masters that it names.
+    pub(crate) fn taken(&self, master: &ServerAddress, answer: &HeartbeatAnswer) {
+        let mut list = self.list.lock();
+        list.outcomes.insert(master.clone(), Outcome::Taken);
+        list.has_found_own = true;
+        if answer.is_leader {
+            let refused = answer.refused.iter().map(|refused| Contradiction {
+                volume: refused.id,
+                master: master.to_string(),
+                reason: refused.reason.clone(),
+            });
+            list.refused = refused.collect();
+        }
+        list.learn(master, &answer.masters, answer.is_leader);
+        self.tell(&list);
+    }
+
+    /// Takes note of a report that was not taken; why the server must not go on, if so.
+    pub(crate) fn failed(
+        &self,
+        master: &ServerAddress,
+        outcome: Outcome,
+        now: BootTime,
+    ) -> Option<String> {
+        let mut list = self.list.lock();
+        if matches!(outcome, Outcome::OtherCluster(_)) {
+            list.heard_other.get_or_insert(now);
+        }
+        list.outcomes.insert(master.clone(), outcome);
+        self.tell(&list);
+        list.must_stop(now)
+    }
+
+    /// The volumes that `store` serves and the leader rejects.
+    pub(crate) fn contradictions(&self, store: &Store) -> Vec<Contradiction> {
+        let mut refused = self.list.lock().refused.clone();
+        refused.retain(|refused| store.volume(refused.volume).is_some());
+        refused
+    }
+
+    /// Where masters of this server's cluster answer.
+    pub(crate) fn answering(&self) -> Vec<ServerAddress> {
+        let list = self.list.lock();
+        list.told.values().filter(|at| list.answers(at)).cloned().collect()
+    }
+
+    /// Those that are reported to, whether they answer or not, as clients reach them.
+    pub(crate) fn reported_to(&self) -> BTreeSet<String> {
+        self.wanted.borrow().iter().map(ServerAddress::public).collect()
+    }
+
+    /// Watches the set of masters to send heartbeats to.
+    pub(super) fn subscribe(&self) -> watch::Receiver<HashSet<ServerAddress>> {
+        self.wanted.subscribe()
+    }
+
+    fn tell(&self, list: &List) {
+        let wanted = list.wanted();
+        self.wanted.send_if_modified(|told| {
+            let is_news = *told != wanted;
+            *told = wanted;
+            is_news
+        });
+    }
+}
+
+impl List {
+    /// Takes over what a master says of all of them. Others than the leader may be behind, so only the
+    /// leader's word removes one. A master that answers where it is known to be stays there, whatever
+    /// else it is called.
+    fn learn(&mut self, from: &ServerAddress, masters: &[MasterReport], is_leader: bool) {
+        if is_leader {
+            self.told.retain(|node, _| masters.iter().any(|master| master.node == *node));
+        }
+        // A port that several masters share may be answered by another one than before.
+        if let Some(this) = masters.iter().find(|master| master.is_this_one) {
+            self.told.retain(|node, at| at != from || *node == this.node);
+        }
+        for master in masters {
+            if self.told.get(&master.node).is_some_and(|at| self.answers(at)) {
+                continue;
+            }
+            let at = if master.is_this_one { Ok(from.clone()) } else { master.address.parse() };
+            if let Ok(at) = at {
+                self.told.insert(master.node.clone(), at);
+            }
+        }
+    }
+
+    fn answers(&self, at: &ServerAddress) -> bool {
+        self.outcomes.get(at) == Some(&Outcome::Taken)
+    }
+
+    /// The masters to report to.
+    fn wanted(&self) -> HashSet<ServerAddress> {
+        let is_served = self.told.values().any(|at| self.answers(at));
+        let is_asked = |at: &&ServerAddress| !is_served || !self.outcomes.contains_key(*at);
+        self.told.values().chain(self.named.iter().filter(is_asked)).cloned().collect()
+    }
+
+    /// Why the server must not go on: it has never found its own cluster, and every master is of
+    /// another one, or the others were waited for in vain. A server that has goes on, whatever its
+    /// masters became: its volumes can be read, and recovered.
+    fn must_stop(&self, now: BootTime) -> Option<String> {
+        let sentence = |at: &ServerAddress| match self.outcomes.get(at) {
+            Some(Outcome::OtherCluster(sentence)) => Some(sentence.clone()),
+            _ => None,
+        };
+        let sentences: Vec<String> = self.named.iter().filter_map(sentence).collect();
+        let waited = self.heard_other.map_or(Duration::ZERO, |since| now.since(since));
+        let is_over = sentences.len() == self.named.len() || waited >= OWN_CLUSTER_LIMIT;
+        sentences.into_iter().next().filter(|_| is_over && !self.has_found_own)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::wire::MasterRole;
+
+    use super::*;
+
+    fn at(text: &str) -> ServerAddress {
+        format!("{text}:9333").parse().unwrap()
+    }
+
+    fn list(named: &[&str]) -> List {
+        List { named: named.iter().map(|name| at(name)).collect(), ..List::default() }
+    }
+
+    /// The masters `nodes`, each at an address of its name, as the one of them called `me` says.
+    fn told(nodes: &[&str], me: &str) -> Vec<MasterReport> {
+        let report = |node: &&str| MasterReport {
+            address: at(node).to_string(),
+            node: (*node).to_owned(),
+            role: MasterRole::Follower,
+            is_this_one: *node == me,
+            entries_behind: None,
+            heard_ms: None,
+        };
+        nodes.iter().map(report).collect()
+    }
+
+    fn take(list: &mut List, from: &str, nodes: &[&str], me: &str, is_leader: bool) {
+        list.outcomes.insert(at(from), Outcome::Taken);
+        list.learn(&at(from), &told(nodes, me), is_leader);
+    }
+
+    fn wanted(list: &List) -> Vec<String> {
+        let mut wanted: Vec<String> = list.wanted().into_iter().map(|at| at.host).collect();
+        wanted.sort();
+        wanted
+    }
+
+    #[test]
+    fn all_masters_are_learned_from_one_and_the_named_ones_asked_once_or_while_none_answers() {
+        let mut list = list(&["name", "stranger"]);
+        assert_eq!(wanted(&list), ["name", "stranger"]);
+        take(&mut list, "name", &["a", "b", "c"], "a", false);
+        assert_eq!(wanted(&list), ["b", "c", "name", "stranger"]);
+        list.outcomes.insert(at("stranger"), Outcome::OtherCluster(String::new()));
+        assert_eq!(wanted(&list), ["b", "c", "name"]);
+        take(&mut list, "b", &["a", "b", "d"], "b", true);
+        assert_eq!(wanted(&list), ["b", "d", "name"], "one was replaced, another keeps its place");
+        take(&mut list, "d", &["a", "d", "e"], "d", false);
+        assert_eq!(wanted(&list), ["b", "d", "e", "name"], "a follower may be behind");
+        for gone in ["name", "b", "d"] {
+            list.outcomes.insert(at(gone), Outcome::Failed);
+        }
+        assert_eq!(wanted(&list), ["b", "d", "e", "name", "stranger"]);
+    }
+
+    #[test]
+    fn every_master_is_reported_to_after_another_one_answers_at_a_shared_port() {
+        let mut list = list(&["shared"]);
+        take(&mut list, "shared", &["a", "b"], "a", true);
+        take(&mut list, "b", &["a", "b"], "b", false);
+        take(&mut list, "shared", &["a", "b"], "b", true);
+        assert_eq!(wanted(&list), ["a", "b"]);
+    }
+
+    #[test]
+    fn a_master_with_two_names_is_reported_to_at_one_that_answers() {
+        let mut list = list(&["name", "a"]);
+        take(&mut list, "name", &["a"], "a", true);
+        take(&mut list, "a", &["a"], "a", true);
+        assert_eq!(wanted(&list), ["name"]);
+        list.outcomes.insert(at("name"), Outcome::Failed);
+        take(&mut list, "a", &["a"], "a", true);
+        assert_eq!(wanted(&list), ["a"]);
+    }
+
+    #[test]
+    fn a_server_that_never_found_its_cluster_stops_when_all_masters_are_of_another_or_after_a_while()
+     {
+        let secs = |secs| BootTime::default().plus(Duration::from_secs(secs));
+        let other = || Outcome::OtherCluster("of another cluster".to_owned());
+        let masters = Masters::new(vec![at("a"), at("b")]);
+        assert_eq!(masters.failed(&at("a"), other(), secs(5)), None, "the other may be its own");
+        assert_eq!(masters.failed(&at("b"), Outcome::Failed, secs(34)), None);
+        assert!(masters.failed(&at("b"), Outcome::Failed, secs(35)).is_some());
+        assert!(masters.failed(&at("b"), other(), secs(6)).is_some());
+        masters.list.lock().has_found_own = true;
+        assert_eq!(masters.failed(&at("b"), other(), secs(1000)), None, "what it has can be read");
+    }
+}

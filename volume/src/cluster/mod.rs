@@ -1,0 +1,12 @@
+//! This server as part of the cluster: what it reports to the masters, and what they order it to do.
+//!
+//! - `masters`: which masters it reports to. `heartbeat`: the reports, and what their responses cause.
+//! - `watch`: the long poll that signals configuration changes one way, and a crash the other.
+//! - `warnings`: early signs of trouble that heartbeats include.
+//! - `admin`: the routes of the cluster port.
+
+pub mod admin;
+pub mod heartbeat;
+pub mod masters;
+mod warnings;
+mod watch;

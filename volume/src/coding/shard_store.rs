@@ -1,0 +1,275 @@
+//! The shards in this server's data directories.
+//!
+//! A shard gets its name only after it was synced and verified from the disk. It leaves only by a decision that
+//! is newer than its assignment, never for being unknown.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, IoSlice},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use dulse_shared::{
+    capacity::Work,
+    clock::Clock,
+    wire::{DiskType, Epoch, ShardId, ShardReport},
+};
+use parking_lot::{Mutex, RwLock};
+
+use crate::disk::{
+    Claim, DataDir, OpenMode, ShardFile, Trash, VolumeFile, parse_shard_name, replace_file,
+    shard_name, staged_path, write_all_at,
+};
+
+/// A discarded shard stays readable this long, for the downloads and backups that began with it, unless its space
+/// is needed.
+const READABLE_AFTER_DISCARD: Duration = Duration::from_secs(600);
+/// Bytes that are left to the page cache at most: a sync of many would hold up those of writers.
+const UNSYNCED_BYTES: u64 = 32 << 20;
+
+#[derive(Debug)]
+pub(crate) struct ShardStore {
+    dirs: Vec<Arc<DataDir>>,
+    clock: Clock,
+    shards: RwLock<BTreeMap<ShardId, Stored>>,
+    /// Shards that are being written.
+    writing: Mutex<BTreeSet<ShardId>>,
+    /// Held while a shard is installed or discarded.
+    changing: Mutex<()>,
+}
+
+#[derive(Clone, Debug)]
+struct Stored {
+    dir: Arc<DataDir>,
+    file: Arc<ShardFile>,
+}
+
+impl ShardStore {
+    /// Opens the shards of `dirs`. One that cannot be opened is left alone, and counts as missing.
+    pub(crate) fn open(dirs: &[Arc<DataDir>], clock: Clock) -> Self {
+        let mut shards: BTreeMap<ShardId, Stored> = BTreeMap::new();
+        for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
+            let entries = dir.files().list(dir.path()).unwrap_or_else(|error| {
+                tracing::error!("cannot list the shards in {}: {error}", dir.path().display());
+                Vec::new()
+            });
+            for file in entries.iter().filter_map(|entry| open_entry(dir, &entry.name)) {
+                let assigned_in = file.trailer.assigned_in;
+                let is_newest = |other: &Stored| other.file.trailer.assigned_in < assigned_in;
+                if shards.get(&file.id).is_none_or(is_newest) {
+                    shards.insert(file.id, Stored { dir: dir.clone(), file: Arc::new(file) });
+                }
+            }
+        }
+        let (writing, changing) = Default::default();
+        Self { dirs: dirs.to_vec(), clock, shards: RwLock::new(shards), writing, changing }
+    }
+
+    /// A shard that this server holds.
+    pub(crate) fn held(&self, id: ShardId) -> Option<Arc<ShardFile>> {
+        let shards = self.shards.read();
+        let stored = shards.get(&id).filter(|stored| stored.dir.failure().is_none());
+        stored.map(|stored| stored.file.clone())
+    }
+
+    /// The same, or one that it has just discarded.
+    pub(crate) fn readable(&self, id: ShardId) -> Option<Arc<ShardFile>> {
+        self.held(id)
+            .or_else(|| self.dirs.iter().find_map(|dir| dir.space().trash().open_shard(id)))
+    }
+
+    pub(crate) fn reports(&self) -> Vec<ShardReport> {
+        for dir in &self.dirs {
+            dir.space().trash().close_shards(|at| self.clock.since(at) >= READABLE_AFTER_DISCARD);
+        }
+        let shards = self.shards.read();
+        let usable = shards.values().filter(|stored| stored.dir.failure().is_none());
+        usable.map(|stored| stored.file.report()).collect()
+    }
+
+    /// Forgets a shard whose file was removed: it is readable only until this process ends.
+    pub(crate) fn check_presence(&self, id: ShardId) -> io::Result<()> {
+        let _changing = self.changing.lock();
+        let Some(Stored { dir, .. }) = self.shards.read().get(&id).cloned() else { return Ok(()) };
+        if !dir.files().is_there(&path_of(&dir, id))? {
+            tracing::error!("{} is missing", path_of(&dir, id).display());
+            self.shards.write().remove(&id);
+        }
+        Ok(())
+    }
+
+    /// Begins to write a shard whose estimated size is `bytes`. `replaces` is the directory of a full replica that
+    /// will become a stub of it.
+    pub(crate) fn create(
+        self: &Arc<Self>,
+        id: ShardId,
+        disk: &DiskType,
+        bytes: u64,
+        replaces: Option<&Path>,
+    ) -> io::Result<NewShard> {
+        let (dir, space) = self.claim_space(id, disk, bytes, replaces).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot store {}: {error}", shard_name(id)))
+        })?;
+        if !self.writing.lock().insert(id) {
+            return Err(io::Error::other(format!("{} is already being written", shard_name(id))));
+        }
+        let staging = Staging { store: self.clone(), dir, id };
+        let file = staging.dir.files().open(&staging.staged(), OpenMode::WriteOrCreate)?;
+        file.truncate(0)?;
+        Ok(NewShard { staging, space, file, len: 0, synced: 0 })
+    }
+
+    /// A shard that succeeds a shard or a replica of its volume may use the reserve of that disk, which gets the
+    /// space back.
+    fn claim_space(
+        &self,
+        id: ShardId,
+        disk: &DiskType,
+        bytes: u64,
+        replaces: Option<&Path>,
+    ) -> io::Result<(Arc<DataDir>, Claim)> {
+        let is_usable = |dir: &&Arc<DataDir>| dir.failure().is_none();
+        let (same, predecessor) = {
+            let shards = self.shards.read();
+            let of_volume = shards.iter().filter(|(other, _)| other.volume == id.volume);
+            let of_replica = self.dirs.iter().filter(|dir| Some(dir.path()) == replaces);
+            let predecessor =
+                of_volume.map(|(_, stored)| &stored.dir).chain(of_replica).find(is_usable).cloned();
+            (shards.get(&id).map(|stored| &stored.dir).filter(is_usable).cloned(), predecessor)
+        };
+        let claim = |dir: Arc<DataDir>, work| {
+            io::Result::Ok((dir.clone(), dir.space().claim(work, bytes)?))
+        };
+        // Its file is replaced by a rename.
+        if let Some(dir) = same {
+            return claim(dir, Work::Reclaim);
+        }
+        let suited = self.dirs.iter().filter(|dir| is_usable(dir) && dir.disk() == disk);
+        let largest = suited.max_by_key(|dir| {
+            Work::Placement.usable_bytes(dir.space().available_bytes(), dir.min_free_bytes())
+        });
+        let place = || {
+            let no_dir = || io::Error::other("no usable data directory has its disk type");
+            // As for a replica: it may replace a lost one, and the masters plan the others outside the reserve.
+            claim(largest.ok_or_else(no_dir)?.clone(), Work::Upload)
+        };
+        match predecessor {
+            Some(dir) => claim(dir, Work::Reclaim).or_else(|error| place().map_err(|_| error)),
+            None => place(),
+        }
+    }
+
+    /// Moves a shard to the trash, unless it was assigned in or after the epoch of that decision.
+    pub(crate) fn discard(&self, id: ShardId, decided_in: Epoch) -> io::Result<()> {
+        let _changing = self.changing.lock();
+        let stored = self.shards.read().get(&id).cloned();
+        let Some(Stored { dir, file }) =
+            stored.filter(|at| at.file.trailer.assigned_in < decided_in)
+        else {
+            return Ok(());
+        };
+        let (name, now_ns) = (shard_name(id), self.clock.wall_ns());
+        dir.space().trash().keep_open(Trash::name_of_shard(&name, now_ns), self.clock.boot(), file);
+        // First, because a move that fails may still have happened.
+        self.shards.write().remove(&id);
+        dir.space().move_to_trash(|trash| trash.take_shard(&name, now_ns))?;
+        tracing::info!("moved {} to the trash: it is no longer needed", shard_name(id));
+        Ok(())
+    }
+}
+
+/// The shard with this file name. What an interrupted write left is removed.
+fn open_entry(dir: &DataDir, name: &str) -> Option<ShardFile> {
+    let path = dir.path().join(name);
+    if name.strip_suffix(".new").and_then(parse_shard_name).is_some() {
+        match dir.files().remove(&path) {
+            Ok(()) => tracing::info!("removed {name}, left by an interrupted operation"),
+            Err(error) => tracing::warn!("cannot remove {}: {error}", path.display()),
+        }
+    }
+    let id = parse_shard_name(name)?;
+    let opened = dir.files().open(&path, OpenMode::Read).and_then(|file| ShardFile::open(file, id));
+    let ours = dir.identity().cluster;
+    let error = match opened {
+        Ok(file) if ours == Some(file.trailer.descriptor.cluster) => return Some(file),
+        Ok(file) => format!("it belongs to cluster {}", file.trailer.descriptor.cluster),
+        Err(error) => error.to_string(),
+    };
+    tracing::error!("cannot use {}: {error}", path.display());
+    None
+}
+
+fn path_of(dir: &DataDir, id: ShardId) -> PathBuf {
+    dir.path().join(shard_name(id))
+}
+
+/// The right to write one shard. Dropping it removes a file that was not installed.
+#[derive(Debug)]
+struct Staging {
+    store: Arc<ShardStore>,
+    dir: Arc<DataDir>,
+    id: ShardId,
+}
+
+impl Staging {
+    fn staged(&self) -> PathBuf {
+        staged_path(&path_of(&self.dir, self.id))
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        // One that stays is removed by the next start, or written over.
+        drop(self.dir.files().remove(&self.staged()));
+        self.store.writing.lock().remove(&self.id);
+    }
+}
+
+/// A shard that is being written.
+#[derive(Debug)]
+pub(crate) struct NewShard {
+    staging: Staging,
+    space: Claim,
+    file: Arc<dyn VolumeFile>,
+    len: u64,
+    synced: u64,
+}
+
+impl NewShard {
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let end = self.len + bytes.len() as u64;
+        self.space.consume(bytes.len() as u64)?;
+        write_all_at(&*self.file, &mut [IoSlice::new(bytes)], self.len)?;
+        self.file.begin_writeback(self.len..end);
+        self.len = end;
+        if end - self.synced >= UNSYNCED_BYTES {
+            self.file.sync_data()?;
+            self.synced = end;
+        }
+        Ok(())
+    }
+
+    /// Syncs the file, verifies it from the disk and gives it its name.
+    pub(crate) fn install(self) -> io::Result<()> {
+        let Staging { store, dir, id } = &self.staging;
+        self.file.sync_data()?;
+        let new = ShardFile::open(self.file.clone(), *id)?;
+        if new.verify_all(&mut |_| {})? != new.trailer.lost_pages {
+            return Err(io::Error::other("the new shard does not verify: check the disk"));
+        }
+        let _changing = store.changing.lock();
+        if let Some(old) = store.held(*id) {
+            if old.trailer.descriptor != new.trailer.descriptor {
+                return Err(io::Error::other("a different shard with this name exists"));
+            }
+            if old.trailer.assigned_in > new.trailer.assigned_in {
+                return Err(io::Error::other("the shard was assigned again in a later epoch"));
+            }
+        }
+        replace_file(&**dir.files(), &self.staging.staged(), &path_of(dir, *id))?;
+        store.shards.write().insert(*id, Stored { dir: dir.clone(), file: Arc::new(new) });
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Writing a record anew in its place, where the disk gives wrong bytes. Its bytes are the same on every
+//! copy.
+
+use std::io;
+
+use super::{
+    append::{LayError, RecordBytes, lay},
+    existing::read_ends,
+    outbox::Records,
+};
+use crate::{
+    engine::{records::Scanner, volume::Volume},
+    format::record_len,
+    replica::Event,
+};
+use dulse_shared::{
+    id::{NeedleKey, Ts},
+    wire::Epoch,
+};
+
+/// What is known of a record that does not verify.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct BadRecord {
+    pub key: NeedleKey,
+    /// Its length in bytes.
+    pub len: u64,
+    /// When it was written, if it still says so: that tells it from other versions.
+    pub ts: Option<Ts>,
+    /// The epoch of its copy. Without a time only members of the same epoch know which version it is.
+    pub epoch: Epoch,
+}
+
+/// The record of a needle, if the disk gives wrong bytes.
+pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
+    volume.scrub_needles(&[key], &|_| true);
+    let found = volume.locate(key)?;
+    let ts = read_ends(volume, key, &found).ok().map(|ends| ends.ts);
+    let (len, epoch) = (record_len(found.body_len(), volume.version()), volume.config().epoch);
+    let is_bad = volume.scrubbed().has_bad_needle_at(found.place());
+    is_bad.then_some(BadRecord { key, len, ts, epoch })
+}
+
+/// Where the same record lies here, if all of it verifies.
+pub fn sound_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
+    let BadRecord { key, len, ts, epoch } = *bad;
+    let Some(found) = volume.locate(key) else { return Ok(None) };
+    let (start, end) = (found.offset, found.offset + len);
+    let own_from = if found.is_own { start } else { end };
+    let mut scanner = Scanner::new(&*found.dat, volume.version(), own_from, start, end);
+    let config = volume.config();
+    let is_current = config.epoch == epoch
+        && config.members.contains(&volume.me)
+        && !volume.published().has_newer(key);
+    let is_same = scanner.record_at(start)?.is_ok_and(|record| {
+        (record.key, record.len) == (key, len) && ts.map_or(is_current, |ts| record.ts == ts)
+    });
+    Ok(is_same.then(|| Records { dat: found.dat.clone(), range: start..end }))
+}
+
+/// Writes `record` over one that does not verify; whether it does now.
+pub fn mend(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Result<bool> {
+    {
+        // Nothing is cut off or appended meanwhile, and nobody else's failed sync is taken for this one.
+        let mut log = volume.log();
+        let Some(found) = volume.locate(bad.key) else { return Ok(true) };
+        let is_bad = volume.scrubbed().has_bad_needle_at(found.place());
+        if !is_bad || record_len(found.body_len(), volume.version()) != record.len() {
+            return Ok(!is_bad);
+        }
+        let laid = lay(&*found.dat, &[record], 0, found.offset);
+        log.mended += 1;
+        laid.map_err(|(LayError::Volume(error) | LayError::Spool(error))| error)?;
+        found.dat.sync_data().inspect_err(|error| {
+            volume.fail("syncing the volume file", error);
+            log.replica.step(Event::DiskFailed, &mut Vec::new());
+        })?;
+    }
+    Ok(bad_record(volume, bad.key).is_none())
+}

@@ -1,0 +1,166 @@
+//! Which writes of a batch pass, against the newest state of their needles: the volume's and that of
+//! the writes before them.
+
+use std::collections::HashMap;
+
+use dulse_shared::{
+    id::{Cookie, NeedleKey, Ts},
+    wire::Condition,
+};
+
+use super::{
+    append::RecordBytes,
+    existing::Existing,
+    pending::NewRecord,
+    volume_log::Log,
+    write::{Write, WriteError, Written},
+};
+use crate::{
+    engine::{space::are_uploads_paused, volume::Volume},
+    format::{
+        CURRENT_VERSION, IndexRow, Offset, RowSize, TOMBSTONE_LEN, encode_tombstone, record_len,
+    },
+};
+
+/// Writes that passed, in order.
+pub(super) struct Batch {
+    /// Where their records end in the file.
+    pub(super) end: u64,
+    pub(super) records: Vec<Judged>,
+    /// The newest version of each key in the batch.
+    newest: HashMap<NeedleKey, Existing>,
+    /// For each write whether its answer depends on what is not committed yet: on its own record, or on
+    /// the one by which it was judged. What becomes of that becomes of it, even if it stores nothing.
+    waits: Vec<bool>,
+}
+
+pub(super) struct Judged {
+    pub(super) new: NewRecord,
+    pub(super) bytes: RecordBytes,
+}
+
+impl Batch {
+    /// Judges `writes`; an answer for each, which holds if the batch is committed.
+    pub(super) fn judge(
+        volume: &Volume,
+        log: &mut Log,
+        writes: Vec<Write>,
+    ) -> (Self, Vec<Result<Written, WriteError>>) {
+        let mut batch = Self {
+            end: log.end,
+            records: Vec::with_capacity(writes.len()),
+            newest: HashMap::new(),
+            waits: vec![false; writes.len()],
+        };
+        let condition = volume.condition();
+        let judge = |(index, write)| batch.add(volume, log, condition, index, write);
+        let answers = writes.into_iter().enumerate().map(judge).collect();
+        (batch, answers)
+    }
+
+    /// Whether the answer to a write has to wait.
+    pub(super) fn waits(&self, write: usize) -> bool {
+        self.waits.get(write).copied().unwrap_or_default()
+    }
+
+    fn add(
+        &mut self,
+        volume: &Volume,
+        log: &mut Log,
+        condition: Condition,
+        index: usize,
+        write: Write,
+    ) -> Result<Written, WriteError> {
+        // Even one that has begun: the shards would not have it.
+        if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
+            return Err(volume.refusal(Condition::Full).into());
+        }
+        take_room(volume, condition, &write)?;
+        let key = write.key();
+        let existing = match self.newest.get(&key) {
+            Some(existing) => Some(*existing),
+            None => volume.existing(key, write.cookie()).map_err(WriteError::Unreadable)?,
+        };
+        self.waits[index] = existing.is_some_and(|existing| !existing.is_committed);
+        let ts = Ts::next(volume.clock().wall_ns(), log.last_ts);
+        let (bytes, size, cookie, written) = match write {
+            Write::Put(needle) => {
+                if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
+                    return Err(WriteError::CookieMismatch);
+                }
+                // Else a full volume could be overwritten without end.
+                if existing.is_some() && !condition.takes_uploads() {
+                    return Err(volume.refusal(condition).into());
+                }
+                let (record, checksum) = (needle.encode(ts)?, needle.checksum);
+                let size = RowSize::Live(needle.body_size()?);
+                (RecordBytes::Put { record, checksum }, size, needle.cookie, Written::Stored)
+            }
+            Write::Delete { cookie, .. } => delete(key, cookie, existing, ts)?,
+            Write::Expire { cookie, written, .. } => {
+                let expired = existing.filter(|existing| existing.ts == written);
+                delete(key, cookie, expired, ts)?
+            }
+        };
+        let offset = self.place(volume, &bytes)?;
+        log.last_ts = ts;
+        self.waits[index] = true;
+        let new = NewRecord { row: IndexRow { key, offset, size }, cookie, ts };
+        self.newest.insert(key, Existing::of(&new));
+        self.records.push(Judged { new, bytes });
+        Ok(written)
+    }
+
+    /// Puts a record behind the others. A volume is full long before its index cannot say where one
+    /// lies; but a batch may be long, and deletes are taken from a full one as well.
+    fn place(&mut self, volume: &Volume, bytes: &RecordBytes) -> Result<Offset, WriteError> {
+        let offset = Offset::from_bytes(self.end);
+        let end = offset.and_then(|offset| volume.width.end_of(offset, bytes.len()));
+        let (Some(offset), Some(end)) = (offset, end) else {
+            return Err(volume.refusal(Condition::Full).into());
+        };
+        self.end = end;
+        Ok(offset)
+    }
+}
+
+/// Counts a write against the room of the disk. Deletes take from what uploads leave.
+fn take_room(volume: &Volume, condition: Condition, write: &Write) -> Result<(), WriteError> {
+    match write {
+        Write::Put(_) if !condition.takes_begun_uploads() => Err(volume.refusal(condition).into()),
+        Write::Put(_) if are_uploads_paused(volume) => {
+            Err(volume.refusal(Condition::NoRoom).into())
+        }
+        Write::Put(needle) if volume.dir.try_take_room(needle.record_len()?) => Ok(()),
+        Write::Put(_) => Err(volume.refusal(Condition::NoRoom).into()),
+        Write::Delete { .. } | Write::Expire { .. } if condition.takes_deletes() => {
+            volume.dir.take_room(TOMBSTONE_LEN as u64);
+            Ok(())
+        }
+        Write::Delete { .. } | Write::Expire { .. } => Err(volume.refusal(condition).into()),
+    }
+}
+
+/// The tombstone that deletes `existing`, its row's size, its cookie and the answer.
+fn delete(
+    key: NeedleKey,
+    cookie: Cookie,
+    existing: Option<Existing>,
+    ts: Ts,
+) -> Result<(RecordBytes, RowSize, Cookie, Written), WriteError> {
+    let body_bytes = deletable(existing, cookie)?;
+    let record = encode_tombstone(key, cookie, ts);
+    let written = Written::Deleted { body_bytes };
+    Ok((RecordBytes::Tombstone(record), RowSize::Tombstone, cookie, written))
+}
+
+/// What a delete answers; an empty needle of another program's making has no body, but some
+/// clients take a size of 0 for "was not there".
+fn deletable(existing: Option<Existing>, cookie: Cookie) -> Result<u64, WriteError> {
+    match existing {
+        None | Some(Existing { size: RowSize::Tombstone, .. }) => Err(WriteError::NotFound),
+        Some(existing) if existing.cookie != cookie => Err(WriteError::CookieMismatch),
+        Some(Existing { size: RowSize::Live(0), .. }) => Ok(record_len(0, CURRENT_VERSION)),
+        Some(Existing { size: RowSize::Live(size), .. }) => Ok(u64::from(size)),
+    }
+}

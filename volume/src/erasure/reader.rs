@@ -1,0 +1,332 @@
+//! Reads a base from its shards.
+//!
+//! A page comes from the shard that holds it. After an error or a delay it is reconstructed from the same page
+//! of k others. Only pages that verify are used, so too many losses give an error and never wrong bytes.
+
+use std::{fmt::Debug, io, ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    wire::{Generation, ShardId},
+};
+use futures_util::{
+    StreamExt,
+    future::{BoxFuture, join_all, try_join_all},
+    stream::FuturesUnordered,
+};
+use tokio::runtime::Handle;
+
+use super::{
+    Descriptor, PAGE_BYTES, PAYLOAD_BYTES, Trailer, codec_of, corrupt_pages, mark_lost, page::seal,
+};
+
+/// The kind of error when too few shards can be read. It says nothing about the needle.
+pub(crate) const UNAVAILABLE: io::ErrorKind = io::ErrorKind::HostUnreachable;
+/// The kind of error when all shards were read, and a page is corrupt in too many of them.
+pub(crate) const LOST: io::ErrorKind = io::ErrorKind::InvalidData;
+/// How long a holder has before others are asked as well.
+const PATIENCE: Duration = Duration::from_millis(200);
+const PATIENCE_PER_PAGE: Duration = Duration::from_millis(4);
+
+/// How readily a shard is read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Distance {
+    Local,
+    Remote,
+    /// Its holder has just failed or been slow.
+    Suspect,
+}
+
+/// Where shards are read from. A local file is preferred to the holder: a shard's name identifies its content.
+pub(crate) trait ShardAccess: Send + Sync + Debug {
+    /// Pages of a shard, unverified.
+    fn fetch(
+        &self,
+        holder: ServerId,
+        shard: ShardId,
+        pages: Range<u64>,
+    ) -> BoxFuture<'_, io::Result<Bytes>>;
+
+    /// The trailer of a shard, if the holder has it now. Pages that it has since found corrupt count as lost.
+    fn describe(&self, holder: ServerId, shard: ShardId) -> BoxFuture<'_, io::Result<Trailer>>;
+
+    /// Has the holder verify pages from its disk, and returns the corrupt ones.
+    fn scrub(
+        &self,
+        holder: ServerId,
+        shard: ShardId,
+        pages: Range<u64>,
+    ) -> BoxFuture<'_, io::Result<Vec<u64>>>;
+
+    fn distance(&self, holder: ServerId, shard: ShardId) -> Distance;
+
+    fn note_slow(&self, holder: ServerId);
+
+    /// What operators call a holder.
+    fn name_of(&self, holder: ServerId) -> String {
+        format!("server {holder}")
+    }
+
+    /// Where the futures of blocking callers run.
+    fn runtime(&self) -> &Handle;
+}
+
+/// The descriptor of a generation, once every holder has confirmed an intact shard with it.
+pub(crate) async fn confirm_shards(
+    access: &dyn ShardAccess,
+    volume: VolumeId,
+    generation: &Generation,
+) -> io::Result<Arc<Descriptor>> {
+    let asked = describe_all(access, volume, generation);
+    let mut found: Option<Arc<Descriptor>> = None;
+    for (number, trailer) in join_all(asked).await.into_iter().enumerate() {
+        let unusable = |reason| io::Error::other(format!("shard {number} is unusable: {reason}"));
+        let Trailer { descriptor, lost_pages, .. } =
+            trailer.map_err(|e| unusable(e.to_string()))?;
+        if !lost_pages.is_empty() {
+            return Err(unusable(format!("page {} is corrupt", lost_pages[0])));
+        }
+        if *found.get_or_insert_with(|| descriptor.clone()) != descriptor {
+            return Err(unusable("its descriptor differs from that of shard 0".to_owned()));
+        }
+    }
+    found.ok_or_else(|| io::Error::other("the generation has no shards"))
+}
+
+/// The intact shards of a generation beyond the k that are needed; negative if it cannot be read.
+pub(crate) async fn spare_shards(
+    access: &dyn ShardAccess,
+    volume: VolumeId,
+    generation: &Generation,
+) -> isize {
+    let trailers = join_all(describe_all(access, volume, generation)).await;
+    let intact = trailers.iter().flatten().filter(|trailer| trailer.lost_pages.is_empty());
+    intact.count().cast_signed() - generation.code.data_shards().cast_signed()
+}
+
+fn describe_all<'a>(
+    access: &'a dyn ShardAccess,
+    volume: VolumeId,
+    generation: &Generation,
+) -> Vec<BoxFuture<'a, io::Result<Trailer>>> {
+    let shard = |number| ShardId { volume, generation: generation.id, number };
+    (0..).zip(&generation.holders).map(|(n, holder)| access.describe(*holder, shard(n))).collect()
+}
+
+/// The descriptor of a generation, from whichever holder responds first.
+pub(crate) async fn find_descriptor(
+    access: &dyn ShardAccess,
+    volume: VolumeId,
+    generation: &Generation,
+) -> io::Result<Arc<Descriptor>> {
+    let asked = describe_all(access, volume, generation);
+    let mut responses: FuturesUnordered<_> = asked.into_iter().collect();
+    while let Some(response) = responses.next().await {
+        if let Ok(trailer) = response {
+            return Ok(trailer.descriptor);
+        }
+    }
+    Err(io::Error::new(UNAVAILABLE, "no shard is reachable"))
+}
+
+/// One base and where its shards are. Cheap to clone.
+#[derive(Clone, Debug)]
+pub(crate) struct BaseReader {
+    pub(crate) descriptor: Arc<Descriptor>,
+    pub(crate) holders: Arc<[ServerId]>,
+    pub(crate) access: Arc<dyn ShardAccess>,
+}
+
+/// Consecutive pages of one shard.
+#[derive(Debug)]
+pub(crate) struct Pages {
+    number: usize,
+    pub(crate) bytes: Bytes,
+    /// Those that do not verify, in ascending order.
+    pub(crate) corrupt: Vec<u64>,
+    /// Whether every shard was read, so that no returning server can make up for the corrupt pages.
+    is_final: bool,
+}
+
+impl Pages {
+    fn has(&self, page: u64) -> bool {
+        self.corrupt.binary_search(&page).is_err()
+    }
+}
+
+impl BaseReader {
+    /// Fills `buffer` with the bytes of the base at `offset`.
+    pub(crate) async fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        match self.read_remains(buffer, offset).await? {
+            Some(page) => {
+                Err(io::Error::new(LOST, format!("page {page} is corrupt in too many shards")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// The same with zeros for the pages that are lost for good. Returns one of those.
+    pub(crate) async fn read_remains(
+        &self,
+        buffer: &mut [u8],
+        offset: u64,
+    ) -> io::Result<Option<u64>> {
+        let end = offset.saturating_add(buffer.len() as u64);
+        if end > self.descriptor.base_bytes() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let extents = self.descriptor.extents(offset..end);
+        let fetched = extents.iter().map(|extent| self.pages(extent.shard, extent.pages.clone()));
+        let (mut unfilled, mut lost) = (buffer, None);
+        for (extent, pages) in extents.iter().zip(try_join_all(fetched).await?) {
+            lost = lost.or(pages.corrupt.first().copied());
+            if let Some(page) = pages.corrupt.first().filter(|_| !pages.is_final) {
+                let message = format!("page {page} is corrupt or unreachable in too many shards");
+                return Err(io::Error::new(UNAVAILABLE, message));
+            }
+            let (mut skip, mut left) = (extent.skip, extent.len);
+            for page in pages.bytes.chunks_exact(PAGE_BYTES) {
+                let len = left.min(PAYLOAD_BYTES - skip);
+                let (part, rest) = unfilled.split_at_mut(len);
+                part.copy_from_slice(&page[skip..skip + len]);
+                (unfilled, skip, left) = (rest, 0, left - len);
+            }
+        }
+        Ok(lost)
+    }
+
+    /// [`BaseReader::read`] for a thread that may block.
+    pub(crate) fn read_blocking(&self, range: Range<u64>) -> io::Result<Vec<u8>> {
+        self.wait_for(async move |reader| {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            reader.read(&mut bytes, range.start).await.map(|()| bytes)
+        })
+    }
+
+    /// Runs `work` on the runtime, and blocks until it ends.
+    pub(crate) fn wait_for<T, F>(&self, work: impl FnOnce(Self) -> F) -> io::Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = io::Result<T>> + Send + 'static,
+    {
+        let (send, result) = std::sync::mpsc::sync_channel(1);
+        let work = work(self.clone());
+        self.access.runtime().spawn(async move { drop(send.send(work.await)) });
+        result.recv().map_err(|_| io::Error::other("the server is shutting down"))?
+    }
+
+    /// Pages of one shard as it stores them.
+    pub(crate) async fn fetch(&self, number: usize, pages: Range<u64>) -> io::Result<Pages> {
+        let shard = self.descriptor.shard_id(number);
+        let bytes = self.access.fetch(self.holder(number), shard, pages.clone()).await?;
+        if bytes.len() as u64 != (pages.end - pages.start) * PAGE_BYTES as u64 {
+            return Err(io::Error::other("the holder sent the wrong number of bytes"));
+        }
+        Ok(Pages {
+            number,
+            corrupt: corrupt_pages(shard, pages.start, &bytes),
+            bytes,
+            is_final: false,
+        })
+    }
+
+    /// Pages of one shard, reconstructed where necessary. Those that k reachable shards do not determine
+    /// remain corrupt.
+    pub(crate) async fn pages(&self, target: usize, pages: Range<u64>) -> io::Result<Pages> {
+        let patience = PATIENCE + PATIENCE_PER_PAGE * (pages.end - pages.start) as u32;
+        let mut candidates = self.candidates(target).into_iter();
+        let (mut found, mut awaited) = (Vec::new(), Vec::new());
+        let (mut requests, mut last_error) = (FuturesUnordered::new(), None);
+        let request = async |number| (number, self.fetch(number, pages.clone()).await);
+        while let missing @ 1.. = self.shortfall(target, &pages, &found) {
+            while awaited.len() < missing
+                && !awaited.contains(&target)
+                && let Some(number) = candidates.next()
+            {
+                requests.push(request(number));
+                awaited.push(number);
+            }
+            let Ok(response) = tokio::time::timeout(patience, requests.next()).await else {
+                awaited.drain(..).for_each(|number| self.access.note_slow(self.holder(number)));
+                continue;
+            };
+            let Some((number, response)) = response else { break };
+            awaited.retain(|other| *other != number);
+            match response {
+                Ok(fetched) if number == target && fetched.corrupt.is_empty() => {
+                    return Ok(fetched);
+                }
+                Ok(fetched) => found.push(fetched),
+                Err(error) => last_error = Some(error),
+            }
+        }
+        let needed = self.descriptor.code.data_shards();
+        if found.len() < needed {
+            let cause = last_error.map_or_else(String::new, |error| format!(" ({error})"));
+            let message = format!(
+                "only {} of the {needed} required shards are reachable{cause}",
+                found.len()
+            );
+            return Err(io::Error::new(UNAVAILABLE, message));
+        }
+        self.reconstruct(target, pages.clone(), &found)
+    }
+
+    /// The shards in the order in which they are asked.
+    fn candidates(&self, target: usize) -> Vec<usize> {
+        let mut numbers: Vec<usize> = (0..self.descriptor.code.total_shards()).collect();
+        let distance = |n| self.access.distance(self.holder(n), self.descriptor.shard_id(n));
+        numbers.sort_by_cached_key(|&number| {
+            let distance = distance(number);
+            (distance == Distance::Suspect, number != target, distance)
+        });
+        numbers
+    }
+
+    /// How many more shards the least complete page needs.
+    fn shortfall(&self, target: usize, pages: &Range<u64>, found: &[Pages]) -> usize {
+        let of_page = |page| {
+            let having = || found.iter().filter(move |shard| shard.has(page));
+            match having().any(|shard| shard.number == target) {
+                true => 0,
+                false => self.descriptor.code.data_shards().saturating_sub(having().count()),
+            }
+        };
+        pages.clone().map(of_page).max().unwrap_or(0)
+    }
+
+    fn reconstruct(&self, target: usize, pages: Range<u64>, found: &[Pages]) -> io::Result<Pages> {
+        let (code, shard) = (codec_of(self.descriptor.code)?, self.descriptor.shard_id(target));
+        let mut bytes = vec![0; (pages.end - pages.start) as usize * PAGE_BYTES];
+        let (mut corrupt, mut coder) = (Vec::new(), None);
+        for (index, (page, output)) in pages.zip(bytes.chunks_exact_mut(PAGE_BYTES)).enumerate() {
+            let having = found.iter().filter(|shard| shard.has(page));
+            let (mut sources, mut inputs): (Vec<usize>, Vec<&[u8]>) = having
+                .map(|shard| (shard.number, &shard.bytes[index * PAGE_BYTES..][..PAGE_BYTES]))
+                .unzip();
+            if let Some(own) = sources.iter().position(|number| *number == target) {
+                output.copy_from_slice(inputs[own]);
+            } else if sources.len() >= code.data_shards() {
+                sources.truncate(code.data_shards());
+                inputs.truncate(code.data_shards());
+                let reused = coder.take().filter(|(known, _)| *known == sources);
+                let new = || code.coder(&sources, &[target]).map_err(io::Error::other);
+                let ready = reused.map_or_else(new, |(_, ready)| Ok(ready))?;
+                ready.apply(&inputs, &mut [&mut *output]).map_err(io::Error::other)?;
+                seal(shard, page, output);
+                coder = Some((sources, ready));
+            } else {
+                mark_lost(shard, page, output);
+                corrupt.push(page);
+            }
+        }
+        let is_final = found.len() == code.total_shards();
+        Ok(Pages { number: target, bytes: bytes.into(), corrupt, is_final })
+    }
+
+    /// Nobody's id if the holders are unknown. A local shard is read all the same.
+    pub(crate) fn holder(&self, number: usize) -> ServerId {
+        self.holders.get(number).copied().unwrap_or(ServerId::from(0))
+    }
+}

@@ -1,0 +1,171 @@
+//! Chunks of a body on their way to one piece, summed as they come.
+//!
+//! Up to a megabyte they are kept in memory, and a body that comes in one chunk, as small ones do,
+//! is not copied. A longer body stays in memory if its length is known and [`large_buffer`] has space
+//! for it. Any other goes into a spool file.
+
+use bytes::{Bytes, BytesMut};
+use dulse_shared::wire::Problem;
+use tokio::sync::Semaphore;
+
+use super::{
+    large_buffer::{self, Lease},
+    spooler::Spooler,
+};
+use crate::{disk::DataDir, engine::needle_data::NeedleData, format::append_crc};
+
+/// An upload up to this is always kept in memory: about as much as a spooled one holds there anyway. A
+/// larger one is counted as spooled, even if `large_buffer` finds memory for it.
+pub(crate) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
+
+/// What was received so far.
+#[derive(Debug)]
+pub(crate) struct Collector<'a> {
+    /// Where a spool file would be made.
+    dir: &'a DataDir,
+    /// The length of the whole, if it is known.
+    expected: Option<u64>,
+    first: Bytes,
+    joined: BytesMut,
+    checksum: u32,
+    budget: &'static Semaphore,
+    lease: Option<Lease>,
+    spooler: Option<Spooler>,
+}
+
+impl<'a> Collector<'a> {
+    pub(crate) fn new(dir: &'a DataDir, expected: Option<u64>) -> Self {
+        let (first, joined) = (Bytes::new(), BytesMut::new());
+        let budget = &large_buffer::BUDGET;
+        Self { dir, expected, first, joined, checksum: 0, budget, lease: None, spooler: None }
+    }
+
+    pub(crate) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
+        let len = self.len() + chunk.len() as u64;
+        if let Some(spooler) = &mut self.spooler {
+            return spooler.push(chunk).await;
+        }
+        // Only now, so that a sender that announces much and sends little holds none of the budget.
+        if len > SPOOLED_ABOVE_BYTES && self.lease.is_none() {
+            self.lease = self.expected.and_then(|expected| Lease::take(self.budget, expected));
+        }
+        if len > self.memory_limit() {
+            let mut spooler = Spooler::create(self.dir).await?;
+            spooler.push(std::mem::take(&mut self.first)).await?;
+            spooler.push(std::mem::take(&mut self.joined).freeze()).await?;
+            spooler.push(chunk).await?;
+            (self.spooler, self.lease) = (Some(spooler), None);
+            return Ok(());
+        }
+        self.join(chunk);
+        Ok(())
+    }
+
+    fn memory_limit(&self) -> u64 {
+        self.lease.as_ref().map_or(SPOOLED_ABOVE_BYTES, Lease::bytes)
+    }
+
+    fn join(&mut self, chunk: Bytes) {
+        self.checksum = append_crc(self.checksum, &chunk);
+        if self.len() == 0 {
+            self.first = chunk;
+            return;
+        }
+        let held = self.len() as usize;
+        let expected = self.expected.unwrap_or(0).min(self.memory_limit()) as usize;
+        self.joined.reserve(expected.max(held + chunk.len()) - self.joined.len());
+        self.joined.extend_from_slice(&std::mem::take(&mut self.first));
+        self.joined.extend_from_slice(&chunk);
+    }
+
+    /// Bytes so far.
+    pub(crate) fn len(&self) -> u64 {
+        let in_memory = (self.first.len() + self.joined.len()) as u64;
+        in_memory + self.spooler.as_ref().map_or(0, Spooler::len)
+    }
+
+    /// All bytes and their CRC-32C.
+    pub(crate) async fn finish(self) -> Result<(NeedleData, u32), Problem> {
+        if let Some(spooler) = self.spooler {
+            return spooler.finish().await;
+        }
+        let data = if self.joined.is_empty() { self.first } else { self.joined.freeze() };
+        let data = match self.lease {
+            Some(lease) => lease.attach(data),
+            None => data,
+        };
+        Ok((data.into(), self.checksum))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use super::*;
+    use crate::disk::test_dir;
+
+    #[tokio::test]
+    async fn one_chunk_is_not_copied_and_several_are_joined() {
+        let (disk, dir) = test_dir();
+        let chunk = Bytes::from(b"hello ".to_vec());
+        let mut collector = Collector::new(&dir, None);
+        collector.push(Bytes::new()).await.unwrap();
+        collector.push(chunk.clone()).await.unwrap();
+        assert_eq!(collector.len(), 6);
+        let (data, checksum) = collector.finish().await.unwrap();
+        let NeedleData::Memory(data) = data else { panic!("it is small") };
+        assert_eq!((data.as_ptr(), checksum), (chunk.as_ptr(), crc32c::crc32c(b"hello ")));
+
+        let mut collector = Collector::new(&dir, Some(16));
+        for part in ["hello ", "wide", " world"] {
+            collector.push(Bytes::from_static(part.as_bytes())).await.unwrap();
+        }
+        let (data, checksum) = collector.finish().await.unwrap();
+        assert!(matches!(data, NeedleData::Memory(data) if data == "hello wide world"));
+        assert_eq!(checksum, crc32c::crc32c(b"hello wide world"));
+        let (data, checksum) = Collector::new(&dir, None).finish().await.unwrap();
+        assert!(matches!(data, NeedleData::Memory(data) if data.is_empty()) && checksum == 0);
+        assert_eq!(disk.paths().len(), 1, "the directory's identity");
+    }
+
+    /// Collects `len` bytes, and checks that they come back intact.
+    async fn collect(budget: &'static Semaphore, len: u64, expected: Option<u64>) -> NeedleData {
+        let (_, dir) = test_dir();
+        let whole: Vec<u8> = (0..len).map(|at| (at / 7 % 251) as u8).collect();
+        let mut collector = Collector { budget, ..Collector::new(&dir, expected) };
+        for chunk in whole.chunks(70_000) {
+            collector.push(Bytes::copy_from_slice(chunk)).await.unwrap();
+        }
+        assert_eq!(collector.len(), len);
+        let (data, checksum) = collector.finish().await.unwrap();
+        assert_eq!(checksum, crc32c::crc32c(&whole));
+        let mut read = Vec::new();
+        data.reader().read_to_end(&mut read).unwrap();
+        assert!(read == whole);
+        data
+    }
+
+    #[tokio::test]
+    async fn without_a_budget_what_is_longer_than_a_megabyte_is_spooled() {
+        static NONE: Semaphore = Semaphore::const_new(0);
+        for (len, is_spooled) in [(SPOOLED_ABOVE_BYTES, false), (SPOOLED_ABOVE_BYTES + 1, true)] {
+            for expected in [None, Some(len)] {
+                assert_eq!(collect(&NONE, len, expected).await.is_spooled(), is_spooled);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_body_of_known_length_holds_the_budget_until_its_data_is_dropped() {
+        const LEN: u64 = 2 << 20;
+        static BUDGET: Semaphore = Semaphore::const_new(3 << 20);
+        assert!(collect(&BUDGET, LEN, None).await.is_spooled());
+        assert!(collect(&BUDGET, LEN, Some(LEN - 1)).await.is_spooled(), "longer than announced");
+        let held = collect(&BUDGET, LEN, Some(LEN)).await;
+        assert!(!held.is_spooled());
+        assert!(collect(&BUDGET, LEN, Some(LEN)).await.is_spooled());
+        drop(held);
+        assert_eq!(BUDGET.available_permits(), 3 << 20);
+    }
+}

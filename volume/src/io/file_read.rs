@@ -1,0 +1,82 @@
+//! One read of a volume file from a runtime's thread, which never waits for the disk.
+//!
+//! What the page cache holds is read at once, because a handover to the blocking pool costs more than the
+//! copy. The bytes are not verified here.
+
+use std::{io, sync::Arc};
+
+use bytes::Bytes;
+use tokio::{runtime::Handle, task::JoinHandle};
+
+use super::{read_buffer::ReadBuffer, response_memory::Held};
+use crate::{
+    disk::{VolumeFile, read_exact_at},
+    erasure::{BaseReader, Descriptor},
+};
+
+/// A read that has its buffer. That is allocated on the thread that frees it: the allocator would keep it
+/// for the blocking thread, which may be idle.
+pub(crate) struct FileRead {
+    file: Arc<dyn VolumeFile>,
+    offset: u64,
+    held: Held,
+    buffer: ReadBuffer,
+}
+
+pub(crate) enum Cached {
+    Hit(Bytes),
+    Miss(FileRead),
+}
+
+impl FileRead {
+    /// Of `len` bytes, for which `held` accounts.
+    pub(crate) fn new(file: Arc<dyn VolumeFile>, offset: u64, held: Held, len: usize) -> Self {
+        Self { file, offset, held, buffer: ReadBuffer::new(len) }
+    }
+
+    pub(crate) fn try_cached(mut self) -> io::Result<Cached> {
+        let read = self.file.read_cached_at(self.buffer.as_mut_slice(), self.offset)?;
+        Ok(match read == Some(self.buffer.as_ref().len()) {
+            true => Cached::Hit(self.held.with(self.buffer)),
+            false => Cached::Miss(self),
+        })
+    }
+
+    /// The base, if all bytes lie in it. Waiting for its holders on the blocking pool could exhaust the pool
+    /// that they need for this server's shards.
+    fn base(&self) -> Option<io::Result<BaseReader>> {
+        let (stub, end) = (self.file.stub()?, self.offset + self.buffer.as_ref().len() as u64);
+        let Descriptor { records_start, records_end, .. } = *stub.descriptor();
+        (self.offset >= records_start && end <= records_end).then(|| stub.base())
+    }
+
+    async fn read_from(mut self, base: io::Result<BaseReader>) -> io::Result<Bytes> {
+        base?.read(self.buffer.as_mut_slice(), self.offset).await?;
+        Ok(self.held.with(self.buffer))
+    }
+
+    /// Starts the read in the background.
+    pub(crate) fn spawn(mut self) -> JoinHandle<io::Result<Bytes>> {
+        if let Some(base) = self.base() {
+            return Handle::current().spawn(self.read_from(base));
+        }
+        tokio::task::spawn_blocking(move || {
+            read_exact_at(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
+            Ok(self.held.with(self.buffer))
+        })
+    }
+
+    pub(crate) async fn finish(self) -> io::Result<Bytes> {
+        match self.try_cached()? {
+            Cached::Hit(bytes) => {
+                // A loop of cached reads must let the thread's other connections run.
+                tokio::task::coop::consume_budget().await;
+                Ok(bytes)
+            }
+            Cached::Miss(read) => match read.base() {
+                Some(base) => Box::pin(read.read_from(base)).await,
+                None => read.spawn().await.map_err(io::Error::other)?,
+            },
+        }
+    }
+}

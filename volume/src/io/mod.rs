@@ -1,0 +1,20 @@
+//! Needle I/O for async code: the bridge between the runtime and the blocking engine, in bounded memory.
+//!
+//! - Writes: `collector` gathers a body in memory (`large_buffer`) or in a file (`spooler`), and `writer` hands it
+//!   to the volume's log.
+//! - Reads: `reader` locates and verifies a needle, and `large_needle` streams a long one. Both read through
+//!   `file_read` into a `read_buffer`, which `response_memory` accounts for. `gunzip` decompresses.
+//! - `blocking`: runs blocking calls off the runtime. `pacer`: rate limits for background work.
+
+pub(crate) mod blocking;
+pub(crate) mod collector;
+pub(crate) mod file_read;
+pub(crate) mod gunzip;
+mod large_buffer;
+pub mod large_needle;
+pub(crate) mod pacer;
+mod read_buffer;
+pub mod reader;
+pub(crate) mod response_memory;
+mod spooler;
+pub mod writer;

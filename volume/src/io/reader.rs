@@ -1,0 +1,285 @@
+//! Reading a needle: find it, read it with no lock held, verify it, and only then let it go.
+//!
+//! A needle over a megabyte is streamed, its last chunk held back until the checksum of the whole is
+//! right.
+
+use std::{io, ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
+
+use super::{
+    file_read::FileRead,
+    large_needle::LargeNeedle,
+    response_memory::{self, Held},
+};
+use crate::{
+    engine::{
+        needle_data::NeedleData,
+        volume::{Located, Volume},
+    },
+    erasure::LOST,
+    format::{DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, record_len},
+    replica::Reads,
+};
+
+/// A body up to this long is read whole and verified before its first byte leaves.
+pub const WHOLE_BODY_BYTES: u32 = 1 << 20;
+/// How long a read waits for what becomes of a newer version, and how often it looks.
+const NEWER_LIMIT: Duration = Duration::from_millis(500);
+const NEWER_PAUSE: Duration = Duration::from_millis(1);
+
+/// A needle that was found.
+#[derive(Debug)]
+pub enum Found {
+    /// All of it, verified.
+    Whole(Needle),
+    /// Its ends, verified; the data is streamed.
+    Large(LargeNeedle),
+}
+
+impl Found {
+    /// Name, type and the like.
+    pub fn meta(&self) -> &NeedleMeta {
+        match self {
+            Self::Whole(needle) => &needle.meta,
+            Self::Large(needle) => needle.meta(),
+        }
+    }
+}
+
+/// Why a needle cannot be read.
+#[derive(Debug, thiserror::Error)]
+pub enum ReadError {
+    /// Missing, deleted, expired, or another cookie: the caller cannot tell which.
+    #[error("needle not found: it was deleted, has expired, or never existed")]
+    NotFound,
+    /// The leading master did not say lately that this copy still counts.
+    #[error(
+        "cannot read volume {0}: the master leader has not recently confirmed that this replica \
+         is up to date; read another replica, or try again"
+    )]
+    NoLease(VolumeId),
+    /// A newer version of the needle is stored here, and not known to be stored by all.
+    #[error(
+        "cannot read the needle until all replicas of volume {0} acknowledge its latest write: \
+         try again"
+    )]
+    Undecided(VolumeId),
+    /// The stored bytes are not what was written.
+    #[error("needle {key} of volume {volume} is corrupt: {reason}")]
+    Corrupt {
+        /// The volume.
+        volume: VolumeId,
+        /// The needle.
+        key: NeedleKey,
+        /// What is wrong.
+        reason: String,
+    },
+    /// The disk does not give the bytes.
+    #[error("cannot read needle {key} of volume {volume}: {source}")]
+    Io {
+        /// The volume.
+        volume: VolumeId,
+        /// The needle.
+        key: NeedleKey,
+        /// Why.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// Reads the committed version of a needle.
+pub async fn read_needle(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    cookie: Cookie,
+) -> Result<Found, ReadError> {
+    read_as_counting(volume, key, cookie, false).await
+}
+
+/// The same, at a copy that needs no lease if all others said since that they know of no newer epoch.
+pub(crate) async fn read_as_counting(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    cookie: Cookie,
+    is_confirmed: bool,
+) -> Result<Found, ReadError> {
+    let context = Context { volume, key };
+    let located = locate(volume, key, is_confirmed).await?.ok_or(ReadError::NotFound)?;
+    context.refuse_known_bad(&located)?;
+    let is_small = located.body_len() <= response_memory::SMALL_BYTES;
+    if located.body_len() > WHOLE_BODY_BYTES || (!is_small && response_memory::is_short()) {
+        return Box::pin(read_large(context, located, Some(cookie))).await.map(Found::Large);
+    }
+    let len = record_len(located.body_len(), volume.version());
+    let record = read_record(&located, 0..len).await.map_err(|error| context.io(error))?;
+    let needle = Needle::decode(record, volume.version(), located.is_own)
+        .map_err(|error| context.corrupt(&error))?;
+    context.check(needle.key, needle.size, &located)?;
+    if needle.cookie != cookie || is_expired(volume, &needle.meta, needle.ts) {
+        return Err(ReadError::NotFound);
+    }
+    Ok(Found::Whole(needle))
+}
+
+/// Where the committed version is, if this copy may say so.
+async fn locate(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    is_confirmed: bool,
+) -> Result<Option<Located>, ReadError> {
+    let id = volume.id();
+    let begun = volume.clock().boot();
+    loop {
+        match volume.reads(is_confirmed) {
+            Reads::Refused => return Err(ReadError::NoLease(id)),
+            Reads::UnlessNewer if volume.published().has_newer(key) => {}
+            Reads::UnlessNewer | Reads::Committed => return Ok(volume.locate(key)),
+        }
+        if volume.clock().since(begun) >= NEWER_LIMIT {
+            return Err(ReadError::Undecided(id));
+        }
+        Box::pin(tokio::time::sleep(NEWER_PAUSE)).await;
+    }
+}
+
+/// Whether the same needle is stored already, so that storing it again would change nothing. The
+/// time counts only if the uploader gave one. With a ttl, the needle's or the volume's, a repeat
+/// renews the needle's life.
+pub async fn is_unchanged(
+    volume: &Arc<Volume>,
+    new: &NewNeedle<NeedleData>,
+    is_time_given: bool,
+) -> bool {
+    if !volume.ttl().is_none() || !new.meta.ttl.is_none() {
+        return false;
+    }
+    match read_needle(volume, new.key, new.cookie).await {
+        Ok(Found::Whole(old)) => {
+            old.checksum == new.checksum
+                && matches!(&new.data, NeedleData::Memory(data) if old.data == data)
+                && is_same_meta(&old.meta, &new.meta, is_time_given)
+        }
+        Ok(Found::Large(old)) => {
+            is_same_meta(old.meta(), &new.meta, is_time_given)
+                && old.has_data(&new.data, new.checksum).await
+        }
+        Err(_) => false,
+    }
+}
+
+fn is_same_meta(old: &NeedleMeta, new: &NeedleMeta, is_time_given: bool) -> bool {
+    let new = NeedleMeta {
+        last_modified_secs: if is_time_given {
+            new.last_modified_secs
+        } else {
+            old.last_modified_secs
+        },
+        ..new.clone()
+    };
+    *old == new
+}
+
+/// What is committed here of a needle that is about to be deleted, without its data. It waits for nobody,
+/// as the delete itself does: of a newer version that is not decided the log knows.
+pub(crate) async fn read_ends(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    cookie: Cookie,
+) -> Result<LargeNeedle, ReadError> {
+    let located = volume.locate(key).ok_or(ReadError::NotFound)?;
+    read_large(Context { volume, key }, located, Some(cookie)).await
+}
+
+/// The same for whoever may know the cookie.
+pub(crate) async fn describe(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+) -> Result<LargeNeedle, ReadError> {
+    let located = volume.locate(key).ok_or(ReadError::NotFound)?;
+    read_large(Context { volume, key }, located, None).await
+}
+
+async fn read_large(
+    context: Context<'_>,
+    located: Located,
+    cookie: Option<Cookie>,
+) -> Result<LargeNeedle, ReadError> {
+    let bytes = read_record(&located, 0..HEAD_LEN as u64).await.map_err(|e| context.io(e))?;
+    let mut head = [0; HEAD_LEN];
+    head.copy_from_slice(&bytes);
+    let corrupt = |error| context.corrupt(&error);
+    let head = Head::parse(&head, context.volume.version()).map_err(corrupt)?;
+    let tail = read_record(&located, head.tail_start()..head.record_len()).await;
+    let tail = tail.map_err(|error| context.io(error))?;
+    let tail = head.parse_tail(tail, located.is_own).map_err(corrupt)?;
+    context.check(head.header().key, head.header().size, &located)?;
+    let is_other = cookie.is_some_and(|cookie| cookie != head.header().cookie);
+    if is_other || is_expired(context.volume, &tail.meta, tail.ts) {
+        return Err(ReadError::NotFound);
+    }
+    Ok(LargeNeedle::new(context.volume.clone(), located, &head, tail))
+}
+
+/// Some of the bytes of a record.
+async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
+    let len = part.end.saturating_sub(part.start);
+    let capacity = usize::try_from(len).map_err(io::Error::other)?;
+    let offset = located.offset + part.start;
+    FileRead::new(located.dat.clone(), offset, Held::new(capacity), capacity).finish().await
+}
+
+fn is_expired(volume: &Volume, meta: &NeedleMeta, ts: Ts) -> bool {
+    let now_secs = volume.clock().wall_secs();
+    meta.expires_at_secs(ts).is_some_and(|expires_at| now_secs >= expires_at)
+}
+
+/// What an error about a needle names.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'a> {
+    pub(crate) volume: &'a Arc<Volume>,
+    pub(crate) key: NeedleKey,
+}
+
+impl Context<'_> {
+    /// The index must speak of the record that was found.
+    fn check(&self, key: NeedleKey, size: u32, located: &Located) -> Result<(), ReadError> {
+        if key == self.key && size == located.body_len() {
+            return Ok(());
+        }
+        let reason = format!("the index points to a different record (needle {key}, {size} bytes)");
+        Err(ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason })
+    }
+
+    /// The page cache may hold better bytes than the disk, but not for long.
+    fn refuse_known_bad(&self, located: &Located) -> Result<(), ReadError> {
+        match self.volume.scrubbed().reason_to_refuse(located.place()) {
+            None => Ok(()),
+            Some(reason) => {
+                Err(ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason })
+            }
+        }
+    }
+
+    fn corrupt(&self, error: &DecodeError) -> ReadError {
+        let (volume, key) = (self.volume.id(), self.key);
+        ReadError::Corrupt { volume, key, reason: error.to_string() }
+    }
+
+    pub(crate) fn io(&self, source: io::Error) -> ReadError {
+        // An index row that points past the end is damage, not a failing disk.
+        if source.kind() == io::ErrorKind::UnexpectedEof {
+            let reason = "the record extends past the end of the volume file".to_owned();
+            return ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason };
+        }
+        if source.kind() == LOST {
+            return ReadError::Corrupt {
+                volume: self.volume.id(),
+                key: self.key,
+                reason: source.to_string(),
+            };
+        }
+        ReadError::Io { volume: self.volume.id(), key: self.key, source }
+    }
+}

@@ -1,0 +1,35 @@
+//! When the trash is emptied: what occupies the reserve within a second, and what has expired once a minute.
+//!
+//! Writes and jobs also purge on demand, in `disk::space`.
+
+use std::time::Duration;
+
+use dulse_shared::net::tasks::Tasks;
+
+use crate::{io::blocking::on_blocking_pool, store::Store};
+
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSES_PER_EXPIRY: u64 = 60;
+
+/// Empties the trash until the process stops.
+pub async fn run(store: Store, tasks: Tasks) {
+    for turn in 1_u64.. {
+        tokio::select! {
+            () = tokio::time::sleep(PAUSE) => {}
+            () = tasks.stopped() => return,
+        }
+        let is_expiry_due = turn.is_multiple_of(PAUSES_PER_EXPIRY);
+        let is_in_the_way = store.data_dirs().iter().any(|dir| dir.space().has_trash_in_reserve());
+        if !is_expiry_due && !is_in_the_way {
+            continue;
+        }
+        let store = store.clone();
+        let purged = on_blocking_pool(move || {
+            store.purge_trash();
+            Ok(())
+        });
+        if let Err(error) = purged.await {
+            tracing::error!("cannot empty the trash: {error}");
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Messages as bytes: the length of the message and of its records, the message as JSON, the records.
+
+use std::{io, ops::Range, sync::Arc, time::Duration};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use futures_util::{Stream, StreamExt};
+use tokio::time::timeout;
+
+use crate::{
+    disk::{DataDir, VolumeFile, read_exact_at},
+    engine::log::RecordBytes,
+    io::{collector::Collector, file_read::FileRead, response_memory::Held},
+    replica::Message,
+};
+
+/// Before the message: its length, and that of the records.
+const HEAD_BYTES: usize = 12;
+/// No message is longer: one that tells a whole history of epochs has 40 KB.
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
+/// Records are read from the file in pieces of this many bytes.
+const PIECE_BYTES: u64 = 256 << 10;
+
+/// Everything of a message but its records.
+pub(super) fn head(message: &Message, records: u64) -> io::Result<Bytes> {
+    let message = serde_json::to_vec(message)?;
+    let mut bytes = BytesMut::with_capacity(HEAD_BYTES + message.len());
+    bytes.put_u32(u32::try_from(message.len()).map_err(io::Error::other)?);
+    bytes.put_u64(records);
+    bytes.put_slice(&message);
+    Ok(bytes.freeze())
+}
+
+/// The next bytes of records, and where those behind them begin.
+pub(super) fn piece(dat: &dyn VolumeFile, range: &mut Range<u64>) -> io::Result<Bytes> {
+    let len = (range.end - range.start).min(PIECE_BYTES);
+    let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+    read_exact_at(dat, &mut bytes, range.start)?;
+    range.start += len;
+    Ok(bytes.into())
+}
+
+/// The same from a runtime's thread. New records are in the page cache.
+pub(super) fn next_piece(dat: Arc<dyn VolumeFile>, range: &mut Range<u64>) -> FileRead {
+    let (offset, len) = (range.start, (range.end - range.start).min(PIECE_BYTES));
+    range.start += len;
+    FileRead::new(dat, offset, Held::new(0), len as usize)
+}
+
+/// Who sends nothing for so long is gone: repairs that wait for their turn say something before.
+const SILENCE: Duration = Duration::from_secs(600);
+
+/// Reads messages from what comes over a connection.
+pub(super) struct Frames<S> {
+    chunks: S,
+    left: Bytes,
+}
+
+impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
+    pub(super) fn new(chunks: S) -> Self {
+        Self { chunks, left: Bytes::new() }
+    }
+
+    /// The next message with its records; none at the end.
+    pub(super) async fn next(
+        &mut self,
+        dir: &DataDir,
+    ) -> io::Result<Option<(Message, Option<RecordBytes>)>> {
+        if self.left.is_empty() && !self.fill().await? {
+            return Ok(None);
+        }
+        let head = self.take(HEAD_BYTES).await?;
+        let (len, records) = head.split_at(4);
+        let len = len.try_into().map_or(0, u32::from_be_bytes) as usize;
+        let records = records.try_into().map_or(0, u64::from_be_bytes);
+        let message = serde_json::from_slice(&self.take(len).await?)?;
+        let records = if records > 0 { Some(self.records(dir, records).await?) } else { None };
+        Ok(Some((message, records)))
+    }
+
+    pub(super) async fn records(&mut self, dir: &DataDir, len: u64) -> io::Result<RecordBytes> {
+        let mut collector = Collector::new(dir, Some(len));
+        let mut missing = len;
+        while missing > 0 {
+            let chunk = self.some(&mut missing).await?;
+            collector.push(chunk).await.map_err(io::Error::other)?;
+        }
+        let (data, checksum) = collector.finish().await.map_err(io::Error::other)?;
+        Ok(RecordBytes::Copied { data, checksum })
+    }
+
+    pub(super) async fn take(&mut self, len: usize) -> io::Result<Bytes> {
+        if len > MAX_MESSAGE_BYTES {
+            return Err(io::Error::other(format!(
+                "a replication message of {len} bytes exceeds the limit of {MAX_MESSAGE_BYTES}"
+            )));
+        }
+        let mut joined = BytesMut::with_capacity(len);
+        let mut missing = len as u64;
+        while missing > 0 {
+            joined.put_slice(&self.some(&mut missing).await?);
+        }
+        Ok(joined.freeze())
+    }
+
+    /// The next bytes of those that are missing.
+    pub(super) async fn some(&mut self, missing: &mut u64) -> io::Result<Bytes> {
+        if self.left.is_empty() && !self.fill().await? {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let here = usize::try_from(*missing).unwrap_or(usize::MAX).min(self.left.len());
+        *missing -= here as u64;
+        Ok(self.left.split_to(here))
+    }
+
+    /// Waits for more; `false` at the end.
+    async fn fill(&mut self) -> io::Result<bool> {
+        while self.left.is_empty() {
+            match timeout(SILENCE, self.chunks.next()).await? {
+                Some(chunk) => self.left = chunk.map_err(io::Error::other)?,
+                None => return Ok(false),
+            }
+        }
+        Ok(true)
+    }
+}

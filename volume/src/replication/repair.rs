@@ -1,0 +1,140 @@
+//! Mending needles that the disk gives wrong, from another copy.
+
+use std::{io, sync::Arc, time::Duration};
+
+use axum::{
+    body::Body,
+    extract::{Query, State},
+};
+use dulse_shared::{
+    id::{NeedleKey, Ts, VolumeId},
+    wire::{Code, Epoch, Neighbour, Problem},
+};
+use serde::Deserialize;
+
+use super::{frame::Frames, send::Links, transfer::stream_files};
+use crate::{
+    engine::{
+        log::{self, BadRecord, bad_record, sound_record},
+        salvage::trashed_record,
+        volume::Volume,
+    },
+    io::blocking::on_blocking_pool,
+};
+
+/// What is not mended is tried again after a pause, each twice as long as the one before: a server that
+/// was just started does not know yet who has copies.
+const ATTEMPTS: u32 = 8;
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+
+/// A record that another copy has wrong; see [`BadRecord`].
+#[derive(Deserialize)]
+pub(super) struct Wanted {
+    volume: VolumeId,
+    key: NeedleKey,
+    len: u64,
+    ts: Option<Ts>,
+    epoch: Epoch,
+}
+
+/// Sends an intact copy of the record, from the replica here or from one in the trash.
+pub(super) async fn send_record(
+    State(links): State<Links>,
+    Query(Wanted { volume, key, len, ts, epoch }): Query<Wanted>,
+) -> Result<Body, Problem> {
+    let (store, bad) = (links.store.clone(), BadRecord { key, len, ts, epoch });
+    let search = move || match store.volume(volume).map_or(Ok(None), |v| sound_record(&v, &bad)) {
+        Ok(Some(record)) => Ok(Some(record)),
+        missed => trashed_record(store.data_dirs(), volume, &bad).map_or(missed, |r| Ok(Some(r))),
+    };
+    let sound = on_blocking_pool(search).await;
+    let sound = sound.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
+    let no_such = || {
+        Problem::new(
+            Code::NotFound,
+            "cannot send the needle to repair another replica: this replica has no intact copy of \
+             it",
+        )
+    };
+    let record = sound.ok_or_else(no_such)?;
+    Ok(stream_files(None, vec![(record.dat, record.range)], links.rate))
+}
+
+/// Mends all needles of a volume that are known to be bad, and `suspect` if it is.
+pub(super) async fn mend(links: Links, id: VolumeId, suspect: Option<NeedleKey>) {
+    if let (Some(volume), Some(key)) = (links.store.volume(id), suspect) {
+        // Whoever is at it already finds it among the others.
+        drop(on_blocking_pool(move || Ok(bad_record(&volume, key))).await);
+    }
+    if suspect.is_some() {
+        links.store.shared().outbox.release_suspect();
+    }
+    if !links.mending.begin(id) {
+        return;
+    }
+    let mut pause = FIRST_PAUSE;
+    for _ in 0..ATTEMPTS {
+        let Some(volume) = links.store.volume(id) else { break };
+        for key in volume.scrubbed().bad_keys() {
+            mend_one(&links, &volume, key).await;
+        }
+        if !volume.scrubbed().has_bad_needles() {
+            break;
+        }
+        tokio::select! {
+            () = tokio::time::sleep(pause) => pause *= 2,
+            () = links.tasks.stopped() => break,
+        }
+    }
+    links.mending.end(id);
+}
+
+/// Asks whoever has a copy or had one: what one of the present ones lost may be whole in an old one.
+async fn mend_one(links: &Links, volume: &Arc<Volume>, key: NeedleKey) {
+    for other in links.store.neighbours().all() {
+        match fetch(links, volume, key, &other).await {
+            Ok(true) => return,
+            Ok(false) => {}
+            Err(error) => {
+                tracing::debug!(
+                    volume = %volume.id(), %key,
+                    "cannot repair the needle from {}: {error}",
+                    other.url
+                );
+            }
+        }
+    }
+}
+
+/// Whether the needle verifies now.
+async fn fetch(
+    links: &Links,
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    from: &Neighbour,
+) -> io::Result<bool> {
+    let here = volume.clone();
+    let Some(bad) = on_blocking_pool(move || Ok(bad_record(&here, key))).await? else {
+        return Ok(true);
+    };
+    let BadRecord { len, ts, epoch, .. } = bad;
+    let path = format!(
+        "/replica/needle?volume={}&key={}&len={len}&epoch={}{}",
+        volume.id(),
+        key.as_u64(),
+        epoch.0,
+        ts.map_or_else(String::new, |ts| format!("&ts={}", ts.0))
+    );
+    let body = links.peers.download(&from.cluster_url, &path).await.map_err(io::Error::other)?;
+    let record = Frames::new(body.into_data_stream()).records(volume.dir(), len).await?;
+    let here = volume.clone();
+    let is_mended = on_blocking_pool(move || log::mend(&here, &bad, &record)).await?;
+    if is_mended {
+        tracing::info!(
+            volume = %volume.id(), %key,
+            "repaired a corrupt needle from the replica on {}",
+            from.url
+        );
+    }
+    Ok(is_mended)
+}

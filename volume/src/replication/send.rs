@@ -1,0 +1,247 @@
+//! Carries what volumes here tell members on other servers.
+
+use std::{io, num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
+
+use axum::body::Body;
+use bytes::Bytes;
+use dulse_shared::{
+    id::LogIndex,
+    net::{peer::PeerClient, tasks::Tasks},
+    wire::{Epoch, Neighbour},
+};
+use futures_util::{StreamExt, future::join_all, stream};
+use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+
+use super::{
+    frame,
+    repair::mend,
+    transfer::{Busy, copy},
+};
+use crate::{
+    engine::{
+        log::{Errand, Line, Parcel, Records},
+        records::Scanner,
+        volume::Volume,
+    },
+    format::CURRENT_VERSION,
+    io::{blocking::on_blocking_pool, pacer::Pacer},
+    replica::{Message, Stretch, Word},
+    store::Store,
+};
+
+/// A connection on which nothing is said for so long is closed.
+const IDLE: Duration = Duration::from_secs(60);
+/// Writes that take longer than this when a server stops are not waited for.
+const WRITES_LIMIT: Duration = Duration::from_secs(5);
+/// A member that does not say so soon which epoch it is in does not confirm anything.
+const CONFIRM_LIMIT: Duration = Duration::from_millis(500);
+/// More records than these are sent in several messages: who receives them keeps as many in memory.
+const MESSAGE_BYTES: u64 = 512 << 10;
+
+/// Runs the errands of volumes: a connection for each line, and one for each copy.
+#[derive(Clone, Debug)]
+pub struct Links {
+    pub(crate) store: Store,
+    pub(crate) peers: PeerClient,
+    pub(super) tasks: Tasks,
+    pub(super) copying: Arc<Busy>,
+    pub(super) mending: Arc<Busy>,
+    /// Of what is sent to servers that lack it.
+    pub(crate) rate: Arc<Pacer>,
+    /// Writes of clients that are under way.
+    writes: TaskTracker,
+}
+
+impl Links {
+    /// Those of the server that has `store`; repairs get so many bytes a second.
+    pub fn new(store: Store, peers: PeerClient, tasks: Tasks, repair_rate: NonZeroU64) -> Self {
+        let rate = Arc::new(Pacer::new(repair_rate));
+        let (copying, mending) = (Arc::default(), Arc::default());
+        Self { store, peers, tasks, copying, mending, rate, writes: TaskTracker::new() }
+    }
+
+    /// A write of a client is under way for as long as this is held.
+    pub(crate) fn begin_write(&self) -> TaskTrackerToken {
+        self.writes.token()
+    }
+
+    /// Resolves when the server stops, once the writes under way are answered: they need other servers, and
+    /// those of others need this one.
+    pub(super) async fn stopped(&self) {
+        self.tasks.stopped().await;
+        self.writes.close();
+        drop(timeout(WRITES_LIMIT, self.writes.wait()).await);
+    }
+
+    pub(crate) async fn run(self, mut errands: UnboundedReceiver<Errand>) {
+        loop {
+            let errand = tokio::select! {
+                errand = errands.recv() => errand,
+                () = self.stopped() => None,
+            };
+            let links = self.clone();
+            match errand {
+                Some(Errand::Carry(line)) => self.tasks.spawn_in_background(links.carry(line)),
+                Some(Errand::Copy { volume, from }) => {
+                    self.tasks.spawn_in_background(copy(links, volume, from));
+                }
+                Some(Errand::Mend { volume, suspect }) => {
+                    self.tasks.spawn_in_background(mend(links, volume, suspect));
+                }
+                None => return,
+            }
+        }
+    }
+
+    /// Whether every other member of a volume is here and knows of no newer epoch: then a copy counts even
+    /// if no master says so.
+    pub(crate) async fn confirm(&self, volume: &Volume) -> bool {
+        let config = volume.config();
+        let (others, all) = self.store.neighbours().others(volume);
+        let path = format!("/replica/epoch?volume={}", volume.id());
+        let asked = others
+            .iter()
+            .map(|other| self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_LIMIT));
+        let answers = join_all(asked).await;
+        let knows_no_newer = |epoch: Result<Epoch, _>| epoch.is_ok_and(|e| e <= config.epoch);
+        all > 0 && answers.len() == all && answers.into_iter().all(knows_no_newer)
+    }
+
+    async fn carry(self, line: Line) {
+        let Line { volume, to, .. } = line;
+        let overflow = line.backlog.overflow.clone();
+        let Some(Neighbour { cluster_url: address, .. }) = self.store.neighbours().find(to) else {
+            tracing::warn!(
+                "cannot replicate volume {volume} to server {to}: no master has reported its \
+                 address"
+            );
+            return self.store.note_stuck(volume, to);
+        };
+        let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
+        let links = self.clone();
+        let sending = Sending { links: self.clone(), line, records: None, left: None };
+        // The connection outlives this task, and would keep the files of a stopped server open.
+        let stopped = async move { links.stopped().await };
+        let body =
+            Body::from_stream(stream::try_unfold(sending, Sending::next).take_until(stopped));
+        let sent = tokio::select! {
+            biased;
+            () = overflow.cancelled() => Err("the send queue is full".to_owned()),
+            sent = self.peers.stream(&address, &path, body) => sent.map_err(|e| e.to_string()),
+            () = self.stopped() => return,
+        };
+        if let Err(error) = sent {
+            tracing::info!(
+                "replication of volume {volume} to server {to} was interrupted: {error}"
+            );
+            self.store.note_stuck(volume, to);
+        }
+    }
+}
+
+/// A message with its records.
+type Part = (Message, Records);
+
+/// What is on its way over one connection.
+struct Sending {
+    links: Links,
+    line: Line,
+    /// Records of the parcel that is being sent.
+    records: Option<Records>,
+    /// Records that make messages of their own.
+    left: Option<Part>,
+}
+
+impl Sending {
+    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        if let Some(Records { dat, mut range }) = self.records.take() {
+            let piece = frame::next_piece(dat.clone(), &mut range).finish().await?;
+            self.records = (!range.is_empty()).then_some(Records { dat, range });
+            return Ok(Some((piece, self)));
+        }
+        let parcel = loop {
+            let parcel = match self.left.take() {
+                Some((message, records)) => Some(Parcel { message, records: Some(records) }),
+                None => self.receive().await?,
+            };
+            match parcel {
+                None => return Ok(None),
+                Some(Parcel { message, .. }) if self.is_in_vain(&message) => {}
+                Some(parcel) => break parcel,
+            }
+        };
+        let Parcel { mut message, mut records } = parcel;
+        if let Some(whole) = records.take_if(|records| len(&records.range) > MESSAGE_BYTES) {
+            let divided = on_blocking_pool(move || divide(message, whole)).await?;
+            let first;
+            ((message, first), self.left) = divided;
+            records = Some(first);
+        }
+        if let Some(records) = records.as_ref().filter(|_| is_repair(&message)) {
+            self.links.rate.take(len(&records.range)).await;
+        }
+        let head = frame::head(&message, records.as_ref().map_or(0, |r| len(&r.range)))?;
+        self.records = records;
+        Ok(Some((head, self)))
+    }
+
+    /// Whether it repairs a copy in an epoch that is over.
+    fn is_in_vain(&self, message: &Message) -> bool {
+        let now = self.links.store.volume(self.line.volume).map(|volume| volume.config().epoch);
+        is_repair(message) && now.is_none_or(|now| now > message.epoch)
+    }
+
+    /// The next parcel; none when there was none for long. What comes in that very moment is lost, and
+    /// said to be.
+    async fn receive(&mut self) -> io::Result<Option<Parcel>> {
+        if let Ok(parcel) = timeout(IDLE, self.line.parcels.recv()).await {
+            return Ok(parcel.inspect(|_| self.line.backlog.release()));
+        }
+        self.line.parcels.close();
+        match self.line.parcels.try_recv() {
+            Ok(_) => Err(io::Error::other(
+                "cannot replicate new writes: they were queued while the idle replication \
+                 connection was closing",
+            )),
+            Err(_) => Ok(None),
+        }
+    }
+}
+
+/// Whether it has records that were written before the epoch in which they are sent: new ones never wait
+/// for repairs.
+fn is_repair(message: &Message) -> bool {
+    matches!(message.word, Word::Batch { run, .. } if run.written < message.epoch)
+}
+
+fn len(range: &Range<u64>) -> u64 {
+    range.end - range.start
+}
+
+/// Takes as many records as one message has room for, or one that is longer. Whoever gets them verifies
+/// them.
+fn divide(message: Message, records: Records) -> io::Result<(Part, Option<Part>)> {
+    let Word::Batch { run, committed } = message.word else {
+        return Ok(((message, records), None));
+    };
+    let Records { dat, range } = records;
+    let mut scanner =
+        Scanner::new(&*dat, CURRENT_VERSION, range.start, range.start, range.end).in_small_steps();
+    let (mut count, mut middle) = (0, range.start);
+    while middle < range.end && middle - range.start < MESSAGE_BYTES {
+        let head = scanner.head_at(middle)?.map_err(io::Error::other)?;
+        count += 1;
+        middle = (middle + head.record_len()).min(range.end);
+    }
+    let part = |first: LogIndex, count| Message {
+        epoch: message.epoch,
+        word: Word::Batch { run: Stretch { first, count, ..run }, committed },
+    };
+    let first = Records { dat: dat.clone(), range: range.start..middle };
+    let rest = (middle < range.end).then(|| {
+        let range = middle..range.end;
+        (part(run.first.after(count), run.count - count), Records { dat, range })
+    });
+    Ok(((part(run.first, count), first), rest))
+}

@@ -1,0 +1,240 @@
+//! Copying a whole volume from another server, when the log there begins later than the one here ends.
+
+use std::{
+    collections::HashSet,
+    io::{self, IoSlice},
+    ops::Range,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+use axum::body::{Body, BodyDataStream};
+use bytes::Bytes;
+use dulse_shared::{
+    capacity::Work,
+    id::{ServerId, VolumeId},
+    wire::{VolumeConfig, VolumeState},
+};
+use futures_util::stream;
+use parking_lot::Mutex;
+use serde::Deserialize;
+
+use super::{
+    frame::{self, Frames},
+    send::Links,
+};
+use crate::{
+    disk::{Claim, OpenMode, VolumeFile, staged_path, write_all_at},
+    engine::{
+        log::Snapshot,
+        space::{claim_for_repair, release_repair_claim},
+        volume::Volume,
+    },
+    io::{blocking::on_blocking_pool, pacer::Pacer},
+};
+
+/// After a copy that failed.
+const PAUSE: Duration = Duration::from_secs(5);
+/// The length of a snapshot comes before it.
+const LEN_BYTES: usize = 4;
+
+/// Volumes with a copy, or a mend, under way.
+#[derive(Debug, Default)]
+pub(crate) struct Busy(Mutex<HashSet<VolumeId>>);
+
+impl Busy {
+    /// Whether nobody was at it.
+    pub(super) fn begin(&self, id: VolumeId) -> bool {
+        self.0.lock().insert(id)
+    }
+
+    pub(super) fn end(&self, id: VolumeId) {
+        self.0.lock().remove(&id);
+    }
+}
+
+/// Copies the volume, unless that is under way. One that fails is tried again in another epoch.
+pub(super) async fn copy(links: Links, id: VolumeId, from: ServerId) {
+    if !links.copying.begin(id) {
+        return;
+    }
+    let epoch = || links.store.volume(id).map(|volume| volume.config().epoch);
+    let before = epoch();
+    if let Err(error) = fetch(&links, id, from).await {
+        tracing::warn!("cannot copy volume {id} from server {from}, will retry: {error}");
+        tokio::time::sleep(PAUSE).await;
+        if epoch() == before {
+            links.store.note_stuck(id, from);
+        }
+    }
+    links.copying.end(id);
+}
+
+/// Claims the space for a new replica that is about to be sent its volume's log. A member that only catches up is
+/// never refused, because the volume takes no deletes without it.
+pub(super) async fn claim_for_log(
+    links: &Links,
+    volume: &Arc<Volume>,
+    from: ServerId,
+) -> io::Result<()> {
+    let (config, me) = (volume.config(), links.store.server());
+    if config.state != (VolumeState::Repairing { target: me }) || was_member(&config, me) {
+        return Ok(());
+    }
+    let (snapshot, _) = request(links, volume.id(), from, "&snapshot_only=true").await?;
+    let (volume, work) = (volume.clone(), work_of(&config, me));
+    let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
+    let bytes = bytes.saturating_sub(volume.report().size_bytes);
+    on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
+}
+
+/// A stub is needed for deletes, and a member's new replica replaces its old one. Any other may replace a lost
+/// one, which uploads had put inside the reserve. The masters plan moves outside of it.
+fn work_of(config: &VolumeConfig, me: ServerId) -> Work {
+    if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Upload }
+}
+
+fn was_member(config: &VolumeConfig, me: ServerId) -> bool {
+    config.holders().any(|holder| holder.server == me)
+}
+
+/// Asks for a volume's files: their snapshot, and the stream of their bytes.
+async fn request(
+    links: &Links,
+    id: VolumeId,
+    from: ServerId,
+    options: &str,
+) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
+    let source = links.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
+    let path = format!("/replica/file?volume={id}&pending_rows=true{options}");
+    let body = links.peers.download(&source.cluster_url, &path).await.map_err(io::Error::other)?;
+    let mut frames = Frames::new(body.into_data_stream());
+    let len = frames.take(LEN_BYTES).await?;
+    let len = len.as_ref().try_into().map_or(0, u32::from_be_bytes) as usize;
+    Ok((serde_json::from_slice(&frames.take(len).await?)?, frames))
+}
+
+async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
+    let volume = links.store.volume(id).ok_or(io::ErrorKind::NotFound)?;
+    let config = volume.config();
+    let (epoch, work) = (config.epoch, work_of(&config, links.store.server()));
+    let (snapshot, mut frames) = request(links, id, from, "").await?;
+    let (claimant, bytes) = (volume.clone(), snapshot.dat_len.saturating_add(snapshot.idx_len));
+    let claim = on_blocking_pool(move || {
+        release_repair_claim(&claimant);
+        Ok(Arc::new(claimant.dir().space().claim(work, bytes)?))
+    });
+    let claim = claim.await?;
+    let (dir, name) = (volume.dir().path(), volume.name());
+    let (dat, idx) = (name.dat(dir), name.idx(dir));
+    let copied = async {
+        receive(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
+        receive(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
+        tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
+        let (store, volume) = (links.store.clone(), volume.clone());
+        let replace =
+            move || store.replace_copy(&volume, epoch, snapshot).map_err(io::Error::other);
+        on_blocking_pool(replace).await
+    };
+    let copied = copied.await;
+    volume.note_arrived(0);
+    for path in [dat, idx] {
+        // They are there only if they were not used.
+        drop(volume.dir().files().remove(&staged_path(&path)));
+    }
+    copied
+}
+
+/// Writes what comes beside the file whose place it will take.
+async fn receive<S>(
+    frames: &mut Frames<S>,
+    volume: &Arc<Volume>,
+    path: &Path,
+    len: u64,
+    claim: &Arc<Claim>,
+) -> io::Result<()>
+where
+    S: stream::Stream<Item = Result<Bytes, axum::Error>> + Unpin,
+{
+    let file = volume.dir().files().open(&staged_path(path), OpenMode::WriteOrCreate)?;
+    file.truncate(0)?;
+    let mut missing = len;
+    while missing > 0 {
+        let (file, at) = (file.clone(), len - missing);
+        let chunk = frames.some(&mut missing).await?;
+        volume.note_arrived(len - missing);
+        write_claimed(file, claim.clone(), chunk, at).await?;
+    }
+    on_blocking_pool(move || file.sync_data()).await
+}
+
+pub(super) async fn write_claimed(
+    file: Arc<dyn VolumeFile>,
+    claim: Arc<Claim>,
+    chunk: Bytes,
+    at: u64,
+) -> io::Result<()> {
+    on_blocking_pool(move || {
+        claim.consume(chunk.len() as u64)?;
+        write_all_at(&*file, &mut [IoSlice::new(&chunk)], at)
+    })
+    .await
+}
+
+#[derive(Deserialize)]
+pub(super) struct FileQuery {
+    pub(super) volume: VolumeId,
+    /// Whether the index is to include the uncommitted records.
+    #[serde(default)]
+    pending_rows: bool,
+    /// Whether the files are left out. Earlier releases send them anyway.
+    #[serde(default)]
+    snapshot_only: bool,
+}
+
+/// A volume as [`fetch`] reads it. A replica, which asks for `pending_rows`, gets a stub as it is stored. A backup
+/// gets the ordinary volume that it stands for.
+pub(super) fn whole(volume: &Volume, query: &FileQuery, rate: Arc<Pacer>) -> io::Result<Body> {
+    let FileQuery { pending_rows, snapshot_only, .. } = *query;
+    let (mut snapshot, [mut dat, idx]) =
+        if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };
+    if let Some(stub) = dat.stub().filter(|_| pending_rows) {
+        stub.verify_rows()?;
+        snapshot.dat_len = stub.stored_offset(snapshot.dat_len);
+        dat = stub.stored_file().clone();
+    }
+    let head = serde_json::to_vec(&snapshot)?;
+    let mut first = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
+    first.extend(head);
+    if snapshot_only {
+        return Ok(first.into());
+    }
+    let files = vec![(idx, 0..snapshot.idx_len), (dat, 0..snapshot.dat_len)];
+    Ok(stream_files(Some(first.into()), files, rate))
+}
+
+/// The bytes of `first`, then those of the files, the last one before the others.
+pub(super) fn stream_files(
+    first: Option<Bytes>,
+    files: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,
+    rate: Arc<Pacer>,
+) -> Body {
+    let state = (first, files, rate);
+    Body::from_stream(stream::try_unfold(state, async |(first, mut files, rate)| {
+        if let Some(first) = first {
+            return Ok(Some((first, (None, files, rate))));
+        }
+        while let Some((file, mut range)) = files.pop() {
+            if range.is_empty() {
+                continue;
+            }
+            let read = move || frame::piece(&*file, &mut range).map(|piece| (piece, file, range));
+            let (piece, file, range) = on_blocking_pool(read).await?;
+            files.push((file, range));
+            rate.take(piece.len() as u64).await;
+            return Ok::<_, io::Error>(Some((piece, (None, files, rate))));
+        }
+        Ok(None)
+    }))
+}

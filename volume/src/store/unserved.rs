@@ -1,0 +1,73 @@
+//! The volumes that have files on this server and are not served, and why.
+//!
+//! They are told to the masters and shown on every page: a volume that could not be opened, or whose
+//! volume file went missing, is data that somebody may be missing. Their ids are taken.
+
+use std::{collections::BTreeSet, io};
+
+use dulse_shared::{
+    id::VolumeId,
+    wire::{MAX_UNSERVED, UnservedVolume, bounded_sentence},
+};
+
+use crate::{
+    disk::{DataDir, VolumeName, seaweedfs_shards::warn_about_shards},
+    engine::open::{Leftovers, find_leftovers, remove_leftovers},
+};
+
+/// The list, in the order in which they were found.
+#[derive(Debug, Default)]
+pub(crate) struct Unserved(Vec<UnservedVolume>);
+
+impl Unserved {
+    /// Notes a volume and says so in the log.
+    pub(crate) fn note(&mut self, name: &VolumeName, reason: &str) {
+        tracing::error!(
+            "volume {} failed to load, so requests for it are not served: {reason}",
+            name.id
+        );
+        let (id, collection) = (name.id, name.collection.clone());
+        self.0.push(UnservedVolume { id, collection, reason: bounded_sentence(reason) });
+    }
+
+    /// Removes what interrupted creations left in a directory, and notes the volumes whose `.dat` went
+    /// missing.
+    pub(crate) fn look_for_leftovers(&mut self, dir: &DataDir) -> io::Result<()> {
+        let disk = &**dir.files();
+        let entries = disk.list(dir.path())?;
+        warn_about_shards(disk, dir.path());
+        let files: BTreeSet<&str> =
+            entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str()).collect();
+        for (name, leftovers) in find_leftovers(&files) {
+            match leftovers {
+                Leftovers::Unmade(files) => remove_leftovers(disk, dir.path(), &files)?,
+                Leftovers::Lost(beside) => {
+                    let reason = format!(
+                        "{} is missing although {} exists: restore it from a backup, or move the \
+                         volume's remaining files away if it was deleted intentionally",
+                        name.dat(dir.path()).display(),
+                        beside.join(", "),
+                    );
+                    self.note(&name, &reason);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a volume's id is taken by one of them.
+    pub(crate) fn has(&self, id: VolumeId) -> bool {
+        self.0.iter().any(|volume| volume.id == id)
+    }
+
+    /// Why the volume with this id is not served, if it is one of them.
+    pub(crate) fn reason_of(&self, id: VolumeId) -> Option<&str> {
+        let volume = self.0.iter().find(|volume| volume.id == id)?;
+        Some(&volume.reason)
+    }
+
+    /// What masters hear.
+    pub(crate) fn reports(&self) -> Vec<UnservedVolume> {
+        self.0.iter().take(MAX_UNSERVED).cloned().collect()
+    }
+}
