@@ -115,7 +115,7 @@ MUTATIONS = [
     Mutation(
         "forget the torn tail",
         ENGINE + "open/recover.rs",
-        [("                self.keep_torn(torn.clone(), trash, now_ns)\n", "                Ok(())\n")],
+        [("                self.save_torn_tail(torn.clone(), trash, now_ns)\n", "                Ok(())\n")],
         "recovery::a_tail_torn_at_any_byte_is_cut_kept_and_written_over",
     ),
     Mutation(
@@ -151,7 +151,7 @@ MUTATIONS = [
     Mutation(
         "do not read the copy back",
         ENGINE + "compact/copy.rs",
-        [("        let mut found = RoundSum { from, ..RoundSum::default() };\n", "        let mut found = self.round;\n        let from = self.len;\n")],
+        [("        let mut found = RoundDigest { from, ..RoundDigest::default() };\n", "        let mut found = self.round;\n        let from = self.len;\n")],
         "compaction::a_spoilt_copy_is_not_swapped_in",
     ),
     Mutation(
@@ -187,7 +187,7 @@ MUTATIONS = [
     Mutation(
         "do not check the padding",
         "volume/src/format/needle/decode.rs",
-        [("if sums.starts_with(padding) {", "if sums.starts_with(padding) || true {")],
+        [("if checksums.starts_with(padding) {", "if checksums.starts_with(padding) || true {")],
         SEQUENCE,
     ),
     Mutation(

@@ -31,7 +31,7 @@ use dulse_volume::{
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
-        log::{Errand, Heard, Outbox, Outcome, Parcel, RecordBytes, Snapshot, Write},
+        log::{Incoming, Job, Outbox, Outcome, Outgoing, RecordBytes, Snapshot, Write},
         metrics::EngineMetrics,
         open::Opener,
         volume::{Shared, Volume},
@@ -64,9 +64,9 @@ struct Machine {
 
 struct Server {
     store: Store,
-    errands: UnboundedReceiver<Errand>,
+    jobs: UnboundedReceiver<Job>,
     /// What is on its way to others.
-    lines: BTreeMap<ServerId, (VecDeque<Parcel>, Vec<UnboundedReceiver<Parcel>>)>,
+    lines: BTreeMap<ServerId, (VecDeque<Outgoing>, Vec<UnboundedReceiver<Outgoing>>)>,
 }
 
 /// One write of a key, or the nothing that was there at first.
@@ -76,7 +76,7 @@ struct Written {
     begin: usize,
     /// When it was acknowledged.
     end: Option<usize>,
-    answer: Option<oneshot::Receiver<Outcome>>,
+    response: Option<oneshot::Receiver<Outcome>>,
 }
 
 struct World {
@@ -102,7 +102,7 @@ impl Machine {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let dirs = [DirConfig::at(Path::new(DIR)).with_limits(DirLimits::NONE)];
         let dirs = open_data_dirs(&disk, &dirs).unwrap();
-        let (outbox, errands) = Outbox::new();
+        let (outbox, jobs) = Outbox::new();
         let shared = Shared {
             clock: clock.clone(),
             run: Incarnation(self.run),
@@ -117,7 +117,7 @@ impl Machine {
         let store = Store::open(dirs, opener).unwrap();
         store.join(ClusterId::from(CLUSTER)).unwrap();
         self.id = store.server();
-        self.server = Some(Server { store, errands, lines: BTreeMap::new() });
+        self.server = Some(Server { store, jobs, lines: BTreeMap::new() });
     }
 
     fn volume(&self) -> Option<Arc<Volume>> {
@@ -134,17 +134,17 @@ impl Server {
     /// Takes in what its volume wants carried; from whom it wants a copy.
     fn collect(&mut self) -> Option<ServerId> {
         let mut copy = None;
-        while let Ok(errand) = self.errands.try_recv() {
-            match errand {
-                Errand::Carry(line) => self.lines.entry(line.to).or_default().1.push(line.parcels),
-                Errand::Copy { from, .. } => copy = Some(from),
-                Errand::Mend { .. } => unreachable!("no disk spoils anything here"),
+        while let Ok(job) = self.jobs.try_recv() {
+            match job {
+                Job::Carry(line) => self.lines.entry(line.to).or_default().1.push(line.parcels),
+                Job::Copy { from, .. } => copy = Some(from),
+                Job::Mend { .. } => unreachable!("no disk spoils anything here"),
             }
         }
         for (waiting, receivers) in self.lines.values_mut() {
             for receiver in receivers {
-                while let Ok(parcel) = receiver.try_recv() {
-                    waiting.push_back(parcel);
+                while let Ok(outgoing) = receiver.try_recv() {
+                    waiting.push_back(outgoing);
                 }
             }
         }
@@ -214,7 +214,7 @@ impl World {
                 _ => {}
             },
         }
-        self.hear_answers();
+        self.collect_responses();
     }
 
     fn write(&mut self, n: usize) {
@@ -231,21 +231,21 @@ impl World {
             }
             None => Write::Delete { key: needle_key, cookie: COOKIE },
         };
-        let answer = volume.begin(vec![write]).pop();
-        let written = Written { value, begin: self.step, end: None, answer };
+        let response = volume.begin(vec![write]).pop();
+        let written = Written { value, begin: self.step, end: None, response };
         self.keys.entry(key).or_default().push(written);
     }
 
-    fn hear_answers(&mut self) {
+    fn collect_responses(&mut self) {
         for writes in self.keys.values_mut() {
             writes.retain_mut(|written| {
-                let Some(answer) = &mut written.answer else { return true };
-                let outcome = match answer.try_recv() {
+                let Some(response) = &mut written.response else { return true };
+                let outcome = match response.try_recv() {
                     Err(oneshot::error::TryRecvError::Empty) => return true,
                     Err(oneshot::error::TryRecvError::Closed) => None,
                     Ok(outcome) => Some(outcome),
                 };
-                written.answer = None;
+                written.response = None;
                 match outcome {
                     Some(Ok(_)) => {
                         written.end = Some(self.step);
@@ -322,15 +322,15 @@ impl World {
         let Some((to, (waiting, _))) = to.and_then(|at| server.lines.iter_mut().nth(at)) else {
             return;
         };
-        let (to, Some(parcel)) = (*to, waiting.front().cloned()) else { return };
+        let (to, Some(outgoing)) = (*to, waiting.front().cloned()) else { return };
         let target = self.machines.iter().find(|machine| machine.id == to).unwrap();
         let Some(volume) = target.reached().and_then(|_| target.volume()) else {
             return self.lose_messages(n);
         };
-        if volume.config().epoch < parcel.message.epoch {
+        if volume.config().epoch < outgoing.message.epoch {
             return;
         }
-        let records = parcel.records.map(|records| {
+        let records = outgoing.records.map(|records| {
             let data = read_range(&*records.dat, records.range)?;
             let checksum = crc32c::crc32c(&data);
             Some(RecordBytes::Copied { data: data.into(), checksum })
@@ -340,7 +340,7 @@ impl World {
             return self.lose_messages(n);
         }
         let records = records.flatten();
-        volume.hear(vec![Heard { from, message: parcel.message, records }]);
+        volume.hear(vec![Incoming { from, message: outgoing.message, records }]);
         if let Some(server) = &mut self.machines[n].server {
             server.lines.get_mut(&to).unwrap().0.pop_front();
         }
@@ -482,7 +482,7 @@ impl World {
             for n in (0..SERVERS).cycle().take(SERVERS * 60) {
                 self.deliver(n);
             }
-            self.hear_answers();
+            self.collect_responses();
         }
         let config = self.config().clone();
         assert_eq!(config.state, VolumeState::Writable, "{config:?}");

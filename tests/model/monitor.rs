@@ -23,7 +23,7 @@ pub(crate) struct Monitor {
 
 /// What the client of a write was told.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Told {
+pub(crate) enum Outcome {
     Done,
     Unknown,
 }
@@ -45,8 +45,8 @@ impl Monitor {
     }
 
     /// The client of a write is told something; whether that can be.
-    pub(crate) fn answer(&mut self, write: usize, told: Told) -> bool {
-        if told == Told::Done {
+    pub(crate) fn respond(&mut self, write: usize, outcome: Outcome) -> bool {
+        if outcome == Outcome::Done {
             self.close();
             self.strike(|_, taken| taken & (1 << write) != 0);
             self.under_way &= !(1 << write);
@@ -112,9 +112,9 @@ mod tests {
     fn two_done() -> Monitor {
         let mut monitor = Monitor::new(false, 0);
         monitor.invoke(0);
-        assert!(monitor.answer(0, Told::Done));
+        assert!(monitor.respond(0, Outcome::Done));
         monitor.invoke(1);
-        assert!(monitor.answer(1, Told::Done));
+        assert!(monitor.respond(1, Outcome::Done));
         monitor
     }
 
@@ -123,7 +123,7 @@ mod tests {
         let mut monitor = two_done();
         assert!(monitor.read(Some(Some(1))));
         monitor.invoke(2);
-        assert!(monitor.answer(2, Told::Unknown));
+        assert!(monitor.respond(2, Outcome::Unknown));
         assert!(monitor.read(Some(Some(1))), "not yet");
         assert!(monitor.read(Some(Some(2))), "later");
     }
@@ -147,10 +147,10 @@ mod tests {
     fn a_write_that_takes_effect_twice_is_found() {
         let mut monitor = Monitor::new(false, 0b10);
         monitor.invoke(0);
-        assert!(monitor.answer(0, Told::Unknown));
+        assert!(monitor.respond(0, Outcome::Unknown));
         assert!(monitor.read(Some(Some(0))));
         monitor.invoke(1);
-        assert!(monitor.answer(1, Told::Done));
+        assert!(monitor.respond(1, Outcome::Done));
         assert!(monitor.read(None));
         assert!(!monitor.read(Some(Some(0))), "a deleted needle came back");
     }

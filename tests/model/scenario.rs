@@ -80,7 +80,7 @@ pub(crate) enum Weakening {
     RestartedStores,
     ReturnedKeepsItsEnd,
     CopyBeforeFence,
-    AnsweredWhenSealed,
+    AcknowledgedWhenSealed,
     /// A member that does not know whether a write arrived passes it on again.
     WriteIsPassedOnAgain,
     /// A new leader takes it that nobody has a lease which it did not grant.

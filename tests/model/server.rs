@@ -4,7 +4,7 @@ use dulse_shared::{
     id::{LogIndex, ServerId},
     wire::{Incarnation, Member, VolumeConfig, VolumeState},
 };
-use dulse_volume::replica::{Action, Event, LogExtent, Message, Reads, Replica, Word};
+use dulse_volume::replica::{Action, Event, LogExtent, Message, MessageBody, Reads, Replica};
 
 use crate::scenario::{NEEDLES, Weakening, Write};
 
@@ -41,7 +41,7 @@ pub(crate) struct Server {
 pub(crate) enum Output {
     /// With the records that the message speaks of.
     Send(ServerId, Message, Vec<u8>),
-    Answer(u8),
+    Response(u8),
     Copy(ServerId),
 }
 
@@ -97,7 +97,7 @@ impl Server {
                 Action::Commit(end) => {
                     let is_durable = self.place(end) <= self.disk.synced;
                     assert!(is_durable || weakened.is_some(), "visible before it is on the disk");
-                    outputs.extend(self.answer(end));
+                    outputs.extend(self.response(end));
                 }
                 Action::Send { to, message } => {
                     let records = self.records_of(&message);
@@ -128,17 +128,19 @@ impl Server {
     }
 
     fn records_of(&self, message: &Message) -> Vec<u8> {
-        let Word::Batch { run, .. } = &message.word else { return Vec::new() };
+        let MessageBody::Batch { run, .. } = &message.word else { return Vec::new() };
         let (first, count) = (self.place(run.first), usize::try_from(run.count).unwrap());
         self.disk.records[first..first + count].to_vec()
     }
 
-    fn answer(&mut self, end: LogIndex) -> Vec<Output> {
+    fn response(&mut self, end: LogIndex) -> Vec<Output> {
         let committed = &self.disk.records[..self.place(end)];
-        let is_answered = |write: &u8| committed.contains(write) && self.clients & 1 << write != 0;
-        let answered: Vec<u8> = (0..8).filter(is_answered).collect();
-        self.clients = answered.iter().fold(self.clients, |clients, write| clients & !(1 << write));
-        answered.into_iter().map(Output::Answer).collect()
+        let is_acknowledged =
+            |write: &u8| committed.contains(write) && self.clients & 1 << write != 0;
+        let acknowledged: Vec<u8> = (0..8).filter(is_acknowledged).collect();
+        self.clients =
+            acknowledged.iter().fold(self.clients, |clients, write| clients & !(1 << write));
+        acknowledged.into_iter().map(Output::Response).collect()
     }
 
     /// A client that waits for an answer writes here.

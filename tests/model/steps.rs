@@ -2,7 +2,7 @@
 //! may happen to them.
 
 use dulse_shared::wire::{LogReport, LogTip, VolumeState};
-use dulse_volume::replica::Word;
+use dulse_volume::replica::MessageBody;
 
 use crate::{
     scenario::Weakening,
@@ -16,7 +16,7 @@ const MAX_EPOCHS: u64 = 24;
 impl Search {
     pub(crate) fn clients(&mut self, world: &World, found: &mut Steps) {
         for at in 0..self.scenario().servers() {
-            if self.tables.facts(world.servers[at]).is_sequencer {
+            if self.tables.facts(world.servers[at]).is_primary {
                 self.write(world, at, found);
             }
             self.read(world, at, found);
@@ -49,7 +49,7 @@ impl Search {
         for (needle, value) in reads.into_iter().enumerate() {
             let Some(value) = value else { continue };
             let label = Label::Read(at, needle, value);
-            match self.tables.hear_read(world.monitor, needle, value) {
+            match self.tables.observe_read(world.monitor, needle, value) {
                 Some(monitor) if monitor == world.monitor => {}
                 Some(monitor) => self.push(found, label, World { monitor, ..*world }, None),
                 None => self.push(found, label, *world, Some("a read cannot be explained")),
@@ -62,7 +62,7 @@ impl Search {
         for number in world.first_messages(&self.tables) {
             let InFlight { from, to, message, .. } = self.tables.message(number);
             let (from, at, epoch) = (usize::from(*from), usize::from(*to), message.epoch.0);
-            let is_parted = matches!(message.word, Word::Parted { .. });
+            let is_parted = matches!(message.word, MessageBody::Parted { .. });
             let without = world.taking(&self.tables, number);
             if let Some(losses) = world.left.losses.checked_sub(1) {
                 let mut next = World { is_stuck: true, ..without };

@@ -10,11 +10,11 @@ use dulse_shared::{
     id::{Collection, LogIndex, ServerId, Ttl, VolumeId},
     wire::{DiskType, Epoch, Incarnation, LogReport, LogTip, VolumeConfig, VolumeState},
 };
-use dulse_volume::replica::{Event, Message, Word};
+use dulse_volume::replica::{Event, Message, MessageBody};
 
 use crate::{
     intern::{FastMap, Interner},
-    monitor::{Monitor, Told},
+    monitor::{Monitor, Outcome},
     scenario::{Elsewhere, NEEDLES, Scenario, Weakening},
     server::{Output, Server},
 };
@@ -52,7 +52,7 @@ pub(crate) enum Stimulus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Out {
     Send(u16),
-    Answer(u8),
+    Response(u8),
     Copy(u8),
 }
 
@@ -79,7 +79,7 @@ pub(crate) struct PlanKey {
 pub(crate) struct Facts {
     pub(crate) epoch: u64,
     pub(crate) run: u64,
-    pub(crate) is_sequencer: bool,
+    pub(crate) is_primary: bool,
     /// Whether it neither stores nor answers anything in its epoch.
     pub(crate) is_outside: bool,
     pub(crate) report: u16,
@@ -188,14 +188,14 @@ impl Tables {
     fn deliver(&self, server: &mut Server, number: u16) -> Vec<Output> {
         let InFlight { from, message, records, .. } = self.message(number).clone();
         let mut message = message;
-        if let (Some(Weakening::GapIsTaken), Word::Batch { run, .. }) =
+        if let (Some(Weakening::GapIsTaken), MessageBody::Batch { run, .. }) =
             (self.scenario.weakened, &mut message.word)
         {
             run.first = server.core.log().end;
         }
         let mut from = vec![server_id(from.into())];
         if self.scenario.is(Weakening::MajorityIsEnough)
-            && matches!(message.word, Word::Stored { .. })
+            && matches!(message.word, MessageBody::Stored { .. })
         {
             from = (0..self.scenario.servers()).map(server_id).collect();
         }
@@ -209,7 +209,7 @@ impl Tables {
 
     fn configure(&self, server: &mut Server, config: u32) -> Vec<Output> {
         let mut config = self.configs.value(config).clone();
-        if self.scenario.is(Weakening::AnsweredWhenSealed)
+        if self.scenario.is(Weakening::AcknowledgedWhenSealed)
             && let Some(last) = &mut config.last_writable
         {
             last.epoch = config.epoch;
@@ -230,7 +230,7 @@ impl Tables {
                 let in_flight = InFlight { from, to: index_of(to), message, records };
                 Out::Send(u16::try_from(self.messages.number(in_flight) + 1).unwrap())
             }
-            Output::Answer(write) => Out::Answer(write),
+            Output::Response(write) => Out::Response(write),
             Output::Copy(from) => Out::Copy(index_of(from)),
         }
     }
@@ -249,7 +249,7 @@ impl Tables {
                 report: u16::try_from(self.reports.number(report) + 1).unwrap(),
                 epoch: server.accepted.epoch.0,
                 run: server.me.run.0,
-                is_sequencer: server.core.is_sequencer(),
+                is_primary: server.core.is_sequencer(),
                 is_outside: server.is_outside(),
             });
         }
@@ -322,25 +322,27 @@ impl Tables {
     }
 
     /// The monitors after a write was answered; none if that cannot be.
-    pub(crate) fn answer(&mut self, monitor: u32, write: u8) -> Option<u32> {
+    pub(crate) fn response(&mut self, monitor: u32, write: u8) -> Option<u32> {
         let needle = self.scenario.writes[usize::from(write)].needle();
-        self.hear(monitor, 100, write, |monitors| monitors[needle].answer(write.into(), Told::Done))
+        self.observe(monitor, 100, write, |monitors| {
+            monitors[needle].respond(write.into(), Outcome::Done)
+        })
     }
 
     /// The monitors after a read; none if that cannot be.
-    pub(crate) fn hear_read(
+    pub(crate) fn observe_read(
         &mut self,
         monitor: u32,
         needle: usize,
         found: Option<u8>,
     ) -> Option<u32> {
         let what = found.map_or(99, |write| write);
-        self.hear(monitor, u8::try_from(needle).unwrap(), what, |monitors| {
+        self.observe(monitor, u8::try_from(needle).unwrap(), what, |monitors| {
             monitors[needle].read(found.map(|write| Some(usize::from(write))))
         })
     }
 
-    fn hear(
+    fn observe(
         &mut self,
         monitor: u32,
         kind: u8,

@@ -31,7 +31,7 @@ fn scenario(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
 }
 
 /// The same, and no copy can be made elsewhere.
-fn without_room(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
+fn without_capacity(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
     scenario(members, puts, crashes, seals).with(|s| s.elsewhere = Elsewhere::Nowhere)
 }
 
@@ -47,7 +47,7 @@ fn a_member_that_takes_a_gap_is_found() {
 
 #[test]
 fn a_member_that_acknowledges_before_the_sync_is_found() {
-    is_needed(Weakening::StoredBeforeSync, without_room(2, 1, 1, 1));
+    is_needed(Weakening::StoredBeforeSync, without_capacity(2, 1, 1, 1));
 }
 
 #[test]
@@ -67,17 +67,17 @@ fn a_read_of_uncommitted_bytes_is_found() {
 
 #[test]
 fn a_writable_epoch_that_does_not_wait_for_leases_is_found() {
-    is_needed(Weakening::LeasesAreNotWaitedFor, without_room(2, 1, 0, 1));
+    is_needed(Weakening::LeasesAreNotWaitedFor, without_capacity(2, 1, 0, 1));
 }
 
 #[test]
 fn a_lease_for_who_has_not_accepted_the_newest_epoch_is_found() {
-    is_needed(Weakening::LeaseWithoutNewestEpoch, without_room(2, 1, 0, 1));
+    is_needed(Weakening::LeaseWithoutNewestEpoch, without_capacity(2, 1, 0, 1));
 }
 
 #[test]
 fn a_new_leader_that_forgets_the_old_ones_leases_is_found() {
-    let scenario = without_room(2, 1, 0, 1).with(|s| s.faults.leaders = 1);
+    let scenario = without_capacity(2, 1, 0, 1).with(|s| s.faults.leaders = 1);
     is_needed(Weakening::OldLeasesAreForgotten, scenario);
 }
 
@@ -94,7 +94,7 @@ fn a_length_that_decides_without_the_epoch_is_found() {
 
 #[test]
 fn survivors_that_do_not_sync_with_the_fence_are_found() {
-    is_needed(Weakening::FenceWithoutSync, without_room(2, 1, 1, 2));
+    is_needed(Weakening::FenceWithoutSync, without_capacity(2, 1, 1, 2));
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn a_returning_member_that_copies_before_it_accepts_the_fence_is_found() {
 
 #[test]
 fn an_answer_before_the_next_writable_epoch_is_found() {
-    is_needed(Weakening::AnsweredWhenSealed, scenario(2, 1, 0, 1));
+    is_needed(Weakening::AcknowledgedWhenSealed, scenario(2, 1, 0, 1));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::fmt;
 
 use dulse_shared::wire::VolumeState;
-use dulse_volume::replica::Word;
+use dulse_volume::replica::MessageBody;
 
 use crate::{
     explore::{Model, Next},
@@ -18,7 +18,7 @@ use crate::{
 /// Most messages on their way.
 const NET: usize = 16;
 /// What a broken promise is called when a client was told that its write is done.
-const ANSWER: &str = "an acknowledged write cannot be explained";
+const RESPONSE: &str = "an acknowledged write cannot be explained";
 
 /// All there is, by the numbers of [`Tables`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -157,7 +157,7 @@ impl Search {
         for out in done.outs.iter() {
             match out {
                 Out::Send(message) => next.send(*message, &self.tables),
-                Out::Answer(write) => match self.tables.answer(next.monitor, *write) {
+                Out::Response(write) => match self.tables.response(next.monitor, *write) {
                     Some(monitor) => next.monitor = monitor,
                     None => can_be = false,
                 },
@@ -190,7 +190,7 @@ impl Search {
         stimulus: Stimulus,
     ) {
         if let Some((next, can_be)) = self.act(world, at, stimulus) {
-            self.push(found, step, next, (!can_be).then_some(ANSWER));
+            self.push(found, step, next, (!can_be).then_some(RESPONSE));
         }
     }
 
@@ -215,7 +215,7 @@ impl Search {
             }
             let (next, can_be) = self.act(&state, at, stimulus).unwrap();
             state = next;
-            breaks = breaks.or((!can_be).then_some(ANSWER));
+            breaks = breaks.or((!can_be).then_some(RESPONSE));
         }
         found.push(Next { step, state, breaks });
     }
@@ -248,10 +248,10 @@ impl Search {
             let at = usize::from(*to);
             let facts = self.tables.facts_of(world.servers[at]);
             let is_harmless = match &message.word {
-                Word::Batch { run, .. } => run.count == 0,
-                Word::Follow { .. } => true,
-                Word::Stored { .. } => !facts.is_sequencer,
-                Word::Parted { .. } => false,
+                MessageBody::Batch { run, .. } => run.count == 0,
+                MessageBody::Follow { .. } => true,
+                MessageBody::Stored { .. } => !facts.is_primary,
+                MessageBody::Parted { .. } => false,
             };
             let is_there = facts.epoch == message.epoch.0;
             (is_there && is_harmless).then_some((at, Stimulus::Deliver(number)))

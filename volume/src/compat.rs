@@ -7,7 +7,7 @@ pub use crate::{
 
 /// Replication traffic between volume servers.
 pub mod copies {
-    pub use crate::replication::Links;
+    pub use crate::replication::Replicator as Links;
 }
 
 /// The data of a needle that is to be stored: in memory, or in a spool file.

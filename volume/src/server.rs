@@ -27,7 +27,7 @@ use tokio::sync::{mpsc::UnboundedReceiver, watch};
 use crate::{
     cluster::{
         admin::cluster_routes,
-        heartbeat::{Introduction, Reports, report_to_all},
+        heartbeat::{Introduction, ReportContext, report_to_all},
         masters::Masters,
     },
     coding::{self, CodingService},
@@ -36,7 +36,7 @@ use crate::{
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
-        log::{Errand, Outbox},
+        log::{Job, Outbox},
         metrics::EngineMetrics,
         open::Opener,
         volume::Shared,
@@ -44,7 +44,7 @@ use crate::{
     http::{HttpSettings, PublicPort},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
-    replication::{Links, warn_primaries},
+    replication::{Replicator, warn_primaries},
     store::{Store, gauges},
 };
 
@@ -86,7 +86,7 @@ pub struct VolumeServer {
     acknowledged: watch::Receiver<bool>,
     /// This run of it.
     incarnation: Incarnation,
-    door: Option<PublicPort>,
+    gateway_port: Option<PublicPort>,
     routes: Option<PublicPort>,
     traffic: Arc<TrafficCounter>,
 }
@@ -116,13 +116,13 @@ impl VolumeServer {
         let flag = "--volume-cluster-port";
         let cluster = Port::open_for_cluster(at, config.cluster_port, flag).await?;
         let run = Incarnation(clock.wall_ns());
-        let (store, errands) = open_store(&config, run, &clock, &metrics).await?;
+        let (store, jobs) = open_store(&config, run, &clock, &metrics).await?;
         gauges::register(&metrics, &store);
         let peers = PeerClient::new(at.identity.as_ref());
-        let links = Links::new(store.clone(), peers, tasks.clone(), config.repair_rate);
-        tasks.spawn("links", links.clone().run(errands));
-        tasks.spawn("exhausted replicas", warn_primaries(links.clone()));
-        let coding = CodingService::start(&links, tasks).await?;
+        let replicator = Replicator::new(store.clone(), peers, tasks.clone(), config.repair_rate);
+        tasks.spawn("links", replicator.clone().run(jobs));
+        tasks.spawn("exhausted replicas", warn_primaries(replicator.clone()));
+        let coding = CodingService::start(&replicator, tasks).await?;
         let (acknowledge, acknowledged) = watch::channel(false);
         let mut server = Self {
             store,
@@ -132,7 +132,7 @@ impl VolumeServer {
             masters: Arc::new(Masters::new(config.masters.clone())),
             acknowledged,
             incarnation: run,
-            door: None,
+            gateway_port: None,
             routes: None,
             traffic: Arc::default(),
         };
@@ -143,7 +143,7 @@ impl VolumeServer {
         tasks.spawn("trash", purge::run(server.store.clone(), tasks.clone()));
         let port = PublicPort::new(HttpSettings {
             store: server.store.clone(),
-            links: links.clone(),
+            links: replicator.clone(),
             maintenance: maintenance.clone(),
             clock: clock.clone(),
             metrics: metrics.clone(),
@@ -160,13 +160,13 @@ impl VolumeServer {
         });
         let requests = RequestMetrics::register(&metrics, "volume");
         tasks.spawn("server directory", port.clone().follow_directory());
-        let door = port.for_gateways();
-        server.door = Some(door.clone());
+        let gateway_port = port.for_gateways();
+        server.gateway_port = Some(gateway_port.clone());
         let port = server.routes.insert(port.with_s3_only(options.s3_only));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
-        let routes = cluster_routes(links, maintenance, server.masters.clone(), run);
-        let routes = routes.merge(coding::routes(coding)).merge(gateway_routes(door));
+        let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);
+        let routes = routes.merge(coding::routes(coding)).merge(gateway_routes(gateway_port));
         cluster.serve_cluster(routes, requests, clock, tasks);
         Ok(server)
     }
@@ -190,7 +190,7 @@ impl VolumeServer {
             large_volumes: config.large_volumes,
             max_needle_bytes: config.max_needle_bytes,
         };
-        let reports = Reports {
+        let reports = ReportContext {
             store: self.store.clone(),
             introduction,
             peers: PeerClient::new(config.listening.identity.as_ref()),
@@ -230,7 +230,7 @@ impl VolumeServer {
     /// The public port's routes for an S3 gateway in this process. It reaches S3's needles and checks no
     /// tokens, so never serve it on a port.
     pub fn door(&self) -> Option<PublicPort> {
-        self.door.clone()
+        self.gateway_port.clone()
     }
 
     /// What the public port serves, for a process that serves it on another port too.
@@ -288,8 +288,8 @@ async fn open_store(
     run: Incarnation,
     clock: &Clock,
     metrics: &Metrics,
-) -> Result<(Store, UnboundedReceiver<Errand>), VolumeStartError> {
-    let (outbox, errands) = Outbox::new();
+) -> Result<(Store, UnboundedReceiver<Job>), VolumeStartError> {
+    let (outbox, jobs) = Outbox::new();
     let shared = Shared {
         clock: clock.clone(),
         run,
@@ -308,5 +308,5 @@ async fn open_store(
         let dirs = open_data_dirs_on(&FILE_SYSTEMS, &disk, &configs);
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });
-    Ok((opened.await??, errands))
+    Ok((opened.await??, jobs))
 }

@@ -34,7 +34,7 @@ pub use self::{
     foreign::{Foreign, ForeignVolumes},
     replicas::Neighbours,
 };
-use self::{level::StoredLevel, parallel::side_by_side, unserved::Unserved};
+use self::{level::StoredLevel, parallel::in_parallel, unserved::Unserved};
 pub(crate) use self::{
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
@@ -53,7 +53,7 @@ use crate::{
 };
 
 /// A new volume has room for so much at least.
-const LEAST_ROOM_BYTES: u64 = 1 << 20;
+const MIN_VOLUME_BYTES: u64 = 1 << 20;
 
 /// Volumes that are closed side by side: each waits for syncs most of the time.
 const CLOSED_AT_ONCE: usize = 16;
@@ -147,7 +147,7 @@ impl Store {
         }));
         let mut found = Vec::new();
         for dir in &store.0.dirs {
-            match look_into(dir, &store.0.unserved) {
+            match scan_dir(dir, &store.0.unserved) {
                 Ok(names) => found.extend(names.into_iter().map(|name| (dir, name))),
                 Err(error) if is_only_usable(dir, &store.0.dirs) => return Err(error),
                 Err(error) => {
@@ -158,7 +158,7 @@ impl Store {
         }
         let found = without_duplicates(found, &store.0.unserved);
         let threads = std::thread::available_parallelism().map_or(1, usize::from);
-        side_by_side(&found, threads, |(dir, name)| store.open_one(dir, name));
+        in_parallel(&found, threads, |(dir, name)| store.open_one(dir, name));
         Ok(store)
     }
 
@@ -335,7 +335,7 @@ impl Store {
             return Err(StoreError::Exists(config.id));
         }
         let id = config.id;
-        let dir = self.roomiest_dir(&config).ok_or(StoreError::NoRoom(id))?;
+        let dir = self.emptiest_dir(&config).ok_or(StoreError::NoRoom(id))?;
         let volume = self.0.opener.create(dir, cluster, config);
         let volume = volume.map_err(|error| StoreError::of(id, &error))?;
         self.insert(volume.clone());
@@ -367,9 +367,9 @@ impl Store {
         Ok(())
     }
 
-    fn roomiest_dir(&self, config: &VolumeConfig) -> Option<&Arc<DataDir>> {
+    fn emptiest_dir(&self, config: &VolumeConfig) -> Option<&Arc<DataDir>> {
         let in_use = self.slots_in_use();
-        let with_room = self.0.dirs.iter().zip(in_use).filter(|(dir, in_use)| {
+        let eligible = self.0.dirs.iter().zip(in_use).filter(|(dir, in_use)| {
             let fits = match config.state {
                 _ if config.has_stubs() => dir.space().admits(Work::Reclaim, 0),
                 _ if *in_use >= slots_of(dir, *in_use) => false,
@@ -383,7 +383,7 @@ impl Store {
             let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
             [Work::Placement, Work::Reclaim].map(|work| work.usable_bytes(available, reserve))
         };
-        with_room.map(|(dir, _)| dir).max_by_key(|dir| usable_bytes(dir))
+        eligible.map(|(dir, _)| dir).max_by_key(|dir| usable_bytes(dir))
     }
 
     pub(crate) fn check_cluster(&self, theirs: ClusterId) -> Result<(), StoreError> {
@@ -396,19 +396,19 @@ impl Store {
 
     /// Closes all volumes, several at a time: what waits is written, then a checkpoint.
     pub fn close(&self) {
-        side_by_side(&self.open_volumes(), CLOSED_AT_ONCE, |volume| close(volume));
+        in_parallel(&self.open_volumes(), CLOSED_AT_ONCE, |volume| close(volume));
     }
 }
 
 /// The volumes of a directory, after what interrupted creations left there is gone.
-fn look_into(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>, DataDirError> {
+fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>, DataDirError> {
     if dir.failure().is_some() {
         return Ok(Vec::new());
     }
     // What is on its way to the trash is not missing.
     deletion::finish_moves(dir);
-    let looked = unserved.lock().look_for_leftovers(dir);
-    looked.map_err(|source| DataDirError::Io {
+    let scanned = unserved.lock().scan_leftovers(dir);
+    scanned.map_err(|source| DataDirError::Io {
         action: "scan for files of interrupted operations",
         dir: dir.path().to_owned(),
         source,
@@ -445,7 +445,7 @@ fn without_duplicates<'a>(
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
         let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
-        let slots = |work: Work| work.usable_bytes(available, reserve) / LEAST_ROOM_BYTES;
+        let slots = |work: Work| work.usable_bytes(available, reserve) / MIN_VOLUME_BYTES;
         let free_slots = slots(Work::Placement).max(slots(Work::Upload).min(1));
         in_use.saturating_add(u32::try_from(free_slots).unwrap_or(u32::MAX))
     })

@@ -23,24 +23,24 @@ use super::masters::Masters;
 use crate::{
     io::blocking::on_blocking_pool,
     maintenance::Maintenance,
-    replication::{self, Links},
+    replication::{self, Replicator},
     store::{Store, StoreError, StoredLineage},
 };
 
 /// The routes of the cluster port.
 pub(crate) fn cluster_routes(
-    links: Links,
+    replicator: Replicator,
     maintenance: Maintenance,
     masters: Arc<Masters>,
     incarnation: Incarnation,
 ) -> Router {
-    let store = links.store.clone();
+    let store = replicator.store.clone();
     let jobs = Router::new()
         .route("/admin/scrub", get(scrub_report).post(start_scrub))
         .route("/admin/vacuum", get(vacuum_report).post(start_vacuum))
         .with_state(maintenance);
     let identity = ServerIdentity { server: store.server(), incarnation };
-    let copies = replication::routes(links);
+    let replication_routes = replication::routes(replicator);
     let held = Router::new()
         .route("/admin/volumes", get(held_volumes))
         .with_state((store.clone(), masters));
@@ -52,7 +52,7 @@ pub(crate) fn cluster_routes(
         .with_state(store)
         .merge(jobs)
         .merge(held)
-        .merge(copies)
+        .merge(replication_routes)
 }
 
 async fn levels(State(store): State<Store>) -> Json<ServerLevels> {
@@ -72,36 +72,36 @@ async fn store_lineage(
 
 async fn start_scrub(
     State(maintenance): State<Maintenance>,
-    Json(asked): Json<StartScrub>,
+    Json(request): Json<StartScrub>,
 ) -> Json<ScrubReport> {
-    Json(maintenance.start_scrub(asked.volume))
+    Json(maintenance.start_scrub(request.volume))
 }
 
 /// Which volumes are asked about.
 #[derive(Deserialize)]
-struct Which {
+struct VolumeQuery {
     volume: Option<VolumeId>,
 }
 
 async fn scrub_report(
     State(maintenance): State<Maintenance>,
-    Query(which): Query<Which>,
+    Query(query): Query<VolumeQuery>,
 ) -> Json<ScrubReport> {
-    Json(maintenance.scrub_report(which.volume))
+    Json(maintenance.scrub_report(query.volume))
 }
 
 async fn start_vacuum(
     State(maintenance): State<Maintenance>,
-    Json(asked): Json<StartVacuum>,
+    Json(request): Json<StartVacuum>,
 ) -> Json<VacuumReport> {
-    Json(maintenance.start_vacuum(asked))
+    Json(maintenance.start_vacuum(request))
 }
 
 async fn vacuum_report(
     State(maintenance): State<Maintenance>,
-    Query(which): Query<Which>,
+    Query(query): Query<VolumeQuery>,
 ) -> Json<VacuumReport> {
-    Json(maintenance.vacuum_report(which.volume))
+    Json(maintenance.vacuum_report(query.volume))
 }
 
 /// Reads a file for each volume.
@@ -111,7 +111,7 @@ async fn held_volumes(
 ) -> Result<Json<WithSettings<HeldVolumes>>, Problem> {
     // Older masters would recover the cluster at their own level.
     store.level().active().admit("the caller", caller_level(&headers))?;
-    let masters = masters.answering().iter().map(ToString::to_string).collect();
+    let masters = masters.reachable().iter().map(ToString::to_string).collect();
     let held = on_blocking_pool(move || {
         // The timeline first: the volumes are then as the old masters left them.
         let (timeline, coding) = (store.level().timeline(), store.level().codes_by_default());

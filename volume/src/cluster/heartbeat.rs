@@ -47,7 +47,7 @@ use crate::{
 /// Between two heartbeats, unless something changed.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A master that takes longer is asked again.
-const LIMIT: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// A slow disk delays the next heartbeat by at most this.
 const WITNESS_WAIT: Duration = Duration::from_millis(100);
 /// Between attempts while a master cannot be reached.
@@ -80,7 +80,7 @@ pub struct Introduction {
 
 /// What the reporters of a server share.
 #[derive(Clone, Debug)]
-pub(crate) struct Reports {
+pub(crate) struct ReportContext {
     pub(crate) store: Store,
     pub(crate) introduction: Introduction,
     pub(crate) peers: PeerClient,
@@ -96,7 +96,7 @@ pub(crate) struct Reports {
 }
 
 /// Reports to every master until the process stops.
-pub(crate) async fn report_to_all(reports: Reports) {
+pub(crate) async fn report_to_all(reports: ReportContext) {
     let tasks = reports.tasks.clone();
     let mut changes = reports.masters.subscribe();
     let mut running: HashMap<ServerAddress, CancellationToken> = HashMap::new();
@@ -128,7 +128,7 @@ pub(crate) async fn report_to_all(reports: Reports) {
 /// Sends heartbeats to one master.
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    of: Reports,
+    context: ReportContext,
     master: ServerAddress,
     /// The master has something to tell.
     news: Arc<Notify>,
@@ -144,18 +144,23 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     /// A reporter to `master` until that is `dropped`.
-    pub(crate) fn new(of: Reports, master: ServerAddress, dropped: CancellationToken) -> Self {
+    pub(crate) fn new(
+        context: ReportContext,
+        master: ServerAddress,
+        dropped: CancellationToken,
+    ) -> Self {
         let (news, ended) = (Arc::default(), CancellationToken::new());
-        Self { of, master, news, dropped, ended, base: None, keys_below: u64::MAX }
+        Self { context, master, news, dropped, ended, base: None, keys_below: u64::MAX }
     }
 
     /// Holds a request open at the same master, and has this one ask as soon as there is news.
     pub(crate) fn watcher(&self) -> Watcher {
-        let (server, incarnation) = (self.of.store.server(), self.of.introduction.incarnation);
+        let (server, incarnation) =
+            (self.context.store.server(), self.context.introduction.incarnation);
         Watcher {
             watch: Watch { server, incarnation, since: None },
             master: self.master.cluster(),
-            peers: self.of.peers.clone(),
+            peers: self.context.peers.clone(),
             ended: self.ended.clone(),
             news: self.news.clone(),
         }
@@ -163,8 +168,8 @@ impl Reporter {
 
     /// Reports until the process stops, whose last report says so, or the master is dropped.
     pub(crate) async fn run(mut self) {
-        let mut changes = self.of.store.subscribe();
-        while !self.of.tasks.is_stopping() && !self.dropped.is_cancelled() {
+        let mut changes = self.context.store.subscribe();
+        while !self.context.tasks.is_stopping() && !self.dropped.is_cancelled() {
             let pause = self.turn().await;
             // Changes do not matter to a master of another cluster.
             let may_hurry = pause < OTHER_CLUSTER_RETRY;
@@ -173,11 +178,11 @@ impl Reporter {
                 _ = changes.changed(), if may_hurry => {}
                 () = self.news.notified(), if may_hurry => {}
                 () = self.dropped.cancelled() => {}
-                () = self.of.tasks.stopped() => {}
+                () = self.context.tasks.stopped() => {}
             }
         }
         if self.dropped.is_cancelled() {
-            self.of.store.shared().clock_trust.forget(&self.master.to_string());
+            self.context.store.shared().clock_trust.forget(&self.master.to_string());
         } else if self.base.is_some() {
             // A courtesy: without it the masters notice by themselves.
             drop(self.beat(true).await);
@@ -195,70 +200,72 @@ impl Reporter {
                 tracing::error!("cannot send a heartbeat to master {}: {error}", self.master);
                 return INTERVAL;
             }
-            Err(BeatError::OtherCluster(sentence)) => {
+            Err(BeatError::OtherCluster(message)) => {
                 tracing::error!(
-                    "ignoring master {}, which belongs to a different cluster: {sentence}; if the \
+                    "ignoring master {}, which belongs to a different cluster: {message}; if the \
                      master lost its data directory, restore it from a backup",
                     self.master
                 );
-                (Outcome::OtherCluster(sentence), OTHER_CLUSTER_RETRY)
+                (Outcome::OtherCluster(message), OTHER_CLUSTER_RETRY)
             }
             Err(error @ BeatError::Superseded) => {
                 tracing::error!("ignoring master {}: {error}", self.master);
                 (Outcome::Failed, OTHER_CLUSTER_RETRY)
             }
             Err(BeatError::Master(error)) => {
-                tell_of_silence(&self.master, &error);
+                log_failure(&self.master, &error);
                 (Outcome::Failed, RETRY)
             }
         };
-        let now = self.of.store.shared().clock.boot();
-        if let Some(reason) = self.of.masters.failed(&self.master, outcome, now) {
-            self.of.tasks.fail(reason);
+        let now = self.context.store.shared().clock.boot();
+        if let Some(reason) = self.context.masters.failed(&self.master, outcome, now) {
+            self.context.tasks.fail(reason);
         }
         pause
     }
 
     /// Sends a heartbeat and does what the answer says; how long to wait before the next one.
     async fn beat(&mut self, stopping: bool) -> Result<Duration, BeatError> {
-        let store = self.of.store.clone();
+        let store = self.context.store.clone();
         let reports = on_blocking_pool(move || {
             store.measure();
             store.expire_volumes();
             Ok(store.reports().into_iter().map(|report| (report.id, report)).collect())
         });
         let reports: HashMap<_, _> = reports.await.map_err(BeatError::Unmeasured)?;
-        let seq = self.of.seq.fetch_add(1, Ordering::Relaxed) + 1;
+        let seq = self.context.seq.fetch_add(1, Ordering::Relaxed) + 1;
         let heartbeat = self.compose(seq, &reports, stopping);
-        let (cluster_port, sent) = (self.master.cluster(), self.of.store.shared().clock.boot());
-        let answer = self.of.peers.post(&cluster_port, &self.path(), &heartbeat, LIMIT).await;
+        let (cluster_port, sent) =
+            (self.master.cluster(), self.context.store.shared().clock.boot());
+        let response =
+            self.context.peers.post(&cluster_port, &self.path(), &heartbeat, TIMEOUT).await;
         let WithSettings { message, codes_by_default, timeline, .. } =
-            answer.map_err(|error| self.failure(error))?;
-        if timeline < self.of.store.level().timeline() {
+            response.map_err(|error| self.failure(error))?;
+        if timeline < self.context.store.level().timeline() {
             return Err(BeatError::Superseded);
         }
         let WithPosition { message, catalog_position } = message;
-        let WithLevel::<HeartbeatAnswer> { message: answer, feature_level } = message;
-        self.of.store.shared().clock_trust.heard(&self.master.to_string(), answer.wall_ns);
-        if answer.has_lease {
-            self.of.store.shared().lease.extend(sent);
+        let WithLevel::<HeartbeatAnswer> { message: response, feature_level } = message;
+        self.context.store.shared().clock_trust.heard(&self.master.to_string(), response.wall_ns);
+        if response.has_lease {
+            self.context.store.shared().lease.extend(sent);
         }
-        self.keys_below = answer.keys_below.unwrap_or(u64::MAX);
-        let is_acknowledged = answer.acknowledged == seq;
-        let pause = match answer.acknowledged {
+        self.keys_below = response.keys_below.unwrap_or(u64::MAX);
+        let is_acknowledged = response.acknowledged == seq;
+        let pause = match response.acknowledged {
             // What a master says to changes of what it does not know, after its restart above all. It
             // uses nothing of this server until it has heard everything.
             0 if heartbeat.since != 0 => Duration::ZERO,
             _ => INTERVAL,
         };
         self.base = is_acknowledged.then_some((seq, reports));
-        self.join(&answer)?;
+        self.join(&response)?;
         // Before volumes are admitted: they may hold S3's needles.
-        self.adopt_level(feature_level, answer.is_leader).await?;
+        self.adopt_level(feature_level, response.is_leader).await?;
         self.adopt_coding_default(codes_by_default).await?;
         self.adopt_timeline(timeline).await?;
-        self.of.masters.taken(&self.master, &answer);
-        self.apply(answer).await;
+        self.context.masters.acknowledged_by(&self.master, &response);
+        self.apply(response).await;
         if let Some(position) = catalog_position {
             self.record_position(position).await;
         }
@@ -267,11 +274,11 @@ impl Reporter {
 
     /// What `Heartbeat` has no field for goes into the query.
     fn path(&self) -> String {
-        let devices = self.of.store.data_dirs().iter().map(|dir| dir.device().to_string());
+        let devices = self.context.store.data_dirs().iter().map(|dir| dir.device().to_string());
         let (devices, timeline) =
-            (devices.collect::<Vec<_>>().join(","), self.of.store.level().timeline());
+            (devices.collect::<Vec<_>>().join(","), self.context.store.level().timeline());
         let path = format!("/heartbeat?file_systems={devices}&timeline={timeline}");
-        match Witness::of(&self.of.store).latest() {
+        match Witness::of(&self.context.store).latest() {
             Some(CatalogPosition { tenure, index }) => {
                 format!("{path}&tenure={tenure}&index={index}")
             }
@@ -280,7 +287,7 @@ impl Reporter {
     }
 
     async fn record_position(&self, position: CatalogPosition) {
-        let store = self.of.store.clone();
+        let store = self.context.store.clone();
         let recorded = on_blocking_pool(move || {
             Witness::of(&store).record(position);
             Ok(())
@@ -305,8 +312,8 @@ impl Reporter {
         reports: &HashMap<VolumeId, VolumeReport>,
         stopping: bool,
     ) -> Heartbeat {
-        let store = &self.of.store;
-        let introduction = self.of.introduction.clone();
+        let store = &self.context.store;
+        let introduction = self.context.introduction.clone();
         let (since, volumes, gone) = changes(self.base.as_ref(), reports);
         Heartbeat {
             server: store.server(),
@@ -326,17 +333,19 @@ impl Reporter {
             gone,
             foreign: store.foreign().all().into_iter().map(|foreign| foreign.volume).collect(),
             unserved: store.unserved(),
-            warnings: [self.of.masters.process_warnings.lock().clone(), warnings(store)].concat(),
+            warnings: [self.context.masters.process_warnings.lock().clone(), warnings(store)]
+                .concat(),
             max_key: store.max_key_below(self.keys_below),
             stopping,
-            traffic: self.of.traffic.total(),
+            traffic: self.context.traffic.total(),
         }
     }
 
     /// Does what a master's answer asks for.
-    async fn apply(&self, answer: HeartbeatAnswer) {
-        let HeartbeatAnswer { cluster, is_leader, configs, deleted, surplus, refused, .. } = answer;
-        let store = self.of.store.clone();
+    async fn apply(&self, response: HeartbeatAnswer) {
+        let HeartbeatAnswer { cluster, is_leader, configs, deleted, surplus, refused, .. } =
+            response;
+        let store = self.context.store.clone();
         let has_work =
             !(configs.is_empty() && deleted.is_empty() && surplus.is_empty() && refused.is_empty());
         let apply = move || {
@@ -355,29 +364,29 @@ impl Reporter {
         };
         let is_applied = !has_work || on_blocking_pool(apply).await.is_ok();
         if is_applied && is_leader {
-            self.of.acknowledged.send_replace(true);
+            self.context.acknowledged.send_replace(true);
         }
     }
 
     /// Joins the master's cluster and takes its size limit.
-    fn join(&self, answer: &HeartbeatAnswer) -> Result<(), BeatError> {
-        let store = &self.of.store;
-        if let Some(ours) = store.cluster().filter(|ours| *ours != answer.cluster) {
+    fn join(&self, response: &HeartbeatAnswer) -> Result<(), BeatError> {
+        let store = &self.context.store;
+        if let Some(ours) = store.cluster().filter(|ours| *ours != response.cluster) {
             let dir = self.first_dir();
             return Err(BeatError::OtherCluster(format!(
                 "data directory {dir} belongs to cluster {ours}, but master {} belongs to cluster \
                  {}: pass a different --dir, or set --master to a master of the directory's \
                  cluster",
-                self.master, answer.cluster
+                self.master, response.cluster
             )));
         }
-        let limit = answer.volume_size_limit_bytes;
-        let Introduction { max_needle_bytes, large_volumes, .. } = self.of.introduction;
+        let limit = response.volume_size_limit_bytes;
+        let Introduction { max_needle_bytes, large_volumes, .. } = self.context.introduction;
         let checked = check_volume_size_limit(limit, max_needle_bytes, large_volumes);
         checked.map_err(|error| {
             self.fail(format!("cannot use the settings of master {}: {error}", self.master))
         })?;
-        store.join(answer.cluster).map_err(|error| match error {
+        store.join(response.cluster).map_err(|error| match error {
             // Another master answered a moment ago.
             StoreError::OtherCluster { .. } => BeatError::OtherCluster(error.to_string()),
             error => self.fail(error.to_string()),
@@ -389,8 +398,8 @@ impl Reporter {
     async fn adopt_level(&self, level: FeatureLevel, is_leader: bool) -> Result<(), BeatError> {
         let supported = level.admit("this volume server", FeatureLevel::HIGHEST);
         supported.map_err(|problem| self.fail(problem.message))?;
-        if level > self.of.store.level().active() {
-            let store = self.of.store.clone();
+        if level > self.context.store.level().active() {
+            let store = self.context.store.clone();
             let raised = on_blocking_pool(move || Ok(store.level().raise(level))).await;
             for error in raised.map_err(BeatError::Unmeasured)? {
                 tracing::error!(
@@ -400,13 +409,13 @@ impl Reporter {
             }
         }
         if is_leader {
-            self.of.store.level().confirm();
+            self.context.store.level().confirm();
         }
         Ok(())
     }
 
     async fn adopt_coding_default(&self, reported: Option<bool>) -> Result<(), BeatError> {
-        let store = self.of.store.clone();
+        let store = self.context.store.clone();
         let is_news = reported > store.level().codes_by_default();
         let Some(codes_by_default) = reported.filter(|_| is_news) else { return Ok(()) };
         let stored =
@@ -418,7 +427,7 @@ impl Reporter {
     }
 
     async fn adopt_timeline(&self, timeline: Timeline) -> Result<(), BeatError> {
-        let store = self.of.store.clone();
+        let store = self.context.store.clone();
         if timeline > store.level().timeline() {
             let stored = on_blocking_pool(move || Ok(store.level().store_timeline(timeline)));
             for error in stored.await.map_err(BeatError::Unmeasured)? {
@@ -431,17 +440,17 @@ impl Reporter {
     }
 
     fn fail(&self, reason: String) -> BeatError {
-        self.of.tasks.fail(reason);
+        self.context.tasks.fail(reason);
         BeatError::Stopping
     }
 
     /// The directory that an error about the server's identity names: all share one.
     fn first_dir(&self) -> String {
-        self.of.store.dirs().into_iter().next().map_or_else(String::new, |dir| dir.dir)
+        self.context.store.dirs().into_iter().next().map_or_else(String::new, |dir| dir.dir)
     }
 }
 
-fn tell_of_silence(master: &ServerAddress, error: &PeerError) {
+fn log_failure(master: &ServerAddress, error: &PeerError) {
     let advice = match error {
         PeerError::Unreachable { .. } => {
             "; start the master, or specify its cluster port with --master HOST:PORT.CLUSTERPORT \

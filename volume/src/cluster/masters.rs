@@ -38,7 +38,7 @@ pub struct Masters {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
     /// A master of this server's cluster took it.
-    Taken,
+    Acknowledged,
     /// A master of another cluster refused it: why, in a sentence.
     OtherCluster(String),
     /// Nobody took it.
@@ -57,39 +57,39 @@ pub(crate) struct Contradiction {
 struct List {
     /// From the leader's last answer, foreign volumes included.
     refused: Vec<Contradiction>,
-    named: Vec<ServerAddress>,
+    configured: Vec<ServerAddress>,
     /// The masters of the cluster, by node.
-    told: BTreeMap<String, ServerAddress>,
+    known: BTreeMap<String, ServerAddress>,
     outcomes: HashMap<ServerAddress, Outcome>,
     /// A master of this server's cluster took a report of this run.
     has_found_own: bool,
     /// When a master of another cluster answered first.
-    heard_other: Option<BootTime>,
+    first_other_cluster_at: Option<BootTime>,
 }
 
 impl Masters {
     /// With those that were named.
-    pub fn new(named: Vec<ServerAddress>) -> Self {
-        let list = List { named, ..List::default() };
+    pub fn new(configured: Vec<ServerAddress>) -> Self {
+        let list = List { configured, ..List::default() };
         let wanted = watch::Sender::new(list.wanted());
         Self { wanted, list: Mutex::new(list), process_warnings: Mutex::default() }
     }
 
     /// Takes note of a report that `master` took, and of the masters that it names.
-    pub(crate) fn taken(&self, master: &ServerAddress, answer: &HeartbeatAnswer) {
+    pub(crate) fn acknowledged_by(&self, master: &ServerAddress, response: &HeartbeatAnswer) {
         let mut list = self.list.lock();
-        list.outcomes.insert(master.clone(), Outcome::Taken);
+        list.outcomes.insert(master.clone(), Outcome::Acknowledged);
         list.has_found_own = true;
-        if answer.is_leader {
-            let refused = answer.refused.iter().map(|refused| Contradiction {
+        if response.is_leader {
+            let refused = response.refused.iter().map(|refused| Contradiction {
                 volume: refused.id,
                 master: master.to_string(),
                 reason: refused.reason.clone(),
             });
             list.refused = refused.collect();
         }
-        list.learn(master, &answer.masters, answer.is_leader);
-        self.tell(&list);
+        list.learn(master, &response.masters, response.is_leader);
+        self.publish(&list);
     }
 
     /// Takes note of a report that was not taken; why the server must not go on, if so.
@@ -101,10 +101,10 @@ impl Masters {
     ) -> Option<String> {
         let mut list = self.list.lock();
         if matches!(outcome, Outcome::OtherCluster(_)) {
-            list.heard_other.get_or_insert(now);
+            list.first_other_cluster_at.get_or_insert(now);
         }
         list.outcomes.insert(master.clone(), outcome);
-        self.tell(&list);
+        self.publish(&list);
         list.must_stop(now)
     }
 
@@ -116,9 +116,9 @@ impl Masters {
     }
 
     /// Where masters of this server's cluster answer.
-    pub(crate) fn answering(&self) -> Vec<ServerAddress> {
+    pub(crate) fn reachable(&self) -> Vec<ServerAddress> {
         let list = self.list.lock();
-        list.told.values().filter(|at| list.answers(at)).cloned().collect()
+        list.known.values().filter(|at| list.is_reachable(at)).cloned().collect()
     }
 
     /// Those that are reported to, whether they answer or not, as clients reach them.
@@ -131,11 +131,11 @@ impl Masters {
         self.wanted.subscribe()
     }
 
-    fn tell(&self, list: &List) {
+    fn publish(&self, list: &List) {
         let wanted = list.wanted();
-        self.wanted.send_if_modified(|told| {
-            let is_news = *told != wanted;
-            *told = wanted;
+        self.wanted.send_if_modified(|known| {
+            let is_news = *known != wanted;
+            *known = wanted;
             is_news
         });
     }
@@ -147,46 +147,46 @@ impl List {
     /// else it is called.
     fn learn(&mut self, from: &ServerAddress, masters: &[MasterReport], is_leader: bool) {
         if is_leader {
-            self.told.retain(|node, _| masters.iter().any(|master| master.node == *node));
+            self.known.retain(|node, _| masters.iter().any(|master| master.node == *node));
         }
         // A port that several masters share may be answered by another one than before.
         if let Some(this) = masters.iter().find(|master| master.is_this_one) {
-            self.told.retain(|node, at| at != from || *node == this.node);
+            self.known.retain(|node, at| at != from || *node == this.node);
         }
         for master in masters {
-            if self.told.get(&master.node).is_some_and(|at| self.answers(at)) {
+            if self.known.get(&master.node).is_some_and(|at| self.is_reachable(at)) {
                 continue;
             }
             let at = if master.is_this_one { Ok(from.clone()) } else { master.address.parse() };
             if let Ok(at) = at {
-                self.told.insert(master.node.clone(), at);
+                self.known.insert(master.node.clone(), at);
             }
         }
     }
 
-    fn answers(&self, at: &ServerAddress) -> bool {
-        self.outcomes.get(at) == Some(&Outcome::Taken)
+    fn is_reachable(&self, at: &ServerAddress) -> bool {
+        self.outcomes.get(at) == Some(&Outcome::Acknowledged)
     }
 
     /// The masters to report to.
     fn wanted(&self) -> HashSet<ServerAddress> {
-        let is_served = self.told.values().any(|at| self.answers(at));
+        let is_served = self.known.values().any(|at| self.is_reachable(at));
         let is_asked = |at: &&ServerAddress| !is_served || !self.outcomes.contains_key(*at);
-        self.told.values().chain(self.named.iter().filter(is_asked)).cloned().collect()
+        self.known.values().chain(self.configured.iter().filter(is_asked)).cloned().collect()
     }
 
     /// Why the server must not go on: it has never found its own cluster, and every master is of
     /// another one, or the others were waited for in vain. A server that has goes on, whatever its
     /// masters became: its volumes can be read, and recovered.
     fn must_stop(&self, now: BootTime) -> Option<String> {
-        let sentence = |at: &ServerAddress| match self.outcomes.get(at) {
-            Some(Outcome::OtherCluster(sentence)) => Some(sentence.clone()),
+        let message = |at: &ServerAddress| match self.outcomes.get(at) {
+            Some(Outcome::OtherCluster(message)) => Some(message.clone()),
             _ => None,
         };
-        let sentences: Vec<String> = self.named.iter().filter_map(sentence).collect();
-        let waited = self.heard_other.map_or(Duration::ZERO, |since| now.since(since));
-        let is_over = sentences.len() == self.named.len() || waited >= OWN_CLUSTER_LIMIT;
-        sentences.into_iter().next().filter(|_| is_over && !self.has_found_own)
+        let messages: Vec<String> = self.configured.iter().filter_map(message).collect();
+        let waited = self.first_other_cluster_at.map_or(Duration::ZERO, |since| now.since(since));
+        let is_over = messages.len() == self.configured.len() || waited >= OWN_CLUSTER_LIMIT;
+        messages.into_iter().next().filter(|_| is_over && !self.has_found_own)
     }
 }
 
@@ -200,12 +200,12 @@ mod tests {
         format!("{text}:9333").parse().unwrap()
     }
 
-    fn list(named: &[&str]) -> List {
-        List { named: named.iter().map(|name| at(name)).collect(), ..List::default() }
+    fn list(configured: &[&str]) -> List {
+        List { configured: configured.iter().map(|name| at(name)).collect(), ..List::default() }
     }
 
     /// The masters `nodes`, each at an address of its name, as the one of them called `me` says.
-    fn told(nodes: &[&str], me: &str) -> Vec<MasterReport> {
+    fn known(nodes: &[&str], me: &str) -> Vec<MasterReport> {
         let report = |node: &&str| MasterReport {
             address: at(node).to_string(),
             node: (*node).to_owned(),
@@ -218,8 +218,8 @@ mod tests {
     }
 
     fn take(list: &mut List, from: &str, nodes: &[&str], me: &str, is_leader: bool) {
-        list.outcomes.insert(at(from), Outcome::Taken);
-        list.learn(&at(from), &told(nodes, me), is_leader);
+        list.outcomes.insert(at(from), Outcome::Acknowledged);
+        list.learn(&at(from), &known(nodes, me), is_leader);
     }
 
     fn wanted(list: &List) -> Vec<String> {

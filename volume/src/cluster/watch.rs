@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 /// A master holds it for half a minute.
-const LIMIT: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// Between attempts while a master cannot be reached; its heartbeats say so in the log.
 const RETRY: Duration = Duration::from_millis(250);
 
@@ -35,11 +35,11 @@ impl Watcher {
     /// Watches until the process stops.
     pub(crate) async fn run(mut self) {
         loop {
-            let answer = tokio::select! {
-                answer = self.ask() => answer,
+            let response = tokio::select! {
+                response = self.poll() => response,
                 () = self.ended.cancelled() => return,
             };
-            match answer {
+            match response {
                 Some(WatchAnswer { version }) => {
                     let is_news = self.watch.since.is_some_and(|since| since != version);
                     self.watch.since = Some(version);
@@ -62,10 +62,10 @@ impl Watcher {
         }
     }
 
-    async fn ask(&self) -> Option<WatchAnswer> {
+    async fn poll(&self) -> Option<WatchAnswer> {
         let Watch { server, incarnation, since } = &self.watch;
         let since = since.map_or_else(String::new, |since| format!("&since={since}"));
         let path = format!("/watch?server={server}&incarnation={}{since}", incarnation.0);
-        self.peers.fetch(&self.master, &path, LIMIT).await.ok()
+        self.peers.fetch(&self.master, &path, TIMEOUT).await.ok()
     }
 }

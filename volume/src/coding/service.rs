@@ -26,7 +26,7 @@ use crate::{
     },
     erasure::ShardAccess,
     io::{blocking::on_blocking_pool, pacer::Pacer},
-    replication::Links,
+    replication::Replicator,
     store::{Store, connect_stubs},
 };
 
@@ -43,14 +43,14 @@ pub(crate) struct CodingService {
 
 impl CodingService {
     /// Opens the shards of the store's directories, and connects its stubs to their holders.
-    pub(crate) async fn start(links: &Links, tasks: &Tasks) -> io::Result<Self> {
-        let store = links.store.clone();
+    pub(crate) async fn start(replicator: &Replicator, tasks: &Tasks) -> io::Result<Self> {
+        let store = replicator.store.clone();
         let (dirs, clock) = (store.data_dirs().to_vec(), store.shared().clock.clone());
         let jobs = Jobs::new(clock.clone(), tasks.clone());
         let shards = Arc::new(on_blocking_pool(move || Ok(ShardStore::open(&dirs, clock))).await?);
-        let remote = Arc::new(RemoteShards::new(&store, shards.clone(), links.peers.clone()));
+        let remote = Arc::new(RemoteShards::new(&store, shards.clone(), replicator.peers.clone()));
         connect_stubs(&store, remote.clone());
-        Ok(Self { store, shards, remote, jobs, repair_rate: links.rate.clone() })
+        Ok(Self { store, shards, remote, jobs, repair_rate: replicator.rate.clone() })
     }
 
     pub(super) fn access(&self) -> Arc<dyn ShardAccess> {

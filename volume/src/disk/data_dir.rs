@@ -278,7 +278,7 @@ impl DataDir {
         // Without syncs it is forgotten within a minute.
         self.note_sync(self.mean_sync() * 3 / 4);
         let (found, mut since, path) =
-            (self.look(), self.troubled_since.lock(), self.path.display());
+            (self.probe(), self.troubled_since.lock(), self.path.display());
         let Err(reason) = found else {
             *since = None;
             return;
@@ -293,15 +293,15 @@ impl DataDir {
         );
     }
 
-    fn look(&self) -> Result<(), String> {
-        let room = self.space.measure();
-        let room = room.map_err(|error| format!("cannot access the directory: {error}"))?;
-        if room.device != self.device() {
+    fn probe(&self) -> Result<(), String> {
+        let capacity = self.space.measure();
+        let capacity = capacity.map_err(|error| format!("cannot access the directory: {error}"))?;
+        if capacity.device != self.device() {
             return Err(
                 "the disk was unmounted: the path is now on a different file system".to_owned()
             );
         }
-        if room.is_read_only {
+        if capacity.is_read_only {
             return Err("the disk is mounted read-only".to_owned());
         }
         match self.files.is_there(&self.path.join(IDENTITY_FILE)) {

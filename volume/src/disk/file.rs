@@ -114,7 +114,7 @@ pub struct DirEntry {
 
 /// The room of a file system, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Room {
+pub struct Capacity {
     pub total_bytes: u64,
     /// What is free for us.
     pub free_bytes: u64,
@@ -163,7 +163,7 @@ pub trait Disk: Send + Sync + Debug {
     fn is_there(&self, path: &Path) -> io::Result<bool>;
 
     /// How much room there is, and of which file system.
-    fn room(&self, dir: &Path) -> io::Result<Room>;
+    fn room(&self, dir: &Path) -> io::Result<Capacity>;
 
     /// When a file was last written, in seconds since 1970; 0 if that cannot be told.
     fn modified_at_secs(&self, path: &Path) -> u64;

@@ -1,11 +1,11 @@
 //! The only place that touches files.
 
+mod capacity;
 mod data_dir;
 mod file;
 mod names;
 mod open_dirs;
 mod real;
-mod room;
 pub(crate) mod seaweedfs_shards;
 mod shard_file;
 pub mod simulated;
@@ -15,9 +15,10 @@ pub(crate) mod stub;
 mod test_dir;
 mod trash;
 
+pub(crate) use capacity::FileSystems;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
 pub use file::{
-    CACHED_AS_ONE_BYTES, DirEntry, Disk, FileRange, Lock, NoFile, OpenMode, Room, VolumeFile,
+    CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, FileRange, Lock, NoFile, OpenMode, VolumeFile,
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
     write_file,
 };
@@ -25,10 +26,12 @@ pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 pub use real::{RealDisk, RealFile};
-pub(crate) use room::FileSystems;
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
 pub(crate) use space::{Claim, DirSpace, NoSpace};
 pub(crate) use stub::Stub;
 #[cfg(test)]
 pub(crate) use test_dir::test_dir;
 pub use trash::{Trash, TrashedVolume};
+
+// A released name.
+pub use self::file::Capacity as Room;

@@ -13,13 +13,13 @@ use std::{
 use dulse_shared::id::ClusterId;
 
 use super::{
+    capacity::FileSystems,
     data_dir::{
         DataDir, DataDirError, Identity, IdentityFile, io_error, lock_dir, read_identity,
         write_identity,
     },
     file::{Disk, Lock},
     real::RealDisk,
-    room::FileSystems,
     space::DirSpace,
 };
 use crate::config::DirConfig;
@@ -62,7 +62,7 @@ pub(crate) fn open_data_dirs_on(
     files: &Arc<dyn Disk>,
     configs: &[DirConfig],
 ) -> Result<Vec<DataDir>, DataDirError> {
-    let mut found: Vec<FoundDir<'_>> = configs.iter().map(|dir| look(&**files, dir)).collect();
+    let mut found: Vec<FoundDir<'_>> = configs.iter().map(|dir| examine(&**files, dir)).collect();
     for dir in &mut found {
         dir.lock(&**files)?;
     }
@@ -110,7 +110,7 @@ fn is_disk_trouble(error: &DataDirError) -> bool {
 }
 
 /// Looks at a directory and changes nothing.
-fn look<'a>(files: &dyn Disk, config: &'a DirConfig) -> FoundDir<'a> {
+fn examine<'a>(files: &dyn Disk, config: &'a DirConfig) -> FoundDir<'a> {
     let path = &config.path;
     let resolved = match files.is_there(path) {
         Ok(true) => files.resolve(path).map_err(io_error("resolve the path", path)),
@@ -193,12 +193,12 @@ impl FoundDir<'_> {
         file: &IdentityFile,
         file_systems: &FileSystems,
     ) -> Result<DataDir, DataDirError> {
-        let (path, said) = self.found?;
+        let (path, stored) = self.found?;
         let (path, lock) = match self.lock {
             Some(lock) => (path, lock),
-            None => make(&**files, &path)?,
+            None => create_and_lock(&**files, &path)?,
         };
-        if said.as_ref() != Some(file) {
+        if stored.as_ref() != Some(file) {
             write_identity(&**files, &path, file)?;
         }
         let space = DirSpace::open(files, &path, self.config.limits.min_free_space, file_systems);
@@ -207,7 +207,10 @@ impl FoundDir<'_> {
     }
 }
 
-fn make(files: &dyn Disk, path: &Path) -> Result<(PathBuf, Box<dyn Lock>), DataDirError> {
+fn create_and_lock(
+    files: &dyn Disk,
+    path: &Path,
+) -> Result<(PathBuf, Box<dyn Lock>), DataDirError> {
     files.create_dir(path).map_err(io_error("create the directory", path))?;
     let path = files.resolve(path).map_err(io_error("resolve the path", path))?;
     let lock = lock_dir(files, &path)?;

@@ -20,7 +20,7 @@ use rustix::{
     io::{Errno, ReadWriteFlags, preadv2, pwritev},
 };
 
-use super::file::{DirEntry, Disk, Lock, OpenMode, Room, VolumeFile};
+use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
 
 /// The disks of the machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,9 +82,9 @@ impl Disk for RealDisk {
         path.try_exists()
     }
 
-    fn room(&self, dir: &Path) -> io::Result<Room> {
+    fn room(&self, dir: &Path) -> io::Result<Capacity> {
         let stat = statvfs(dir)?;
-        Ok(Room {
+        Ok(Capacity {
             total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
             free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
             // Some file systems have no limit, and say 0 of 0.

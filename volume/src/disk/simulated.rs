@@ -24,7 +24,7 @@ use fault::{Planned, failure};
 use parking_lot::{Mutex, MutexGuard};
 use state::State;
 
-use super::file::{DirEntry, Disk, Lock, OpenMode, Room, VolumeFile};
+use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
 
 /// A disk in memory. Clones are the same disk.
 #[derive(Clone, Debug)]
@@ -176,12 +176,12 @@ impl Disk for SimulatedDisk {
         }
     }
 
-    fn room(&self, _dir: &Path) -> io::Result<Room> {
+    fn room(&self, _dir: &Path) -> io::Result<Capacity> {
         let state = self.0.lock();
         let free_bytes = state.capacity.saturating_sub(state.used_bytes());
         let (device, is_read_only) = state.mounted;
         let (total_bytes, free_files) = (state.capacity, u64::MAX);
-        Ok(Room { total_bytes, free_bytes, free_files, device, is_read_only })
+        Ok(Capacity { total_bytes, free_bytes, free_files, device, is_read_only })
     }
 
     fn modified_at_secs(&self, _path: &Path) -> u64 {

@@ -17,8 +17,8 @@ use dulse_shared::capacity::Work;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{
-    file::{Disk, Room},
-    room::{Counts, DiskRoom, FileSystems},
+    capacity::{Counts, FileSystemSpace, FileSystems},
+    file::{Capacity, Disk},
     trash::{Trash, TrashLedger, purge_oldest},
 };
 use crate::config::MinFreeSpace;
@@ -30,7 +30,7 @@ pub(crate) struct DirSpace {
     path: PathBuf,
     device: u64,
     reserve: MinFreeSpace,
-    room: Arc<DiskRoom>,
+    file_system: Arc<FileSystemSpace>,
     trash: Arc<TrashLedger>,
 }
 
@@ -61,9 +61,9 @@ impl DirSpace {
         file_systems: &FileSystems,
     ) -> io::Result<Self> {
         let device = files.room(path)?.device;
-        let room = file_systems.of_device(device);
-        let space = Self { device, room, ..Self::unusable(files, path, reserve) };
-        space.room.add_trash(&space.trash);
+        let file_system = file_systems.of_device(device);
+        let space = Self { device, file_system, ..Self::unusable(files, path, reserve) };
+        space.file_system.add_trash(&space.trash);
         space.trash.recount();
         space.measure()?;
         Ok(space)
@@ -73,7 +73,7 @@ impl DirSpace {
     pub(super) fn unusable(files: &Arc<dyn Disk>, path: &Path, reserve: MinFreeSpace) -> Self {
         let trash = Arc::new(TrashLedger::new(Trash::of(files.clone(), path)));
         let (files, path) = (files.clone(), path.to_owned());
-        Self { files, path, device: 0, reserve, room: Arc::default(), trash }
+        Self { files, path, device: 0, reserve, file_system: Arc::default(), trash }
     }
 
     pub(super) fn device(&self) -> u64 {
@@ -81,11 +81,11 @@ impl DirSpace {
     }
 
     pub(super) fn counts(&self) -> Counts {
-        *self.room.counts()
+        *self.file_system.counts()
     }
 
-    pub(super) fn measure(&self) -> io::Result<Room> {
-        self.room.measure(self.device, || self.files.room(&self.path))
+    pub(super) fn measure(&self) -> io::Result<Capacity> {
+        self.file_system.measure(self.device, || self.files.room(&self.path))
     }
 
     pub(crate) fn reserve_bytes(&self) -> u64 {
@@ -117,7 +117,7 @@ impl DirSpace {
     /// Counts `bytes` that are about to be written and cannot be refused.
     pub(crate) fn take(&self, bytes: u64) {
         self.clear_for(bytes);
-        self.room.counts().taken_bytes += bytes;
+        self.file_system.counts().taken_bytes += bytes;
     }
 
     /// Counts `bytes` that are about to be written, if `work` may write them.
@@ -141,7 +141,7 @@ impl DirSpace {
 
     /// The turn to vacuum on this file system, unless another vacuum keeps it for longer than `limit`.
     pub(crate) fn vacuum_turn(&self, limit: Duration) -> Option<MutexGuard<'_, ()>> {
-        self.room.vacuuming.try_lock_for(limit)
+        self.file_system.vacuuming.try_lock_for(limit)
     }
 
     pub(crate) fn trash(&self) -> &TrashLedger {
@@ -151,7 +151,7 @@ impl DirSpace {
     /// Makes a change to the trash, whose new contents count as available afterwards.
     pub(crate) fn move_to_trash<T>(&self, action: impl FnOnce(&Trash) -> T) -> T {
         let result = self.trash.move_in(action);
-        self.room.sum_trash();
+        self.file_system.recount_trash();
         result
     }
 
@@ -168,7 +168,7 @@ impl DirSpace {
 
     /// Purges what has expired at `now_ns`, and torn tails if nothing else restores the reserve.
     pub(crate) fn purge_expired(&self, now_ns: u64) {
-        let _purging = self.room.purging.lock();
+        let _purging = self.file_system.purging.lock();
         self.trash.recount();
         self.trash.purge_expired(now_ns, &mut || {
             self.refresh();
@@ -203,7 +203,7 @@ impl DirSpace {
             self.purge_until_free(wanted);
         }
         // A purge may have failed, and others may have been admitted meanwhile.
-        let counts = self.room.counts();
+        let counts = self.file_system.counts();
         if counts.available_bytes() >= wanted {
             return Ok(counts);
         }
@@ -216,12 +216,12 @@ impl DirSpace {
         if self.counts().trash_in_the_way(bytes) == 0 {
             return;
         }
-        let _purging = self.room.purging.lock();
+        let _purging = self.file_system.purging.lock();
         self.refresh();
         // By sizes, and not by measuring after each file: some file systems free blocks with a delay.
         let missing_bytes = self.counts().trash_in_the_way(bytes);
         if missing_bytes > 0 {
-            purge_oldest(&self.room.trashes(), missing_bytes);
+            purge_oldest(&self.file_system.trashes(), missing_bytes);
             self.refresh();
         }
     }
@@ -245,7 +245,7 @@ impl Claim {
         let mut left_bytes = self.left_bytes.lock();
         let covered = bytes.min(*left_bytes);
         let mut counts = match bytes - covered {
-            0 => self.space.room.counts(),
+            0 => self.space.file_system.counts(),
             overrun => self.space.admit(overrun, self.overrun_must_leave)?,
         };
         counts.claimed_bytes -= covered;
@@ -257,6 +257,6 @@ impl Claim {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.space.room.counts().claimed_bytes -= *self.left_bytes.get_mut();
+        self.space.file_system.counts().claimed_bytes -= *self.left_bytes.get_mut();
     }
 }

@@ -59,7 +59,7 @@ impl Volume {
 /// Takes a volume out of use if nobody needs it up to this epoch; `false` if it is in a newer one, or its disk
 /// hangs.
 pub fn give_up(volume: &Volume, epoch: Epoch) -> bool {
-    let Ok(log) = volume.log_soon() else { return false };
+    let Ok(log) = volume.try_lock_log() else { return false };
     let is_useless = log.config.epoch <= epoch;
     if is_useless {
         volume.obstacle.set(Condition::Deleted, None);

@@ -10,10 +10,10 @@ pub(super) struct Obstacle(RwLock<Option<(Condition, Option<String>)>>);
 impl Obstacle {
     /// Takes note of it, unless something as grave happened before: what follows mostly follows from
     /// that.
-    pub(super) fn set(&self, condition: Condition, sentence: Option<&str>) {
+    pub(super) fn set(&self, condition: Condition, message: Option<&str>) {
         let mut known = self.0.write();
         if known.as_ref().is_none_or(|(known, _)| *known < condition) {
-            *known = Some((condition, sentence.map(bounded_sentence)));
+            *known = Some((condition, message.map(bounded_sentence)));
         }
     }
 
@@ -23,8 +23,8 @@ impl Obstacle {
         known.as_ref().map(|(condition, _)| *condition)
     }
 
-    pub(super) fn sentence(&self) -> Option<String> {
+    pub(super) fn message(&self) -> Option<String> {
         let known = self.0.read();
-        known.as_ref().and_then(|(_, sentence)| sentence.clone())
+        known.as_ref().and_then(|(_, message)| message.clone())
     }
 }

@@ -42,9 +42,9 @@ use crate::{
 /// The last second that the format of dates can say: the end of the year 9999.
 const END_OF_DATES_SECS: u64 = 253_402_300_799;
 /// A disk that has not ended a sync by then hangs.
-const HANGING: Duration = Duration::from_secs(10);
+const HUNG_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long callers that must not block wait for the log.
-const LOG_LIMIT: Duration = Duration::from_secs(1);
+const LOG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What all volumes of a server share.
 #[derive(Debug)]
@@ -274,14 +274,14 @@ impl Volume {
         } else {
             let (me, stuck_in) = (self.me, self.stuck_in.load(Ordering::Relaxed));
             let agreed = self.served.read().condition(me, stuck_in);
-            agreed.unwrap_or_else(|| room_condition(self))
+            agreed.unwrap_or_else(|| capacity_condition(self))
         }
     }
 
     /// Whether its disk does not answer.
     fn hangs(&self) -> bool {
         let since = *self.syncing_since.lock();
-        since.is_some_and(|since| self.clock().since(since) > HANGING)
+        since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
     }
 
     /// Its refusal of a write, in its present condition.
@@ -308,19 +308,19 @@ impl Volume {
 
     /// Whether its thread takes more of what other members say.
     pub fn has_room_to_hear(&self) -> bool {
-        self.queue.has_room_to_hear()
+        self.queue.can_take_incoming()
     }
 
     /// Nothing is written to it any more, because `action` failed.
     pub(super) fn fail(&self, action: &str, error: &dyn std::fmt::Display) {
         let now_secs = self.clock().wall_secs().min(END_OF_DATES_SECS);
         let at = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(now_secs));
-        let sentence = format!("{action} failed on {at}: {error}");
+        let message = format!("{action} failed on {at}: {error}");
         tracing::error!(
             volume = %self.id(),
-            "{sentence}; the volume is read-only until the server restarts"
+            "{message}; the volume is read-only until the server restarts"
         );
-        self.obstacle.set(Condition::Failed, Some(&sentence));
+        self.obstacle.set(Condition::Failed, Some(&message));
     }
 
     /// What readers see now; held for a moment only.
@@ -333,8 +333,8 @@ impl Volume {
     }
 
     /// The same for who must not wait for a disk that hangs.
-    pub(super) fn log_soon(&self) -> io::Result<MutexGuard<'_, Log>> {
-        let limit = if self.hangs() { Duration::ZERO } else { LOG_LIMIT };
+    pub(super) fn try_lock_log(&self) -> io::Result<MutexGuard<'_, Log>> {
+        let limit = if self.hangs() { Duration::ZERO } else { LOG_LOCK_TIMEOUT };
         self.log.try_lock_for(limit).ok_or_else(|| io::ErrorKind::TimedOut.into())
     }
 }
@@ -351,10 +351,10 @@ fn trouble(volume: &Volume) -> Option<String> {
                 .to_owned()
         })
     };
-    volume.obstacle.sentence().or_else(of_disk).or_else(stranded)
+    volume.obstacle.message().or_else(of_disk).or_else(stranded)
 }
 
-fn room_condition(volume: &Volume) -> Condition {
+fn capacity_condition(volume: &Volume) -> Condition {
     if is_full(volume) {
         Condition::Full
     } else if volume.dir.is_exhausted() {

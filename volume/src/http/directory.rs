@@ -51,7 +51,7 @@ impl PublicPort {
 }
 
 async fn fetch(settings: &HttpSettings) -> Option<Vec<ServerPorts>> {
-    for master in settings.masters.answering() {
+    for master in settings.masters.reachable() {
         let peers = &settings.links.peers;
         match peers.fetch::<Vec<Neighbour>>(&master.cluster(), ROUTE, FETCH_LIMIT).await {
             Ok(servers) => {

@@ -39,14 +39,14 @@ use crate::config::ReadMode;
 /// On a request that was passed on: how many times.
 const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
 /// To a server that has the volume, and from there to the one that orders its writes.
-const MOST_TIMES: u8 = 2;
+const MAX_FORWARDS: u8 = 2;
 /// A master knows where volumes are without asking anybody; one that just started waits a second.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The first byte of what is read comes by then, or another server is asked.
-const READ_LIMIT: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// A write is answered so long after its last byte was sent, and later if it has many.
-const WRITE_LIMIT: Duration = Duration::from_secs(15);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 
 /// Servers that are asked at a time for a volume that no master can locate.
@@ -74,7 +74,7 @@ impl From<LookupError> for Problem {
 }
 
 /// Where a write belongs, if that is another server.
-pub(super) async fn place_of_write(
+pub(super) async fn write_target(
     state: &PublicPort,
     request: &Parts,
 ) -> Result<Option<ServerPorts>, Problem> {
@@ -83,14 +83,14 @@ pub(super) async fn place_of_write(
     };
     let store = &state.settings.store;
     match store.volume(id) {
-        Some(_) if times_passed_on(request) >= MOST_TIMES => Ok(None),
-        Some(volume) => Ok(store.neighbours().sequencer(&volume).map(neighbour_ports)),
+        Some(_) if forward_count(request) >= MAX_FORWARDS => Ok(None),
+        Some(volume) => Ok(store.neighbours().primary(&volume).map(neighbour_ports)),
         None => Ok(Box::pin(find(state, request)).await?.into_iter().next().map(holder_ports)),
     }
 }
 
 /// What another server answers to a write.
-pub(super) async fn pass_on(
+pub(super) async fn forward_write(
     state: &PublicPort,
     request: &Parts,
     body: Body,
@@ -98,18 +98,18 @@ pub(super) async fn pass_on(
 ) -> Result<Response, Problem> {
     let url = &server.public;
     let len = body.size_hint().exact().unwrap_or(state.settings.max_needle_bytes);
-    let limit = WRITE_LIMIT + Duration::from_secs(len / SLOWEST_BYTES_A_SECOND);
+    let limit = WRITE_TIMEOUT + Duration::from_secs(len / SLOWEST_BYTES_A_SECOND);
     // The body is dropped when all of it is sent.
     let (sent, is_sent) = oneshot::channel::<()>();
     let body = Body::new(body.map_frame(move |frame| (frame, &sent).0));
-    let answer = send(state, server, passed(request, body));
-    let silence = async {
+    let response = send(state, server, forwarded(request, body));
+    let deadline = async {
         drop(is_sent.await);
         sleep(limit).await;
     };
     tokio::select! {
-        answer = answer => answer.map_err(|error| problem(url, &error)),
-        () = silence => Err(unknown(&format!("the request to {url} timed out"))),
+        response = response => response.map_err(|error| problem(url, &error)),
+        () = deadline => Err(unknown(&format!("the request to {url} timed out"))),
     }
 }
 
@@ -120,15 +120,15 @@ pub(super) async fn read_from_holder(
 ) -> Result<Option<Response>, Problem> {
     let mode = state.settings.read_mode;
     if mode == ReadMode::Proxy
-        && let Some(answer) = read_from_last_holder(state, request).await
+        && let Some(response) = read_from_last_holder(state, request).await
     {
-        return Ok(Some(answer));
+        return Ok(Some(response));
     }
     let found = if mode == ReadMode::Local { Ok(Vec::new()) } else { find(state, request).await };
     if let (ReadMode::Proxy, Err(LookupError::NoMaster(volume))) = (mode, &found)
-        && let Some(answer) = search(state, request, *volume).await
+        && let Some(response) = search(state, request, *volume).await
     {
-        return Ok(Some(answer));
+        return Ok(Some(response));
     }
     let holders = found?;
     let Some(first) = holders.first() else {
@@ -140,26 +140,26 @@ pub(super) async fn read_from_holder(
         let target = target.map(|target| [(header::LOCATION, target)]);
         return Ok(target.ok().map(|to| (StatusCode::TEMPORARY_REDIRECT, to).into_response()));
     }
-    let answer = ask_others(state, request, holders.into_iter().map(holder_ports)).await;
-    let (server, answer) = answer.ok_or_else(|| {
+    let response = ask_others(state, request, holders.into_iter().map(holder_ports)).await;
+    let (server, response) = response.ok_or_else(|| {
         let text = "no replica of this volume is reachable: retry later".to_owned();
         Problem::new(Code::VolumeUnavailable, text)
     })?;
-    if let Some(fid) = fid_of(request).filter(|_| answer.status().is_success()) {
+    if let Some(fid) = fid_of(request).filter(|_| response.status().is_success()) {
         state.holders.note(fid.volume, server, state.settings.clock.boot());
     }
-    Ok(Some(answer))
+    Ok(Some(response))
 }
 
 /// `None` unless that server has the needle: the volume may have left it since.
 async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Response> {
-    let volume = fid_of(request).filter(|_| times_passed_on(request) == 0)?.volume;
+    let volume = fid_of(request).filter(|_| forward_count(request) == 0)?.volume;
     let server = state.holders.find(volume, state.settings.clock.boot())?;
-    let answer = first_success(state, request, [server].into_iter()).await;
-    if answer.is_none() {
+    let response = first_success(state, request, [server].into_iter()).await;
+    if response.is_none() {
         state.holders.forget(volume);
     }
-    answer
+    response
 }
 
 /// Asks the server that last served the volume, and then all others. Only a success is believed.
@@ -167,14 +167,14 @@ async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option
     let last = state.holders.last(volume);
     let all = state.directory.servers();
     for servers in std::iter::once(last.as_slice()).chain(all.chunks(SEARCH_WIDTH)) {
-        let mut answers = FuturesUnordered::new();
+        let mut responses = FuturesUnordered::new();
         for server in servers {
-            answers.push(ask_others(state, request, std::iter::once(server.clone())));
+            responses.push(ask_others(state, request, std::iter::once(server.clone())));
         }
-        while let Some(answer) = answers.next().await {
-            if let Some((server, answer)) = answer.filter(|(_, it)| it.status().is_success()) {
+        while let Some(response) = responses.next().await {
+            if let Some((server, response)) = response.filter(|(_, it)| it.status().is_success()) {
                 state.holders.note(volume, server, state.settings.clock.boot());
-                return Some(answer);
+                return Some(response);
             }
         }
     }
@@ -182,10 +182,10 @@ async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option
 }
 
 /// An image may have to wait for a worker before its first byte.
-fn read_limit(request: &Parts) -> Duration {
+fn read_timeout(request: &Parts) -> Duration {
     match Transform::parse(Query::new(request.uri.query())) {
-        Ok(Some(_)) => READ_LIMIT + image::WAIT_LIMIT,
-        _ => READ_LIMIT,
+        Ok(Some(_)) => READ_TIMEOUT + image::WAIT_LIMIT,
+        _ => READ_TIMEOUT,
     }
 }
 
@@ -194,15 +194,15 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
     let settings = &state.settings;
     let id = fid_of(request).map(|fid| fid.volume);
     let id = id.filter(|id| settings.store.unserved_reason(*id).is_none());
-    let Some(id) = id.filter(|_| times_passed_on(request) == 0) else {
+    let Some(id) = id.filter(|_| forward_count(request) == 0) else {
         return Ok(Vec::new());
     };
     let path = format!("/lookup?volumeId={id}");
     let unavailable = |text| LookupError::Unavailable(Problem::new(Code::VolumeUnavailable, text));
-    for master in settings.masters.answering() {
-        let answer: Result<PeerLookup, PeerError> =
-            settings.links.peers.fetch(&master.cluster(), &path, LOOKUP_LIMIT).await;
-        match answer {
+    for master in settings.masters.reachable() {
+        let response: Result<PeerLookup, PeerError> =
+            settings.links.peers.fetch(&master.cluster(), &path, LOOKUP_TIMEOUT).await;
+        match response {
             Ok(mut found) => {
                 found.locations.retain(|at| at.public.url != settings.url);
                 if found.locations.is_empty() {
@@ -224,16 +224,19 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
 }
 
 /// A needle that is damaged here, as another copy has it; then it is mended too.
-pub(super) async fn read_elsewhere(state: &PublicPort, request: &Parts) -> Option<Response> {
+pub(super) async fn read_around_corruption(
+    state: &PublicPort,
+    request: &Parts,
+) -> Option<Response> {
     let (fid, store) = (fid_of(request)?, &state.settings.store);
     let volume = store.volume(fid.volume)?;
     volume.ask_to_mend(Some(fid.key));
-    if times_passed_on(request) > 0 {
+    if forward_count(request) > 0 {
         return None;
     }
     let others = store.neighbours().others(&volume).0;
-    let (_, answer) = ask_others(state, request, others.into_iter().map(neighbour_ports)).await?;
-    Some(answer)
+    let (_, response) = ask_others(state, request, others.into_iter().map(neighbour_ports)).await?;
+    Some(response)
 }
 
 /// A needle that the replica here may not serve now, for example because it is still being copied.
@@ -242,7 +245,7 @@ pub(super) async fn read_from_other_replica(
     request: &Parts,
 ) -> Option<Response> {
     let store = &state.settings.store;
-    let volume = store.volume(fid_of(request).filter(|_| times_passed_on(request) == 0)?.volume)?;
+    let volume = store.volume(fid_of(request).filter(|_| forward_count(request) == 0)?.volume)?;
     let others = store.neighbours().others(&volume).0;
     first_success(state, request, others.into_iter().map(neighbour_ports)).await
 }
@@ -253,8 +256,8 @@ async fn first_success(
     request: &Parts,
     servers: impl Iterator<Item = ServerPorts>,
 ) -> Option<Response> {
-    let (_, answer) = ask_others(state, request, servers).await?;
-    answer.status().is_success().then_some(answer)
+    let (_, response) = ask_others(state, request, servers).await?;
+    response.status().is_success().then_some(response)
 }
 
 /// The first answer that is no failure of its server, and that server.
@@ -264,9 +267,11 @@ async fn ask_others(
     servers: impl Iterator<Item = ServerPorts>,
 ) -> Option<(ServerPorts, Response)> {
     for server in servers {
-        let answer = send(state, &server, passed(request, Body::empty()));
-        match timeout(read_limit(request), answer).await {
-            Ok(Ok(answer)) if !answer.status().is_server_error() => return Some((server, answer)),
+        let response = send(state, &server, forwarded(request, Body::empty()));
+        match timeout(read_timeout(request), response).await {
+            Ok(Ok(response)) if !response.status().is_server_error() => {
+                return Some((server, response));
+            }
             Ok(Err(error)) => {
                 tracing::warn!("cannot forward a read to another volume server: {error}")
             }
@@ -301,20 +306,20 @@ fn fid_of(request: &Parts) -> Option<Fid> {
     Some(NeedlePath::parse(&path).ok()?.fid)
 }
 
-pub(super) fn times_passed_on(request: &Parts) -> u8 {
+pub(super) fn forward_count(request: &Parts) -> u8 {
     let times = request.headers.get(FORWARDED).map(|times| times.to_str().map(str::parse));
-    times.map_or(0, |times| times.ok().and_then(Result::ok).unwrap_or(MOST_TIMES))
+    times.map_or(0, |times| times.ok().and_then(Result::ok).unwrap_or(MAX_FORWARDS))
 }
 
-fn passed(request: &Parts, body: Body) -> Request<Body> {
-    let mut passed = Request::new(body);
-    *passed.method_mut() = request.method.clone();
-    *passed.uri_mut() = request.uri.clone();
-    passed.headers_mut().clone_from(&request.headers);
-    passed
+fn forwarded(request: &Parts, body: Body) -> Request<Body> {
+    let mut forwarded = Request::new(body);
+    *forwarded.method_mut() = request.method.clone();
+    *forwarded.uri_mut() = request.uri.clone();
+    forwarded.headers_mut().clone_from(&request.headers);
+    forwarded
         .headers_mut()
-        .insert(FORWARDED, HeaderValue::from(u16::from(times_passed_on(request)) + 1));
-    passed
+        .insert(FORWARDED, HeaderValue::from(u16::from(forward_count(request)) + 1));
+    forwarded
 }
 
 fn problem(url: &str, error: &PeerError) -> Problem {

@@ -30,7 +30,7 @@ impl PublicPort {
     pub fn holding(&self, id: VolumeId) -> Holding {
         let store = &self.settings.store;
         match store.volume(id) {
-            Some(volume) if store.neighbours().sequencer(&volume).is_none() => Holding::Primary,
+            Some(volume) if store.neighbours().primary(&volume).is_none() => Holding::Primary,
             Some(_) => Holding::Replica,
             None => Holding::None,
         }

@@ -31,7 +31,7 @@ const MAX_STORED_BYTES: usize = 16 << 20;
 /// Chunks that are deleted at a time.
 const DELETED_AT_ONCE: usize = 8;
 /// The answer to a delete is a number.
-const MAX_ANSWER_BYTES: usize = 4 << 10;
+const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// The list of a file's chunks, in their order.
 #[derive(Debug)]
@@ -146,14 +146,14 @@ async fn read_chunk(
             .insert(header::RANGE, HeaderValue::try_from(range).map_err(io::Error::other)?);
     }
     let cannot = move |why: String| io::Error::other(format!("chunk {fid} cannot be read: {why}"));
-    let answer = ask(port, request).await.map_err(|problem| cannot(problem.message))?;
-    let sent = match answer.status() {
+    let response = ask(port, request).await.map_err(|problem| cannot(problem.message))?;
+    let sent = match response.status() {
         StatusCode::PARTIAL_CONTENT if is_part => part.clone(),
         // One that is compressed has no parts.
         StatusCode::OK => 0..size,
         other => return Err(cannot(other.to_string())),
     };
-    let data = answer.into_body().into_data_stream().map_err(io::Error::other);
+    let data = response.into_body().into_data_stream().map_err(io::Error::other);
     Ok(stream::try_unfold((data, sent.start), move |(mut data, at)| {
         let part = part.clone();
         async move {
@@ -197,18 +197,18 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
     };
     let request = request(Method::DELETE, fid, port.settings.tokens.write.as_ref(), &port);
     let request = request.map_err(|error| cannot(&error.to_string()))?;
-    let answer = match ask(port, request).await {
-        Ok(answer) => answer,
+    let response = match ask(port, request).await {
+        Ok(response) => response,
         // Its volume is deleted, and it with that.
         Err(problem) if problem.code == Code::VolumeNotFound => return Ok(()),
         Err(problem) => return Err(cannot(&problem.message)),
     };
-    let status = answer.status();
+    let status = response.status();
     // The needle has another cookie, so the listed chunk does not exist.
     if status == StatusCode::BAD_REQUEST {
         return Ok(());
     }
-    let body = to_bytes(answer.into_body(), MAX_ANSWER_BYTES).await.unwrap_or_default();
+    let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
     // Deleted now or before. Any other answer has a reason in place of a size.
     let deleted = serde_json::from_slice::<DeleteResponse>(&body);
     deleted.map(drop).map_err(|_| cannot(status.as_str()))

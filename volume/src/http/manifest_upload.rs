@@ -57,15 +57,15 @@ async fn check_chunk(port: PublicPort, Chunk { fid, size, .. }: Chunk) -> Result
     let forbidden = || Problem::new(Code::Forbidden, format!("access to chunk {fid} is denied"));
     let request = manifest::request(Method::HEAD, fid, port.settings.tokens.read.as_ref(), &port);
     let request = request.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-    let answer = match manifest::ask(port, request).await {
-        Ok(answer) => answer,
+    let response = match manifest::ask(port, request).await {
+        Ok(response) => response,
         Err(problem) if problem.code == Code::VolumeNotFound => return Err(missing()),
         Err(problem) if problem.code == Code::Forbidden => return Err(forbidden()),
         Err(_) => return Ok(()),
     };
-    let headers = answer.headers();
+    let headers = response.headers();
     let len = headers.get(header::CONTENT_LENGTH).and_then(|len| len.to_str().ok()?.parse().ok());
-    match (answer.status(), len) {
+    match (response.status(), len) {
         (StatusCode::OK, Some::<u64>(len)) if len != size => {
             Err(invalid(&format!("the size of chunk {fid} is {len}, not {size}")))
         }

@@ -27,7 +27,7 @@ use crate::{cluster::masters::Contradiction, store::Foreign};
 
 /// Answers with the page at the path; `None` for what may be a needle. HEAD is answered as GET; the body
 /// is left out on the way.
-pub(super) fn answer(state: &PublicPort, request: &Parts) -> Option<Result<Response, Problem>> {
+pub(super) fn serve(state: &PublicPort, request: &Parts) -> Option<Result<Response, Problem>> {
     let path = request.uri.path();
     // Volume numbers start with a digit: the usual path is none of these.
     if path.as_bytes().get(1).is_some_and(u8::is_ascii_digit) {

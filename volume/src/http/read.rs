@@ -36,7 +36,7 @@ use crate::{
     io::{
         gunzip,
         large_needle::LargeNeedle,
-        reader::{Found, ReadError, read_as_counting, read_needle},
+        reader::{Found, ReadError, read_confirmed, read_needle},
         response_memory::{self, Held, SMALL_BYTES},
     },
 };
@@ -63,7 +63,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     if matches!(found, Err(ReadError::NoLease(_)))
         && Box::pin(state.settings.links.confirm(&volume)).await
     {
-        found = Box::pin(read_as_counting(&volume, key, cookie, true)).await;
+        found = Box::pin(read_confirmed(&volume, key, cookie, true)).await;
     }
     if wants_deleted == Some(true) && matches!(found, Err(ReadError::NotFound)) {
         let text = "readDeleted is not supported: restore a deleted file from a backup";
@@ -83,16 +83,16 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     if found.meta().is_chunk_manifest && !means_list {
         let manifest = Box::pin(Manifest::of(&found)).await?;
         let meta = manifest.describe(found.meta());
-        return Box::pin(Answer::new(request, path, &meta, &etag).with_chunks(state, manifest))
+        return Box::pin(Responder::new(request, path, &meta, &etag).with_chunks(state, manifest))
             .await;
     }
     match found {
         Found::Whole(needle) => {
-            Answer::new(request, path, &needle.meta, &etag).with_data(needle.data).await
+            Responder::new(request, path, &needle.meta, &etag).with_data(needle.data).await
         }
         Found::Large(needle) => {
             let meta = needle.meta().clone();
-            Box::pin(Answer::new(request, path, &meta, &etag).with_stream(needle)).await
+            Box::pin(Responder::new(request, path, &meta, &etag).with_stream(needle)).await
         }
     }
 }
@@ -117,21 +117,21 @@ async fn read_image(
         }
         Found::Large(needle) => (needle.meta().clone(), needle.data_len(), needle.stream().boxed()),
     };
-    let answer = Answer::new(request, path, &meta, etag);
-    if let Some(response) = answer.unmet_condition() {
+    let responder = Responder::new(request, path, &meta, etag);
+    if let Some(response) = responder.unmet_condition() {
         return Ok(response);
     }
     let data = image::transformed(source, len, meta.is_gzipped, transform).await?;
-    answer.content(answer.described.headers(), data)
+    responder.content(responder.described.headers(), data)
 }
 
 /// One request for one needle.
-struct Answer<'a> {
+struct Responder<'a> {
     request: &'a Parts,
     described: Described<'a>,
 }
 
-impl<'a> Answer<'a> {
+impl<'a> Responder<'a> {
     fn new(request: &'a Parts, path: NeedlePath<'a>, meta: &'a NeedleMeta, etag: &'a str) -> Self {
         let validators = Validators { etag, last_modified_secs: meta.last_modified_secs };
         let query = Query::new(request.uri.query());
@@ -216,9 +216,11 @@ impl<'a> Answer<'a> {
     }
 
     fn selection(&self, len: u64) -> Selection {
-        let asked = self.request.headers.get(header::RANGE).and_then(|value| value.to_str().ok());
-        let asked = asked.filter(|_| self.described.validators.range_counts(&self.request.headers));
-        asked.map_or(Selection::Whole, |asked| select(asked, len))
+        let requested =
+            self.request.headers.get(header::RANGE).and_then(|value| value.to_str().ok());
+        let requested =
+            requested.filter(|_| self.described.validators.range_counts(&self.request.headers));
+        requested.map_or(Selection::Whole, |requested| select(requested, len))
     }
 
     /// What is sent of `len` bytes, said in the headers too; `None` if nothing exists of what was asked for.
@@ -228,8 +230,8 @@ impl<'a> Answer<'a> {
             Selection::Unsatisfiable => return None,
             Selection::Parts(mut parts) if parts.len() == 1 => {
                 let range = parts.remove(0);
-                let said = content_range(&range, len);
-                headers.insert(header::CONTENT_RANGE, HeaderValue::try_from(said).ok()?);
+                let value = content_range(&range, len);
+                headers.insert(header::CONTENT_RANGE, HeaderValue::try_from(value).ok()?);
                 (StatusCode::PARTIAL_CONTENT, range)
             }
             Selection::Whole | Selection::Parts(_) => (StatusCode::OK, 0..len),

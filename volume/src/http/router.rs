@@ -55,8 +55,8 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
     if request.method == Method::OPTIONS {
         return Ok(options());
     }
-    if let Some(answer) = pages::answer(state, request) {
-        return answer;
+    if let Some(response) = pages::serve(state, request) {
+        return response;
     }
     let begun = state.settings.clock.boot();
     let permitted = match state.caller {
@@ -66,32 +66,37 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
             refuse_master_route(state, request).and_then(|()| check_token(state, request))
         }
     };
-    let mut answer = match permitted {
+    let mut response = match permitted {
         Ok(()) => serve(state, request, body).await,
         Err(problem) => refuse(request, body, problem).await,
     };
     // Who passed a request on counts it.
-    if forward::times_passed_on(request) == 0 {
-        count(state, request, begun, &answer);
-    } else if let Err(problem) = &mut answer
+    if forward::forward_count(request) == 0 {
+        count(state, request, begun, &response);
+    } else if let Err(problem) = &mut response
         && (state.caller, problem.code) == (Caller::Gateway, Code::VolumeNotFound)
     {
         // The volume has just moved. A gateway would take 404 to mean that the needle is gone.
         problem.code = Code::VolumeUnavailable;
     }
-    answer
+    response
 }
 
-fn count(state: &PublicPort, request: &Parts, begun: BootTime, answer: &Result<Response, Problem>) {
+fn count(
+    state: &PublicPort,
+    request: &Parts,
+    begun: BootTime,
+    response: &Result<Response, Problem>,
+) {
     let status =
-        answer.as_ref().map_or_else(|problem| problem.code.status(), |a| a.status().as_u16());
+        response.as_ref().map_or_else(|problem| problem.code.status(), |a| a.status().as_u16());
     let is_read = request.method.is_safe();
     let length =
         |headers: &HeaderMap| headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
-    let bytes = match answer {
+    let bytes = match response {
         _ if request.method == Method::HEAD => None,
-        Ok(answer) if is_read => {
-            answer.body().size_hint().exact().or_else(|| length(answer.headers()))
+        Ok(response) if is_read => {
+            response.body().size_hint().exact().or_else(|| length(response.headers()))
         }
         _ => length(&request.headers),
     };
@@ -120,7 +125,7 @@ pub(super) async fn serve(
             Box::pin(forward::read_from_holder(state, request)).await?.ok_or(problem)
         }
         Err(problem) if matches!(problem.code, Code::Corrupt | Code::Internal) => {
-            Box::pin(forward::read_elsewhere(state, request)).await.ok_or(problem)
+            Box::pin(forward::read_around_corruption(state, request)).await.ok_or(problem)
         }
         // Another member may reach more shards, or still be a full replica.
         Err(problem) if problem.code == Code::VolumeUnavailable => {
@@ -132,7 +137,7 @@ pub(super) async fn serve(
         }
         // Without a body: some clients take whatever comes for the file.
         Err(problem) if problem.code == Code::NotFound => Ok(StatusCode::NOT_FOUND.into_response()),
-        answer => answer,
+        response => response,
     }
 }
 
@@ -149,10 +154,10 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
         let text = format!("{name} is not supported on a write to a fid: omit it, or use S3");
         return refuse(request, body, Problem::new(Code::BadRequest, text)).await;
     }
-    match forward::place_of_write(state, request).await {
+    match forward::write_target(state, request).await {
         Ok(None) if method == Method::DELETE => Box::pin(delete::delete(state, request)).await,
         Ok(None) => write::write(state, request, body).await,
-        Ok(Some(server)) => Box::pin(forward::pass_on(state, request, body, &server)).await,
+        Ok(Some(server)) => Box::pin(forward::forward_write(state, request, body, &server)).await,
         Err(problem) => refuse(request, body, problem).await,
     }
 }
@@ -165,7 +170,7 @@ fn refuse_master_route(port: &PublicPort, request: &Parts) -> Result<(), Problem
         return Ok(());
     }
     let masters = &port.settings.masters;
-    let master = masters.answering().first().map(ServerAddress::public);
+    let master = masters.reachable().first().map(ServerAddress::public);
     let master = master.or_else(|| masters.reported_to().pop_first()).unwrap_or_default();
     let text = format!(
         "{path} is served by the master, and this is a volume server: send the request to {}",

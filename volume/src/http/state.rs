@@ -21,7 +21,7 @@ use dulse_shared::{
 
 use super::{directory::Directory, holders::Holders, upload::UploadBudget};
 use crate::{
-    cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Links,
+    cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
     store::Store,
 };
 
@@ -30,7 +30,7 @@ use crate::{
 pub struct HttpSettings {
     pub store: Store,
     /// To other servers of its volumes.
-    pub links: Links,
+    pub links: Replicator,
     /// What is done to them in the background.
     pub maintenance: Maintenance,
     /// Decides what "now" is for uploads and the pages.

@@ -61,7 +61,7 @@ pub(super) fn edited(mut bytes: Vec<u8>, edits: Vec<Edit>) -> Vec<u8> {
 }
 
 /// One of these texts with some bytes changed, added and taken out.
-fn spoilt(seeds: &'static [&'static str]) -> impl Strategy<Value = Vec<u8>> {
+fn corrupted(seeds: &'static [&'static str]) -> impl Strategy<Value = Vec<u8>> {
     let edits = vec(any::<Edit>(), 0..8);
     (prop::sample::select(seeds), edits).prop_map(|(seed, edits)| edited(seed.into(), edits))
 }
@@ -91,7 +91,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn paths(path in spoilt(PATHS)) {
+    fn paths(path in corrupted(PATHS)) {
         let path = text(&path);
         if let Ok(path) = needle_path::decode(&path) {
             drop(NeedlePath::parse(&path));
@@ -99,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn queries_and_ranges(query in spoilt(QUERIES), range in spoilt(RANGES), len in any::<u64>()) {
+    fn queries_and_ranges(query in corrupted(QUERIES), range in corrupted(RANGES), len in any::<u64>()) {
         let query = text(&query);
         let query = Query::new(Some(&query));
         drop(query.parsed::<Ttl>("ttl"));
@@ -109,7 +109,7 @@ proptest! {
 
     #[test]
     fn what_describes_a_file(
-        disposition in spoilt(DISPOSITIONS), pairs in spoilt(PAIRS), kind in spoilt(TYPES),
+        disposition in corrupted(DISPOSITIONS), pairs in corrupted(PAIRS), kind in corrupted(TYPES),
     ) {
         let meta = NeedleMeta {
             name: Some(disposition.into()),
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn forms(form in spoilt(FORMS), piece in 1..200_usize) {
+    fn forms(form in corrupted(FORMS), piece in 1..200_usize) {
         let kind = "multipart/form-data; boundary=XX";
         let request = Request::post("/").header(header::CONTENT_TYPE, kind).body(()).unwrap();
         let parts = request.into_parts().0;
@@ -146,7 +146,7 @@ proptest! {
     }
 
     #[test]
-    fn tokens(mut shown in spoilt(&["Bearer "]), edits in vec((any::<Index>(), any::<u8>()), 1..4)) {
+    fn tokens(mut shown in corrupted(&["Bearer "]), edits in vec((any::<Index>(), any::<u8>()), 1..4)) {
         let (key, fid) = (TokenKeys::new(Some("secret"), None).write.unwrap(), Fid::from_str(FID).unwrap());
         let token = key.sign(fid, 1);
         let mut changed = token.clone().into_bytes();
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn lists_of_chunks(list in spoilt(MANIFESTS)) {
+    fn lists_of_chunks(list in corrupted(MANIFESTS)) {
         let meta = NeedleMeta { is_chunk_manifest: true, ..NeedleMeta::default() };
         if let Ok(manifest) = Manifest::parse(&meta, &Bytes::from(list)) {
             drop((manifest.len(), manifest.describe(&meta)));

@@ -13,7 +13,7 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, Ttl},
-    net::{gateway::Caller, incoming::Incoming},
+    net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
     wire::{Code, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
@@ -26,7 +26,7 @@ use super::{
     query::Query,
     s3_guard::S3Guard,
     state::PublicPort,
-    upload::{self, Room, Upload},
+    upload::{self, Upload},
 };
 use crate::{
     engine::{log::WriteError, needle_data::NeedleData, volume::Volume},
@@ -44,11 +44,11 @@ pub(super) async fn write(
     body: Body,
 ) -> Result<Response, Problem> {
     let mut body = Incoming::new(&request.headers, body);
-    let answer = store(state, request, &mut body).await;
-    if answer.is_err() {
+    let response = store(state, request, &mut body).await;
+    if response.is_err() {
         body.discard().await;
     }
-    answer
+    response
 }
 
 async fn store(
@@ -59,7 +59,7 @@ async fn store(
     let path = needle_path::decode(request.uri.path())?;
     let (path, volume, options) = target(state, request, &path)?;
     guard_s3(state, &volume, path.fid, request).await?;
-    let (mut upload, room) =
+    let (mut upload, reservation) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir()).await?;
     let file_len = upload.inspect().await?;
     // A gateway lists what it has just written itself.
@@ -79,7 +79,7 @@ async fn store(
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
         writer::put(&volume, needle, is_time_given).await
     } else {
-        put_detached(state, volume.clone(), needle, is_time_given, room.into_room()).await
+        put_detached(state, volume.clone(), needle, is_time_given, reservation.into_charge()).await
     };
     match outcome.map_err(|error| write_problem(path.fid, &error))? {
         PutOutcome::Stored => stored(upload, file_len),
@@ -106,23 +106,23 @@ async fn put_detached(
     volume: Arc<Volume>,
     needle: NewNeedle<NeedleData>,
     is_time_given: bool,
-    room: Room,
+    charge: Charge,
 ) -> Result<PutOutcome, WriteError> {
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let id = volume.id();
     state.settings.tasks.spawn_contained(async move {
         let data = needle.data.clone();
         let outcome = writer::put(&volume, needle, is_time_given).await;
         // Whether anybody still waits makes no difference to the needle.
-        let _ = answer.send(outcome);
+        let _ = sender.send(outcome);
         if data.is_spooled() {
             // To give back its pages takes as long as many small requests.
             let done = tokio::task::spawn_blocking(move || drop(data)).await;
             drop(done);
         }
-        drop(room);
+        drop(charge);
     });
-    answered.await.unwrap_or(Err(WriteError::Unknown(id)))
+    receiver.await.unwrap_or(Err(WriteError::Unknown(id)))
 }
 
 /// Where the needle goes, and how: all that is known without the body.

@@ -69,15 +69,15 @@ pub(crate) fn measure(data: impl Read, mut see: impl FnMut(&[u8])) -> io::Result
     let mut piece = vec![0; PIECE_BYTES];
     let mut len = 0;
     loop {
-        let made = decoder.read(&mut piece)?;
-        if made == 0 {
+        let produced = decoder.read(&mut piece)?;
+        if produced == 0 {
             return Ok(len);
         }
-        len += made as u64;
+        len += produced as u64;
         if len > MAX_OUTPUT_BYTES {
             return Err(too_long());
         }
-        see(&piece[..made]);
+        see(&piece[..produced]);
     }
 }
 
@@ -149,12 +149,12 @@ impl<S: Stream<Item = io::Result<Bytes>>> Walk<S> {
         loop {
             match self.decoder.read(&mut piece) {
                 Ok(0) => return Ok(None),
-                Ok(made) => {
-                    self.sent += made as u64;
+                Ok(produced) => {
+                    self.sent += produced as u64;
                     if self.sent > MAX_OUTPUT_BYTES {
                         return Err(too_long());
                     }
-                    piece.truncate(made);
+                    piece.truncate(produced);
                     return Ok(Some((held.with(piece), self)));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

@@ -95,11 +95,11 @@ pub async fn read_needle(
     key: NeedleKey,
     cookie: Cookie,
 ) -> Result<Found, ReadError> {
-    read_as_counting(volume, key, cookie, false).await
+    read_confirmed(volume, key, cookie, false).await
 }
 
 /// The same, at a copy that needs no lease if all others said since that they know of no newer epoch.
-pub(crate) async fn read_as_counting(
+pub(crate) async fn read_confirmed(
     volume: &Arc<Volume>,
     key: NeedleKey,
     cookie: Cookie,

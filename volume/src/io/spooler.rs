@@ -46,9 +46,9 @@ impl Spooler {
     /// An empty spool in `dir`.
     pub(super) async fn create(dir: &DataDir) -> Result<Self, Problem> {
         let (files, path) = (dir.files().clone(), dir.path().to_owned());
-        let made = on_blocking_pool(move || files.spool(&path)).await;
+        let created = on_blocking_pool(move || files.spool(&path)).await;
         Ok(Self {
-            file: made.map_err(|error| problem(&error, dir.path().to_owned()))?,
+            file: created.map_err(|error| problem(&error, dir.path().to_owned()))?,
             dir: dir.path().to_owned(),
             space: dir.space().clone(),
             pending: Vec::new(),

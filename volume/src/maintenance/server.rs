@@ -80,11 +80,11 @@ impl Maintenance {
 
     /// Compacts a volume, or all with enough garbage, ahead of routine work. The answer says what
     /// was known before of those.
-    pub fn start_vacuum(&self, asked: StartVacuum) -> VacuumReport {
+    pub fn start_vacuum(&self, request: StartVacuum) -> VacuumReport {
         let mut report = VacuumReport { volumes: Vec::new() };
-        for volume in self.which(asked.volume) {
+        for volume in self.which(request.volume) {
             let Some(worker) = self.worker_of(volume.id()) else { continue };
-            let threshold = asked.garbage_threshold.or(worker.routine.garbage_threshold);
+            let threshold = request.garbage_threshold.or(worker.routine.garbage_threshold);
             let threshold = threshold.unwrap_or(DEFAULT_THRESHOLD);
             let sizes = volume.report();
             let has_garbage = is_above(sizes.garbage_bytes, sizes.logical_bytes(), threshold);

@@ -47,11 +47,11 @@ pub(super) struct Worker {
 
 #[derive(Debug, Default)]
 struct State {
-    asked: VecDeque<Job>,
+    requested: VecDeque<Job>,
     /// What is being done. The last is under way; those before wait for it.
     running: Vec<JobProgress>,
     /// When a scrub looks next whether a vacuum is urgent.
-    next_look_at: BootTime,
+    next_check_at: BootTime,
     is_stopping: bool,
 }
 
@@ -94,8 +94,8 @@ impl Worker {
         let mut state = self.state.lock();
         if let Some(running) = state.running.iter_mut().find(|at| is_it(at, job)) {
             running.is_asked_for = true;
-        } else if !state.asked.contains(&job) {
-            state.asked.push_back(job);
+        } else if !state.requested.contains(&job) {
+            state.requested.push_back(job);
             self.wake.notify_all();
         }
     }
@@ -111,7 +111,7 @@ impl Worker {
         if let Some(at) = state.running.iter().find(|at| is_it(at, job)) {
             return (JobPhase::Running, Some(at.clone()));
         }
-        (if state.asked.contains(&job) { JobPhase::Waiting } else { JobPhase::Idle }, None)
+        (if state.requested.contains(&job) { JobPhase::Waiting } else { JobPhase::Idle }, None)
     }
 
     /// Ends every job at its next step.
@@ -127,7 +127,7 @@ impl Worker {
         while !self.state.lock().is_stopping {
             self.see();
             let is_quiet = self.clock.boot() < quiet_until;
-            if let Some(job) = self.take_asked() {
+            if let Some(job) = self.take_requested() {
                 self.perform(job);
             } else if let Some(job) = self.due(is_quiet) {
                 self.begin(&mut self.state.lock(), job, false);
@@ -148,9 +148,9 @@ impl Worker {
     }
 
     /// The next job that was asked for; it counts as running from now on.
-    fn take_asked(&self) -> Option<Job> {
+    fn take_requested(&self) -> Option<Job> {
         let mut state = self.state.lock();
-        let job = state.asked.pop_front()?;
+        let job = state.requested.pop_front()?;
         self.begin(&mut state, job, true);
         Some(job)
     }
@@ -208,11 +208,11 @@ impl Worker {
     fn give_way(&self) {
         let is_asked_for = || self.state.lock().running.last().is_some_and(|at| at.is_asked_for);
         while !is_asked_for()
-            && let Some(asked) = self.take_asked()
+            && let Some(requested) = self.take_requested()
         {
-            self.perform(asked);
+            self.perform(requested);
         }
-        if self.clock.boot() < self.state.lock().next_look_at {
+        if self.clock.boot() < self.state.lock().next_check_at {
             return;
         }
         while !self.state.lock().is_stopping
@@ -222,7 +222,7 @@ impl Worker {
             self.begin(&mut self.state.lock(), job, false);
             self.perform(job);
         }
-        self.state.lock().next_look_at = self.clock.boot().plus(TICK_WHEN_SHORT);
+        self.state.lock().next_check_at = self.clock.boot().plus(TICK_WHEN_SHORT);
     }
 
     /// Waits; `false` if the server stops.
@@ -234,7 +234,7 @@ impl Worker {
 
     /// Sleeps until there is something to do.
     fn sleep(&self) {
-        let is_idle = |state: &mut State| state.asked.is_empty() && !state.is_stopping;
+        let is_idle = |state: &mut State| state.requested.is_empty() && !state.is_stopping;
         for _ in 0..TICK.as_secs() / TICK_WHEN_SHORT.as_secs() {
             let slept = self.wake.wait_while_for(&mut self.state.lock(), is_idle, TICK_WHEN_SHORT);
             if !slept.timed_out() || self.headroom().is_short() {

@@ -6,7 +6,7 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::history::{LogExtent, Stretch};
+use super::history::{LogExtent, Segment};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
@@ -57,16 +57,16 @@ pub enum Action {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Message {
     pub epoch: Epoch,
-    pub word: Word,
+    pub word: MessageBody,
 }
 
 /// See [`Message`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
-pub enum Word {
+pub enum MessageBody {
     /// From the first member: its next records, and up to where all is committed. One without
     /// records may wait 2 ms for the next batch, which says the same.
-    Batch { run: Stretch, committed: LogIndex },
+    Batch { run: Segment, committed: LogIndex },
     /// To the first member: everything before this index is on the disk.
     Stored { end: LogIndex },
     /// To the first member: this is my log, give me yours.

@@ -42,10 +42,10 @@ impl EpochHistory {
 
     /// The epoch of the record before `end`; none if that is not remembered.
     pub fn epoch_before(&self, end: LogIndex) -> Option<Epoch> {
-        self.run_before(end).map(|(epoch, _)| epoch)
+        self.segment_before(end).map(|(epoch, _)| epoch)
     }
 
-    fn run_before(&self, end: LogIndex) -> Option<(Epoch, LogIndex)> {
+    fn segment_before(&self, end: LogIndex) -> Option<(Epoch, LogIndex)> {
         self.0.iter().rev().find(|(_, first)| *first < end).copied()
     }
 }
@@ -63,7 +63,7 @@ pub struct LogExtent {
 
 /// Records that were written in one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
-pub struct Stretch {
+pub struct Segment {
     /// The epoch that they were written in.
     pub written: Epoch,
     /// The index of the first.
@@ -88,14 +88,14 @@ impl LogExtent {
     /// records from there on, or the other cannot be cut there.
     pub fn parting(&self, other: &Self) -> Option<LogIndex> {
         let first = self.history.0.first().map_or(self.end, |(_, first)| *first);
-        let at = self.common_with(other);
+        let at = self.common_prefix_end(other);
         (at >= first && at >= self.begin && at >= other.begin).then_some(at)
     }
 
-    fn common_with(&self, other: &Self) -> LogIndex {
+    fn common_prefix_end(&self, other: &Self) -> LogIndex {
         let mut end = self.end.min(other.end);
         loop {
-            match (self.history.run_before(end), other.history.run_before(end)) {
+            match (self.history.segment_before(end), other.history.segment_before(end)) {
                 (Some((one, _)), Some((two, _))) if one == two => return end,
                 (Some((_, one)), Some((_, two))) => end = one.max(two),
                 _ => return LogIndex::default(),
@@ -104,12 +104,12 @@ impl LogExtent {
     }
 
     /// The records from `first` on.
-    pub fn runs_from(&self, first: LogIndex) -> impl Iterator<Item = Stretch> {
+    pub fn runs_from(&self, first: LogIndex) -> impl Iterator<Item = Segment> {
         let ends = self.history.0.iter().skip(1).map(|(_, next)| *next).chain([self.end]);
         self.history.0.iter().zip(ends).filter_map(move |((written, begun), end)| {
             let first = first.max(*begun);
             let count = end.0.saturating_sub(first.0);
-            (count > 0).then_some(Stretch { written: *written, first, count })
+            (count > 0).then_some(Segment { written: *written, first, count })
         })
     }
 }
@@ -159,7 +159,7 @@ mod tests {
 
     #[test]
     fn a_log_is_given_in_runs_of_one_epoch() {
-        let run = |written, first, count| Stretch {
+        let run = |written, first, count| Segment {
             written: Epoch(written),
             first: LogIndex(first),
             count,

@@ -26,6 +26,9 @@ mod event;
 mod history;
 mod state;
 
-pub use event::{Action, Event, Message, Word};
-pub use history::{EpochHistory, LogExtent, Stretch};
+pub use event::{Action, Event, Message, MessageBody};
+pub use history::{EpochHistory, LogExtent, Segment};
 pub use state::{Reads, Replica};
+
+// Released names.
+pub use self::{event::MessageBody as Word, history::Segment as Stretch};

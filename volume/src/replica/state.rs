@@ -6,14 +6,14 @@ use dulse_shared::{
 };
 
 use super::{
-    event::{Action, Event, Message, Word},
-    history::{LogExtent, Stretch},
+    event::{Action, Event, Message, MessageBody},
+    history::{LogExtent, Segment},
 };
 
 /// What a member does in its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Role {
-    Sequencer,
+    Primary,
     /// Appends what the first member sends.
     Follower,
     /// The same, once its log was cut off where it parts from that of the first member.
@@ -105,12 +105,12 @@ impl Replica {
 
     /// Whether it orders the writes of the present epoch.
     pub fn is_sequencer(&self) -> bool {
-        self.role == Role::Sequencer && !self.has_failed
+        self.role == Role::Primary && !self.has_failed
     }
 
     /// Whether it orders the writes and is the only member: nobody else has to store them.
     pub fn is_alone(&self) -> bool {
-        self.role == Role::Sequencer && self.members.len() == 1
+        self.role == Role::Primary && self.members.len() == 1
     }
 
     /// What a read here may answer while the server has a lease, or has none.
@@ -118,7 +118,7 @@ impl Replica {
         match (self.access, self.role) {
             (Access::Nobody, _) => Reads::Refused,
             (Access::WithLease, _) if !has_lease => Reads::Refused,
-            (_, Role::Sequencer) => Reads::Committed,
+            (_, Role::Primary) => Reads::Committed,
             _ => Reads::UnlessNewer,
         }
     }
@@ -132,7 +132,7 @@ impl Replica {
     /// Takes one event and appends to `actions` what is to be done about it, in order.
     pub fn step(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
-            Event::Write { count } if self.is_sequencer() => self.order(count, actions),
+            Event::Write { count } if self.is_sequencer() => self.replicate(count, actions),
             Event::Write { .. } => actions.push(Action::Refuse),
             Event::TakenBack => {
                 // Perhaps it was the fence that did not reach the disk.
@@ -147,14 +147,14 @@ impl Replica {
         }
     }
 
-    fn order(&mut self, count: u64, actions: &mut Vec<Action>) {
-        let run = Stretch { written: self.epoch, first: self.log.end, count };
+    fn replicate(&mut self, count: u64, actions: &mut Vec<Action>) {
+        let run = Segment { written: self.epoch, first: self.log.end, count };
         self.append(run, actions);
-        self.tell_all(run, actions);
+        self.broadcast(run, actions);
         actions.push(Action::Sync);
     }
 
-    fn append(&mut self, run: Stretch, actions: &mut Vec<Action>) {
+    fn append(&mut self, run: Segment, actions: &mut Vec<Action>) {
         if self.log.history.newest() != Some(run.written) {
             self.log.history.begin(run.written, run.first);
             self.is_fenced = false;
@@ -173,18 +173,18 @@ impl Replica {
         }
     }
 
-    fn tell_all(&self, run: Stretch, actions: &mut Vec<Action>) {
-        let batch = Word::Batch { run, committed: self.committed };
+    fn broadcast(&self, run: Segment, actions: &mut Vec<Action>) {
+        let batch = MessageBody::Batch { run, committed: self.committed };
         for member in self.members.iter().skip(1) {
             self.send(member.server, batch.clone(), actions);
         }
     }
 
-    fn send(&self, to: ServerId, word: Word, actions: &mut Vec<Action>) {
+    fn send(&self, to: ServerId, word: MessageBody, actions: &mut Vec<Action>) {
         actions.push(Action::Send { to, message: Message { epoch: self.epoch, word } });
     }
 
-    fn send_first(&self, word: Word, actions: &mut Vec<Action>) {
+    fn send_to_first(&self, word: MessageBody, actions: &mut Vec<Action>) {
         if let Some(first) = self.members.first() {
             self.send(first.server, word, actions);
         }
@@ -194,8 +194,8 @@ impl Replica {
         self.synced = self.log.end;
         self.appended = self.log.end;
         match self.role {
-            Role::Sequencer => self.commit_stored(actions),
-            Role::Follower => self.send_first(Word::Stored { end: self.synced }, actions),
+            Role::Primary => self.commit_stored(actions),
+            Role::Follower => self.send_to_first(MessageBody::Stored { end: self.synced }, actions),
             Role::Joiner | Role::Idle => {}
         }
     }
@@ -204,24 +204,24 @@ impl Replica {
     fn commit_stored(&mut self, actions: &mut Vec<Action>) {
         let stored = self.stored.iter().copied().fold(self.synced, LogIndex::min);
         if self.commit(stored, actions) {
-            let nothing = Stretch { written: self.epoch, first: self.log.end, count: 0 };
-            self.tell_all(nothing, actions);
+            let nothing = Segment { written: self.epoch, first: self.log.end, count: 0 };
+            self.broadcast(nothing, actions);
         }
     }
 
     fn commit(&mut self, end: LogIndex, actions: &mut Vec<Action>) -> bool {
-        let is_news = end > self.committed;
-        if is_news {
+        let has_advanced = end > self.committed;
+        if has_advanced {
             self.committed = end;
             actions.push(Action::Commit(end));
         }
-        is_news
+        has_advanced
     }
 
     fn configure(&mut self, config: &VolumeConfig, actions: &mut Vec<Action>) {
         // A joiner that hears of its epoch again asks for the log again.
-        let is_at_work = matches!(self.role, Role::Sequencer | Role::Follower);
-        if config.epoch < self.epoch || (config.epoch == self.epoch && is_at_work) {
+        let is_active = matches!(self.role, Role::Primary | Role::Follower);
+        if config.epoch < self.epoch || (config.epoch == self.epoch && is_active) {
             return;
         }
         self.is_fenced &= config.epoch == self.epoch;
@@ -235,11 +235,11 @@ impl Replica {
                 actions.push(Action::Sync);
             }
         }
-        if begins_whole(config) && self.members.contains(&self.me) {
+        if begins_committed(config) && self.members.contains(&self.me) {
             self.commit(self.log.end, actions);
         }
         if self.role == Role::Joiner {
-            self.send_first(Word::Follow { log: self.log.clone() }, actions);
+            self.send_to_first(MessageBody::Follow { log: self.log.clone() }, actions);
         }
     }
 
@@ -257,28 +257,28 @@ impl Replica {
             return;
         }
         match message.word {
-            Word::Batch { run, committed } => self.store(run, committed, actions),
-            Word::Stored { end } => {
+            MessageBody::Batch { run, committed } => self.append_batch(run, committed, actions),
+            MessageBody::Stored { end } => {
                 let others = self.members.iter().skip(1).zip(&mut self.stored);
                 for (_, stored) in others.filter(|(member, _)| member.server == from) {
                     *stored = end.max(*stored);
                 }
-                if self.role == Role::Sequencer {
+                if self.role == Role::Primary {
                     self.commit_stored(actions);
                 }
             }
-            Word::Follow { log } if self.members.first() == Some(&self.me) => {
-                self.give(from, &log, actions);
+            MessageBody::Follow { log } if self.members.first() == Some(&self.me) => {
+                self.serve_catch_up(from, &log, actions);
             }
-            Word::Follow { .. } => {}
+            MessageBody::Follow { .. } => {}
             // Perhaps an answer to the run before this one, which had less.
-            Word::Parted { log, .. } if log != self.log.tip() => {}
-            Word::Parted { at, .. } => self.join(at, actions),
+            MessageBody::Parted { log, .. } if log != self.log.tip() => {}
+            MessageBody::Parted { at, .. } => self.join(at, actions),
         }
     }
 
     /// Appends what the first member sent, if it is the next in order.
-    fn store(&mut self, run: Stretch, committed: LogIndex, actions: &mut Vec<Action>) {
+    fn append_batch(&mut self, run: Segment, committed: LogIndex, actions: &mut Vec<Action>) {
         if self.role != Role::Follower || run.first != self.log.end {
             return;
         }
@@ -290,11 +290,11 @@ impl Replica {
     }
 
     /// Gives a joiner all that its log lacks.
-    fn give(&self, to: ServerId, log: &LogExtent, actions: &mut Vec<Action>) {
+    fn serve_catch_up(&self, to: ServerId, log: &LogExtent, actions: &mut Vec<Action>) {
         let at = self.log.parting(log);
-        self.send(to, Word::Parted { log: log.tip(), at }, actions);
+        self.send(to, MessageBody::Parted { log: log.tip(), at }, actions);
         for run in at.into_iter().flat_map(|at| self.log.runs_from(at)) {
-            self.send(to, Word::Batch { run, committed: self.committed }, actions);
+            self.send(to, MessageBody::Batch { run, committed: self.committed }, actions);
         }
     }
 
@@ -320,16 +320,16 @@ impl Replica {
 }
 
 /// Whether everything in the logs of the members is committed as the epoch begins.
-fn begins_whole(config: &VolumeConfig) -> bool {
-    let is_copied = matches!(config.state, VolumeState::Repairing { .. });
-    !is_copied && config.last_writable.as_ref().is_none_or(|last| last.epoch == config.epoch)
+fn begins_committed(config: &VolumeConfig) -> bool {
+    let is_repairing = matches!(config.state, VolumeState::Repairing { .. });
+    !is_repairing && config.last_writable.as_ref().is_none_or(|last| last.epoch == config.epoch)
 }
 
 fn role(me: Member, config: &VolumeConfig) -> Role {
     let is_first = config.members.first() == Some(&me);
     let is_member = config.members.contains(&me);
     match config.state {
-        VolumeState::Writable if is_first => Role::Sequencer,
+        VolumeState::Writable if is_first => Role::Primary,
         VolumeState::Writable if is_member => Role::Follower,
         VolumeState::Repairing { target } if !is_first && (is_member || target == me.server) => {
             Role::Joiner
@@ -344,7 +344,7 @@ fn access(me: Member, config: &VolumeConfig) -> Access {
     let is_alone = matches!(config.members.as_slice(), [only] if only.server == me.server);
     let was_ever_alone = config.placement.copies() == 1 || last.is_none();
     let was_there = last.is_none_or(|last| last.members.contains(&me));
-    if is_alone && was_ever_alone && begins_whole(config) {
+    if is_alone && was_ever_alone && begins_committed(config) {
         Access::Always
     } else if was_there && config.members.contains(&me) {
         Access::WithLease
@@ -393,14 +393,14 @@ mod tests {
         actions
     }
 
-    fn hear(replica: &mut Replica, from: u128, epoch: u64, word: Word) -> Vec<Action> {
+    fn receive(replica: &mut Replica, from: u128, epoch: u64, word: MessageBody) -> Vec<Action> {
         let message = Message { epoch: Epoch(epoch), word };
         step(replica, Event::Received { from: member(from).server, message })
     }
 
-    fn batch(first: u64, count: u64) -> Word {
-        let run = Stretch { written: Epoch(1), first: LogIndex(first), count };
-        Word::Batch { run, committed: LogIndex(0) }
+    fn batch(first: u64, count: u64) -> MessageBody {
+        let run = Segment { written: Epoch(1), first: LogIndex(first), count };
+        MessageBody::Batch { run, committed: LogIndex(0) }
     }
 
     #[test]
@@ -438,22 +438,22 @@ mod tests {
         let mut first = replica(1, &[1, 2, 3]);
         let sent = step(&mut first, Event::Write { count: 1 });
         assert_eq!(sent.iter().filter(|action| matches!(action, Action::Send { .. })).count(), 2);
-        let stored = || Word::Stored { end: LogIndex(1) };
-        assert_eq!(hear(&mut first, 2, 1, stored()), []);
+        let stored = || MessageBody::Stored { end: LogIndex(1) };
+        assert_eq!(receive(&mut first, 2, 1, stored()), []);
         assert_eq!(step(&mut first, Event::Synced), []);
-        assert_eq!(hear(&mut first, 3, 2, stored()), [], "another epoch");
-        assert_eq!(hear(&mut first, 3, 1, stored())[0], Action::Commit(LogIndex(1)));
+        assert_eq!(receive(&mut first, 3, 2, stored()), [], "another epoch");
+        assert_eq!(receive(&mut first, 3, 1, stored())[0], Action::Commit(LogIndex(1)));
     }
 
     #[test]
     fn a_member_takes_what_is_next_and_nothing_else() {
         let mut second = replica(2, &[1, 2]);
-        assert_eq!(hear(&mut second, 1, 1, batch(1, 1)), [], "a gap");
-        assert_eq!(hear(&mut second, 1, 2, batch(0, 1)), [], "another epoch");
-        assert!(hear(&mut second, 1, 1, batch(0, 1)).contains(&Action::Append(LogIndex(0))));
-        assert_eq!(hear(&mut second, 1, 1, batch(0, 1)), [], "it has that");
+        assert_eq!(receive(&mut second, 1, 1, batch(1, 1)), [], "a gap");
+        assert_eq!(receive(&mut second, 1, 2, batch(0, 1)), [], "another epoch");
+        assert!(receive(&mut second, 1, 1, batch(0, 1)).contains(&Action::Append(LogIndex(0))));
+        assert_eq!(receive(&mut second, 1, 1, batch(0, 1)), [], "it has that");
         assert_eq!(second.report().tip, None, "not synced");
-        let word = Word::Stored { end: LogIndex(1) };
+        let word = MessageBody::Stored { end: LogIndex(1) };
         let message = Message { epoch: Epoch(1), word };
         let to = member(1).server;
         assert_eq!(step(&mut second, Event::Synced), [Action::Send { to, message }]);
@@ -465,7 +465,7 @@ mod tests {
     fn a_copy_whose_disk_failed_stores_nothing_and_says_nothing() {
         let mut second = replica(2, &[1, 2]);
         step(&mut second, Event::DiskFailed);
-        assert_eq!(hear(&mut second, 1, 1, batch(0, 1)), []);
+        assert_eq!(receive(&mut second, 1, 1, batch(0, 1)), []);
         assert_eq!(step(&mut second, Event::Configured(Box::new(config(2, &[1, 2])))), []);
         assert_eq!((second.report().epoch, second.report().tip), (Epoch(2), None));
     }

@@ -9,7 +9,7 @@ use axum::{Json, extract::State};
 use dulse_shared::{id::VolumeId, wire::Condition};
 use futures_util::future::join_all;
 
-use super::send::Links;
+use super::send::Replicator;
 use crate::{engine::space, store::Store};
 
 pub(super) const ROUTE: &str = "/replica/exhausted";
@@ -22,17 +22,17 @@ const LIMIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Tells the primaries of the volumes on exhausted disks, for as long as those stay exhausted.
-pub(crate) async fn warn_primaries(links: Links) {
+pub(crate) async fn warn_primaries(replicator: Replicator) {
     loop {
-        let by_primary = exhausted_by_primary(&links.store);
+        let by_primary = exhausted_by_primary(&replicator.store);
         let posts = by_primary
             .iter()
-            .map(|(address, ids)| links.peers.post::<_, ()>(address, ROUTE, ids, LIMIT));
+            .map(|(address, ids)| replicator.peers.post::<_, ()>(address, ROUTE, ids, LIMIT));
         // Earlier releases lack the route, and the masters report a server that is unreachable.
         drop(join_all(posts).await);
         tokio::select! {
             () = tokio::time::sleep(INTERVAL) => {}
-            () = links.tasks.stopped() => return,
+            () = replicator.tasks.stopped() => return,
         }
     }
 }
@@ -44,7 +44,7 @@ fn exhausted_by_primary(store: &Store) -> BTreeMap<String, Vec<VolumeId>> {
         return by_primary;
     }
     for volume in store.volumes().iter().filter(|volume| volume.condition() == Condition::NoRoom) {
-        if let Some(primary) = store.neighbours().sequencer(volume) {
+        if let Some(primary) = store.neighbours().primary(volume) {
             by_primary.entry(primary.cluster_url).or_default().push(volume.id());
         }
     }
@@ -52,10 +52,10 @@ fn exhausted_by_primary(store: &Store) -> BTreeMap<String, Vec<VolumeId>> {
 }
 
 pub(super) async fn pause_uploads(
-    State(links): State<Links>,
+    State(replicator): State<Replicator>,
     Json(ids): Json<Vec<VolumeId>>,
 ) -> Json<()> {
-    let volumes = ids.into_iter().filter_map(|id| links.store.volume(id));
+    let volumes = ids.into_iter().filter_map(|id| replicator.store.volume(id));
     volumes.for_each(|volume| space::pause_uploads(&volume, PAUSE));
     Json(())
 }

@@ -47,7 +47,7 @@ pub(super) fn next_piece(dat: Arc<dyn VolumeFile>, range: &mut Range<u64>) -> Fi
 }
 
 /// Who sends nothing for so long is gone: repairs that wait for their turn say something before.
-const SILENCE: Duration = Duration::from_secs(600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Reads messages from what comes over a connection.
 pub(super) struct Frames<S> {
@@ -115,7 +115,7 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
     /// Waits for more; `false` at the end.
     async fn fill(&mut self) -> io::Result<bool> {
         while self.left.is_empty() {
-            match timeout(SILENCE, self.chunks.next()).await? {
+            match timeout(IDLE_TIMEOUT, self.chunks.next()).await? {
                 Some(chunk) => self.left = chunk.map_err(io::Error::other)?,
                 None => return Ok(false),
             }

@@ -12,5 +12,5 @@ mod restore;
 mod send;
 mod transfer;
 
-pub use self::send::Links;
+pub use self::send::Replicator;
 pub(crate) use self::{exhausted::warn_primaries, receive::routes};

@@ -14,10 +14,10 @@ use dulse_shared::{
 };
 use serde::Deserialize;
 
-use super::{exhausted, frame::Frames, repair::send_record, send::Links, transfer};
+use super::{exhausted, frame::Frames, repair::send_record, send::Replicator, transfer};
 use crate::{
     engine::{
-        log::{Heard, hear},
+        log::{Incoming, deliver},
         volume::Volume,
     },
     erasure::UNAVAILABLE,
@@ -25,21 +25,21 @@ use crate::{
         blocking::on_blocking_pool,
         reader::{ReadError, describe},
     },
-    replica::Word,
+    replica::MessageBody,
     store::Store,
 };
 
 /// A message waits so long for the masters to tell its epoch, and for those before it.
-const EPOCH_LIMIT: Duration = Duration::from_secs(5);
+const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Needles that are described at a time.
 const MAX_DESCRIBED: usize = 1_000;
 /// Between two looks whether a volume has come to an epoch, or has room for more.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// What the servers of a volume are asked.
-pub(crate) fn routes(links: Links) -> Router {
+pub(crate) fn routes(replicator: Replicator) -> Router {
     Router::new()
-        .route("/replica/log", post(take_log))
+        .route("/replica/log", post(receive_log))
         .route("/replica/configure", post(configure))
         .route("/replica/epoch", get(epoch))
         .route("/replica/file", get(send_file))
@@ -49,7 +49,7 @@ pub(crate) fn routes(links: Links) -> Router {
         .route("/replica/discard", post(discard))
         .route(exhausted::ROUTE, post(exhausted::pause_uploads))
         .route("/replica/restore", post(super::restore::restore))
-        .with_state(links)
+        .with_state(replicator)
 }
 
 #[derive(Deserialize)]
@@ -59,39 +59,43 @@ struct Sender {
 }
 
 /// Takes messages for as long as they come.
-async fn take_log(
-    State(links): State<Links>,
+async fn receive_log(
+    State(replicator): State<Replicator>,
     Query(Sender { volume: id, from }): Query<Sender>,
     body: Body,
 ) -> Result<(), Problem> {
     let mut frames = Frames::new(body.into_data_stream());
     let broken = |error: io::Error| Problem::new(Code::BadRequest, error.to_string());
-    let store = &links.store;
+    let store = &replicator.store;
     // Not the volume: its open files would keep their space after a move to the trash.
     let dir = find(store, id)?.dir.clone();
     loop {
         let next = tokio::select! {
             next = frames.next(&dir) => next,
-            () = links.stopped() => return Ok(()),
+            () = replicator.stopped() => return Ok(()),
         };
         let Some((message, records)) = next.map_err(broken)? else { return Ok(()) };
         let volume = find(store, id)?;
-        let is_here = || volume.config().epoch >= message.epoch && volume.has_room_to_hear();
-        until(is_here).await.map_err(broken)?;
-        let begins_log = matches!(message.word, Word::Parted { at: Some(_), .. });
-        if begins_log && transfer::claim_for_log(&links, &volume, from).await.is_err() {
+        let is_ready = || volume.config().epoch >= message.epoch && volume.has_room_to_hear();
+        until(is_ready).await.map_err(broken)?;
+        let begins_log = matches!(message.word, MessageBody::Parted { at: Some(_), .. });
+        if begins_log && transfer::claim_for_log(&replicator, &volume, from).await.is_err() {
             // As after any failure of a repair. The copy is refused in turn, and tells the masters.
-            links.tasks.spawn_in_background(transfer::copy(links.clone(), id, from));
+            replicator.tasks.spawn_in_background(transfer::transfer_volume(
+                replicator.clone(),
+                id,
+                from,
+            ));
             continue;
         }
-        let heard = hear(&volume, Heard { from, message, records });
-        heard.map_err(|error| broken(io::Error::other(error)))?;
+        let delivered = deliver(&volume, Incoming { from, message, records });
+        delivered.map_err(|error| broken(io::Error::other(error)))?;
     }
 }
 
 /// The volume that is asked about.
 #[derive(Deserialize)]
-struct Which {
+struct VolumeQuery {
     volume: VolumeId,
     /// The first needle that is listed.
     first: Option<NeedleKey>,
@@ -105,26 +109,27 @@ pub(super) fn find(store: &Store, id: VolumeId) -> Result<Arc<Volume>, Problem> 
 
 /// The newest epoch that the copy here accepted.
 async fn epoch(
-    State(Links { store, .. }): State<Links>,
-    Query(which): Query<Which>,
+    State(Replicator { store, .. }): State<Replicator>,
+    Query(query): Query<VolumeQuery>,
 ) -> Result<Json<Epoch>, Problem> {
-    Ok(Json(find(&store, which.volume)?.config().epoch))
+    Ok(Json(find(&store, query.volume)?.config().epoch))
 }
 
 /// Sends a whole volume.
 async fn send_file(
-    State(links): State<Links>,
+    State(replicator): State<Replicator>,
     Query(query): Query<transfer::FileQuery>,
 ) -> Result<Body, Problem> {
-    let volume = find(&links.store, query.volume)?;
-    let whole = on_blocking_pool(move || transfer::whole(&volume, &query, links.rate)).await;
-    whole.map_err(|error| Problem::new(Code::Internal, error.to_string()))
+    let volume = find(&replicator.store, query.volume)?;
+    let body =
+        on_blocking_pool(move || transfer::stream_volume(&volume, &query, replicator.rate)).await;
+    body.map_err(|error| Problem::new(Code::Internal, error.to_string()))
 }
 
 /// Lists live needles.
 async fn needles(
-    State(Links { store, .. }): State<Links>,
-    Query(Which { volume, first }): Query<Which>,
+    State(Replicator { store, .. }): State<Replicator>,
+    Query(VolumeQuery { volume, first }): Query<VolumeQuery>,
 ) -> Result<Json<CopyNeedles>, Problem> {
     let volume = find(&store, volume)?;
     let (needles, next) = volume.published().needles_from(first);
@@ -133,8 +138,8 @@ async fn needles(
 
 /// Tells what is stored with live needles. One that is corrupt is passed over: a scrub reports it.
 async fn described(
-    State(Links { store, .. }): State<Links>,
-    Query(Which { volume, first }): Query<Which>,
+    State(Replicator { store, .. }): State<Replicator>,
+    Query(VolumeQuery { volume, first }): Query<VolumeQuery>,
 ) -> Result<Json<DescribedNeedles>, Problem> {
     let volume = find(&store, volume)?;
     let (mut found, mut next) = volume.published().needles_from(first);
@@ -162,7 +167,7 @@ async fn described(
 
 /// Takes a copy out of use that an operator decided against.
 async fn discard(
-    State(Links { store, .. }): State<Links>,
+    State(Replicator { store, .. }): State<Replicator>,
     Json(Discard { cluster, volume: id, epoch }): Json<Discard>,
 ) -> Result<Json<()>, Problem> {
     let discarded = on_blocking_pool(move || {
@@ -183,17 +188,17 @@ async fn discard(
 }
 
 /// Waits until something is so; an error if that takes too long.
-async fn until(is_so: impl Fn() -> bool) -> io::Result<()> {
+async fn until(condition: impl Fn() -> bool) -> io::Result<()> {
     let wait = async {
-        while !is_so() {
+        while !condition() {
             tokio::time::sleep(PAUSE).await;
         }
     };
-    tokio::time::timeout(EPOCH_LIMIT, wait).await.map_err(io::Error::other)
+    tokio::time::timeout(READY_TIMEOUT, wait).await.map_err(io::Error::other)
 }
 
 async fn configure(
-    State(Links { store, .. }): State<Links>,
+    State(Replicator { store, .. }): State<Replicator>,
     Json(Configure { cluster, servers, volumes }): Json<Configure>,
 ) -> Result<Json<Vec<CopyReport>>, Problem> {
     store.neighbours().meet(servers);

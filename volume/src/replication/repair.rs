@@ -12,10 +12,10 @@ use dulse_shared::{
 };
 use serde::Deserialize;
 
-use super::{frame::Frames, send::Links, transfer::stream_files};
+use super::{frame::Frames, send::Replicator, transfer::stream_files};
 use crate::{
     engine::{
-        log::{self, BadRecord, bad_record, sound_record},
+        log::{self, BadRecord, bad_record, intact_record},
         salvage::trashed_record,
         volume::Volume,
     },
@@ -39,16 +39,16 @@ pub(super) struct Wanted {
 
 /// Sends an intact copy of the record, from the replica here or from one in the trash.
 pub(super) async fn send_record(
-    State(links): State<Links>,
+    State(replicator): State<Replicator>,
     Query(Wanted { volume, key, len, ts, epoch }): Query<Wanted>,
 ) -> Result<Body, Problem> {
-    let (store, bad) = (links.store.clone(), BadRecord { key, len, ts, epoch });
-    let search = move || match store.volume(volume).map_or(Ok(None), |v| sound_record(&v, &bad)) {
+    let (store, bad) = (replicator.store.clone(), BadRecord { key, len, ts, epoch });
+    let search = move || match store.volume(volume).map_or(Ok(None), |v| intact_record(&v, &bad)) {
         Ok(Some(record)) => Ok(Some(record)),
         missed => trashed_record(store.data_dirs(), volume, &bad).map_or(missed, |r| Ok(Some(r))),
     };
-    let sound = on_blocking_pool(search).await;
-    let sound = sound.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
+    let intact = on_blocking_pool(search).await;
+    let intact = intact.map_err(|error| Problem::new(Code::Corrupt, error.to_string()))?;
     let no_such = || {
         Problem::new(
             Code::NotFound,
@@ -56,43 +56,47 @@ pub(super) async fn send_record(
              it",
         )
     };
-    let record = sound.ok_or_else(no_such)?;
-    Ok(stream_files(None, vec![(record.dat, record.range)], links.rate))
+    let record = intact.ok_or_else(no_such)?;
+    Ok(stream_files(None, vec![(record.dat, record.range)], replicator.rate))
 }
 
 /// Mends all needles of a volume that are known to be bad, and `suspect` if it is.
-pub(super) async fn mend(links: Links, id: VolumeId, suspect: Option<NeedleKey>) {
-    if let (Some(volume), Some(key)) = (links.store.volume(id), suspect) {
+pub(super) async fn repair_needles(
+    replicator: Replicator,
+    id: VolumeId,
+    suspect: Option<NeedleKey>,
+) {
+    if let (Some(volume), Some(key)) = (replicator.store.volume(id), suspect) {
         // Whoever is at it already finds it among the others.
         drop(on_blocking_pool(move || Ok(bad_record(&volume, key))).await);
     }
     if suspect.is_some() {
-        links.store.shared().outbox.release_suspect();
+        replicator.store.shared().outbox.release_suspect();
     }
-    if !links.mending.begin(id) {
+    if !replicator.repairing.begin(id) {
         return;
     }
     let mut pause = FIRST_PAUSE;
     for _ in 0..ATTEMPTS {
-        let Some(volume) = links.store.volume(id) else { break };
+        let Some(volume) = replicator.store.volume(id) else { break };
         for key in volume.scrubbed().bad_keys() {
-            mend_one(&links, &volume, key).await;
+            repair_needle(&replicator, &volume, key).await;
         }
         if !volume.scrubbed().has_bad_needles() {
             break;
         }
         tokio::select! {
             () = tokio::time::sleep(pause) => pause *= 2,
-            () = links.tasks.stopped() => break,
+            () = replicator.tasks.stopped() => break,
         }
     }
-    links.mending.end(id);
+    replicator.repairing.end(id);
 }
 
 /// Asks whoever has a copy or had one: what one of the present ones lost may be whole in an old one.
-async fn mend_one(links: &Links, volume: &Arc<Volume>, key: NeedleKey) {
-    for other in links.store.neighbours().all() {
-        match fetch(links, volume, key, &other).await {
+async fn repair_needle(replicator: &Replicator, volume: &Arc<Volume>, key: NeedleKey) {
+    for other in replicator.store.neighbours().all() {
+        match fetch(replicator, volume, key, &other).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => {
@@ -108,7 +112,7 @@ async fn mend_one(links: &Links, volume: &Arc<Volume>, key: NeedleKey) {
 
 /// Whether the needle verifies now.
 async fn fetch(
-    links: &Links,
+    replicator: &Replicator,
     volume: &Arc<Volume>,
     key: NeedleKey,
     from: &Neighbour,
@@ -125,16 +129,17 @@ async fn fetch(
         epoch.0,
         ts.map_or_else(String::new, |ts| format!("&ts={}", ts.0))
     );
-    let body = links.peers.download(&from.cluster_url, &path).await.map_err(io::Error::other)?;
+    let body =
+        replicator.peers.download(&from.cluster_url, &path).await.map_err(io::Error::other)?;
     let record = Frames::new(body.into_data_stream()).records(volume.dir(), len).await?;
     let here = volume.clone();
-    let is_mended = on_blocking_pool(move || log::mend(&here, &bad, &record)).await?;
-    if is_mended {
+    let is_repaired = on_blocking_pool(move || log::repair_record(&here, &bad, &record)).await?;
+    if is_repaired {
         tracing::info!(
             volume = %volume.id(), %key,
             "repaired a corrupt needle from the replica on {}",
             from.url
         );
     }
-    Ok(is_mended)
+    Ok(is_repaired)
 }

@@ -8,20 +8,23 @@ use axum::{
 };
 use dulse_shared::wire::{Code, FileDigest, Problem, VolumeUpload};
 
-use super::{frame::Frames, send::Links, transfer::write_claimed};
+use super::{frame::Frames, send::Replicator, transfer::write_claimed};
 use crate::{
     disk::{Claim, VolumeFile},
     io::blocking::on_blocking_pool,
     store::IncomingVolume,
 };
 
-pub(super) async fn restore(State(links): State<Links>, body: Body) -> Result<(), Problem> {
+pub(super) async fn restore(
+    State(replicator): State<Replicator>,
+    body: Body,
+) -> Result<(), Problem> {
     let mut frames = Frames::new(body.into_data_stream());
     let upload = read_header(&mut frames).await;
     let upload = upload.map_err(|error| {
         Problem::new(Code::BadRequest, format!("invalid volume upload: {error}"))
     })?;
-    let (id, digests, store) = (upload.config.id, upload.files, links.store);
+    let (id, digests, store) = (upload.config.id, upload.files, replicator.store);
     let failed =
         |error| Problem::new(Code::Internal, format!("cannot restore volume {id}: {error}"));
     let reserved = on_blocking_pool(move || Ok(IncomingVolume::reserve(&store, &upload))).await;

@@ -15,50 +15,50 @@ use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{
     frame,
-    repair::mend,
-    transfer::{Busy, copy},
+    repair::repair_needles,
+    transfer::{InProgress, transfer_volume},
 };
 use crate::{
     engine::{
-        log::{Errand, Line, Parcel, Records},
+        log::{Job, Outgoing, Records, SendQueue},
         records::Scanner,
         volume::Volume,
     },
     format::CURRENT_VERSION,
     io::{blocking::on_blocking_pool, pacer::Pacer},
-    replica::{Message, Stretch, Word},
+    replica::{Message, MessageBody, Segment},
     store::Store,
 };
 
 /// A connection on which nothing is said for so long is closed.
 const IDLE: Duration = Duration::from_secs(60);
 /// Writes that take longer than this when a server stops are not waited for.
-const WRITES_LIMIT: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member that does not say so soon which epoch it is in does not confirm anything.
-const CONFIRM_LIMIT: Duration = Duration::from_millis(500);
+const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
 /// More records than these are sent in several messages: who receives them keeps as many in memory.
 const MESSAGE_BYTES: u64 = 512 << 10;
 
 /// Runs the errands of volumes: a connection for each line, and one for each copy.
 #[derive(Clone, Debug)]
-pub struct Links {
+pub struct Replicator {
     pub(crate) store: Store,
     pub(crate) peers: PeerClient,
     pub(super) tasks: Tasks,
-    pub(super) copying: Arc<Busy>,
-    pub(super) mending: Arc<Busy>,
+    pub(super) transferring: Arc<InProgress>,
+    pub(super) repairing: Arc<InProgress>,
     /// Of what is sent to servers that lack it.
     pub(crate) rate: Arc<Pacer>,
     /// Writes of clients that are under way.
     writes: TaskTracker,
 }
 
-impl Links {
+impl Replicator {
     /// Those of the server that has `store`; repairs get so many bytes a second.
     pub fn new(store: Store, peers: PeerClient, tasks: Tasks, repair_rate: NonZeroU64) -> Self {
         let rate = Arc::new(Pacer::new(repair_rate));
-        let (copying, mending) = (Arc::default(), Arc::default());
-        Self { store, peers, tasks, copying, mending, rate, writes: TaskTracker::new() }
+        let (transferring, repairing) = (Arc::default(), Arc::default());
+        Self { store, peers, tasks, transferring, repairing, rate, writes: TaskTracker::new() }
     }
 
     /// A write of a client is under way for as long as this is held.
@@ -71,23 +71,25 @@ impl Links {
     pub(super) async fn stopped(&self) {
         self.tasks.stopped().await;
         self.writes.close();
-        drop(timeout(WRITES_LIMIT, self.writes.wait()).await);
+        drop(timeout(DRAIN_TIMEOUT, self.writes.wait()).await);
     }
 
-    pub(crate) async fn run(self, mut errands: UnboundedReceiver<Errand>) {
+    pub(crate) async fn run(self, mut jobs: UnboundedReceiver<Job>) {
         loop {
-            let errand = tokio::select! {
-                errand = errands.recv() => errand,
+            let job = tokio::select! {
+                job = jobs.recv() => job,
                 () = self.stopped() => None,
             };
-            let links = self.clone();
-            match errand {
-                Some(Errand::Carry(line)) => self.tasks.spawn_in_background(links.carry(line)),
-                Some(Errand::Copy { volume, from }) => {
-                    self.tasks.spawn_in_background(copy(links, volume, from));
+            let replicator = self.clone();
+            match job {
+                Some(Job::Carry(queue)) => {
+                    self.tasks.spawn_in_background(replicator.send_queue(queue))
                 }
-                Some(Errand::Mend { volume, suspect }) => {
-                    self.tasks.spawn_in_background(mend(links, volume, suspect));
+                Some(Job::Copy { volume, from }) => {
+                    self.tasks.spawn_in_background(transfer_volume(replicator, volume, from));
+                }
+                Some(Job::Mend { volume, suspect }) => {
+                    self.tasks.spawn_in_background(repair_needles(replicator, volume, suspect));
                 }
                 None => return,
             }
@@ -100,17 +102,17 @@ impl Links {
         let config = volume.config();
         let (others, all) = self.store.neighbours().others(volume);
         let path = format!("/replica/epoch?volume={}", volume.id());
-        let asked = others
+        let requests = others
             .iter()
-            .map(|other| self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_LIMIT));
-        let answers = join_all(asked).await;
+            .map(|other| self.peers.fetch::<Epoch>(&other.cluster_url, &path, CONFIRM_TIMEOUT));
+        let responses = join_all(requests).await;
         let knows_no_newer = |epoch: Result<Epoch, _>| epoch.is_ok_and(|e| e <= config.epoch);
-        all > 0 && answers.len() == all && answers.into_iter().all(knows_no_newer)
+        all > 0 && responses.len() == all && responses.into_iter().all(knows_no_newer)
     }
 
-    async fn carry(self, line: Line) {
-        let Line { volume, to, .. } = line;
-        let overflow = line.backlog.overflow.clone();
+    async fn send_queue(self, queue: SendQueue) {
+        let SendQueue { volume, to, .. } = queue;
+        let overflow = queue.backlog.overflow.clone();
         let Some(Neighbour { cluster_url: address, .. }) = self.store.neighbours().find(to) else {
             tracing::warn!(
                 "cannot replicate volume {volume} to server {to}: no master has reported its \
@@ -119,12 +121,11 @@ impl Links {
             return self.store.note_stuck(volume, to);
         };
         let path = format!("/replica/log?volume={volume}&from={}", self.store.server());
-        let links = self.clone();
-        let sending = Sending { links: self.clone(), line, records: None, left: None };
+        let replicator = self.clone();
+        let sender = Sender { replicator: self.clone(), queue, records: None, left: None };
         // The connection outlives this task, and would keep the files of a stopped server open.
-        let stopped = async move { links.stopped().await };
-        let body =
-            Body::from_stream(stream::try_unfold(sending, Sending::next).take_until(stopped));
+        let stopped = async move { replicator.stopped().await };
+        let body = Body::from_stream(stream::try_unfold(sender, Sender::next).take_until(stopped));
         let sent = tokio::select! {
             biased;
             () = overflow.cancelled() => Err("the send queue is full".to_owned()),
@@ -144,42 +145,42 @@ impl Links {
 type Part = (Message, Records);
 
 /// What is on its way over one connection.
-struct Sending {
-    links: Links,
-    line: Line,
+struct Sender {
+    replicator: Replicator,
+    queue: SendQueue,
     /// Records of the parcel that is being sent.
     records: Option<Records>,
     /// Records that make messages of their own.
     left: Option<Part>,
 }
 
-impl Sending {
+impl Sender {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         if let Some(Records { dat, mut range }) = self.records.take() {
             let piece = frame::next_piece(dat.clone(), &mut range).finish().await?;
             self.records = (!range.is_empty()).then_some(Records { dat, range });
             return Ok(Some((piece, self)));
         }
-        let parcel = loop {
-            let parcel = match self.left.take() {
-                Some((message, records)) => Some(Parcel { message, records: Some(records) }),
+        let outgoing = loop {
+            let outgoing = match self.left.take() {
+                Some((message, records)) => Some(Outgoing { message, records: Some(records) }),
                 None => self.receive().await?,
             };
-            match parcel {
+            match outgoing {
                 None => return Ok(None),
-                Some(Parcel { message, .. }) if self.is_in_vain(&message) => {}
-                Some(parcel) => break parcel,
+                Some(Outgoing { message, .. }) if self.is_obsolete(&message) => {}
+                Some(outgoing) => break outgoing,
             }
         };
-        let Parcel { mut message, mut records } = parcel;
+        let Outgoing { mut message, mut records } = outgoing;
         if let Some(whole) = records.take_if(|records| len(&records.range) > MESSAGE_BYTES) {
-            let divided = on_blocking_pool(move || divide(message, whole)).await?;
+            let parts = on_blocking_pool(move || split(message, whole)).await?;
             let first;
-            ((message, first), self.left) = divided;
+            ((message, first), self.left) = parts;
             records = Some(first);
         }
         if let Some(records) = records.as_ref().filter(|_| is_repair(&message)) {
-            self.links.rate.take(len(&records.range)).await;
+            self.replicator.rate.take(len(&records.range)).await;
         }
         let head = frame::head(&message, records.as_ref().map_or(0, |r| len(&r.range)))?;
         self.records = records;
@@ -187,19 +188,20 @@ impl Sending {
     }
 
     /// Whether it repairs a copy in an epoch that is over.
-    fn is_in_vain(&self, message: &Message) -> bool {
-        let now = self.links.store.volume(self.line.volume).map(|volume| volume.config().epoch);
+    fn is_obsolete(&self, message: &Message) -> bool {
+        let now =
+            self.replicator.store.volume(self.queue.volume).map(|volume| volume.config().epoch);
         is_repair(message) && now.is_none_or(|now| now > message.epoch)
     }
 
     /// The next parcel; none when there was none for long. What comes in that very moment is lost, and
     /// said to be.
-    async fn receive(&mut self) -> io::Result<Option<Parcel>> {
-        if let Ok(parcel) = timeout(IDLE, self.line.parcels.recv()).await {
-            return Ok(parcel.inspect(|_| self.line.backlog.release()));
+    async fn receive(&mut self) -> io::Result<Option<Outgoing>> {
+        if let Ok(outgoing) = timeout(IDLE, self.queue.parcels.recv()).await {
+            return Ok(outgoing.inspect(|_| self.queue.backlog.release()));
         }
-        self.line.parcels.close();
-        match self.line.parcels.try_recv() {
+        self.queue.parcels.close();
+        match self.queue.parcels.try_recv() {
             Ok(_) => Err(io::Error::other(
                 "cannot replicate new writes: they were queued while the idle replication \
                  connection was closing",
@@ -212,7 +214,7 @@ impl Sending {
 /// Whether it has records that were written before the epoch in which they are sent: new ones never wait
 /// for repairs.
 fn is_repair(message: &Message) -> bool {
-    matches!(message.word, Word::Batch { run, .. } if run.written < message.epoch)
+    matches!(message.word, MessageBody::Batch { run, .. } if run.written < message.epoch)
 }
 
 fn len(range: &Range<u64>) -> u64 {
@@ -221,8 +223,8 @@ fn len(range: &Range<u64>) -> u64 {
 
 /// Takes as many records as one message has room for, or one that is longer. Whoever gets them verifies
 /// them.
-fn divide(message: Message, records: Records) -> io::Result<(Part, Option<Part>)> {
-    let Word::Batch { run, committed } = message.word else {
+fn split(message: Message, records: Records) -> io::Result<(Part, Option<Part>)> {
+    let MessageBody::Batch { run, committed } = message.word else {
         return Ok(((message, records), None));
     };
     let Records { dat, range } = records;
@@ -236,7 +238,7 @@ fn divide(message: Message, records: Records) -> io::Result<(Part, Option<Part>)
     }
     let part = |first: LogIndex, count| Message {
         epoch: message.epoch,
-        word: Word::Batch { run: Stretch { first, count, ..run }, committed },
+        word: MessageBody::Batch { run: Segment { first, count, ..run }, committed },
     };
     let first = Records { dat: dat.clone(), range: range.start..middle };
     let rest = (middle < range.end).then(|| {

@@ -22,7 +22,7 @@ use serde::Deserialize;
 
 use super::{
     frame::{self, Frames},
-    send::Links,
+    send::Replicator,
 };
 use crate::{
     disk::{Claim, OpenMode, VolumeFile, staged_path, write_all_at},
@@ -41,9 +41,9 @@ const LEN_BYTES: usize = 4;
 
 /// Volumes with a copy, or a mend, under way.
 #[derive(Debug, Default)]
-pub(crate) struct Busy(Mutex<HashSet<VolumeId>>);
+pub(crate) struct InProgress(Mutex<HashSet<VolumeId>>);
 
-impl Busy {
+impl InProgress {
     /// Whether nobody was at it.
     pub(super) fn begin(&self, id: VolumeId) -> bool {
         self.0.lock().insert(id)
@@ -55,34 +55,34 @@ impl Busy {
 }
 
 /// Copies the volume, unless that is under way. One that fails is tried again in another epoch.
-pub(super) async fn copy(links: Links, id: VolumeId, from: ServerId) {
-    if !links.copying.begin(id) {
+pub(super) async fn transfer_volume(replicator: Replicator, id: VolumeId, from: ServerId) {
+    if !replicator.transferring.begin(id) {
         return;
     }
-    let epoch = || links.store.volume(id).map(|volume| volume.config().epoch);
+    let epoch = || replicator.store.volume(id).map(|volume| volume.config().epoch);
     let before = epoch();
-    if let Err(error) = fetch(&links, id, from).await {
+    if let Err(error) = fetch(&replicator, id, from).await {
         tracing::warn!("cannot copy volume {id} from server {from}, will retry: {error}");
         tokio::time::sleep(PAUSE).await;
         if epoch() == before {
-            links.store.note_stuck(id, from);
+            replicator.store.note_stuck(id, from);
         }
     }
-    links.copying.end(id);
+    replicator.transferring.end(id);
 }
 
 /// Claims the space for a new replica that is about to be sent its volume's log. A member that only catches up is
 /// never refused, because the volume takes no deletes without it.
 pub(super) async fn claim_for_log(
-    links: &Links,
+    replicator: &Replicator,
     volume: &Arc<Volume>,
     from: ServerId,
 ) -> io::Result<()> {
-    let (config, me) = (volume.config(), links.store.server());
+    let (config, me) = (volume.config(), replicator.store.server());
     if config.state != (VolumeState::Repairing { target: me }) || was_member(&config, me) {
         return Ok(());
     }
-    let (snapshot, _) = request(links, volume.id(), from, "&snapshot_only=true").await?;
+    let (snapshot, _) = request(replicator, volume.id(), from, "&snapshot_only=true").await?;
     let (volume, work) = (volume.clone(), work_of(&config, me));
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
     let bytes = bytes.saturating_sub(volume.report().size_bytes);
@@ -101,25 +101,26 @@ fn was_member(config: &VolumeConfig, me: ServerId) -> bool {
 
 /// Asks for a volume's files: their snapshot, and the stream of their bytes.
 async fn request(
-    links: &Links,
+    replicator: &Replicator,
     id: VolumeId,
     from: ServerId,
     options: &str,
 ) -> io::Result<(Snapshot, Frames<BodyDataStream>)> {
-    let source = links.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
+    let source = replicator.store.neighbours().find(from).ok_or(io::ErrorKind::NotFound)?;
     let path = format!("/replica/file?volume={id}&pending_rows=true{options}");
-    let body = links.peers.download(&source.cluster_url, &path).await.map_err(io::Error::other)?;
+    let body =
+        replicator.peers.download(&source.cluster_url, &path).await.map_err(io::Error::other)?;
     let mut frames = Frames::new(body.into_data_stream());
     let len = frames.take(LEN_BYTES).await?;
     let len = len.as_ref().try_into().map_or(0, u32::from_be_bytes) as usize;
     Ok((serde_json::from_slice(&frames.take(len).await?)?, frames))
 }
 
-async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
-    let volume = links.store.volume(id).ok_or(io::ErrorKind::NotFound)?;
+async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Result<()> {
+    let volume = replicator.store.volume(id).ok_or(io::ErrorKind::NotFound)?;
     let config = volume.config();
-    let (epoch, work) = (config.epoch, work_of(&config, links.store.server()));
-    let (snapshot, mut frames) = request(links, id, from, "").await?;
+    let (epoch, work) = (config.epoch, work_of(&config, replicator.store.server()));
+    let (snapshot, mut frames) = request(replicator, id, from, "").await?;
     let (claimant, bytes) = (volume.clone(), snapshot.dat_len.saturating_add(snapshot.idx_len));
     let claim = on_blocking_pool(move || {
         release_repair_claim(&claimant);
@@ -132,7 +133,7 @@ async fn fetch(links: &Links, id: VolumeId, from: ServerId) -> io::Result<()> {
         receive(&mut frames, &volume, &dat, snapshot.dat_len, &claim).await?;
         receive(&mut frames, &volume, &idx, snapshot.idx_len, &claim).await?;
         tracing::info!("copied volume {id} from server {from}: {} bytes", snapshot.dat_len);
-        let (store, volume) = (links.store.clone(), volume.clone());
+        let (store, volume) = (replicator.store.clone(), volume.clone());
         let replace =
             move || store.replace_copy(&volume, epoch, snapshot).map_err(io::Error::other);
         on_blocking_pool(replace).await
@@ -195,7 +196,11 @@ pub(super) struct FileQuery {
 
 /// A volume as [`fetch`] reads it. A replica, which asks for `pending_rows`, gets a stub as it is stored. A backup
 /// gets the ordinary volume that it stands for.
-pub(super) fn whole(volume: &Volume, query: &FileQuery, rate: Arc<Pacer>) -> io::Result<Body> {
+pub(super) fn stream_volume(
+    volume: &Volume,
+    query: &FileQuery,
+    rate: Arc<Pacer>,
+) -> io::Result<Body> {
     let FileQuery { pending_rows, snapshot_only, .. } = *query;
     let (mut snapshot, [mut dat, idx]) =
         if pending_rows { Snapshot::with_pending_rows(volume)? } else { volume.snapshot()? };

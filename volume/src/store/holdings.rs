@@ -35,7 +35,7 @@ impl Store {
     pub fn held_volumes(&self, masters: Vec<String>) -> HeldVolumes {
         let mut found = Found::default();
         for dir in self.data_dirs() {
-            look_for_sidecars(self, dir, &mut found);
+            scan_sidecars(self, dir, &mut found);
         }
         let highest = found.ids.last();
         let max_volume_id = highest.map_or(0, |id| id.as_u32());
@@ -57,7 +57,7 @@ impl Store {
     }
 }
 
-fn look_for_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
+fn scan_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
     let path = dir.path().display();
     if let Some(reason) = dir.failure() {
         found.left_out.push(format!("cannot use data directory {path}: {reason}"));
@@ -72,7 +72,7 @@ fn look_for_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
                 .extend(entries.iter().filter_map(|e| Some(parse_shard_name(&e.name)?.volume)));
             let sidecars =
                 entries.iter().filter_map(|entry| VolumeName::parse(&entry.name, "dulse"));
-            sidecars.for_each(|name| look_at_sidecar(store, dir, &name, found));
+            sidecars.for_each(|name| examine_sidecar(store, dir, &name, found));
         }
         Err(error) => found.left_out.push(format!("cannot list data directory {path}: {error}")),
     }
@@ -82,7 +82,7 @@ fn look_for_sidecars(store: &Store, dir: &DataDir, found: &mut Found) {
     }
 }
 
-fn look_at_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut Found) {
+fn examine_sidecar(store: &Store, dir: &DataDir, name: &VolumeName, found: &mut Found) {
     let path = name.sidecar(dir.path());
     let sidecar = match read_sidecar(&**dir.files(), dir.path(), name) {
         Ok(Some(sidecar)) => sidecar,

@@ -8,7 +8,7 @@ use std::{
 /// Does `work` on each of `items`, up to `at_once` of them at a time, and returns when all is done.
 /// Where the system has fewer threads to give there are fewer; the
 /// caller's own is one of them.
-pub(super) fn side_by_side<T: Sync>(items: &[T], at_once: usize, work: impl Fn(&T) + Sync) {
+pub(super) fn in_parallel<T: Sync>(items: &[T], at_once: usize, work: impl Fn(&T) + Sync) {
     let next = AtomicUsize::new(0);
     let take_on = || {
         loop {

@@ -12,7 +12,7 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::{Store, StoreError, parallel::side_by_side, stubs::check_staged_stub};
+use super::{Store, StoreError, parallel::in_parallel, stubs::check_staged_stub};
 use crate::engine::{
     log::{Snapshot, close},
     salvage::repair_staged,
@@ -61,7 +61,7 @@ impl Neighbours {
     }
 
     /// Where the writes of a volume are ordered, if that is another server.
-    pub(crate) fn sequencer(&self, volume: &Volume) -> Option<Neighbour> {
+    pub(crate) fn primary(&self, volume: &Volume) -> Option<Neighbour> {
         let config = volume.config();
         let first = config.members.first().filter(|_| config.state == VolumeState::Writable)?;
         if first.server == self.me { None } else { self.find(first.server) }
@@ -115,7 +115,7 @@ impl Store {
     /// Takes over configurations, several at a time: each takes some syncs.
     pub fn configure_all(&self, cluster: ClusterId, configs: &[VolumeConfig]) -> Vec<CopyReport> {
         let reports = Mutex::new(Vec::new());
-        side_by_side(configs, CONFIGURED_AT_ONCE, |config| {
+        in_parallel(configs, CONFIGURED_AT_ONCE, |config| {
             let report = self.configure(cluster, config.clone());
             reports.lock().extend(report);
         });

@@ -32,7 +32,7 @@ impl Unserved {
 
     /// Removes what interrupted creations left in a directory, and notes the volumes whose `.dat` went
     /// missing.
-    pub(crate) fn look_for_leftovers(&mut self, dir: &DataDir) -> io::Result<()> {
+    pub(crate) fn scan_leftovers(&mut self, dir: &DataDir) -> io::Result<()> {
         let disk = &**dir.files();
         let entries = disk.list(dir.path())?;
         warn_about_shards(disk, dir.path());

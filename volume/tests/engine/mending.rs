@@ -6,7 +6,7 @@ use std::io::IoSlice;
 use dulse_shared::id::ClusterId;
 use dulse_volume::{
     disk::{OpenMode, read_exact_at, simulated::SimulatedDisk, staged_path, write_all_at},
-    engine::log::{BadRecord, RecordBytes, bad_record, mend, sound_record},
+    engine::log::{BadRecord, RecordBytes, bad_record, intact_record, repair_record},
     reader::ReadError,
 };
 
@@ -25,7 +25,7 @@ fn copies() -> [(SimulatedDisk, Rig); 2] {
 }
 
 fn fetch(from: &Rig, bad: &BadRecord) -> Option<RecordBytes> {
-    let found = sound_record(&from.volume, bad).unwrap()?;
+    let found = intact_record(&from.volume, bad).unwrap()?;
     let mut bytes = vec![0; bad.len as usize];
     read_exact_at(&*found.dat, &mut bytes, found.range.start).unwrap();
     let checksum = crc32c::crc32c(&bytes);
@@ -42,7 +42,7 @@ fn whichever_bit_is_wrong_the_record_comes_back_from_another_copy() {
         disk.flip_beneath_cache(&rig.dat(), bit);
         let bad = bad_record(&rig.volume, key(spoiled)).unwrap();
         let record = fetch(&other, &bad).unwrap();
-        assert!(mend(&rig.volume, &bad, &record).unwrap(), "bit {bit}");
+        assert!(repair_record(&rig.volume, &bad, &record).unwrap(), "bit {bit}");
         assert_eq!(bad_record(&rig.volume, key(spoiled)), None);
         assert_eq!(rig.data(spoiled).unwrap(), format!("data of needle {spoiled}").as_bytes());
     }

@@ -15,7 +15,10 @@ use dulse_volume::{
         staged_path, write_all_at,
     },
     engine::{
-        log::{Errand, Heard, Line, Outbox, RecordBytes, Snapshot, Write, bad_record, close, mend},
+        log::{
+            Incoming, Job, Outbox, RecordBytes, SendQueue, Snapshot, Write, bad_record, close,
+            repair_record,
+        },
         open::Opener,
         volume::{Shared, Volume},
     },
@@ -58,8 +61,8 @@ enum Damage {
 struct Server {
     disk: SimulatedDisk,
     store: Store,
-    errands: UnboundedReceiver<Errand>,
-    lines: Vec<Line>,
+    jobs: UnboundedReceiver<Job>,
+    queues: Vec<SendQueue>,
     wants_file: bool,
 }
 
@@ -68,13 +71,13 @@ impl Server {
         let files: Arc<dyn Disk> = Arc::new(disk.clone());
         let dirs = [DirConfig::at(SIMULATED_DIR).with_limits(DirLimits::NONE)];
         let Opener { shared, default_width } = opener_at(Clock::manual(NOW_NS));
-        let (outbox, errands) = Outbox::new();
+        let (outbox, jobs) = Outbox::new();
         let shared = Arc::new(Shared { outbox, ..Arc::into_inner(shared).unwrap() });
         let dirs = open_data_dirs(&files, &dirs).unwrap();
         let store = Store::open(dirs, Opener { shared, default_width }).unwrap();
         store.join(cluster()).unwrap();
         store.shared().lease.extend(store.shared().clock.boot());
-        Self { disk, store, errands, lines: Vec::new(), wants_file: false }
+        Self { disk, store, jobs, queues: Vec::new(), wants_file: false }
     }
 
     fn restart(&mut self) {
@@ -116,19 +119,19 @@ impl Server {
     }
 
     /// The messages that it has sent since the last call.
-    fn sent(&mut self) -> Vec<Heard> {
-        while let Ok(errand) = self.errands.try_recv() {
-            match errand {
-                Errand::Carry(line) => self.lines.push(line),
-                Errand::Copy { .. } => self.wants_file = true,
-                Errand::Mend { .. } => {}
+    fn sent(&mut self) -> Vec<Incoming> {
+        while let Ok(job) = self.jobs.try_recv() {
+            match job {
+                Job::Carry(queue) => self.queues.push(queue),
+                Job::Copy { .. } => self.wants_file = true,
+                Job::Mend { .. } => {}
             }
         }
         let (from, mut sent) = (self.store.server(), Vec::new());
-        for line in &mut self.lines {
-            while let Ok(parcel) = line.parcels.try_recv() {
-                let records = parcel.records.map(|r| copied(read_range(&*r.dat, r.range)));
-                sent.push(Heard { from, message: parcel.message, records });
+        for queue in &mut self.queues {
+            while let Ok(outgoing) = queue.parcels.try_recv() {
+                let records = outgoing.records.map(|r| copied(read_range(&*r.dat, r.range)));
+                sent.push(Incoming { from, message: outgoing.message, records });
             }
         }
         sent
@@ -350,7 +353,9 @@ fn a_new_replica_reports_inherited_corruption_across_restarts_until_it_is_repair
         assert_eq!(pair.follower.data(4).unwrap(), b"444");
     }
     let volume = pair.follower.volume();
-    assert!(mend(&volume, &bad_record(&volume, key(3)).unwrap(), &copied(intact)).unwrap());
+    assert!(
+        repair_record(&volume, &bad_record(&volume, key(3)).unwrap(), &copied(intact)).unwrap()
+    );
     drop(volume);
     pair.follower.restart();
     assert!(!pair.follower.volume().report().has_bad_needles);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use dulse_volume::disk::{
-    DirEntry, Disk, Lock, OpenMode, Room, VolumeFile,
+    Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile,
     simulated::{EIO, SimulatedDisk},
 };
 
@@ -71,7 +71,7 @@ impl Disk for TroubledDisk {
         self.disk.is_there(path)
     }
 
-    fn room(&self, dir: &Path) -> io::Result<Room> {
+    fn room(&self, dir: &Path) -> io::Result<Capacity> {
         self.disk.room(dir)
     }
 

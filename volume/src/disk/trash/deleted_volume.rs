@@ -15,11 +15,11 @@ use crate::disk::VolumeName;
 const VOLUME_FILE: &str = "dat";
 /// What may lie beside a volume file, leftovers of a compaction included: none of them may be taken
 /// for a volume that is still wanted.
-const BESIDE: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
+const COMPANIONS: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 
 /// Whether files of a deleted volume end so.
 pub(super) fn is_file_of_one(kind: &str) -> bool {
-    kind == VOLUME_FILE || kind == SHARD || BESIDE.contains(&kind)
+    kind == VOLUME_FILE || kind == SHARD || COMPANIONS.contains(&kind)
 }
 
 /// The files of one replica in the trash.
@@ -34,7 +34,7 @@ impl Trash {
     /// Moves a volume's files here, durably, or what an earlier attempt left of them.
     pub fn take_volume(&self, name: &VolumeName, now_ns: u64) -> io::Result<()> {
         self.disk.create_dir(&self.path)?;
-        let files = self.names_beside()?;
+        let files = self.names_in_data_dir()?;
         let dat = name.with_suffix(VOLUME_FILE);
         if files.contains(&dat) {
             let kept = self.names()?;
@@ -44,7 +44,7 @@ impl Trash {
             let to = self.path.join(kept_name(&name.stem(), at_ns, VOLUME_FILE));
             self.disk.rename(&self.dir.join(&dat), &to)?;
         }
-        self.take_what_lay_beside(name)
+        self.take_companions(name)
     }
 
     /// Finishes the moves that a crash or an error interrupted; the volumes.
@@ -53,15 +53,15 @@ impl Trash {
         if kept.is_empty() {
             return Ok(Vec::new());
         }
-        let files = self.names_beside()?;
+        let files = self.names_in_data_dir()?;
         let is_moved = |name: &VolumeName| {
             !files.contains(&name.with_suffix(VOLUME_FILE)) && time_of(&kept, name).is_some()
         };
-        let beside = |file: &String| BESIDE.iter().find_map(|end| VolumeName::parse(file, end));
+        let beside = |file: &String| COMPANIONS.iter().find_map(|end| VolumeName::parse(file, end));
         let mut moved: Vec<VolumeName> = files.iter().filter_map(beside).filter(is_moved).collect();
         moved.dedup();
         for name in &moved {
-            self.take_what_lay_beside(name)?;
+            self.take_companions(name)?;
         }
         Ok(moved)
     }
@@ -92,14 +92,14 @@ impl Trash {
     }
 
     /// Sends the other files after the volume file, once its move is durable.
-    fn take_what_lay_beside(&self, name: &VolumeName) -> io::Result<()> {
+    fn take_companions(&self, name: &VolumeName) -> io::Result<()> {
         self.sync_move()?;
         let kept = self.names()?;
         let Some(at_ns) = time_of(&kept, name) else {
             return Ok(());
         };
-        let files = self.names_beside()?;
-        for end in BESIDE {
+        let files = self.names_in_data_dir()?;
+        for end in COMPANIONS {
             let (file, to) = (name.with_suffix(end), kept_name(&name.stem(), at_ns, end));
             // One that came with the volume file is of that, this one of another.
             if files.contains(&file) && !kept.contains(&to) {
@@ -114,7 +114,7 @@ impl Trash {
         self.disk.sync_dir(&self.dir)
     }
 
-    fn names_beside(&self) -> io::Result<Vec<String>> {
+    fn names_in_data_dir(&self) -> io::Result<Vec<String>> {
         Ok(self.disk.list(&self.dir)?.into_iter().map(|entry| entry.name).collect())
     }
 }

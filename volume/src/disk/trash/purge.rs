@@ -14,7 +14,7 @@ const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
 /// Torn ends: somebody may ask weeks later what happened.
 const KEEP_EVIDENCE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// The same, at least, on a disk that is short of room: it may be what lies there.
-const KEEP_EVIDENCE_WITHOUT_ROOM: Duration = Duration::from_secs(24 * 3600);
+const KEEP_EVIDENCE_WHEN_LOW: Duration = Duration::from_secs(24 * 3600);
 
 /// What is purged together: a shard, the files of one deleted volume, or a torn tail. Entries are ordered as they
 /// are purged.
@@ -76,7 +76,7 @@ impl Entry {
         match self.kind {
             EntryKind::Shard | EntryKind::Volume => age >= KEEP_VOLUME || is_low(),
             EntryKind::Evidence => {
-                age >= KEEP_EVIDENCE || (age >= KEEP_EVIDENCE_WITHOUT_ROOM && is_low())
+                age >= KEEP_EVIDENCE || (age >= KEEP_EVIDENCE_WHEN_LOW && is_low())
             }
         }
     }

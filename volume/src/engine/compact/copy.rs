@@ -58,10 +58,10 @@ pub(super) struct Copy<'a> {
     /// Up to where the old file was copied, and the index of the record there.
     pub(super) copied_to: u64,
     copied_index: LogIndex,
-    is_sequencer: bool,
+    is_primary: bool,
     synced_len: u64,
     pending: Pending,
-    round: RoundSum,
+    round: RoundDigest,
 }
 
 /// The file that is compacted.
@@ -76,23 +76,23 @@ struct Source {
 /// What was chosen and not written yet: neighbouring stretches of the old file, and their rows.
 #[derive(Debug, Default)]
 struct Pending {
-    stretches: Vec<Range<u64>>,
+    ranges: Vec<Range<u64>>,
     bytes: u64,
     rows: Vec<IndexRow>,
 }
 
 /// What a round copied: to be found again on the disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-struct RoundSum {
+struct RoundDigest {
     from: u64,
     records: u64,
-    sum: u32,
+    checksum: u32,
 }
 
 impl<'a> Copy<'a> {
     /// Empty files beside the old ones.
     pub(super) fn begin(volume: &'a Arc<Volume>, claim: &'a Claim) -> io::Result<Self> {
-        let (source, copied_to, index, is_sequencer) = {
+        let (source, copied_to, index, is_primary) = {
             // Between two batches, so that the log's end and its index are of one moment.
             let log = volume.log();
             let published = volume.published();
@@ -132,10 +132,10 @@ impl<'a> Copy<'a> {
             own_from: None,
             copied_to,
             copied_index: index,
-            is_sequencer,
+            is_primary,
             synced_len: 0,
             pending: Pending::default(),
-            round: RoundSum { from: first, ..RoundSum::default() },
+            round: RoundDigest { from: first, ..RoundDigest::default() },
         })
     }
 
@@ -165,8 +165,8 @@ impl<'a> Copy<'a> {
         let (mut from, mut expired) = (0, Vec::new());
         let mut steps = Steps { pace, reached: 0 };
         while from < self.copied_to {
-            let stretch = from..self.copied_to;
-            let live = live_entries(self.volume, self.source.revision, stretch);
+            let range = from..self.copied_to;
+            let live = live_entries(self.volume, self.source.revision, range);
             let (entries, end) = live.ok_or(CompactionError::Busy)?;
             for entry in entries {
                 let record = self.read_live(&mut scanner, entry)?;
@@ -195,7 +195,7 @@ impl<'a> Copy<'a> {
     /// Lets the log follow what the new file holds so far, in which own records begin at `own_from`.
     pub(super) fn begin_log(&mut self, own_from: u64) {
         (self.own_from, self.log.offset) = (Some(own_from), self.len);
-        self.round = RoundSum { from: self.len, ..RoundSum::default() };
+        self.round = RoundDigest { from: self.len, ..RoundDigest::default() };
     }
 
     fn read_live(
@@ -253,7 +253,7 @@ impl<'a> Copy<'a> {
     /// for expired is only hidden, until the clock is set right: deleted it would be gone.
     fn has_expired(&self, record: &Scanned) -> bool {
         // A stub does not know when its needles were written, which an expiry has to name.
-        if !self.is_sequencer || self.source.dat.stub().is_some() {
+        if !self.is_primary || self.source.dat.stub().is_some() {
             return false;
         }
         let is_over = |now_secs| record.expires_at_secs.is_some_and(|at| at <= now_secs);
@@ -263,8 +263,8 @@ impl<'a> Copy<'a> {
 
     /// Deletes what has expired as a client would. What was written anew meanwhile stays.
     fn delete(&mut self, expired: &mut Vec<Write>) -> Result<(), CompactionError> {
-        for answer in enqueue_all(self.volume, std::mem::take(expired)) {
-            match answer {
+        for outcome in enqueue_all(self.volume, std::mem::take(expired)) {
+            match outcome {
                 Ok(_) => self.expired += 1,
                 Err(WriteError::NotFound) => {}
                 Err(error) => return Err(CompactionError::Expire(error)),
@@ -294,12 +294,12 @@ impl<'a> Copy<'a> {
     }
 
     fn write_pending(&mut self) -> io::Result<()> {
-        let Pending { stretches, rows, .. } = std::mem::take(&mut self.pending);
+        let Pending { ranges, rows, .. } = std::mem::take(&mut self.pending);
         let mut buffer = Vec::new();
-        for stretch in stretches {
-            let mut position = stretch.start;
-            while position < stretch.end {
-                let piece = (stretch.end - position).min(STEP_BYTES);
+        for range in ranges {
+            let mut position = range.start;
+            while position < range.end {
+                let piece = (range.end - position).min(STEP_BYTES);
                 let filled = buffer.len();
                 buffer.resize(filled + usize::try_from(piece).map_err(io::Error::other)?, 0);
                 read_exact_at(&*self.source.dat, &mut buffer[filled..], position)?;
@@ -343,7 +343,7 @@ impl<'a> Copy<'a> {
         let from = self.round.from;
         let start = from / CACHED_AS_ONE_BYTES * CACHED_AS_ONE_BYTES;
         self.dat.forget_cached(start..self.len)?;
-        let mut found = RoundSum { from, ..RoundSum::default() };
+        let mut found = RoundDigest { from, ..RoundDigest::default() };
         let own_from = self.own_from.unwrap_or(u64::MAX);
         let mut scanner = Scanner::new(&*self.dat, self.source.version, own_from, from, self.len)
             .in_small_steps();
@@ -360,27 +360,27 @@ impl<'a> Copy<'a> {
             }
         }
         steps.pause(scanner.position())?;
-        let next = RoundSum { from: self.len, ..RoundSum::default() };
+        let next = RoundDigest { from: self.len, ..RoundDigest::default() };
         let copied = std::mem::replace(&mut self.round, next);
         if found == copied { Ok(()) } else { Err(CompactionError::Differs) }
     }
 }
 
 impl Pending {
-    fn add(&mut self, stretch: Range<u64>, row: IndexRow) {
-        self.bytes += stretch.end - stretch.start;
+    fn add(&mut self, range: Range<u64>, row: IndexRow) {
+        self.bytes += range.end - range.start;
         self.rows.push(row);
-        match self.stretches.last_mut() {
-            Some(last) if last.end == stretch.start => last.end = stretch.end,
-            _ => self.stretches.push(stretch),
+        match self.ranges.last_mut() {
+            Some(last) if last.end == range.start => last.end = range.end,
+            _ => self.ranges.push(range),
         }
     }
 }
 
-impl RoundSum {
+impl RoundDigest {
     fn take(&mut self, record: &Scanned) {
         self.records += 1;
-        self.sum = crc32c::crc32c_append(self.sum, &record.sum.to_be_bytes());
+        self.checksum = crc32c::crc32c_append(self.checksum, &record.sum.to_be_bytes());
     }
 }
 

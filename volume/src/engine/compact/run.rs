@@ -161,7 +161,7 @@ fn rewrite(
     let claim = claim_space(volume, output)?;
     let compacted = copy_and_swap(volume, output, &claim, pace);
     match &compacted {
-        Err(_) => give_up(volume),
+        Err(_) => abort(volume),
         Ok(_) => {
             if let Err(error) = volume.checkpoint() {
                 tracing::warn!(
@@ -239,7 +239,7 @@ fn announce(volume: &Volume, copy: &Copy<'_>) -> Result<(), CompactionError> {
 }
 
 /// Removes what was begun, unless a start may still need it.
-fn give_up(volume: &Volume) {
+fn abort(volume: &Volume) {
     let mut log = volume.log();
     if volume.condition() == Condition::Failed {
         return;

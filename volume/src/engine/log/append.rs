@@ -18,9 +18,9 @@ use crate::{
 /// Spooled bytes in memory at a time: they stay in the processor's cache from the read to the write.
 const PIECE_BYTES: usize = 256 << 10;
 /// The disk is told of this many bytes at a time: some milliseconds of its work.
-const STRETCH_BYTES: u64 = 8 << 20;
+const WRITEBACK_BYTES: u64 = 8 << 20;
 /// The same for data in memory, whose needles are smaller.
-const MEMORY_STRETCH_BYTES: usize = 2 << 20;
+const MEMORY_WRITEBACK_BYTES: usize = 2 << 20;
 
 /// What is to be written.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub enum RecordBytes {
 }
 
 /// Why records could not be laid.
-pub(super) enum LayError {
+pub(super) enum AppendError {
     /// The volume file did not take them.
     Volume(io::Error),
     /// A spool file does not give back what was put there.
@@ -57,30 +57,30 @@ impl RecordBytes {
 
 /// Writes `records` from `start` on with `zeros` behind them, or without if there is no room for
 /// those; how many it was.
-pub(super) fn lay(
+pub(super) fn append_records(
     dat: &dyn VolumeFile,
     records: &[&RecordBytes],
     zeros: u64,
     start: u64,
-) -> Result<u64, LayError> {
-    match lay_once(dat, records, zeros, start) {
+) -> Result<u64, AppendError> {
+    match try_append(dat, records, zeros, start) {
         Ok(()) => Ok(zeros),
-        Err(LayError::Volume(error)) if zeros > 0 && is_out_of_room(&error) => {
+        Err(AppendError::Volume(error)) if zeros > 0 && is_out_of_space(&error) => {
             // What was written of them takes the room that others need.
-            dat.truncate(start).map_err(LayError::Volume)?;
-            lay_once(dat, records, 0, start).map(|()| 0)
+            dat.truncate(start).map_err(AppendError::Volume)?;
+            try_append(dat, records, 0, start).map(|()| 0)
         }
         Err(error) => Err(error),
     }
 }
 
-fn lay_once(
+fn try_append(
     dat: &dyn VolumeFile,
     records: &[&RecordBytes],
     zeros: u64,
     start: u64,
-) -> Result<(), LayError> {
-    let mut end = End { dat, position: start };
+) -> Result<(), AppendError> {
+    let mut end = Cursor { dat, position: start };
     let mut slices = Vec::with_capacity(records.len() * 3);
     for record in records {
         match record {
@@ -98,16 +98,16 @@ fn lay_once(
 }
 
 /// Up to where the volume file is written.
-struct End<'a> {
+struct Cursor<'a> {
     dat: &'a dyn VolumeFile,
     position: u64,
 }
 
-impl End<'_> {
+impl Cursor<'_> {
     /// Writes what the slices hold and empties the list.
-    fn write(&mut self, slices: &mut Vec<IoSlice<'_>>) -> Result<(), LayError> {
+    fn write(&mut self, slices: &mut Vec<IoSlice<'_>>) -> Result<(), AppendError> {
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
-        write_all_at(self.dat, slices, self.position).map_err(LayError::Volume)?;
+        write_all_at(self.dat, slices, self.position).map_err(AppendError::Volume)?;
         slices.clear();
         self.position += len as u64;
         Ok(())
@@ -119,12 +119,12 @@ impl End<'_> {
         data: &'a NeedleData,
         checksum: u32,
         slices: &mut Vec<IoSlice<'a>>,
-    ) -> Result<(), LayError> {
+    ) -> Result<(), AppendError> {
         match data {
-            NeedleData::Memory(bytes) if bytes.len() >= MEMORY_STRETCH_BYTES => {
-                for stretch in bytes.chunks(MEMORY_STRETCH_BYTES) {
+            NeedleData::Memory(bytes) if bytes.len() >= MEMORY_WRITEBACK_BYTES => {
+                for chunk in bytes.chunks(MEMORY_WRITEBACK_BYTES) {
                     let start = self.position;
-                    slices.push(IoSlice::new(stretch));
+                    slices.push(IoSlice::new(chunk));
                     self.write(slices)?;
                     self.dat.begin_writeback(start..self.position);
                 }
@@ -139,33 +139,33 @@ impl End<'_> {
     }
 
     /// Copies what is spooled, if it still has its sum.
-    fn copy(&mut self, spool: &Spool, checksum: u32) -> Result<(), LayError> {
+    fn copy(&mut self, spool: &Spool, checksum: u32) -> Result<(), AppendError> {
         let mut buffer = vec![0; PIECE_BYTES];
-        let (mut copied, mut sum, mut begun_to) = (0, 0, self.position);
+        let (mut copied, mut computed, mut begun_to) = (0, 0, self.position);
         while copied < spool.len() {
             let left = usize::try_from(spool.len() - copied).unwrap_or(usize::MAX);
             let piece = &mut buffer[..left.min(PIECE_BYTES)];
-            spool.read_exact_at(piece, copied).map_err(LayError::Spool)?;
-            sum = append_crc(sum, piece);
+            spool.read_exact_at(piece, copied).map_err(AppendError::Spool)?;
+            computed = append_crc(computed, piece);
             copied += piece.len() as u64;
             self.write(&mut vec![IoSlice::new(piece)])?;
-            if self.position - begun_to >= STRETCH_BYTES {
+            if self.position - begun_to >= WRITEBACK_BYTES {
                 self.dat.begin_writeback(begun_to..self.position);
                 begun_to = self.position;
             }
         }
         self.dat.begin_writeback(begun_to..self.position);
-        if sum == checksum {
+        if computed == checksum {
             return Ok(());
         }
         let reason = format!(
             "checksum mismatch in the upload's temporary file: expected {checksum:08x}, computed \
-             {sum:08x}"
+             {computed:08x}"
         );
-        Err(LayError::Spool(io::Error::new(io::ErrorKind::InvalidData, reason)))
+        Err(AppendError::Spool(io::Error::new(io::ErrorKind::InvalidData, reason)))
     }
 }
 
-pub(super) fn is_out_of_room(error: &io::Error) -> bool {
+pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

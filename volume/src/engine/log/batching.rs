@@ -24,8 +24,8 @@ pub(super) struct Waiting {
 
 impl Waiting {
     pub(super) fn push(&mut self, queued: Queued) {
-        let line = if queued.write.is_large() { &mut self.large } else { &mut self.small };
-        line.push_back(queued);
+        let lane = if queued.write.is_large() { &mut self.large } else { &mut self.small };
+        lane.push_back(queued);
     }
 
     pub(super) fn len(&self) -> usize {

@@ -14,7 +14,7 @@ use dulse_shared::{
 };
 
 use super::{
-    commit::Brought,
+    commit::Payload,
     fill::FillAhead,
     sidecar::{Checkpoint, FileFacts, Sidecar},
     volume_log::Log,
@@ -32,7 +32,7 @@ const CHECKPOINT_BYTES: u64 = 64 << 20;
 /// And a checkpoint of a volume that is written to is never older than this.
 const CHECKPOINT_AGE: Duration = Duration::from_secs(10);
 /// A configuration that is told again within this time changes nothing: whoever joins has asked for the log.
-const REPEATED: Duration = Duration::from_secs(5);
+const REPEAT_WINDOW: Duration = Duration::from_secs(5);
 
 impl Volume {
     /// Writes a checkpoint, so that a restart reads only what comes after.
@@ -66,7 +66,7 @@ impl Volume {
         let is_target = config.state == VolumeState::Repairing { target: self.me.server };
         if let Some(first) = config.members.first().filter(|first| is_target && **first != self.me)
         {
-            self.shared.outbox.copy(self.id(), first.server);
+            self.shared.outbox.request_transfer(self.id(), first.server);
         }
         Ok(LogReport { tip: None, ..report })
     }
@@ -77,12 +77,12 @@ fn adopt_config(
     cluster: ClusterId,
     config: VolumeConfig,
 ) -> io::Result<LogReport> {
-    let mut log = volume.log_soon()?;
+    let mut log = volume.try_lock_log()?;
     if volume.obstacle.condition() == Some(Condition::Deleted) {
         return Err(io::Error::other("the volume was deleted and can no longer be reconfigured"));
     }
     let now = volume.clock().boot();
-    let is_recent = log.configured_at.is_some_and(|at| now.since(at) < REPEATED);
+    let is_recent = log.configured_at.is_some_and(|at| now.since(at) < REPEAT_WINDOW);
     if config.epoch < log.config.epoch || (config.epoch == log.config.epoch && is_recent) {
         return Ok(log.replica.report());
     }
@@ -93,7 +93,7 @@ fn adopt_config(
     let before = std::mem::replace(&mut log.config, config.clone().into());
     (log.cluster, log.configured_at) = (cluster, Some(now));
     let event = Event::Configured(Box::new(config.clone()));
-    let stepped = log.step(event, volume, &Brought::Nothing).map_err(io::Error::other);
+    let stepped = log.step(event, volume, &Payload::Nothing).map_err(io::Error::other);
     let accepted = stepped.and_then(|()| {
         let is_due = was_foreign || log.sidecar_is_unknown;
         if is_due { log.write_sidecar(volume) } else { Ok(()) }
@@ -107,15 +107,15 @@ fn adopt_config(
         volume.fail("writing the sidecar file", &error);
         log.replica.step(Event::DiskFailed, &mut Vec::new());
     }
-    log.settle(volume);
+    log.sync_and_commit(volume);
     if let Some(stub) = volume.published().dat.stub() {
         stub.follow(&config);
     }
     let served = Served::new(config, &log.replica, log.indexed);
     *volume.served.write() = served;
-    let (report, answers) = (log.replica.report(), std::mem::take(&mut log.answers));
+    let (report, responses) = (log.replica.report(), std::mem::take(&mut log.responses));
     drop(log);
-    send_all(answers);
+    send_all(responses);
     Ok(report)
 }
 

@@ -39,7 +39,7 @@ impl Existing {
 
 /// Why a record is no proof of anything.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unread {
+pub(super) enum RecordError {
     /// The disk does not give its bytes.
     #[error(transparent)]
     Disk(#[from] io::Error),
@@ -48,7 +48,7 @@ pub(super) enum Unread {
     Other,
     /// This is its head, and not all of it verifies.
     #[error("the needle's record in the volume file is corrupt")]
-    Damaged([u8; HEAD_LEN]),
+    Corrupt([u8; HEAD_LEN]),
 }
 
 impl Volume {
@@ -66,21 +66,21 @@ impl Volume {
         let Some(record) = located else {
             return Ok(None);
         };
-        let unread = match read_ends(self, key, &record) {
+        let failure = match read_ends(self, key, &record) {
             Ok(existing) => return Ok(Some(existing)),
-            Err(Unread::Disk(error)) if !self.scrubbed.has_bad_needle_at(record.place()) => {
+            Err(RecordError::Disk(error)) if !self.scrubbed.has_bad_needle_at(record.place()) => {
                 return Err(error);
             }
-            Err(unread) => unread,
+            Err(failure) => failure,
         };
-        let stored = match &unread {
-            Unread::Disk(_) | Unread::Other => cookie,
-            Unread::Damaged(head) => cookie_of(self, *head, &record, cookie),
+        let stored = match &failure {
+            RecordError::Disk(_) | RecordError::Other => cookie,
+            RecordError::Corrupt(head) => cookie_of(self, *head, &record, cookie),
         };
         if stored == cookie {
             tracing::warn!(
                 volume = %self.id(), %key, offset = record.offset,
-                "overwriting or deleting an unreadable needle: {unread}"
+                "overwriting or deleting an unreadable needle: {failure}"
             );
         }
         Ok(Some(Existing {
@@ -97,23 +97,23 @@ pub(super) fn read_ends(
     volume: &Volume,
     key: NeedleKey,
     record: &Located,
-) -> Result<Existing, Unread> {
+) -> Result<Existing, RecordError> {
     if let Some(stub) = record.dat.stub().filter(|stub| stub.is_in_base(record.offset)) {
         let (size, cookie) = (record.size, stub.row_at(record.offset)?.cookie);
         return Ok(Existing { size, cookie, ts: Ts::default(), is_committed: true });
     }
     let mut bytes = [0; HEAD_LEN];
     read_exact_at(&*record.dat, &mut bytes, record.offset)?;
-    if !is_nearly(&bytes, key) {
-        return Err(Unread::Other);
+    if !has_key_within_one_bit(&bytes, key) {
+        return Err(RecordError::Other);
     }
-    let damaged = |_| Unread::Damaged(bytes);
-    let head = Head::parse(&bytes, volume.version()).map_err(damaged)?;
+    let corrupt = |_| RecordError::Corrupt(bytes);
+    let head = Head::parse(&bytes, volume.version()).map_err(corrupt)?;
     let NeedleHeader { key: found, cookie, size: body } = *head.header();
     if (found, body) != (key, record.body_len()) {
-        return Err(Unread::Damaged(bytes));
+        return Err(RecordError::Corrupt(bytes));
     }
-    let tail = read_tail(&head, record)?.map_err(damaged)?;
+    let tail = read_tail(&head, record)?.map_err(corrupt)?;
     Ok(Existing { size: record.size, cookie, ts: tail.ts, is_committed: true })
 }
 
@@ -139,7 +139,7 @@ fn cookie_of(
 }
 
 /// Whether a head is that of `key`, but for one bit.
-fn is_nearly(head: &[u8; HEAD_LEN], key: NeedleKey) -> bool {
+fn has_key_within_one_bit(head: &[u8; HEAD_LEN], key: NeedleKey) -> bool {
     let [_, _, _, _, k0, k1, k2, k3, k4, k5, k6, k7, ..] = *head;
     let found = u64::from_be_bytes([k0, k1, k2, k3, k4, k5, k6, k7]);
     (found ^ key.as_u64()).count_ones() <= 1

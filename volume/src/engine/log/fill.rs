@@ -35,7 +35,7 @@ impl FillAhead {
     }
 
     /// How many zeros shall follow records that are to lie from `start` to `end`.
-    pub(super) fn zeros_behind(&self, start: u64, end: u64) -> u64 {
+    pub(super) fn zeros_after(&self, start: u64, end: u64) -> u64 {
         let appended = end.saturating_sub(start);
         if end <= self.filled_to || appended >= UNFILLED_FROM_BYTES {
             return 0;
@@ -94,7 +94,7 @@ mod tests {
         for _ in 0..2000 {
             let start = end;
             end += 1096;
-            let zeros = fill.zeros_behind(start, end);
+            let zeros = fill.zeros_after(start, end);
             fill.reaches(end + zeros);
             if zeros > 0 {
                 assert_eq!((end + zeros) % PAGE_BYTES, 0);
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn a_large_append_writes_none() {
         let fill = FillAhead::at_rest(8);
-        assert_eq!(fill.zeros_behind(8, 8 + UNFILLED_FROM_BYTES), 0);
+        assert_eq!(fill.zeros_after(8, 8 + UNFILLED_FROM_BYTES), 0);
     }
 
     #[test]

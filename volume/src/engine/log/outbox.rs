@@ -21,13 +21,13 @@ use tokio_util::sync::CancellationToken;
 use crate::{disk::VolumeFile, replica::Message};
 
 /// Parcels that wait on one line. A repair queues one for each epoch that the other replica missed.
-const MAX_PARCELS: usize = 64 << 10;
+const MAX_QUEUED_MESSAGES: usize = 64 << 10;
 /// Suspect needles that wait to be verified. Others are reported again by their next read or scrub.
 const MAX_SUSPECTS: usize = 1_024;
 
 /// A message, and where its records lie if it brings any.
 #[derive(Clone, Debug)]
-pub struct Parcel {
+pub struct Outgoing {
     pub message: Message,
     pub records: Option<Records>,
 }
@@ -42,17 +42,17 @@ pub struct Records {
 /// What one volume has to tell one server, in order. Whoever drops it lost what was in it: the volume
 /// then needs a new epoch.
 #[derive(Debug)]
-pub struct Line {
+pub struct SendQueue {
     pub volume: VolumeId,
     pub to: ServerId,
-    pub parcels: UnboundedReceiver<Parcel>,
+    pub parcels: UnboundedReceiver<Outgoing>,
     pub(crate) backlog: Arc<Backlog>,
 }
 
 /// How far the receiver of a line lags.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
-    parcels: AtomicUsize,
+    queued: AtomicUsize,
     /// Cancelled when a parcel was dropped because the line was full.
     pub(crate) overflow: CancellationToken,
 }
@@ -60,21 +60,21 @@ pub(crate) struct Backlog {
 impl Backlog {
     /// A parcel was taken from the line.
     pub(crate) fn release(&self) {
-        self.parcels.fetch_sub(1, Ordering::Relaxed);
+        self.queued.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 #[derive(Debug)]
-struct LineSender {
-    parcels: UnboundedSender<Parcel>,
+struct QueueSender {
+    parcels: UnboundedSender<Outgoing>,
     backlog: Arc<Backlog>,
 }
 
 /// What is to be done between servers.
 #[derive(Debug)]
-pub enum Errand {
+pub enum Job {
     /// To carry these parcels.
-    Carry(Line),
+    Carry(SendQueue),
     /// To copy the whole volume from a server, and put that in the place of the copy here.
     Copy { volume: VolumeId, from: ServerId },
     /// To take records from another copy where the disk here gives wrong ones: those that are known, and
@@ -85,57 +85,57 @@ pub enum Errand {
 /// Takes errands of all volumes. It never waits: parcels are places in files, not their bytes.
 #[derive(Debug)]
 pub struct Outbox {
-    lines: Mutex<HashMap<(VolumeId, ServerId), LineSender>>,
+    queues: Mutex<HashMap<(VolumeId, ServerId), QueueSender>>,
     suspects: AtomicUsize,
-    errands: UnboundedSender<Errand>,
+    jobs: UnboundedSender<Job>,
 }
 
 impl Outbox {
     /// An empty one, and where its errands come out.
-    pub fn new() -> (Self, UnboundedReceiver<Errand>) {
-        let (errands, taken) = unbounded_channel();
-        (Self { lines: Mutex::default(), suspects: AtomicUsize::new(0), errands }, taken)
+    pub fn new() -> (Self, UnboundedReceiver<Job>) {
+        let (jobs, receiver) = unbounded_channel();
+        (Self { queues: Mutex::default(), suspects: AtomicUsize::new(0), jobs }, receiver)
     }
 
     /// Nobody takes errands once the server stops.
-    pub(super) fn copy(&self, volume: VolumeId, from: ServerId) {
-        drop(self.errands.send(Errand::Copy { volume, from }));
+    pub(super) fn request_transfer(&self, volume: VolumeId, from: ServerId) {
+        drop(self.jobs.send(Job::Copy { volume, from }));
     }
 
     /// The same.
     pub fn mend(&self, volume: VolumeId, suspect: Option<NeedleKey>) {
         if suspect.is_none() || reserve(&self.suspects, MAX_SUSPECTS) {
-            drop(self.errands.send(Errand::Mend { volume, suspect }));
+            drop(self.jobs.send(Job::Mend { volume, suspect }));
         }
     }
 
-    /// The suspect of an [`Errand::Mend`] was verified.
+    /// The suspect of an [`Job::Mend`] was verified.
     pub(crate) fn release_suspect(&self) {
         self.suspects.fetch_sub(1, Ordering::Relaxed);
     }
 
-    pub(super) fn send(&self, volume: VolumeId, to: ServerId, parcel: Parcel) {
-        let mut lines = self.lines.lock();
-        let sent = match lines.get(&(volume, to)) {
-            Some(line) if line.parcels.is_closed() => Err(parcel),
-            Some(line) if reserve(&line.backlog.parcels, MAX_PARCELS) => {
-                line.parcels.send(parcel).map_err(|unsent| unsent.0)
+    pub(super) fn send(&self, volume: VolumeId, to: ServerId, outgoing: Outgoing) {
+        let mut queues = self.queues.lock();
+        let sent = match queues.get(&(volume, to)) {
+            Some(queue) if queue.parcels.is_closed() => Err(outgoing),
+            Some(queue) if reserve(&queue.backlog.queued, MAX_QUEUED_MESSAGES) => {
+                queue.parcels.send(outgoing).map_err(|unsent| unsent.0)
             }
-            Some(line) => {
+            Some(queue) => {
                 // As if its connection broke: the volume gets a new epoch.
-                line.backlog.overflow.cancel();
-                lines.remove(&(volume, to));
+                queue.backlog.overflow.cancel();
+                queues.remove(&(volume, to));
                 return;
             }
-            None => Err(parcel),
+            None => Err(outgoing),
         };
-        if let Err(parcel) = sent {
-            let (line, parcels) = unbounded_channel();
-            drop(line.send(parcel));
-            let backlog = Arc::new(Backlog { parcels: 1.into(), ..Backlog::default() });
-            lines.retain(|_, line| !line.parcels.is_closed());
-            lines.insert((volume, to), LineSender { parcels: line, backlog: backlog.clone() });
-            drop(self.errands.send(Errand::Carry(Line { volume, to, parcels, backlog })));
+        if let Err(outgoing) = sent {
+            let (queue, parcels) = unbounded_channel();
+            drop(queue.send(outgoing));
+            let backlog = Arc::new(Backlog { queued: 1.into(), ..Backlog::default() });
+            queues.retain(|_, queue| !queue.parcels.is_closed());
+            queues.insert((volume, to), QueueSender { parcels: queue, backlog: backlog.clone() });
+            drop(self.jobs.send(Job::Carry(SendQueue { volume, to, parcels, backlog })));
         }
     }
 }
@@ -151,37 +151,38 @@ mod tests {
     use dulse_shared::{id::LogIndex, wire::Epoch};
 
     use super::*;
-    use crate::replica::Word;
+    use crate::replica::MessageBody;
 
     #[test]
-    fn a_line_that_is_not_drained_is_abandoned_at_its_limit() {
-        let (outbox, mut errands) = Outbox::new();
+    fn a_send_queue_that_is_not_drained_is_abandoned_at_its_limit() {
+        let (outbox, mut jobs) = Outbox::new();
         let send = || {
-            let message = Message { epoch: Epoch(1), word: Word::Stored { end: LogIndex(0) } };
-            outbox.send(VolumeId::new(1).unwrap(), 2.into(), Parcel { message, records: None });
+            let message =
+                Message { epoch: Epoch(1), word: MessageBody::Stored { end: LogIndex(0) } };
+            outbox.send(VolumeId::new(1).unwrap(), 2.into(), Outgoing { message, records: None });
         };
-        (0..MAX_PARCELS).for_each(|_| send());
-        let Ok(Errand::Carry(mut line)) = errands.try_recv() else { panic!("no line") };
-        line.parcels.try_recv().unwrap();
-        line.backlog.release();
+        (0..MAX_QUEUED_MESSAGES).for_each(|_| send());
+        let Ok(Job::Carry(mut queue)) = jobs.try_recv() else { panic!("no queue") };
+        queue.parcels.try_recv().unwrap();
+        queue.backlog.release();
         send();
-        assert!(!line.backlog.overflow.is_cancelled());
+        assert!(!queue.backlog.overflow.is_cancelled());
         send();
-        assert!(line.backlog.overflow.is_cancelled());
+        assert!(queue.backlog.overflow.is_cancelled());
         send();
-        assert_eq!(line.parcels.len(), MAX_PARCELS);
-        assert!(matches!(errands.try_recv(), Ok(Errand::Carry(next)) if next.parcels.len() == 1));
+        assert_eq!(queue.parcels.len(), MAX_QUEUED_MESSAGES);
+        assert!(matches!(jobs.try_recv(), Ok(Job::Carry(next)) if next.parcels.len() == 1));
     }
 
     #[test]
     fn failing_reads_queue_a_limited_number_of_suspects() {
-        let (outbox, errands) = Outbox::new();
+        let (outbox, jobs) = Outbox::new();
         let report = |key| outbox.mend(VolumeId::new(1).unwrap(), key);
         (0..2 * MAX_SUSPECTS).for_each(|_| report(NeedleKey::new(7)));
-        assert_eq!(errands.len(), MAX_SUSPECTS);
+        assert_eq!(jobs.len(), MAX_SUSPECTS);
         report(None);
         outbox.release_suspect();
         report(NeedleKey::new(7));
-        assert_eq!(errands.len(), MAX_SUSPECTS + 2);
+        assert_eq!(jobs.len(), MAX_SUSPECTS + 2);
     }
 }

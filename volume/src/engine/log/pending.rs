@@ -19,7 +19,7 @@ pub(in crate::engine) struct Pending {
     records: VecDeque<NewRecord>,
     /// Since when the first of them waits.
     since: Option<BootTime>,
-    clients: VecDeque<Waiting>,
+    waiters: VecDeque<Waiter>,
 }
 
 /// A record that is in the file.
@@ -31,7 +31,7 @@ pub(super) struct NewRecord {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct Waiter {
     /// It is answered once every record before this index is committed.
     until: LogIndex,
     client: Client,
@@ -62,7 +62,7 @@ impl Pending {
 
     /// Has a client wait for what its outcome rests on.
     pub(super) fn wait(&mut self, until: LogIndex, client: Client, outcome: Outcome) {
-        self.clients.push_back(Waiting { until, client, outcome });
+        self.waiters.push_back(Waiter { until, client, outcome });
     }
 
     /// Gives the first records away, which are committed.
@@ -83,22 +83,25 @@ impl Pending {
     }
 
     /// Forgets all but the first records.
-    pub(super) fn cut(&mut self, count: usize) {
+    pub(super) fn truncate(&mut self, count: usize) {
         self.records.truncate(count);
     }
 
     /// Those who wait for nothing from `end` on, and what they are told.
-    pub(super) fn answered(
+    pub(super) fn take_committed_waiters(
         &mut self,
         end: LogIndex,
     ) -> impl Iterator<Item = (Client, Outcome)> + '_ {
-        let count = self.clients.partition_point(|waiting| waiting.until <= end);
-        self.clients.drain(..count).map(|waiting| (waiting.client, waiting.outcome))
+        let count = self.waiters.partition_point(|waiter| waiter.until <= end);
+        self.waiters.drain(..count).map(|waiter| (waiter.client, waiter.outcome))
     }
 
     /// Those who wait for records from `end` on.
-    pub(super) fn waiting_behind(&mut self, end: LogIndex) -> impl Iterator<Item = Client> + '_ {
-        let kept = self.clients.partition_point(|waiting| waiting.until <= end);
-        self.clients.drain(kept..).map(|waiting| waiting.client)
+    pub(super) fn take_waiters_after(
+        &mut self,
+        end: LogIndex,
+    ) -> impl Iterator<Item = Client> + '_ {
+        let kept = self.waiters.partition_point(|waiter| waiter.until <= end);
+        self.waiters.drain(kept..).map(|waiter| waiter.client)
     }
 }

@@ -15,7 +15,7 @@ use crate::replica::Message;
 /// Writes that may wait for one volume. Their bytes are bounded where they were received.
 const MAX_QUEUED: usize = 16 << 10;
 /// Messages of other members that may wait: those that come while one sync lasts.
-const MAX_HEARD: usize = 32;
+const MAX_INCOMING: usize = 32;
 
 pub type Outcome = Result<Written, WriteError>;
 
@@ -28,7 +28,7 @@ pub struct Queue {
 #[derive(Debug, Default)]
 struct QueueState {
     waiting: Waiting,
-    heard: Vec<Heard>,
+    incoming: Vec<Incoming>,
     /// While the thread sleeps: how many writes shall wake it.
     wakes_at: Option<usize>,
     has_thread: bool,
@@ -47,7 +47,7 @@ pub(in crate::engine) type Client = Reply<Outcome>;
 
 /// What another member of the volume said.
 #[derive(Debug)]
-pub struct Heard {
+pub struct Incoming {
     pub from: ServerId,
     pub message: Message,
     /// The records that came with it.
@@ -57,7 +57,7 @@ pub struct Heard {
 /// What comes next for the thread.
 pub(super) enum Next {
     Batch(Vec<Queued>),
-    Heard(Vec<Heard>),
+    Incoming(Vec<Incoming>),
     /// Nothing came for a while.
     Rest,
     End,
@@ -93,9 +93,9 @@ impl Queue {
     }
 
     /// Adds what another member said; an error if there is no thread to take it.
-    pub(super) fn hear(
+    pub(super) fn push_incoming(
         &self,
-        heard: Heard,
+        incoming: Incoming,
         spawn_thread: impl FnOnce() -> std::io::Result<()>,
     ) -> Result<(), NotQueued> {
         let mut state = self.state.lock();
@@ -103,7 +103,7 @@ impl Queue {
             return Err(NotQueued);
         }
         state.has_thread = true;
-        state.heard.push(heard);
+        state.incoming.push(incoming);
         drop(state);
         self.wake.notify_all();
         Ok(())
@@ -114,20 +114,20 @@ impl Queue {
         self.state.lock().is_closed
     }
 
-    pub(in crate::engine) fn has_room_to_hear(&self) -> bool {
-        self.state.lock().heard.len() < MAX_HEARD
+    pub(in crate::engine) fn can_take_incoming(&self) -> bool {
+        self.state.lock().incoming.len() < MAX_INCOMING
     }
 
-    /// Waits for `expected` writes, but no longer than `patience`; then for any, up to `idle`.
-    pub(super) fn next(&self, expected: usize, patience: Duration, idle: Duration) -> Next {
+    /// Waits for `expected` writes, but no longer than `delay`; then for any, up to `idle`.
+    pub(super) fn next(&self, expected: usize, delay: Duration, idle: Duration) -> Next {
         let mut state = self.state.lock();
         // One sleep for all that are expected, so that the first of them does not wake it alone.
-        self.sleep(&mut state, expected, patience);
-        if state.waiting.is_empty() && state.heard.is_empty() {
+        self.sleep(&mut state, expected, delay);
+        if state.waiting.is_empty() && state.incoming.is_empty() {
             self.sleep(&mut state, 1, idle);
         }
-        if !state.heard.is_empty() {
-            return Next::Heard(std::mem::take(&mut state.heard));
+        if !state.incoming.is_empty() {
+            return Next::Incoming(std::mem::take(&mut state.incoming));
         }
         if state.waiting.is_empty() {
             return if state.is_closed { Next::End } else { Next::Rest };
@@ -139,7 +139,7 @@ impl Queue {
     fn sleep(&self, state: &mut MutexGuard<'_, QueueState>, wanted: usize, limit: Duration) {
         state.wakes_at = Some(wanted);
         let is_early = |state: &mut QueueState| {
-            state.waiting.len() < wanted && state.heard.is_empty() && !state.is_closed
+            state.waiting.len() < wanted && state.incoming.is_empty() && !state.is_closed
         };
         self.wake.wait_while_for(state, is_early, limit);
         state.wakes_at = None;
@@ -158,7 +158,7 @@ impl Queue {
     /// The thread ends, unless something was queued meanwhile.
     pub(super) fn try_end(&self) -> bool {
         let mut state = self.state.lock();
-        let may_end = state.waiting.is_empty() && state.heard.is_empty();
+        let may_end = state.waiting.is_empty() && state.incoming.is_empty();
         if may_end {
             state.has_thread = false;
             self.wake.notify_all();
@@ -171,7 +171,7 @@ impl Queue {
     pub(super) fn abandon(&self) {
         let mut state = self.state.lock();
         state.waiting.clear();
-        state.heard.clear();
+        state.incoming.clear();
         state.is_closed = true;
         state.has_thread = false;
         self.wake.notify_all();

@@ -4,7 +4,7 @@
 use std::io;
 
 use super::{
-    append::{LayError, RecordBytes, lay},
+    append::{AppendError, RecordBytes, append_records},
     existing::read_ends,
     outbox::Records,
 };
@@ -41,7 +41,7 @@ pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
 }
 
 /// Where the same record lies here, if all of it verifies.
-pub fn sound_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
+pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
     let BadRecord { key, len, ts, epoch } = *bad;
     let Some(found) = volume.locate(key) else { return Ok(None) };
     let (start, end) = (found.offset, found.offset + len);
@@ -58,7 +58,7 @@ pub fn sound_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Recor
 }
 
 /// Writes `record` over one that does not verify; whether it does now.
-pub fn mend(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Result<bool> {
+pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Result<bool> {
     {
         // Nothing is cut off or appended meanwhile, and nobody else's failed sync is taken for this one.
         let mut log = volume.log();
@@ -67,9 +67,9 @@ pub fn mend(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Resul
         if !is_bad || record_len(found.body_len(), volume.version()) != record.len() {
             return Ok(!is_bad);
         }
-        let laid = lay(&*found.dat, &[record], 0, found.offset);
-        log.mended += 1;
-        laid.map_err(|(LayError::Volume(error) | LayError::Spool(error))| error)?;
+        let written = append_records(&*found.dat, &[record], 0, found.offset);
+        log.repaired_records += 1;
+        written.map_err(|(AppendError::Volume(error) | AppendError::Spool(error))| error)?;
         found.dat.sync_data().inspect_err(|error| {
             volume.fail("syncing the volume file", error);
             log.replica.step(Event::DiskFailed, &mut Vec::new());

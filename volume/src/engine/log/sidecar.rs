@@ -171,13 +171,13 @@ impl Sidecar {
             _ => {}
         }
         match serde_json::from_slice::<Self>(json) {
-            Ok(sidecar) => Found::Sidecar(Box::new(sidecar.renewed())),
+            Ok(sidecar) => Found::Sidecar(Box::new(sidecar.upgraded())),
             Err(error) => Found::Absent(Some(error.to_string())),
         }
     }
 
     /// In format 1 records were not counted: its log begins behind the checkpoint.
-    fn renewed(mut self) -> Self {
+    fn upgraded(mut self) -> Self {
         if self.version == 1 {
             for file in std::iter::once(&mut self.file).chain(&mut self.next) {
                 file.log = LogStart { offset: file.checkpoint.dat_len, index: LogIndex::default() };
@@ -249,7 +249,7 @@ mod tests {
         sidecar
     }
 
-    fn with_sum(json: &str) -> Vec<u8> {
+    fn with_checksum(json: &str) -> Vec<u8> {
         format!("{json}\n{:08x}\n", crc32c::crc32c(json.as_bytes())).into_bytes()
     }
 
@@ -269,7 +269,7 @@ mod tests {
         );
         let bytes = sidecar().encode().unwrap();
         assert_eq!(String::from_utf8(bytes.clone()).unwrap(), {
-            String::from_utf8(with_sum(expected)).unwrap()
+            String::from_utf8(with_checksum(expected)).unwrap()
         });
         assert_eq!(Sidecar::decode(&bytes), Found::Sidecar(Box::new(sidecar())));
         let expired = Sidecar { has_expired: true, ..sidecar() };
@@ -290,7 +290,9 @@ mod tests {
             r#""live_needles":0,"live_bytes":0,"garbage_needles":0,"garbage_bytes":0,"#,
             r#""max_ts":0,"modified_at_secs":0}}"#,
         );
-        let Found::Sidecar(found) = Sidecar::decode(&with_sum(old)) else { panic!("it is one") };
+        let Found::Sidecar(found) = Sidecar::decode(&with_checksum(old)) else {
+            panic!("it is one")
+        };
         let mut expected = sidecar();
         expected.history = EpochHistory::default();
         expected.file.log.offset = 96;

@@ -55,7 +55,7 @@ impl Snapshot {
             is_large: volume.width == OffsetWidth::Five,
             file: FileFacts { revision, own_from, log: log.start, checkpoint },
             log: log.replica.log().clone(),
-            mended: log.mended,
+            mended: log.repaired_records,
         };
         let idx = volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read)?;
         Ok((snapshot, [published.dat.clone(), idx]))
@@ -80,13 +80,13 @@ impl Log {
     }
 
     /// The index and the place of the first record that `other` does not share, if both logs show it.
-    pub(in crate::engine) fn parting_from(
+    pub(in crate::engine) fn divergence_from(
         &mut self,
         volume: &Volume,
         other: &LogExtent,
     ) -> Option<(LogIndex, Place)> {
         let index = other.parting(self.replica.log())?;
-        let offset = self.place_of(volume, index).ok()?;
+        let offset = self.offset_of(volume, index).ok()?;
         Some((index, Place { revision: volume.published().revision, offset }))
     }
 }

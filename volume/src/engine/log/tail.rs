@@ -6,11 +6,11 @@ use std::{io, ops::Range};
 use dulse_shared::id::{LogIndex, ServerId};
 
 use super::{
-    append::{LayError, RecordBytes, is_out_of_room, lay},
-    commit::{Brought, Failure},
+    append::{AppendError, RecordBytes, append_records, is_out_of_space},
+    commit::{Failure, Payload},
     existing::Existing,
     fill::FillAhead,
-    outbox::{Parcel, Records},
+    outbox::{Outgoing, Records},
     pending::NewRecord,
     volume_log::Log,
 };
@@ -18,7 +18,7 @@ use crate::{
     disk::FileRange,
     engine::{map::Entry, published::Newer, records::Scanner, verified::Place, volume::Volume},
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize},
-    replica::{Message, Word},
+    replica::{Message, MessageBody},
 };
 
 impl Log {
@@ -27,31 +27,31 @@ impl Log {
         &mut self,
         volume: &Volume,
         first: LogIndex,
-        brought: &Brought<'_>,
+        payload: &Payload<'_>,
     ) -> Result<(), Failure> {
         self.idx.reopen(volume).map_err(|error| {
             tracing::error!(volume = %volume.id(), "cannot open the index file: {error}; nothing was stored");
-            Failure::TakenBack
+            Failure::RolledBack
         })?;
-        let (added, end) = match brought {
-            Brought::Nothing => return Err(Failure::Mangled),
-            Brought::Writes(batch) => {
+        let (added, end) = match payload {
+            Payload::Nothing => return Err(Failure::Corrupt),
+            Payload::Writes(batch) => {
                 let records: Vec<_> = batch.records.iter().map(|record| &record.bytes).collect();
-                self.lay(volume, &records, batch.end)?;
+                self.write_records(volume, &records, batch.end)?;
                 self.pending.push(batch.records.iter().map(|record| record.new));
                 (batch.records.len(), batch.end)
             }
-            Brought::Copied(records) => {
+            Payload::Replicated(records) => {
                 let end = self.end + records.len();
                 match &self.repair_claim {
                     Some(claim) => claim.consume(records.len()).map_err(|_| Failure::NoRoom)?,
                     None => volume.dir.take_room(records.len()),
                 }
-                self.lay(volume, &[records], end)?;
+                self.write_records(volume, &[records], end)?;
                 let count = self.replica.log().end.0 - first.0;
                 let found = self.read_back(volume, end, count);
                 let found =
-                    found.map_err(|error| self.take_back(volume, LayError::Spool(error)))?;
+                    found.map_err(|error| self.roll_back(volume, AppendError::Spool(error)))?;
                 self.last_ts = found.iter().map(|record| record.ts).fold(self.last_ts, Ord::max);
                 let count = found.len();
                 self.pending.push(found);
@@ -60,13 +60,13 @@ impl Log {
         };
         self.end = end;
         if !self.replica.is_alone() {
-            self.show_newer(volume, self.pending.len() - added);
+            self.publish_uncommitted(volume, self.pending.len() - added);
         }
         Ok(())
     }
 
     /// Has readers know which needles have newer versions, from the pending record `number` on.
-    fn show_newer(&self, volume: &Volume, number: usize) {
+    fn publish_uncommitted(&self, volume: &Volume, number: usize) {
         let first = self.indexed.0 + number as u64;
         let newer = self.pending.records().skip(number).zip(first..).map(|(record, index)| {
             (record.row.key, Newer { index: LogIndex(index), existing: Existing::of(record) })
@@ -75,26 +75,31 @@ impl Log {
     }
 
     /// Writes records from the end of the log to `end`.
-    fn lay(&mut self, volume: &Volume, records: &[&RecordBytes], end: u64) -> Result<(), Failure> {
+    fn write_records(
+        &mut self,
+        volume: &Volume,
+        records: &[&RecordBytes],
+        end: u64,
+    ) -> Result<(), Failure> {
         let (start, dat) = (self.end, volume.published().dat.clone());
         let is_low = volume.dir.is_low();
-        let zeros = if is_low { 0 } else { self.fill.zeros_behind(start, end) };
+        let zeros = if is_low { 0 } else { self.fill.zeros_after(start, end) };
         volume.dir.take_room(zeros);
-        let laid = lay(&*dat, records, zeros, start);
-        match laid {
+        let written = append_records(&*dat, records, zeros, start);
+        match written {
             Ok(zeros) => self.fill.reaches(end + zeros),
-            Err(error) => return Err(self.take_back(volume, error)),
+            Err(error) => return Err(self.roll_back(volume, error)),
         }
         Ok(())
     }
 
     /// Cuts a short or failed write off again. If that works nothing was stored; if not, the volume
     /// has failed.
-    fn take_back(&mut self, volume: &Volume, error: LayError) -> Failure {
+    fn roll_back(&mut self, volume: &Volume, error: AppendError) -> Failure {
         let (error, failure) = match error {
-            LayError::Volume(error) if is_out_of_room(&error) => (error, Failure::NoRoom),
-            LayError::Volume(error) => (error, Failure::TakenBack),
-            LayError::Spool(error) => (error, Failure::Mangled),
+            AppendError::Volume(error) if is_out_of_space(&error) => (error, Failure::NoRoom),
+            AppendError::Volume(error) => (error, Failure::RolledBack),
+            AppendError::Spool(error) => (error, Failure::Corrupt),
         };
         let (dat, start) = (volume.published().dat.clone(), self.end);
         if let Err(truncate) = dat.truncate(start).and_then(|()| dat.sync_data()) {
@@ -183,7 +188,7 @@ impl Log {
         published.log_end = end;
         drop(published);
         self.indexed = end;
-        self.answers.extend(self.pending.answered(end));
+        self.responses.extend(self.pending.take_committed_waiters(end));
     }
 
     /// Sends a message, with its records if it is to bring any.
@@ -194,9 +199,9 @@ impl Log {
         message: Message,
     ) -> Result<(), Failure> {
         let records = match &message.word {
-            Word::Batch { run, .. } if run.count > 0 => {
-                let range = self.place_of(volume, run.first).and_then(|start| {
-                    let end = self.place_of(volume, run.first.after(run.count))?;
+            MessageBody::Batch { run, .. } if run.count > 0 => {
+                let range = self.offset_of(volume, run.first).and_then(|start| {
+                    let end = self.offset_of(volume, run.first.after(run.count))?;
                     Ok(start..end)
                 });
                 let range: Range<u64> = range.map_err(|error| {
@@ -207,12 +212,12 @@ impl Log {
             }
             _ => None,
         };
-        volume.shared.outbox.send(volume.id(), to, Parcel { message, records });
+        volume.shared.outbox.send(volume.id(), to, Outgoing { message, records });
         Ok(())
     }
 
     /// Where the record with this index begins. The rows of the index are in the order of the log.
-    pub(super) fn place_of(&mut self, volume: &Volume, index: LogIndex) -> io::Result<u64> {
+    pub(super) fn offset_of(&mut self, volume: &Volume, index: LogIndex) -> io::Result<u64> {
         if index >= self.indexed {
             let number = usize::try_from(index.0 - self.indexed.0).unwrap_or(usize::MAX);
             let record = self.pending.records().nth(number);
@@ -224,24 +229,24 @@ impl Log {
     }
 
     /// Cuts the log off before the record `end`: the others do not have it, so nobody was told of it.
-    pub(super) fn cut(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
-        self.cut_files(volume, end).map_err(|error| {
+    pub(super) fn truncate(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
+        self.truncate_files(volume, end).map_err(|error| {
             volume.fail("truncating unreplicated records", &error);
             Failure::Disk
         })?;
-        self.disappoint(volume, end);
+        self.fail_waiters(volume, end);
         Ok(())
     }
 
-    fn cut_files(&mut self, volume: &Volume, end: LogIndex) -> io::Result<()> {
-        let len = self.place_of(volume, end)?;
-        self.keep_cut(volume, len)?;
+    fn truncate_files(&mut self, volume: &Volume, end: LogIndex) -> io::Result<()> {
+        let len = self.offset_of(volume, end)?;
+        self.save_truncated(volume, len)?;
         if end < self.indexed {
-            self.hide(volume, end, len)?;
+            self.unpublish(volume, end, len)?;
         }
-        self.pending.cut(usize::try_from(end.0 - self.indexed.0).unwrap_or(usize::MAX));
+        self.pending.truncate(usize::try_from(end.0 - self.indexed.0).unwrap_or(usize::MAX));
         volume.published.write().newer.clear();
-        self.show_newer(volume, 0);
+        self.publish_uncommitted(volume, 0);
         let dat = volume.published().dat.clone();
         dat.truncate(len)?;
         dat.sync_data()?;
@@ -250,7 +255,7 @@ impl Log {
     }
 
     /// If no copy kept running it may be the newest one that is cut.
-    fn keep_cut(&self, volume: &Volume, len: u64) -> io::Result<()> {
+    fn save_truncated(&self, volume: &Volume, len: u64) -> io::Result<()> {
         let dat = volume.published().dat.clone();
         let mut bytes = FileRange::new(&*dat, len..self.end);
         let now_ns = volume.clock().wall_ns();
@@ -266,7 +271,7 @@ impl Log {
 
     /// Takes the records from `end` on, at `len`, out of index and map. A start has entered all that it
     /// found, and nobody reads here until the masters have counted in this run of the server.
-    fn hide(&mut self, volume: &Volume, end: LogIndex, len: u64) -> io::Result<()> {
+    fn unpublish(&mut self, volume: &Volume, end: LogIndex, len: u64) -> io::Result<()> {
         self.idx.reopen(volume)?;
         let (map, idx, mut counters) = self.idx.without_last(self.indexed.0 - end.0)?;
         (self.idx, self.indexed) = (idx, end);

@@ -22,24 +22,24 @@ use tokio::{
 
 use super::{
     batching::BATCH_WRITES,
-    queue::{Client, Heard, Next, NotQueued, Outcome, Queued},
+    queue::{Client, Incoming, Next, NotQueued, Outcome, Queued},
     volume_log::Log,
     write::{Write, WriteError, Written},
 };
 use crate::engine::volume::Volume;
 
 /// A sync of this many bytes takes its time for them: sharing it with more writes saves little.
-const WELL_USED_BYTES: u64 = 1 << 20;
+const FULL_BATCH_BYTES: u64 = 1 << 20;
 /// However slow a sync is, writes are not held back longer than this to share one.
-const MAX_PATIENCE: Duration = Duration::from_millis(2);
+const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
 /// Other members store what they are sent within this time, or are left out.
-const STORE_LIMIT: Duration = Duration::from_secs(5);
+const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
 /// And for so many bytes another second.
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 /// While others have not stored everything the thread looks this often whether they are silent.
 const IDLE_WITH_PENDING: Duration = Duration::from_secs(1);
 /// A client is told after this long that nobody knows what becomes of its write.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two looks of who waits for many answers.
 const PAUSE: Duration = Duration::from_millis(1);
 /// A thread without work ends after this long, having brought the volume's files to rest.
@@ -51,22 +51,22 @@ const IDLE: Duration = Duration::from_secs(10);
 /// that thread and being woken by it can take as long as the sync. A disk that hangs then holds up whoever
 /// connects to this thread meanwhile. The volume's thread stays, and brings the files to rest as ever.
 pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
-    let is_only_copy = volume.config().members.len() == 1;
-    let is_quick = is_only_copy && !write.is_large() && is_alone();
-    let answered = if is_quick && volume.queue.is_idle() {
-        commit_here(volume, write)
+    let is_only_replica = volume.config().members.len() == 1;
+    let may_commit_inline = is_only_replica && !write.is_large() && is_alone();
+    let receiver = if may_commit_inline && volume.queue.is_idle() {
+        commit_inline(volume, write)
     } else {
         push(volume, write, Some(Handle::current()))
     }?;
     // A volume with one copy answers soon; of others one may be lost meanwhile.
-    let outcome = match is_only_copy {
-        true => answered.await.ok(),
-        false => timeout(ANSWER_LIMIT, answered).await.ok().and_then(Result::ok),
+    let outcome = match is_only_replica {
+        true => receiver.await.ok(),
+        false => timeout(RESPONSE_TIMEOUT, receiver).await.ok().and_then(Result::ok),
     };
     outcome.unwrap_or(Err(WriteError::Unknown(volume.id())))
 }
 
-fn commit_here(
+fn commit_inline(
     volume: &Arc<Volume>,
     write: Write,
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
@@ -74,13 +74,13 @@ fn commit_here(
     let Some(mut log) = volume.log.try_lock().filter(is_free) else {
         return push(volume, write, Some(Handle::current()));
     };
-    let _broken_off = BrokenOff(volume);
-    let (client, answered) = Client::new(None);
+    let _panic_guard = PanicGuard(volume);
+    let (client, receiver) = Client::new(None);
     let at = volume.clock().boot();
-    let answers = log.take(volume, vec![Queued { write, client, at }]);
+    let responses = log.commit_batch(volume, vec![Queued { write, client, at }]);
     drop(log);
-    send_all(answers);
-    Ok(answered)
+    send_all(responses);
+    Ok(receiver)
 }
 
 /// The same for many, from a thread of its own.
@@ -89,16 +89,16 @@ pub(in crate::engine) fn enqueue_all(
     writes: Vec<Write>,
 ) -> Vec<Result<Written, WriteError>> {
     let pushed: Vec<_> = writes.into_iter().map(|write| push(volume, write, None)).collect();
-    let until = volume.clock().boot().plus(ANSWER_LIMIT);
-    let wait = |mut answered: oneshot::Receiver<Outcome>| loop {
-        match answered.try_recv() {
+    let until = volume.clock().boot().plus(RESPONSE_TIMEOUT);
+    let wait = |mut receiver: oneshot::Receiver<Outcome>| loop {
+        match receiver.try_recv() {
             Ok(outcome) => return outcome,
             // Another member may be lost for hours.
             Err(TryRecvError::Empty) if volume.clock().boot() < until => std::thread::sleep(PAUSE),
             Err(_) => return Err(WriteError::Unknown(volume.id())),
         }
     };
-    pushed.into_iter().map(|answered| wait(answered?)).collect()
+    pushed.into_iter().map(|receiver| wait(receiver?)).collect()
 }
 
 fn push(
@@ -106,29 +106,29 @@ fn push(
     write: Write,
     runtime: Option<Handle>,
 ) -> Result<oneshot::Receiver<Outcome>, WriteError> {
-    let (client, answered) = Client::new(runtime);
+    let (client, receiver) = Client::new(runtime);
     let queued = Queued { write, client, at: volume.clock().boot() };
     let pushed = volume.queue.push(queued, || spawn_thread(volume.clone()));
     if pushed.is_err() {
         volume.check_takes_deletes()?;
         return Err(WriteError::Overloaded(volume.id()));
     }
-    Ok(answered)
+    Ok(receiver)
 }
 
 /// Hands the volume's thread what another member said.
-pub fn hear(volume: &Arc<Volume>, heard: Heard) -> Result<(), NotQueued> {
-    volume.queue.hear(heard, || spawn_thread(volume.clone()))
+pub fn deliver(volume: &Arc<Volume>, incoming: Incoming) -> Result<(), NotQueued> {
+    volume.queue.push_incoming(incoming, || spawn_thread(volume.clone()))
 }
 
 /// Takes no more writes, finishes those that wait, and brings the files to rest.
 pub fn close(volume: &Volume) {
     volume.queue.drain();
     let mut log = volume.log();
-    log.disappoint(volume, LogIndex::default());
-    let answers = std::mem::take(&mut log.answers);
+    log.fail_waiters(volume, LogIndex::default());
+    let responses = std::mem::take(&mut log.responses);
     drop(log);
-    send_all(answers);
+    send_all(responses);
     rest(volume);
 }
 
@@ -148,7 +148,7 @@ impl Pace {
     /// After a commit of `bytes` that took `commit`, with `seen` writers about.
     fn after(seen: usize, bytes: u64, commit: Duration) -> Self {
         // A batch that has as much as it can take, or uses its sync well, has nothing to wait for.
-        let expected = if bytes >= WELL_USED_BYTES { 0 } else { seen.min(BATCH_WRITES) };
+        let expected = if bytes >= FULL_BATCH_BYTES { 0 } else { seen.min(BATCH_WRITES) };
         Self { expected, commit }
     }
 }
@@ -160,29 +160,29 @@ fn spawn_thread(volume: Arc<Volume>) -> io::Result<()> {
 }
 
 fn run(volume: &Volume) {
-    let _broken_off = BrokenOff(volume);
+    let _panic_guard = PanicGuard(volume);
     let mut pace = Pace::default();
     loop {
         let has_pending = volume.log().pending.len() > 0;
         let idle = if has_pending { IDLE_WITH_PENDING } else { IDLE };
-        match volume.queue.next(pace.expected, pace.commit.min(MAX_PATIENCE), idle) {
+        match volume.queue.next(pace.expected, pace.commit.min(MAX_BATCH_DELAY), idle) {
             Next::Batch(batch) => {
                 let (len, start) = (batch.len(), volume.clock().boot());
                 observe_waits(volume, &batch, start);
                 let bytes: u64 = batch.iter().map(|queued| queued.write.weight()).sum();
-                let answers = volume.log().take(volume, batch);
-                send_all(answers);
+                let responses = volume.log().commit_batch(volume, batch);
+                send_all(responses);
                 let commit = volume.clock().since(start);
                 pace = Pace::after(len + volume.queue.len(), bytes, commit);
-                note_silence(volume);
+                detect_stalled_replica(volume);
                 checkpoint_if_due(volume);
             }
-            Next::Heard(heard) => {
-                volume.hear(heard);
+            Next::Incoming(incoming) => {
+                volume.hear(incoming);
                 checkpoint_if_due(volume);
             }
             Next::Rest | Next::End => {
-                note_silence(volume);
+                detect_stalled_replica(volume);
                 // A write that was committed elsewhere meanwhile may wait for others.
                 if volume.log().pending.len() > 0 && !volume.queue.is_closed() {
                     continue;
@@ -197,9 +197,9 @@ fn run(volume: &Volume) {
 }
 
 /// If a commit panics, its clients learn that the outcome is unknown, and nobody waits for it.
-struct BrokenOff<'a>(&'a Volume);
+struct PanicGuard<'a>(&'a Volume);
 
-impl Drop for BrokenOff<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.fail("the volume's writer thread", &"the thread panicked; see the server log");
@@ -217,13 +217,13 @@ fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
 
 /// Another member that does not store what it was sent for long has to be left out by the masters. What is
 /// left of an older epoch waits for the next one, which is on its way.
-fn note_silence(volume: &Volume) {
+fn detect_stalled_replica(volume: &Volume) {
     let mut log = volume.log();
     if !log.replica.is_sequencer() {
         return;
     }
     let bytes = log.end.saturating_sub(volume.published().end);
-    let limit = STORE_LIMIT + Duration::from_secs(bytes / SLOWEST_BYTES_A_SECOND);
+    let limit = REPLICA_TIMEOUT + Duration::from_secs(bytes / SLOWEST_BYTES_A_SECOND);
     if log.pending.waits_for(volume.clock().boot()) >= limit {
         volume.note_stuck();
     }

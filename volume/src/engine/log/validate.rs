@@ -26,7 +26,7 @@ use crate::{
 pub(super) struct Batch {
     /// Where their records end in the file.
     pub(super) end: u64,
-    pub(super) records: Vec<Judged>,
+    pub(super) records: Vec<Accepted>,
     /// The newest version of each key in the batch.
     newest: HashMap<NeedleKey, Existing>,
     /// For each write whether its answer depends on what is not committed yet: on its own record, or on
@@ -34,14 +34,14 @@ pub(super) struct Batch {
     waits: Vec<bool>,
 }
 
-pub(super) struct Judged {
+pub(super) struct Accepted {
     pub(super) new: NewRecord,
     pub(super) bytes: RecordBytes,
 }
 
 impl Batch {
     /// Judges `writes`; an answer for each, which holds if the batch is committed.
-    pub(super) fn judge(
+    pub(super) fn validate(
         volume: &Volume,
         log: &mut Log,
         writes: Vec<Write>,
@@ -53,9 +53,9 @@ impl Batch {
             waits: vec![false; writes.len()],
         };
         let condition = volume.condition();
-        let judge = |(index, write)| batch.add(volume, log, condition, index, write);
-        let answers = writes.into_iter().enumerate().map(judge).collect();
-        (batch, answers)
+        let validate = |(index, write)| batch.add(volume, log, condition, index, write);
+        let outcomes = writes.into_iter().enumerate().map(validate).collect();
+        (batch, outcomes)
     }
 
     /// Whether the answer to a write has to wait.
@@ -75,7 +75,7 @@ impl Batch {
         if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
             return Err(volume.refusal(Condition::Full).into());
         }
-        take_room(volume, condition, &write)?;
+        take_space(volume, condition, &write)?;
         let key = write.key();
         let existing = match self.newest.get(&key) {
             Some(existing) => Some(*existing),
@@ -107,7 +107,7 @@ impl Batch {
         self.waits[index] = true;
         let new = NewRecord { row: IndexRow { key, offset, size }, cookie, ts };
         self.newest.insert(key, Existing::of(&new));
-        self.records.push(Judged { new, bytes });
+        self.records.push(Accepted { new, bytes });
         Ok(written)
     }
 
@@ -125,7 +125,7 @@ impl Batch {
 }
 
 /// Counts a write against the room of the disk. Deletes take from what uploads leave.
-fn take_room(volume: &Volume, condition: Condition, write: &Write) -> Result<(), WriteError> {
+fn take_space(volume: &Volume, condition: Condition, write: &Write) -> Result<(), WriteError> {
     match write {
         Write::Put(_) if !condition.takes_begun_uploads() => Err(volume.refusal(condition).into()),
         Write::Put(_) if are_uploads_paused(volume) => {

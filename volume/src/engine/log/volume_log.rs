@@ -34,7 +34,7 @@ pub(in crate::engine) struct Log {
     pub(in crate::engine) indexed: LogIndex,
     pub(in crate::engine) pending: Pending,
     /// Who is to be told what, once the log is let go.
-    pub(in crate::engine) answers: Vec<(Client, Outcome)>,
+    pub(in crate::engine) responses: Vec<(Client, Outcome)>,
     /// Something was appended since the last sync.
     pub(in crate::engine) is_sync_due: bool,
     pub(in crate::engine) idx: IndexFile,
@@ -52,7 +52,7 @@ pub(in crate::engine) struct Log {
     /// The time of all needles is over.
     pub(in crate::engine) has_expired: bool,
     /// Records that were written anew in their places since the start.
-    pub(in crate::engine) mended: u64,
+    pub(in crate::engine) repaired_records: u64,
     /// What will hold once a compaction's files have taken the place of these.
     pub(in crate::engine) next: Option<FileFacts>,
     /// The space for the log that a new replica is sent in this epoch.

@@ -131,8 +131,8 @@ impl Files {
         if self.idx.is_empty().map_err(OpenError::at(&idx_path))? {
             return Ok(default);
         }
-        let four = self.makes_sense(OffsetWidth::Four).map_err(OpenError::at(&idx_path))?;
-        let five = self.makes_sense(OffsetWidth::Five).map_err(OpenError::at(&idx_path))?;
+        let four = self.is_plausible(OffsetWidth::Four).map_err(OpenError::at(&idx_path))?;
+        let five = self.is_plausible(OffsetWidth::Five).map_err(OpenError::at(&idx_path))?;
         match (four, five) {
             (true, false) => Ok(OffsetWidth::Four),
             (false, true) => Ok(OffsetWidth::Five),
@@ -166,7 +166,7 @@ impl Files {
     }
 
     /// The same for a guess at the width, but zeros may follow: a server that died leaves them.
-    fn makes_sense(&self, width: OffsetWidth) -> io::Result<bool> {
+    fn is_plausible(&self, width: OffsetWidth) -> io::Result<bool> {
         let end = self.extent_of_rows(width)?.map(|extent| extent.end);
         let Some(end) = end.filter(|end| *end <= self.dat_len) else { return Ok(false) };
         Ok(end_of_data(&*self.dat, end, self.dat_len)? == end)
@@ -174,7 +174,7 @@ impl Files {
 
     /// Where the last record ends that the index names; 0 if it is not there: the index is another
     /// file's.
-    pub(super) fn named_to(&self) -> io::Result<u64> {
+    pub(super) fn indexed_end(&self) -> io::Result<u64> {
         match self.extent_of_rows(self.width)? {
             Some(Extent { end, last: Some(last), .. })
                 if end <= self.dat_len && self.has_header_of(&last)? =>

@@ -10,11 +10,11 @@ use crate::disk::{Disk, VolumeName};
 
 /// What is written beside a file before it takes its place; the marker without which the others mean
 /// nothing comes first.
-const STAGED: [&str; 7] = ["cpc", "cpd", "cpx", "idx.new", "dulse.new", "vif.new", UNMADE];
+const STAGED: [&str; 7] = ["cpc", "cpd", "cpx", "idx.new", "dulse.new", "vif.new", STAGED_DAT];
 /// The volume file of a volume that was never made.
-const UNMADE: &str = "dat.new";
+const STAGED_DAT: &str = "dat.new";
 /// What speaks of needles. A `.vif` alone does not; other programs leave such.
-const BESIDE: [&str; 2] = ["dulse", "idx"];
+const COMPANIONS: [&str; 2] = ["dulse", "idx"];
 /// What an erasure-coded volume has instead of a `.dat`.
 const ERASURE_CODED: &str = "ecx";
 
@@ -35,7 +35,7 @@ pub fn stray_names(name: &VolumeName) -> impl Iterator<Item = String> {
 /// All of them among the `files` of a directory, in the order of their ids.
 pub fn find_leftovers(files: &BTreeSet<&str>) -> Vec<(VolumeName, Leftovers)> {
     let parse = |file: &&str| {
-        let mut suffixes = STAGED.iter().chain(&BESIDE).chain(&["vif"]);
+        let mut suffixes = STAGED.iter().chain(&COMPANIONS).chain(&["vif"]);
         suffixes.find_map(|suffix| VolumeName::parse(file, suffix))
     };
     let mut names: Vec<VolumeName> = files.iter().filter_map(parse).collect();
@@ -50,15 +50,15 @@ fn leftovers_of(files: &BTreeSet<&str>, name: &VolumeName) -> Option<Leftovers> 
     if [&"dat", &ERASURE_CODED].into_iter().any(|suffix| has(&with(suffix))) {
         return None;
     }
-    let beside: Vec<String> = BESIDE.iter().map(with).filter(has).collect();
+    let companions: Vec<String> = COMPANIONS.iter().map(with).filter(has).collect();
     let staged: Vec<String> = stray_names(name).filter(has).collect();
-    let was_never_made = staged.last().is_some_and(|last| last.ends_with(UNMADE));
-    match (was_never_made, beside.is_empty()) {
+    let was_never_created = staged.last().is_some_and(|last| last.ends_with(STAGED_DAT));
+    match (was_never_created, companions.is_empty()) {
         (true, _) => {
             let vif = Some(with(&"vif")).filter(has);
-            Some(Leftovers::Unmade(beside.into_iter().chain(vif).chain(staged).collect()))
+            Some(Leftovers::Unmade(companions.into_iter().chain(vif).chain(staged).collect()))
         }
-        (false, false) => Some(Leftovers::Lost(beside)),
+        (false, false) => Some(Leftovers::Lost(companions)),
         // Another program may remove the `.dat` before it renames the compacted file.
         (false, true) if has(&with(&"cpd")) => Some(Leftovers::Lost(staged)),
         (false, true) => (!staged.is_empty()).then_some(Leftovers::Unmade(staged)),
@@ -68,7 +68,8 @@ fn leftovers_of(files: &BTreeSet<&str>, name: &VolumeName) -> Option<Leftovers> 
 /// Removes what an interrupted creation left, its `.dat.new` last and once the rest is gone for good:
 /// until then it says what this is.
 pub fn remove_leftovers(disk: &dyn Disk, dir: &Path, files: &[String]) -> io::Result<()> {
-    let (last, others): (Vec<_>, Vec<_>) = files.iter().partition(|file| file.ends_with(UNMADE));
+    let (last, others): (Vec<_>, Vec<_>) =
+        files.iter().partition(|file| file.ends_with(STAGED_DAT));
     for group in [others, last] {
         for file in group {
             match disk.remove(&dir.join(file)) {

@@ -38,7 +38,7 @@ use crate::{
 };
 
 /// Where the log of a file begins that another program has written.
-pub(super) const BEHIND_FOREIGN: LogIndex = LogIndex(1);
+pub(super) const AFTER_FOREIGN: LogIndex = LogIndex(1);
 
 /// What opening needs to know besides the files.
 #[derive(Clone, Debug)]
@@ -72,7 +72,7 @@ impl Opener {
             // What stays behind the last record was not written by us either.
             let own_from = recovered.damage.as_ref().map_or(recovered.end, |_| files.dat_len);
             // What lies before the log counts as its first record: no empty copy is equal to it.
-            let log = LogStart { offset: own_from, index: BEHIND_FOREIGN };
+            let log = LogStart { offset: own_from, index: AFTER_FOREIGN };
             let facts = FileFacts { own_from, log, ..FileFacts::default() };
             let config = unclaimed(name, &files.superblock, dir);
             Sidecar::new(ours.unwrap_or(ClusterId::from(0)), config, facts)
@@ -105,8 +105,8 @@ impl Opener {
                 ));
             }
         }
-        if let Err(error) = self.make(disk, path, cluster, config, &name) {
-            remove_made(disk, path, &name);
+        if let Err(error) = self.write_new_files(disk, path, cluster, config, &name) {
+            remove_created(disk, path, &name);
             return Err(OpenError::at(&name.dat(path))(error));
         }
         self.open(dir, &name)
@@ -132,11 +132,13 @@ impl Opener {
             .and_then(|()| replace_file(disk, &staged_path(&idx), &idx))
             .and_then(|()| replace_file(disk, &staged_path(&dat), &dat));
         let placed = placed.map_err(OpenError::at(&dat));
-        placed.and_then(|()| self.open(dir, &name)).inspect_err(|_| remove_made(disk, path, &name))
+        placed
+            .and_then(|()| self.open(dir, &name))
+            .inspect_err(|_| remove_created(disk, path, &name))
     }
 
     /// The volume file gets its name last: one that has it is whole.
-    fn make(
+    fn write_new_files(
         &self,
         disk: &dyn Disk,
         dir: &Path,
@@ -200,7 +202,7 @@ impl Opener {
                 end,
                 indexed: next_index,
                 pending: Pending::default(),
-                answers: Vec::new(),
+                responses: Vec::new(),
                 is_sync_due: false,
                 idx,
                 idx_is_broken: false,
@@ -210,7 +212,7 @@ impl Opener {
                 checkpointed_at: self.shared.clock.boot(),
                 configured_at: None,
                 has_expired,
-                mended: 0,
+                repaired_records: 0,
                 next: None,
                 repair_claim: None,
             }),
@@ -241,10 +243,10 @@ impl Opener {
 }
 
 /// Removes the files of a volume that could not be made: no needle is in them alone.
-fn remove_made(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
-    let made = ["dat", "dulse", "idx", "vif"].map(|suffix| name.with_suffix(suffix));
-    let made: Vec<String> = made.into_iter().chain(stray_names(name)).collect();
-    if let Err(error) = remove_leftovers(disk, dir, &made) {
+fn remove_created(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
+    let created = ["dat", "dulse", "idx", "vif"].map(|suffix| name.with_suffix(suffix));
+    let created: Vec<String> = created.into_iter().chain(stray_names(name)).collect();
+    if let Err(error) = remove_leftovers(disk, dir, &created) {
         tracing::warn!(
             volume = %name.id,
             "cannot clean up after a failed volume creation: {error}; the files are removed at \

@@ -12,7 +12,7 @@ use dulse_shared::id::{LogIndex, Ts};
 
 use super::{
     files::{Files, OpenError},
-    opener::BEHIND_FOREIGN,
+    opener::AFTER_FOREIGN,
     walk::{BadRecord, IndexRows, Subject, Walked, walk},
 };
 use crate::{
@@ -81,7 +81,7 @@ impl Files {
             return self.rebuild(&subject, trash, now_ns);
         }
         if dat_len <= self.dat_len {
-            return self.go_on(&subject, facts, walked, trash, now_ns);
+            return self.replay(&subject, facts, walked, trash, now_ns);
         }
         let found = self.dat_len;
         let damage = format!(
@@ -103,7 +103,7 @@ impl Files {
     /// Takes the index at its word: nothing of the records is read.
     fn as_indexed(&self) -> Result<Recovered, OpenError> {
         let idx_path = self.name.idx(&self.dir);
-        self.settle(self.subject(None).first())
+        self.sync_and_evict(self.subject(None).first())
             .map_err(OpenError::at(&self.name.dat(&self.dir)))?;
         let (walked, len, crc) = self.load_index(u64::MAX).map_err(OpenError::at(&idx_path))?;
         let idx = IndexFile::over(self.idx.clone(), self.width, len, crc);
@@ -115,7 +115,7 @@ impl Files {
             counters,
             idx,
             end: self.dat_len,
-            next_index: BEHIND_FOREIGN,
+            next_index: AFTER_FOREIGN,
             last_ts: Ts::default(),
             bad: Vec::new(),
             damage: None,
@@ -123,7 +123,7 @@ impl Files {
     }
 
     /// Reads the records behind the checkpoint and replaces their rows.
-    fn go_on(
+    fn replay(
         &self,
         subject: &Subject<'_>,
         facts: FileFacts,
@@ -141,12 +141,12 @@ impl Files {
             Ok(())
         };
         let from = dat_len.max(subject.first());
-        self.settle(from).map_err(OpenError::at(&dat_path))?;
+        self.sync_and_evict(from).map_err(OpenError::at(&dat_path))?;
         let index_rows = IndexRows { from: idx_len, is_sure: true };
         let walked = walk(subject, walked, from, index_rows, &mut keep);
         let walked = walked.map_err(OpenError::at(&dat_path))?;
         let next_index = index.after(walked.log_records);
-        let damage = self.cut(subject, &walked, trash, now_ns)?;
+        let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
         // Written over before it is cut: if this start fails half way, the next finds the same rows.
         let mut idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);
         let is_covered = rows.is_empty();
@@ -169,8 +169,8 @@ impl Files {
         now_ns: u64,
     ) -> Result<Recovered, OpenError> {
         let (dat_path, idx_path) = (self.name.dat(&self.dir), self.name.idx(&self.dir));
-        let is_copy = subject.covered().is_of_copy();
-        if subject.facts.is_some() && !is_copy {
+        let is_transferred = subject.covered().is_of_copy();
+        if subject.facts.is_some() && !is_transferred {
             tracing::warn!(volume = %self.name.id,
                 "the index does not match the checkpoint: rebuilding it");
         }
@@ -184,16 +184,16 @@ impl Files {
             rows.push(*row);
             if rows.len() == ROWS_PER_WRITE { idx.append(rows.drain(..)) } else { Ok(()) }
         };
-        self.settle(subject.first()).map_err(OpenError::at(&dat_path))?;
-        let index_rows = IndexRows { from: 0, is_sure: is_copy };
+        self.sync_and_evict(subject.first()).map_err(OpenError::at(&dat_path))?;
+        let index_rows = IndexRows { from: 0, is_sure: is_transferred };
         let walked = walk(subject, Walked::default(), subject.first(), index_rows, &mut write);
         let walked = walked.map_err(OpenError::at(&dat_path))?;
         // Where a file came from another program, its index may be all that knows what lies behind.
-        let named_to = match subject.facts {
+        let indexed_end = match subject.facts {
             Some(facts) => facts.checkpoint.dat_len,
-            None => self.named_to().map_err(OpenError::at(&idx_path))?,
+            None => self.indexed_end().map_err(OpenError::at(&idx_path))?,
         };
-        if walked.end < named_to {
+        if walked.end < indexed_end {
             return Err(OpenError::at(&dat_path)(format!(
                 "cannot rebuild the index past the corrupt record at offset {}: restore the \
                  volume, or salvage the remaining needles with `dulse export`",
@@ -204,8 +204,8 @@ impl Files {
         finished
             .and_then(|()| replace_file(&*self.disk, &new_path, &idx_path))
             .map_err(OpenError::at(&new_path))?;
-        let damage = self.cut(subject, &walked, trash, now_ns)?;
-        let log_from = subject.facts.map_or(BEHIND_FOREIGN, |facts| facts.log.index);
+        let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
+        let log_from = subject.facts.map_or(AFTER_FOREIGN, |facts| facts.log.index);
         let next_index = log_from.after(walked.log_records);
         let mut recovered =
             Recovered::new(walked, self.superblock.version, idx, next_index, damage);
@@ -217,7 +217,7 @@ impl Files {
     /// Makes durable what was written from `offset` on and then looks at the disk, not at the page
     /// cache: a process that was killed leaves pages that no sync has seen, and a failed sync pages
     /// that the disk does not have.
-    fn settle(&self, offset: u64) -> io::Result<()> {
+    fn sync_and_evict(&self, offset: u64) -> io::Result<()> {
         if offset >= self.dat_len {
             return Ok(());
         }
@@ -228,7 +228,7 @@ impl Files {
 
     /// Cuts off what lies behind the last record: zeros, and in our own log what nothing says was
     /// durable, once it is in the trash. Why nothing may be appended, if so.
-    fn cut(
+    fn truncate_tail(
         &self,
         subject: &Subject<'_>,
         walked: &Walked,
@@ -252,7 +252,7 @@ impl Files {
         let kept = match subject.facts {
             _ if torn.is_empty() => Ok(()),
             Some(facts) if facts.own_from <= walked.end => {
-                self.keep_torn(torn.clone(), trash, now_ns)
+                self.save_torn_tail(torn.clone(), trash, now_ns)
             }
             _ => Err("another program wrote them; `dulse export` reads the rest".to_owned()),
         };
@@ -260,11 +260,11 @@ impl Files {
             let len = torn.end - torn.start;
             return Ok(Some(format!("cannot truncate {len} invalid trailing bytes: {reason}")));
         }
-        let cut = self.dat.truncate(walked.end).and_then(|()| self.dat.sync_data());
-        cut.map(|()| None).map_err(OpenError::at(&dat_path))
+        let truncated = self.dat.truncate(walked.end).and_then(|()| self.dat.sync_data());
+        truncated.map(|()| None).map_err(OpenError::at(&dat_path))
     }
 
-    fn keep_torn(&self, torn: Range<u64>, trash: &Trash, now_ns: u64) -> Result<(), String> {
+    fn save_torn_tail(&self, torn: Range<u64>, trash: &Trash, now_ns: u64) -> Result<(), String> {
         let len = torn.end - torn.start;
         let mut bytes = FileRange::new(&*self.dat, torn);
         let kept = trash.keep_torn(&self.name.stem(), now_ns, &mut bytes).map_err(|error| {

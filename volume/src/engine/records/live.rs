@@ -27,9 +27,9 @@ pub(in crate::engine) struct LiveEntry {
 pub(in crate::engine) fn live_entries(
     volume: &Volume,
     revision: u16,
-    stretch: Range<u64>,
+    range: Range<u64>,
 ) -> Option<(Vec<LiveEntry>, u64)> {
-    let mut picked = Picked { entries: Vec::new(), stretch, limit: MAX_ENTRIES };
+    let mut picked = Picked { entries: Vec::new(), range, limit: MAX_ENTRIES };
     let mut next = NeedleKey::new(1);
     while let Some(first) = next {
         let piece = volume.published().piece(first);
@@ -49,13 +49,13 @@ pub(in crate::engine) fn live_entries(
 /// The first entries of a stretch, whatever the order in which they come.
 struct Picked {
     entries: Vec<LiveEntry>,
-    stretch: Range<u64>,
+    range: Range<u64>,
     limit: usize,
 }
 
 impl Picked {
     fn push(&mut self, entry: LiveEntry) {
-        if self.stretch.contains(&entry.offset) {
+        if self.range.contains(&entry.offset) {
             self.entries.push(entry);
             if self.entries.len() >= 2 * self.limit {
                 self.shorten();
@@ -68,8 +68,8 @@ impl Picked {
         if self.entries.len() > self.limit {
             let at_limit = self.limit - 1;
             let (_, last, _) = self.entries.select_nth_unstable_by_key(at_limit, |e| e.offset);
-            self.stretch.end = last.offset + 1;
-            let end = self.stretch.end;
+            self.range.end = last.offset + 1;
+            let end = self.range.end;
             self.entries.retain(|entry| entry.offset < end);
         }
     }
@@ -77,7 +77,7 @@ impl Picked {
     fn finish(mut self) -> (Vec<LiveEntry>, u64) {
         self.shorten();
         self.entries.sort_unstable_by_key(|entry| entry.offset);
-        (self.entries, self.stretch.end)
+        (self.entries, self.range.end)
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
         let offsets: Vec<u64> = (0..500_u64).map(|n| (n * 7919) % 500 * 8).collect();
         let (mut found, mut from) = (Vec::new(), 80);
         while from < 3_200 {
-            let mut picked = Picked { entries: Vec::new(), stretch: from..3_200, limit: 7 };
+            let mut picked = Picked { entries: Vec::new(), range: from..3_200, limit: 7 };
             for offset in &offsets {
                 picked.push(LiveEntry {
                     offset: *offset,

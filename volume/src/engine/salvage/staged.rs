@@ -52,7 +52,7 @@ pub fn repair_staged(old: &Volume, dirs: &[Arc<DataDir>], snapshot: &Snapshot) -
         let mut log = old.log();
         let sidecar = Sidecar::new(log.cluster, (*log.config).clone(), snapshot.file);
         let is_empty = log.end <= old.superblock.first_needle_offset().as_bytes();
-        (sidecar, is_empty, log.parting_from(old, &snapshot.log))
+        (sidecar, is_empty, log.divergence_from(old, &snapshot.log))
     };
     if is_empty && trashed_replicas(dirs, id).is_empty() {
         return Ok(());

@@ -62,8 +62,8 @@ impl CodedScrub<'_> {
             match base.wait_for(async move |base| base.access.scrub(holder, shard, pages).await) {
                 Ok(corrupt) => {
                     count += corrupt.len();
-                    let room = MAX_LOST_PAGES.saturating_sub(self.corrupt.len());
-                    self.corrupt.extend(corrupt.into_iter().take(room));
+                    let free_slots = MAX_LOST_PAGES.saturating_sub(self.corrupt.len());
+                    self.corrupt.extend(corrupt.into_iter().take(free_slots));
                 }
                 Err(error) => {
                     self.found(format!("cannot verify shard {number} on {server}: {error}"));

@@ -147,10 +147,10 @@ impl Walk<'_> {
     fn all(&mut self) -> Result<(), Halt> {
         let mut from = 0;
         while from < self.subject.end {
-            let stretch = from..self.subject.end;
-            let live = live_entries(self.volume, self.subject.revision, stretch);
+            let range = from..self.subject.end;
+            let live = live_entries(self.volume, self.subject.revision, range);
             let (entries, end) = live.ok_or(Halt::Replaced)?;
-            entries.into_iter().try_for_each(|entry| self.judge(entry))?;
+            entries.into_iter().try_for_each(|entry| self.verify(entry))?;
             from = end;
         }
         Ok(())
@@ -165,14 +165,14 @@ impl Walk<'_> {
                 Ok(())
             }
             Some(Entry { offset, size: RowSize::Live(size) }) => {
-                self.judge(LiveEntry { offset: offset.as_bytes(), key, size })
+                self.verify(LiveEntry { offset: offset.as_bytes(), key, size })
             }
             _ => Ok(()),
         }
     }
 
     /// Reads the record of a live needle, and takes note of what it is.
-    fn judge(&mut self, entry: LiveEntry) -> Result<(), Halt> {
+    fn verify(&mut self, entry: LiveEntry) -> Result<(), Halt> {
         let place = Place { revision: self.subject.revision, offset: entry.offset };
         let read = self.badness_of(entry);
         if read.is_err() && self.cold.is_halted() {

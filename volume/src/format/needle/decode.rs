@@ -124,8 +124,8 @@ impl Head {
     }
 
     fn check_padding(&self, after_data: &[u8], padding: &[u8]) -> Result<(), DecodeError> {
-        let sums = checksum::padding(self.before_data(), after_data);
-        if sums.starts_with(padding) {
+        let checksums = checksum::padding(self.before_data(), after_data);
+        if checksums.starts_with(padding) {
             return Ok(());
         }
         Err(DecodeError("checksum mismatch in the record's header or metadata"))

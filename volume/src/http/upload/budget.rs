@@ -95,9 +95,6 @@ fn check_disk(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
     Err(Problem::new(Code::VolumeFull, text))
 }
 
-/// Room in memory or in spool files, whose bytes are somewhere else now; given back when dropped.
-pub(in crate::http) type Room = Charge;
-
 /// Room taken by one upload, given back when dropped.
 #[derive(Debug)]
 pub(in crate::http) struct Reservation<'a> {
@@ -112,7 +109,7 @@ pub(in crate::http) struct Reservation<'a> {
 
 impl Reservation<'_> {
     /// The room alone, for whoever holds the bytes on.
-    pub(in crate::http) fn into_room(self) -> Room {
+    pub(in crate::http) fn into_charge(self) -> Charge {
         self.account.into_charge()
     }
 
@@ -244,10 +241,10 @@ mod tests {
         assert_eq!(slow[2].grow_to(LARGEST).await.unwrap_err().code, Code::Overloaded);
         slow[0].shrink_to(LARGE);
         slow[2].grow_to(LARGEST).await.unwrap();
-        let room = slow.remove(0).into_room();
+        let charge = slow.remove(0).into_charge();
         drop(slow);
         assert_eq!(budget.spool.free_bytes(), SPOOL_BYTES - MIN_SPOOL_BYTES);
-        drop(room);
+        drop(charge);
         let mut small = grown(&budget, &dir, None, 9 << 10).await.unwrap();
         small.shrink_to(3);
         assert_eq!(budget.free_memory(), all - 1);

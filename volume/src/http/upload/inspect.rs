@@ -41,11 +41,11 @@ impl Upload {
 
 /// The MD5 is that of the file without compression.
 fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Result<u64, Problem> {
-    let mut sum = Md5::new();
+    let mut hasher = Md5::new();
     let len = if is_gzipped {
         let measured = gunzip::measure(data.reader(), |piece| {
             if expected.is_some() {
-                sum.update(piece);
+                hasher.update(piece);
             }
         });
         measured.map_err(|error| {
@@ -57,12 +57,12 @@ fn inspect(data: &NeedleData, is_gzipped: bool, expected: Option<&str>) -> Resul
             Problem::new(Code::BadRequest, text)
         })?
     } else {
-        io::copy(&mut data.reader(), &mut sum).map_err(|error| unreadable(&error))?
+        io::copy(&mut data.reader(), &mut hasher).map_err(|error| unreadable(&error))?
     };
     let Some(expected) = expected else {
         return Ok(len);
     };
-    let found = BASE64.encode(sum.finalize());
+    let found = BASE64.encode(hasher.finalize());
     if found == expected.trim() {
         return Ok(len);
     }

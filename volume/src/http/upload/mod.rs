@@ -15,6 +15,6 @@ mod receive;
 
 #[cfg(test)]
 pub(super) use self::headers::FileInfo;
-pub(super) use budget::{Room, UploadBudget};
+pub(super) use budget::UploadBudget;
 pub(super) use headers::{excerpt, pairs};
 pub(super) use receive::{Upload, receive};

@@ -12,28 +12,28 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::{file::Room, trash::TrashLedger};
+use super::{file::Capacity, trash::TrashLedger};
 
 /// The file systems that have open data directories, by device number.
 #[derive(Debug, Default)]
-pub(crate) struct FileSystems(Mutex<BTreeMap<u64, Weak<DiskRoom>>>);
+pub(crate) struct FileSystems(Mutex<BTreeMap<u64, Weak<FileSystemSpace>>>);
 
 impl FileSystems {
     pub(crate) const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))
     }
 
-    pub(super) fn of_device(&self, device: u64) -> Arc<DiskRoom> {
+    pub(super) fn of_device(&self, device: u64) -> Arc<FileSystemSpace> {
         let mut known = self.0.lock();
-        let room = known.get(&device).and_then(Weak::upgrade).unwrap_or_default();
-        known.insert(device, Arc::downgrade(&room));
-        room
+        let space = known.get(&device).and_then(Weak::upgrade).unwrap_or_default();
+        known.insert(device, Arc::downgrade(&space));
+        space
     }
 }
 
 /// What is known of a file system's space.
 #[derive(Debug, Default)]
-pub(super) struct DiskRoom {
+pub(super) struct FileSystemSpace {
     counts: Mutex<Counts>,
     trashes: Mutex<Vec<Weak<TrashLedger>>>,
     /// One measurement at a time.
@@ -46,7 +46,7 @@ pub(super) struct DiskRoom {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
-    pub(super) measured: Room,
+    pub(super) measured: Capacity,
     /// Written, or about to be, since the last measurement began.
     pub(super) taken_bytes: u64,
     /// What running jobs have claimed and not written yet.
@@ -74,33 +74,33 @@ impl Counts {
     }
 }
 
-impl DiskRoom {
+impl FileSystemSpace {
     /// Held for a moment only.
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock()
     }
 
-    /// Takes in what `look` finds, unless that is another file system than `device`.
+    /// Takes in what `probe` finds, unless that is another file system than `device`.
     pub(super) fn measure(
         &self,
         device: u64,
-        look: impl FnOnce() -> io::Result<Room>,
-    ) -> io::Result<Room> {
+        probe: impl FnOnce() -> io::Result<Capacity>,
+    ) -> io::Result<Capacity> {
         let _measuring = self.measuring.lock();
         let before = self.counts().taken_bytes;
-        let room = look()?;
-        if room.device == device {
+        let capacity = probe()?;
+        if capacity.device == device {
             let trashes = self.trashes();
             let mut counts = self.counts();
-            counts.measured = room;
+            counts.measured = capacity;
             counts.taken_bytes = counts.taken_bytes.saturating_sub(before);
             counts.trash_bytes = purgeable_bytes(&trashes);
         }
-        Ok(room)
+        Ok(capacity)
     }
 
     /// Takes in the current sums of the directories' trash.
-    pub(super) fn sum_trash(&self) {
+    pub(super) fn recount_trash(&self) {
         let trashes = self.trashes();
         let mut counts = self.counts();
         counts.trash_bytes = purgeable_bytes(&trashes);
@@ -125,29 +125,29 @@ fn purgeable_bytes(trashes: &[Arc<TrashLedger>]) -> u64 {
 mod tests {
     use super::*;
 
-    fn found(free_bytes: u64) -> Room {
-        Room { total_bytes: 1000, free_bytes, ..Room::default() }
+    fn found(free_bytes: u64) -> Capacity {
+        Capacity { total_bytes: 1000, free_bytes, ..Capacity::default() }
     }
 
     #[test]
     fn a_measurement_forgets_only_what_was_written_before_it_began() {
-        let room = DiskRoom::default();
-        room.counts().taken_bytes += 30;
-        let looked = room.measure(0, || {
-            room.counts().taken_bytes += 5;
+        let capacity = FileSystemSpace::default();
+        capacity.counts().taken_bytes += 30;
+        let probed = capacity.measure(0, || {
+            capacity.counts().taken_bytes += 5;
             Ok(found(70))
         });
-        looked.unwrap();
-        assert_eq!(room.counts().free_bytes(), 65);
-        room.measure(0, || Err(io::ErrorKind::Other.into())).unwrap_err();
-        assert_eq!(room.counts().free_bytes(), 65);
+        probed.unwrap();
+        assert_eq!(capacity.counts().free_bytes(), 65);
+        capacity.measure(0, || Err(io::ErrorKind::Other.into())).unwrap_err();
+        assert_eq!(capacity.counts().free_bytes(), 65);
     }
 
     #[test]
     fn the_file_system_beneath_an_unmounted_disk_is_not_counted() {
-        let room = DiskRoom::default();
-        room.measure(0, || Ok(found(70))).unwrap();
-        room.measure(0, || Ok(Room { device: 1, ..found(900) })).unwrap();
-        assert_eq!(room.counts().free_bytes(), 70);
+        let capacity = FileSystemSpace::default();
+        capacity.measure(0, || Ok(found(70))).unwrap();
+        capacity.measure(0, || Ok(Capacity { device: 1, ..found(900) })).unwrap();
+        assert_eq!(capacity.counts().free_bytes(), 70);
     }
 }
