@@ -1,4 +1,4 @@
-//! What no order of events breaks.
+//! The scenarios in which no order of events violates a guarantee.
 
 use crate::{
     explore::{Found, explore},

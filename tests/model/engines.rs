@@ -1,9 +1,9 @@
-//! The same protocol in the real engine: volume servers on simulated disks and the leader's plans, under
-//! one seeded scheduler.
+//! The protocol in the real engine: volume servers on simulated disks and the leader's planner,
+//! under one seeded scheduler.
 //!
-//! Messages are delivered late or lost, servers are killed, lose power, and come back; volumes are
-//! compacted meanwhile. What was acknowledged is read, nothing else is, and in the end both copies are
-//! equal.
+//! Messages are delayed or lost. Servers are killed, lose power and restart, and volumes are
+//! compacted meanwhile. Reads must return acknowledged writes and nothing else, and in the end both
+//! replicas must be equal.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -131,7 +131,8 @@ impl Machine {
 }
 
 impl Server {
-    /// Takes in what its volume wants carried; from whom it wants a copy.
+    /// Collects its volume's outgoing messages. Returns the server from which it requests a file
+    /// transfer, if any.
     fn collect(&mut self) -> Option<ServerId> {
         let mut copy = None;
         while let Ok(job) = self.jobs.try_recv() {
@@ -267,7 +268,7 @@ impl World {
         }
     }
 
-    /// What a server answers, if it does at once.
+    /// A server's response, if it is immediate.
     fn read_at(&self, n: usize, key: u64) -> Option<Option<u64>> {
         let volume = self.machines[n].volume()?;
         let needle_key = NeedleKey::new(key).unwrap();
@@ -276,7 +277,7 @@ impl World {
             Reads::UnlessNewer if volume.published().has_newer(needle_key) => return None,
             Reads::UnlessNewer | Reads::Committed => {}
         }
-        // A simulated disk answers at once.
+        // A simulated disk never blocks.
         let read = futures_util::FutureExt::now_or_never(read_needle(&volume, needle_key, COOKIE));
         match read.unwrap() {
             Ok(Found::Whole(needle)) => {
@@ -289,7 +290,7 @@ impl World {
         }
     }
 
-    /// A read may give what a write left that no other one has replaced for certain.
+    /// A read may return the value of any write that has not certainly been replaced.
     fn check(&self, key: u64, found: Option<u64>, n: usize) {
         let writes = self.keys.get(&key).map_or(&[][..], Vec::as_slice);
         let is_replaced = |end: usize| {
@@ -306,7 +307,7 @@ impl World {
         );
     }
 
-    /// Takes one message to its server, if that knows its epoch, or does a copy.
+    /// Delivers one message if its receiver knows the epoch, or performs a file transfer.
     fn deliver(&mut self, n: usize) {
         let from = self.machines[n].id;
         if self.machines[n].is_cut_off {
@@ -335,7 +336,7 @@ impl World {
             let checksum = crc32c::crc32c(&data);
             Some(RecordBytes::Copied { data: data.into(), checksum })
         });
-        // They may be cut off by now.
+        // They may have been truncated by now.
         if matches!(records, Some(None)) {
             return self.lose_messages(n);
         }
@@ -398,7 +399,8 @@ impl World {
         }
     }
 
-    /// What the leading master does: tell, ask, grant leases, begin the next epoch.
+    /// One round of the leading master: sends configurations, collects reports, grants leases and
+    /// begins the next epoch.
     fn lead(&mut self) {
         let now = self.clock.boot();
         let config = self.config().clone();
@@ -442,7 +444,7 @@ impl World {
         }
     }
 
-    /// Copies that counted the same records found the same needles, or masters raise an alarm.
+    /// Replicas at the same log position have the same needles, or the masters report a divergence.
     fn compare_digests(&self, config: &VolumeConfig) {
         let is_member = |machine: &&Machine| config.has_member(machine.id);
         let reports = self.machines.iter().filter(is_member).filter_map(Machine::volume);
@@ -469,7 +471,8 @@ impl World {
         }
     }
 
-    /// Everything comes back, everything is delivered: two equal copies that take writes.
+    /// Restarts all servers and delivers all messages, which must end in two equal, writable
+    /// replicas.
     fn heal(&mut self) {
         for _ in 0..400 {
             self.step += 1;

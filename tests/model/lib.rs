@@ -1,8 +1,8 @@
-//! The replication protocol, checked: the product's own code, driven through every order of events
-//! within bounds.
+//! A model checker for the replication protocol, which drives the product's own code through every
+//! order of events within bounds.
 //!
-//! `cases` shows that no order breaks a promise; `weakened` that each rule is needed, because without
-//! it one does. Rules are broken around the product's code, never in it.
+//! `cases` shows that no order violates a guarantee. `weakened` shows that each rule is needed,
+//! because without it some order does. Rules are broken around the product's code, never in it.
 
 #![cfg(test)]
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]

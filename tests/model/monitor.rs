@@ -1,10 +1,10 @@
-//! An exact monitor of linearizability for one register.
+//! An exact linearizability checker for one register.
 //!
-//! It holds every way in which the history so far can be explained: the write that took effect
-//! last, and which writes took effect at all. Before each answer any write under way may take
-//! effect; the answer then strikes out the ways that contradict it. When none is left, no order of
-//! the writes explains what clients saw. A write with unknown outcome stays under way for ever, so
-//! it may take effect at any later time, once.
+//! It holds every linearization of the history so far, each as the last write that took effect and
+//! the set of those that did. Before each response any pending write may take effect, and the
+//! response then eliminates the linearizations that contradict it. If none is left, the history is
+//! not linearizable. A write with an unknown outcome stays pending forever, so it may take effect
+//! once, at any later time.
 
 /// Writes that a history can have.
 pub(crate) const MAX_WRITES: usize = 4;
@@ -21,7 +21,7 @@ pub(crate) struct Monitor {
     first_is_none: bool,
 }
 
-/// What the client of a write was told.
+/// The response to a write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
     Done,
@@ -44,7 +44,7 @@ impl Monitor {
         self.under_way |= 1 << write;
     }
 
-    /// The client of a write is told something; whether that can be.
+    /// Records the response to a write. Returns whether the history is still linearizable.
     pub(crate) fn respond(&mut self, write: usize, outcome: Outcome) -> bool {
         if outcome == Outcome::Done {
             self.close();

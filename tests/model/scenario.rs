@@ -22,10 +22,10 @@ pub(crate) const NEEDLES: usize = 2;
 /// The bounds of a search. Everything that is not bounded here may happen at any time.
 #[derive(Clone, Debug)]
 pub(crate) struct Scenario {
-    /// Servers that hold the volume at first; as many copies are asked for.
+    /// The number of initial members, which is also the replica count.
     pub(crate) members: usize,
     pub(crate) elsewhere: Elsewhere,
-    /// Whether the copy of the first server is to be moved.
+    /// Whether the first server's replica is to be moved.
     pub(crate) moves: bool,
     /// What clients write, each once; equal ones in this order.
     pub(crate) writes: Vec<Write>,
@@ -35,7 +35,7 @@ pub(crate) struct Scenario {
     pub(crate) weakened: Option<Weakening>,
 }
 
-/// Where a copy can be made instead of one that is missing.
+/// Where a missing replica can be replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Elsewhere {
     /// Nowhere yet: the leader waits for who is missing.
@@ -53,7 +53,7 @@ pub(crate) struct Faults {
     pub(crate) crashes: u8,
     /// The same, with an older copy of its directory.
     pub(crate) put_backs: u8,
-    /// The leader takes a server for lost, rightly or not, or ends an epoch that is stuck.
+    /// The leader considers a server failed, rightly or not, or ends a stuck epoch.
     pub(crate) seals: u8,
     pub(crate) compactions: u8,
     /// Changes of the masters' leader.
@@ -81,7 +81,7 @@ pub(crate) enum Weakening {
     ReturnedKeepsItsEnd,
     CopyBeforeFence,
     AcknowledgedWhenSealed,
-    /// A member that does not know whether a write arrived passes it on again.
+    /// A member forwards a write again when it does not know whether it arrived.
     WriteIsPassedOnAgain,
     /// A new leader takes it that nobody has a lease which it did not grant.
     OldLeasesAreForgotten,

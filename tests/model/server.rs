@@ -30,7 +30,7 @@ pub(crate) struct Server {
     /// The configuration that the replica accepted last.
     pub(crate) accepted: VolumeConfig,
     pub(crate) disk: Disk,
-    /// Writes whose clients wait here for an answer, as a set.
+    /// The set of writes whose clients wait here for a response.
     clients: u8,
     /// The directory as it was once.
     pub(crate) older: Option<Box<Disk>>,
@@ -143,7 +143,7 @@ impl Server {
         acknowledged.into_iter().map(Output::Response).collect()
     }
 
-    /// A client that waits for an answer writes here.
+    /// A client submits a write here, and waits for the response.
     pub(crate) fn write(&mut self, write: u8, weakened: Option<Weakening>) -> Option<Vec<Output>> {
         if !self.core.is_sequencer() {
             return None;
@@ -176,7 +176,7 @@ impl Server {
         true
     }
 
-    /// The file of another member is here in the place of the own one.
+    /// Replaces the local file by a transfer from another member.
     pub(crate) fn copied(&self, from: &Self) -> Self {
         let disk = Disk { config: self.accepted.clone(), ..from.disk.clone() };
         let (clients, older) = (self.clients, self.older.clone());
@@ -225,7 +225,7 @@ impl Server {
             && self.accepted.state != target
     }
 
-    /// What a reader finds: nothing, or what this write put; none if it gets no answer.
+    /// What a read returns: no needle, or the value of this write. `None` if the read is refused.
     pub(crate) fn read(
         &self,
         needle: usize,
@@ -260,7 +260,8 @@ impl Server {
         }
     }
 
-    /// Whether another copy has the same log, as far as both files hold it, and the same needles.
+    /// Whether another replica has the same log, as far as both files hold it, and the same
+    /// needles.
     pub(crate) fn is_equal(&self, other: &Self, writes: &[Write]) -> bool {
         let value = |server: &Self, needle| server.value(needle, usize::MAX, writes);
         let both = self.disk.records.iter().rev().zip(other.disk.records.iter().rev());

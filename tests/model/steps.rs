@@ -99,8 +99,8 @@ impl Search {
         }
     }
 
-    /// A server hears of the newest configuration if it has a copy or is given one; a restarted one
-    /// hears of the same again, and the leader of its restart.
+    /// A server learns the newest configuration if it has or is assigned a replica. A restarted one
+    /// learns the same one again, and the leader learns of its restart.
     fn configure(&mut self, world: &World, at: usize, found: &mut Steps) {
         let (facts, report) = (self.tables.facts(world.servers[at]), world.reports[at]);
         let config = self.tables.configs.value(world.config);
@@ -203,7 +203,7 @@ impl Search {
         let agreed = self.tables.configs.value(config);
         let index = |member: &dulse_shared::wire::Member| usize::from(index_of(member.server));
         if agreed.members.iter().all(|member| world.put_back & bit(index(member)) != 0) {
-            // Not promised: the only copy left is of an older state.
+            // Not guaranteed: the only remaining replica is outdated.
             return;
         }
         let mut next = World { config, is_stuck: false, ..*world };

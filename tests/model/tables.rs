@@ -35,7 +35,7 @@ pub(crate) struct InFlight {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Stimulus {
     Write(u8),
-    /// The write comes again, and nobody waits for an answer.
+    /// The write is repeated, and no client waits for its response.
     Repeat(u8),
     Deliver(u16),
     Sync,
@@ -80,7 +80,7 @@ pub(crate) struct Facts {
     pub(crate) epoch: u64,
     pub(crate) run: u64,
     pub(crate) is_primary: bool,
-    /// Whether it neither stores nor answers anything in its epoch.
+    /// Whether it neither stores nor serves anything in its epoch.
     pub(crate) is_outside: bool,
     pub(crate) report: u16,
 }
@@ -321,7 +321,7 @@ impl Tables {
         self.monitors.number(changed)
     }
 
-    /// The monitors after a write was answered; none if that cannot be.
+    /// The monitors after a write was acknowledged; `None` if that is not linearizable.
     pub(crate) fn response(&mut self, monitor: u32, write: u8) -> Option<u32> {
         let needle = self.scenario.writes[usize::from(write)].needle();
         self.observe(monitor, 100, write, |monitors| {
@@ -329,7 +329,7 @@ impl Tables {
         })
     }
 
-    /// The monitors after a read; none if that cannot be.
+    /// The monitors after a read; `None` if that is not linearizable.
     pub(crate) fn observe_read(
         &mut self,
         monitor: u32,

@@ -30,7 +30,7 @@ fn scenario(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
     Scenario::new(members, &vec![Put(0); puts], faults)
 }
 
-/// The same, and no copy can be made elsewhere.
+/// The same, with no capacity for a new replica elsewhere.
 fn without_capacity(members: usize, puts: usize, crashes: u8, seals: u8) -> Scenario {
     scenario(members, puts, crashes, seals).with(|s| s.elsewhere = Elsewhere::Nowhere)
 }

@@ -30,7 +30,7 @@ pub(crate) struct World {
     pub(crate) monitor: u32,
     /// By sender and receiver, in the order of sending; 0 where there is none.
     pub(crate) net: [u16; NET],
-    /// Writes that were sent, and those that were passed on twice.
+    /// Writes that were sent, and those that were forwarded twice.
     pub(crate) started: u8,
     pub(crate) repeated: u8,
     /// Servers that hold a lease.
@@ -264,7 +264,7 @@ impl Search {
         let config = self.tables.configs.value(world.config);
         let mut last = config.last_writable.iter().flat_map(|last| &last.members);
         if last.all(|member| world.put_back & bit(index_of(member.server).into()) != 0) {
-            // Not promised: the only copy left is of an older state.
+            // Not guaranteed: the only remaining replica is outdated.
             return true;
         }
         let is_settled = |at: usize| {

@@ -1,4 +1,4 @@
-//! What a volume server is told at start.
+//! The settings of a volume server, and their validation.
 
 mod dir_limits;
 
@@ -18,55 +18,55 @@ use crate::format::OffsetWidth;
 pub struct VolumeServerConfig {
     /// The data directories, at least one.
     pub dirs: Vec<DirConfig>,
-    /// Where it listens and what it shows there.
+    /// The listen addresses, TLS settings and tokens.
     pub listening: Listening,
     /// The public port; 0 lets the system pick.
     pub port: u16,
     /// The cluster port; 0 lets the system pick.
     pub cluster_port: u16,
-    /// `host:port` that clients outside are told; the public address if none.
+    /// The `host:port` that clients are given; by default the advertised address.
     pub public_url: Option<String>,
-    /// Some of the masters, which name the others.
+    /// Some of the masters. The others are learned from them.
     pub masters: Vec<ServerAddress>,
-    /// Where the server stands.
+    /// The server's data center.
     pub data_center: String,
-    /// Where in the data center it stands.
+    /// The server's rack in that data center.
     pub rack: String,
     /// New volumes get 5-byte offsets.
     pub large_volumes: bool,
     /// The largest needle, in bytes of data.
     pub max_needle_bytes: u64,
-    /// How volumes are read again from their disks.
+    /// The schedule of scrubs and vacuums.
     pub routine: Routine,
-    /// Bytes a second that are sent to servers which lack them.
+    /// The rate limit for repair traffic, in bytes per second.
     pub repair_rate: NonZeroU64,
-    /// What becomes of reads of volumes that are on other servers.
+    /// How reads of volumes on other servers are handled.
     pub read_mode: ReadMode,
 }
 
-/// What is done without being asked for.
+/// The schedule of automatic scrubs and vacuums.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Routine {
-    /// Within this time every volume is read again; none scrubs only what is asked for.
+    /// Every volume is scrubbed within this time. `None` scrubs only on request.
     pub scrub_interval: Option<Duration>,
-    /// Bytes that scrubs read in a second, at most, from each disk.
+    /// The scrub rate limit per disk, in bytes per second.
     pub scrub_bytes_per_sec: NonZeroU64,
-    /// After a start, nothing routine is done for this long.
+    /// The delay of automatic work after a start.
     pub quiet_after_start: Duration,
-    /// The part of a volume file, above 0 and below 1, that is garbage before it is compacted; none
-    /// compacts only what is asked for.
+    /// The garbage ratio, between 0 and 1, above which a volume is vacuumed. `None` vacuums only on
+    /// request.
     pub garbage_threshold: Option<f64>,
 }
 
-/// What a server does with a read of a volume that it has not.
+/// How a server handles a read of a volume that it does not have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum ReadMode {
-    /// Asks one that has it, and answers what that says.
+    /// Forwards it to a server that has the volume.
     #[default]
     Proxy,
-    /// Sends the client there.
+    /// Redirects the client to such a server.
     Redirect,
-    /// Says that it is not here.
+    /// Reports that the volume is not found.
     Local,
 }
 
@@ -86,21 +86,21 @@ impl FromStr for ReadMode {
 /// One data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirConfig {
-    /// Its path; made if missing.
+    /// Its path, which is created if it is missing.
     pub path: PathBuf,
-    /// The kind of disk it lies on.
+    /// Its disk type.
     pub disk: DiskType,
-    /// What it may hold, and what it has to leave free.
+    /// Its volume limit and its reserve.
     pub limits: DirLimits,
 }
 
 impl DirConfig {
-    /// A directory on the usual kind of disk, with the usual limits.
+    /// A directory with the default disk type and limits.
     pub fn at(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into(), disk: DiskType::default(), limits: DirLimits::default() }
     }
 
-    /// The same with other limits.
+    /// Replaces the limits.
     #[must_use]
     pub fn with_limits(self, limits: DirLimits) -> Self {
         Self { limits, ..self }
@@ -128,7 +128,7 @@ pub fn check_volume_size_limit(
     ))
 }
 
-/// The offsets that new volumes get.
+/// The offset width of new volumes.
 pub fn offset_width(large_volumes: bool) -> OffsetWidth {
     if large_volumes { OffsetWidth::Five } else { OffsetWidth::Four }
 }

@@ -1,7 +1,8 @@
-//! A volume server from start to stop.
+//! Assembles, starts and stops a volume server.
 //!
-//! Start: lock the directories, bind both ports, open the volumes, serve, report to the masters.
-//! Stop, after the tasks were asked to stop and drained: write what waits, checkpoint every volume.
+//! A start binds both ports, locks the directories, opens the volumes, reports to the masters and
+//! serves. A stop, after the tasks have drained, commits the queued writes and checkpoints every
+//! volume.
 
 use std::{
     io,
@@ -61,7 +62,7 @@ pub enum VolumeStartError {
     /// A port cannot be listened on.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The system refuses something basic.
+    /// Any other I/O error.
     #[error("cannot start the volume server: {0}")]
     Io(#[from] io::Error),
 }
@@ -80,11 +81,11 @@ pub struct VolumeServer {
     store: Store,
     public: SocketAddr,
     cluster: SocketAddr,
-    /// Where others reach that.
+    /// The cluster port's advertised address.
     cluster_url: String,
     masters: Arc<Masters>,
     acknowledged: watch::Receiver<bool>,
-    /// This run of it.
+    /// This run of the server.
     incarnation: Incarnation,
     gateway_port: Option<PublicPort>,
     routes: Option<PublicPort>,
@@ -92,8 +93,8 @@ pub struct VolumeServer {
 }
 
 impl VolumeServer {
-    /// Starts one: when this returns it serves reads; once a master has acknowledged it
-    /// ([`VolumeServer::ready`]) it takes writes.
+    /// Starts a server. It serves reads when this returns, and accepts writes once a master has
+    /// acknowledged it: see [`VolumeServer::ready`].
     pub async fn start(
         config: VolumeServerConfig,
         clock: Clock,
@@ -103,7 +104,7 @@ impl VolumeServer {
         Self::start_with(config, VolumeOptions::default(), clock, metrics, tasks).await
     }
 
-    /// The same with options.
+    /// Like [`VolumeServer::start`], with options.
     pub async fn start_with(
         config: VolumeServerConfig,
         options: VolumeOptions,
@@ -203,7 +204,7 @@ impl VolumeServer {
         tasks.spawn("masters", report_to_all(reports));
     }
 
-    /// Begins to remember what graphs show.
+    /// Starts recording the samples for the status page's graphs.
     fn keep_history(&self, clock: &Clock, tasks: &Tasks) -> Arc<History> {
         let history = Arc::<History>::default();
         let (kept, clock, inner) = (history.clone(), clock.clone(), tasks.clone());
@@ -217,12 +218,12 @@ impl VolumeServer {
         history
     }
 
-    /// `host:port` of the public port, as others are told.
+    /// The advertised `host:port` of the public port.
     fn url(&self, config: &VolumeServerConfig) -> String {
         format!("{}:{}", config.listening.advertise, self.public.port())
     }
 
-    /// The same for clients outside.
+    /// The address for clients, which `--public-url` may override.
     fn public_url(&self, config: &VolumeServerConfig) -> String {
         config.public_url.clone().unwrap_or_else(|| self.url(config))
     }
@@ -253,7 +254,7 @@ impl VolumeServer {
         self.cluster
     }
 
-    /// The data directories and their room.
+    /// The data directories and their capacity.
     pub fn room(&self) -> Vec<DirReport> {
         self.store.dirs()
     }
@@ -269,7 +270,7 @@ impl VolumeServer {
         }
     }
 
-    /// Writes what waits and closes every volume. Call it after the tasks were drained.
+    /// Commits the queued writes and closes every volume. Call it after the tasks have drained.
     pub async fn stop(&self) {
         let store = self.store.clone();
         let closed = on_blocking_pool(move || {
@@ -282,7 +283,7 @@ impl VolumeServer {
     }
 }
 
-/// The store, and what its volumes tell those on other servers.
+/// Opens the store. Also returns the receiver of its outbox.
 async fn open_store(
     config: &VolumeServerConfig,
     run: Incarnation,

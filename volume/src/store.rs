@@ -1,6 +1,6 @@
-//! The volumes of a server: opened at start, created since, closed at the end.
+//! All volumes of a server: opens them at the start, creates new ones, and closes them at the end.
 //!
-//! One that the masters have not agreed on is open and not served: see `foreign`.
+//! A volume that the masters have not admitted is open but not served: see `foreign`.
 
 mod deletion;
 mod foreign;
@@ -52,10 +52,10 @@ use crate::{
     erasure::ShardAccess,
 };
 
-/// A new volume has room for so much at least.
+/// The free space that counts as one volume slot.
 const MIN_VOLUME_BYTES: u64 = 1 << 20;
 
-/// Volumes that are closed side by side: each waits for syncs most of the time.
+/// How many volumes are closed in parallel. Each mostly waits for syncs.
 const CLOSED_AT_ONCE: usize = 16;
 
 /// The volumes and directories of a server. Cheap to clone.
@@ -69,7 +69,7 @@ struct Inner {
     witness: Witness,
     lineage: StoredLineage,
     opener: Opener,
-    /// Those that the masters have not agreed on included.
+    /// Includes the foreign volumes.
     volumes: RwLock<BTreeMap<VolumeId, Arc<Volume>>>,
     foreign: ForeignVolumes,
     unserved: Mutex<Unserved>,
@@ -78,20 +78,20 @@ struct Inner {
     neighbours: Arc<Neighbours>,
     /// How stubs reach their shards.
     shard_access: OnceLock<Arc<dyn ShardAccess>>,
-    /// Volumes that are being read after they were copied from another server.
+    /// Ids that are reserved while a transferred or restored volume is being opened.
     replaced: Mutex<HashSet<VolumeId>>,
     changed: watch::Sender<()>,
-    /// Held while a cluster is joined: masters of two may answer at once.
+    /// Held while joining a cluster, because masters of two clusters may respond at once.
     joining: Mutex<()>,
 }
 
-/// Why a volume cannot be created, or its configuration not be taken over.
+/// Why a volume cannot be created, or its configuration cannot be accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The server has not joined a cluster yet.
     #[error("the volume server has not joined a cluster yet: check that it can reach a master")]
     NoCluster,
-    /// Another cluster's master asks.
+    /// The request comes from a master of another cluster.
     #[error(
         "this volume server belongs to cluster {ours}, but the request is for cluster {theirs}"
     )]
@@ -101,16 +101,16 @@ pub enum StoreError {
         /// The caller's.
         theirs: ClusterId,
     },
-    /// No directory has a slot and room.
+    /// No directory has both a free slot and free space.
     #[error(
         "cannot create volume {0}: no data directory has both a free volume slot and enough free \
          space"
     )]
     NoRoom(VolumeId),
-    /// The server has files of that id already.
+    /// The server already has files with that id.
     #[error("volume {0} already exists on this server with a different configuration")]
     Exists(VolumeId),
-    /// Its files, or a directory's, cannot be written.
+    /// The volume's or a directory's files cannot be written.
     #[error("{0}")]
     Disk(String),
 }
@@ -122,9 +122,9 @@ impl StoreError {
 }
 
 impl Store {
-    /// Opens every volume of `dirs`, several at a time. One that cannot be opened is reported and
-    /// left alone; the others are not concerned. So is a directory that cannot be read, unless it
-    /// is the only one.
+    /// Opens every volume of `dirs`, in parallel. A volume that cannot be opened is reported and
+    /// left untouched, without affecting the others. So is an unreadable directory, unless it is
+    /// the only usable one.
     pub fn open(dirs: Vec<DataDir>, opener: Opener) -> Result<Self, DataDirError> {
         let dirs: Vec<Arc<DataDir>> = dirs.into_iter().map(Arc::new).collect();
         let me = dirs.first().map_or(ServerId::from(0), |dir| dir.identity().server);
@@ -172,7 +172,7 @@ impl Store {
         }
     }
 
-    /// Whoever adds a volume makes sure that none with its id is served.
+    /// The caller ensures that no volume with this id is open.
     fn insert(&self, volume: Arc<Volume>) {
         stubs::connect_stub(self, &volume);
         let mut volumes = self.0.volumes.write();
@@ -197,12 +197,12 @@ impl Store {
         self.0.volumes.read().values().cloned().collect()
     }
 
-    /// Volumes that have files here and are not served.
+    /// Volumes that have files here but are not served.
     pub fn unserved(&self) -> Vec<UnservedVolume> {
         self.0.unserved.lock().reports()
     }
 
-    /// Why a volume that has files here is not served, if so.
+    /// Why a volume that has files here is not served, if it is not.
     pub fn unserved_reason(&self, id: VolumeId) -> Option<String> {
         self.0.unserved.lock().reason_of(id).map(str::to_owned)
     }
@@ -218,8 +218,8 @@ impl Store {
         usable.or(self.0.dirs.first()).and_then(|dir| dir.identity().cluster)
     }
 
-    /// Joins a cluster, durably, unless another was joined before, be it a moment ago; nothing
-    /// changes if it was this one.
+    /// Durably joins a cluster. It is idempotent, and fails if the server has joined another one,
+    /// even concurrently.
     pub fn join(&self, cluster: ClusterId) -> Result<(), StoreError> {
         let _joining = self.0.joining.lock();
         if self.cluster().is_some() {
@@ -240,17 +240,17 @@ impl Store {
         &self.0.opener.shared
     }
 
-    /// Volumes that the masters have not agreed on.
+    /// Volumes that the masters have not admitted.
     pub fn foreign(&self) -> &ForeignVolumes {
         &self.0.foreign
     }
 
-    /// The servers that copies are shared with.
+    /// The servers that hold other replicas of this server's volumes.
     pub fn neighbours(&self) -> &Neighbours {
         &self.0.neighbours
     }
 
-    /// Measures the room of every disk anew.
+    /// Measures the free space of every disk again.
     pub fn measure(&self) {
         for dir in &self.0.dirs {
             dir.measure(&self.shared().clock);
@@ -295,7 +295,7 @@ impl Store {
         in_use.collect()
     }
 
-    /// What every volume says of itself.
+    /// The status of every served volume.
     pub fn reports(&self) -> Vec<VolumeReport> {
         self.volumes().iter().map(|volume| volume.report()).collect()
     }
@@ -314,12 +314,12 @@ impl Store {
         self.volumes().iter().map(highest).max().unwrap_or(0)
     }
 
-    /// Wakes at every change that masters should hear of at once.
+    /// Signals every change that warrants an immediate heartbeat.
     pub fn subscribe(&self) -> watch::Receiver<()> {
         self.0.changed.subscribe()
     }
 
-    /// Creates a volume that the cluster state lists. Repeating it answers the same volume.
+    /// Creates a volume that the cluster state lists. A repeated call returns the same volume.
     pub fn create(
         &self,
         cluster: ClusterId,
@@ -343,8 +343,8 @@ impl Store {
         Ok(volume)
     }
 
-    /// Takes over a configuration from the masters, if the volume is here. A foreign one is thereby
-    /// admitted.
+    /// Accepts a configuration from the masters, if the volume is here. This admits a foreign
+    /// volume.
     pub fn accept_config(
         &self,
         cluster: ClusterId,
@@ -394,18 +394,18 @@ impl Store {
         }
     }
 
-    /// Closes all volumes, several at a time: what waits is written, then a checkpoint.
+    /// Closes all volumes in parallel: each commits its queued writes and takes a checkpoint.
     pub fn close(&self) {
         in_parallel(&self.open_volumes(), CLOSED_AT_ONCE, |volume| close(volume));
     }
 }
 
-/// The volumes of a directory, after what interrupted creations left there is gone.
+/// Lists the volumes of a directory, after cleaning up interrupted creations and deletions.
 fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>, DataDirError> {
     if dir.failure().is_some() {
         return Ok(Vec::new());
     }
-    // What is on its way to the trash is not missing.
+    // First, so that a volume on its way to the trash is not reported as missing.
     deletion::finish_moves(dir);
     let scanned = unserved.lock().scan_leftovers(dir);
     scanned.map_err(|source| DataDirError::Io {
@@ -416,7 +416,8 @@ fn scan_dir(dir: &DataDir, unserved: &Mutex<Unserved>) -> Result<Vec<VolumeName>
     dir.volume_names()
 }
 
-/// Leaves out files with one id: which of them holds what clients were answered nobody knows.
+/// Excludes all files that share a volume id: it is unknown which of them has the acknowledged
+/// writes.
 fn without_duplicates<'a>(
     mut found: Vec<(&'a Arc<DataDir>, VolumeName)>,
     unserved: &Mutex<Unserved>,
@@ -440,8 +441,8 @@ fn without_duplicates<'a>(
     alone
 }
 
-/// Volumes that a directory may hold: as told, else as many as have some room. One more stays open in the
-/// reserve, for the repair of a lost replica.
+/// How many volumes a directory may hold: the configured number, or else as many as have some free
+/// space. One more slot stays open inside the reserve, for the repair of a lost replica.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
         let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());

@@ -1,4 +1,4 @@
-//! The volume server's cluster port: what masters and operators ask of it.
+//! The volume server's cluster port: the routes that masters and operators call.
 
 use std::sync::Arc;
 
@@ -27,7 +27,6 @@ use crate::{
     store::{Store, StoreError, StoredLineage},
 };
 
-/// The routes of the cluster port.
 pub(crate) fn cluster_routes(
     replicator: Replicator,
     maintenance: Maintenance,
@@ -77,7 +76,7 @@ async fn start_scrub(
     Json(maintenance.start_scrub(request.volume))
 }
 
-/// Which volumes are asked about.
+/// Restricts a report to one volume.
 #[derive(Deserialize)]
 struct VolumeQuery {
     volume: Option<VolumeId>,
@@ -104,7 +103,7 @@ async fn vacuum_report(
     Json(maintenance.vacuum_report(query.volume))
 }
 
-/// Reads a file for each volume.
+/// Reads every volume's sidecar, for the recovery of the masters.
 async fn held_volumes(
     State((store, masters)): State<(Store, Arc<Masters>)>,
     headers: HeaderMap,

@@ -1,11 +1,11 @@
-//! Heartbeats: twice a second a volume server tells every master what changed, and takes from the
-//! answer the cluster it belongs to, the size limit, configurations newer than its own, and which of
-//! its volumes were deleted.
+//! Heartbeats: twice a second, a volume server reports its changes to every master. The response
+//! carries the cluster id, the size limit, the read lease, newer configurations, and the volumes to
+//! delete.
 //!
-//! Each master acknowledges a numbered report; the next one says what changed since. A master that
-//! lost track asks for a full report by acknowledging 0. No two reports of a run have one number,
-//! whoever they are for: of a master with two names, which is reported to twice until `crate::cluster::masters`
-//! notices, that costs full reports only.
+//! Reports are numbered deltas against the last one that the master acknowledged. A master that
+//! lost track acknowledges 0, and gets a full report. Numbers are unique across all masters within
+//! a run. So a master with two addresses, which gets two streams until `masters` notices, only
+//! causes extra full reports.
 
 use std::{
     collections::HashMap,
@@ -44,33 +44,31 @@ use crate::{
     store::{Store, StoreError, Witness},
 };
 
-/// Between two heartbeats, unless something changed.
+/// The heartbeat interval. A change triggers one earlier.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// A master that takes longer is asked again.
+/// The request timeout.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// A slow disk delays the next heartbeat by at most this.
 const WITNESS_WAIT: Duration = Duration::from_millis(100);
-/// Between attempts while a master cannot be reached.
+/// The retry interval while a master is unreachable.
 const RETRY: Duration = Duration::from_millis(100);
-/// Before a master of another cluster is asked again whether it still is.
+/// The retry interval for a master of another cluster.
 const OTHER_CLUSTER_RETRY: Duration = Duration::from_secs(5);
 
-/// What a server says of itself in every heartbeat.
+/// The fixed properties of a server, which every heartbeat repeats.
 #[derive(Clone, Debug)]
 pub struct Introduction {
     /// This run of the server.
     pub incarnation: Incarnation,
     /// `host:port` of the public listener, for the cluster.
     pub url: String,
-    /// The same for clients outside.
+    /// The same address as given to clients.
     pub public_url: String,
     /// `host:port` of the cluster listener.
     pub cluster_url: String,
-    /// What clients need there.
+    /// The access requirements of the public port.
     pub access: String,
-    /// Where it stands.
     pub data_center: String,
-    /// Where in the data center it stands.
     pub rack: String,
     /// Whether new volumes get 5-byte offsets.
     pub large_volumes: bool,
@@ -78,7 +76,7 @@ pub struct Introduction {
     pub max_needle_bytes: u64,
 }
 
-/// What the reporters of a server share.
+/// The state that the reporters to all masters share.
 #[derive(Clone, Debug)]
 pub(crate) struct ReportContext {
     pub(crate) store: Store,
@@ -87,11 +85,11 @@ pub(crate) struct ReportContext {
     pub(crate) tasks: Tasks,
     /// Set once a leading master has acknowledged a report.
     pub(crate) acknowledged: watch::Sender<bool>,
-    /// The number of the last report, to whomever.
+    /// The number of the last report to any master.
     pub(crate) seq: Arc<AtomicU64>,
     /// Counts requests.
     pub(crate) traffic: Arc<TrafficCounter>,
-    /// Hears what becomes of reports.
+    /// Tracks the outcome of reports.
     pub(crate) masters: Arc<Masters>,
 }
 
@@ -130,20 +128,20 @@ pub(crate) async fn report_to_all(reports: ReportContext) {
 pub(crate) struct Reporter {
     context: ReportContext,
     master: ServerAddress,
-    /// The master has something to tell.
+    /// Signalled by the watcher when the master has changes.
     news: Arc<Notify>,
-    /// Cancelled when this master is not reported to any more.
+    /// Cancelled when this master leaves the set of those reported to.
     dropped: CancellationToken,
     /// Cancelled after the last report.
     ended: CancellationToken,
-    /// The last acknowledged report and what it said.
+    /// The number and the contents of the last acknowledged report.
     base: Option<(u64, HashMap<VolumeId, VolumeReport>)>,
-    /// Needle keys that the master follows are below this.
+    /// The master tracks only needle keys below this.
     keys_below: u64,
 }
 
 impl Reporter {
-    /// A reporter to `master` until that is `dropped`.
+    /// A reporter to `master`, which runs until `dropped` is cancelled.
     pub(crate) fn new(
         context: ReportContext,
         master: ServerAddress,
@@ -153,7 +151,7 @@ impl Reporter {
         Self { context, master, news, dropped, ended, base: None, keys_below: u64::MAX }
     }
 
-    /// Holds a request open at the same master, and has this one ask as soon as there is news.
+    /// The long poll at the same master, which wakes this reporter when there are changes.
     pub(crate) fn watcher(&self) -> Watcher {
         let (server, incarnation) =
             (self.context.store.server(), self.context.introduction.incarnation);
@@ -166,7 +164,8 @@ impl Reporter {
         }
     }
 
-    /// Reports until the process stops, whose last report says so, or the master is dropped.
+    /// Reports until the master is dropped or the process stops. In the latter case, the last
+    /// report announces the stop.
     pub(crate) async fn run(mut self) {
         let mut changes = self.context.store.subscribe();
         while !self.context.tasks.is_stopping() && !self.dropped.is_cancelled() {
@@ -184,14 +183,14 @@ impl Reporter {
         if self.dropped.is_cancelled() {
             self.context.store.shared().clock_trust.forget(&self.master.to_string());
         } else if self.base.is_some() {
-            // A courtesy: without it the masters notice by themselves.
+            // Best effort: otherwise the masters detect the stop themselves.
             drop(self.beat(true).await);
         }
-        // Not before: that the held request breaks off would tell the master that this server died.
+        // Only now: the master would take an earlier end of the long poll for a crash.
         self.ended.cancel();
     }
 
-    /// Reports once; how long to wait before the next time.
+    /// Reports once and handles a failure. Returns the delay before the next report.
     async fn turn(&mut self) -> Duration {
         let (outcome, pause) = match self.beat(false).await {
             Ok(pause) => return pause,
@@ -224,7 +223,7 @@ impl Reporter {
         pause
     }
 
-    /// Sends a heartbeat and does what the answer says; how long to wait before the next one.
+    /// Sends a heartbeat and applies the response. Returns the delay before the next one.
     async fn beat(&mut self, stopping: bool) -> Result<Duration, BeatError> {
         let store = self.context.store.clone();
         let reports = on_blocking_pool(move || {
@@ -253,14 +252,14 @@ impl Reporter {
         self.keys_below = response.keys_below.unwrap_or(u64::MAX);
         let is_acknowledged = response.acknowledged == seq;
         let pause = match response.acknowledged {
-            // What a master says to changes of what it does not know, after its restart above all. It
-            // uses nothing of this server until it has heard everything.
+            // The master lacks the base of this delta, usually after its restart. It cannot use
+            // this server until it has a full report.
             0 if heartbeat.since != 0 => Duration::ZERO,
             _ => INTERVAL,
         };
         self.base = is_acknowledged.then_some((seq, reports));
         self.join(&response)?;
-        // Before volumes are admitted: they may hold S3's needles.
+        // Before volumes are admitted, because they may hold S3 needles that the level protects.
         self.adopt_level(feature_level, response.is_leader).await?;
         self.adopt_coding_default(codes_by_default).await?;
         self.adopt_timeline(timeline).await?;
@@ -272,7 +271,7 @@ impl Reporter {
         Ok(pause)
     }
 
-    /// What `Heartbeat` has no field for goes into the query.
+    /// The request path. Its query carries what the released `Heartbeat` has no field for.
     fn path(&self) -> String {
         let devices = self.context.store.data_dirs().iter().map(|dir| dir.device().to_string());
         let (devices, timeline) =
@@ -341,7 +340,7 @@ impl Reporter {
         }
     }
 
-    /// Does what a master's answer asks for.
+    /// Applies the configurations, deletions and refusals in a response.
     async fn apply(&self, response: HeartbeatAnswer) {
         let HeartbeatAnswer { cluster, is_leader, configs, deleted, surplus, refused, .. } =
             response;
@@ -368,7 +367,7 @@ impl Reporter {
         }
     }
 
-    /// Joins the master's cluster and takes its size limit.
+    /// Joins the master's cluster, and adopts its volume size limit.
     fn join(&self, response: &HeartbeatAnswer) -> Result<(), BeatError> {
         let store = &self.context.store;
         if let Some(ours) = store.cluster().filter(|ours| *ours != response.cluster) {
@@ -387,7 +386,7 @@ impl Reporter {
             self.fail(format!("cannot use the settings of master {}: {error}", self.master))
         })?;
         store.join(response.cluster).map_err(|error| match error {
-            // Another master answered a moment ago.
+            // A master of another cluster responded a moment earlier.
             StoreError::OtherCluster { .. } => BeatError::OtherCluster(error.to_string()),
             error => self.fail(error.to_string()),
         })?;
@@ -444,7 +443,7 @@ impl Reporter {
         BeatError::Stopping
     }
 
-    /// The directory that an error about the server's identity names: all share one.
+    /// The directory to name in an error about the server's identity, which all directories share.
     fn first_dir(&self) -> String {
         self.context.store.dirs().into_iter().next().map_or_else(String::new, |dir| dir.dir)
     }
@@ -456,34 +455,34 @@ fn log_failure(master: &ServerAddress, error: &PeerError) {
             "; start the master, or specify its cluster port with --master HOST:PORT.CLUSTERPORT \
              (without --cluster-secret-file, that port listens on loopback only)"
         }
-        // It says by itself what to do.
+        // These errors already include their remedy.
         PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. } => "",
         _ => "; see the master's log",
     };
     tracing::warn!("heartbeat to master {master} failed: {error}{advice}");
 }
 
-/// Why there was no heartbeat.
+/// Why a heartbeat failed.
 #[derive(Debug, thiserror::Error)]
 enum BeatError {
-    /// What it would have said is not known, which is not the same as no volumes.
+    /// The volumes' status is unknown, which must not be reported as having no volumes.
     #[error("internal error while collecting volume status ({0}): see the preceding log messages")]
     Unmeasured(#[source] io::Error),
-    /// The master did not take it.
+    /// The request failed or was refused.
     #[error(transparent)]
     Master(PeerError),
-    /// The master is of another cluster than this server.
+    /// The master belongs to another cluster.
     #[error("{0}")]
     OtherCluster(String),
     #[error("the cluster was recovered without it: restart it with an empty directory")]
     Superseded,
-    /// The process has to stop, and was told why.
+    /// The process has been told to stop, with the reason.
     #[error("the server is shutting down")]
     Stopping,
 }
 
-/// The number of the acknowledged report, and the volumes that changed or went since; 0 and all without
-/// one.
+/// The delta against `base`: its number, the changed volumes, and the removed ones. Without a base,
+/// 0 and all volumes.
 fn changes(
     base: Option<&(u64, HashMap<VolumeId, VolumeReport>)>,
     reports: &HashMap<VolumeId, VolumeReport>,

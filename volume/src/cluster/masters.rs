@@ -1,8 +1,9 @@
-//! Which masters this server reports to.
+//! The set of masters that this server reports to.
 //!
-//! At first those that were named. A master of the cluster that takes a report names them all, and
-//! then each of them is reported to. The named ones are asked again while none of those answers: all
-//! may have moved. Each is asked once in any case, so that one of another cluster is noticed.
+//! It starts as the configured addresses. A master that acknowledges a report lists all masters of
+//! the cluster, and each of them is then reported to. The configured addresses are tried again
+//! while none of those responds, because all may have moved. Each is tried at least once, so that a
+//! master of another cluster is noticed.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -20,28 +21,26 @@ use tokio::sync::watch;
 
 use crate::store::Store;
 
-/// How long a server that has not found its own cluster yet waits for other masters than the ones
-/// that say they are of another.
+/// How long a server that has met only masters of another cluster waits for one of its own.
 const OWN_CLUSTER_LIMIT: Duration = Duration::from_secs(30);
 
-/// The masters, shared by all who report to one.
+/// The known masters, shared by all reporters.
 #[derive(Debug)]
 pub struct Masters {
     list: Mutex<List>,
     /// Those to report to.
     wanted: watch::Sender<HashSet<ServerAddress>>,
-    /// What they are told on behalf of the process that runs this server.
+    /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
 
-/// What the last report to an address came to.
+/// The outcome of the last report to an address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Outcome {
-    /// A master of this server's cluster took it.
+    /// A master of this server's cluster acknowledged it.
     Acknowledged,
-    /// A master of another cluster refused it: why, in a sentence.
+    /// A master of another cluster refused it, with this message.
     OtherCluster(String),
-    /// Nobody took it.
     Failed,
 }
 
@@ -55,27 +54,27 @@ pub(crate) struct Contradiction {
 
 #[derive(Debug, Default)]
 struct List {
-    /// From the leader's last answer, foreign volumes included.
+    /// From the leader's last response, foreign volumes included.
     refused: Vec<Contradiction>,
     configured: Vec<ServerAddress>,
     /// The masters of the cluster, by node.
     known: BTreeMap<String, ServerAddress>,
     outcomes: HashMap<ServerAddress, Outcome>,
-    /// A master of this server's cluster took a report of this run.
+    /// Whether a master of this server's cluster has acknowledged a report of this run.
     has_found_own: bool,
-    /// When a master of another cluster answered first.
+    /// When a master of another cluster first responded.
     first_other_cluster_at: Option<BootTime>,
 }
 
 impl Masters {
-    /// With those that were named.
+    /// Starts with the configured addresses.
     pub fn new(configured: Vec<ServerAddress>) -> Self {
         let list = List { configured, ..List::default() };
         let wanted = watch::Sender::new(list.wanted());
         Self { wanted, list: Mutex::new(list), process_warnings: Mutex::default() }
     }
 
-    /// Takes note of a report that `master` took, and of the masters that it names.
+    /// Records that `master` acknowledged a report, and learns the masters that it lists.
     pub(crate) fn acknowledged_by(&self, master: &ServerAddress, response: &HeartbeatAnswer) {
         let mut list = self.list.lock();
         list.outcomes.insert(master.clone(), Outcome::Acknowledged);
@@ -92,7 +91,7 @@ impl Masters {
         self.publish(&list);
     }
 
-    /// Takes note of a report that was not taken; why the server must not go on, if so.
+    /// Records a failed report. Returns the reason if the server must stop.
     pub(crate) fn failed(
         &self,
         master: &ServerAddress,
@@ -115,13 +114,13 @@ impl Masters {
         refused
     }
 
-    /// Where masters of this server's cluster answer.
+    /// The masters of this cluster that acknowledged their last report.
     pub(crate) fn reachable(&self) -> Vec<ServerAddress> {
         let list = self.list.lock();
         list.known.values().filter(|at| list.is_reachable(at)).cloned().collect()
     }
 
-    /// Those that are reported to, whether they answer or not, as clients reach them.
+    /// The public addresses of all masters that are reported to, reachable or not.
     pub(crate) fn reported_to(&self) -> BTreeSet<String> {
         self.wanted.borrow().iter().map(ServerAddress::public).collect()
     }
@@ -142,14 +141,13 @@ impl Masters {
 }
 
 impl List {
-    /// Takes over what a master says of all of them. Others than the leader may be behind, so only the
-    /// leader's word removes one. A master that answers where it is known to be stays there, whatever
-    /// else it is called.
+    /// Merges a master's list of all masters. Followers may lag, so only the leader's list removes
+    /// one. A master that responds at its known address keeps it, whatever other address is listed.
     fn learn(&mut self, from: &ServerAddress, masters: &[MasterReport], is_leader: bool) {
         if is_leader {
             self.known.retain(|node, _| masters.iter().any(|master| master.node == *node));
         }
-        // A port that several masters share may be answered by another one than before.
+        // A port that several masters share may now be served by a different one.
         if let Some(this) = masters.iter().find(|master| master.is_this_one) {
             self.known.retain(|node, at| at != from || *node == this.node);
         }
@@ -175,9 +173,10 @@ impl List {
         self.known.values().chain(self.configured.iter().filter(is_asked)).cloned().collect()
     }
 
-    /// Why the server must not go on: it has never found its own cluster, and every master is of
-    /// another one, or the others were waited for in vain. A server that has goes on, whatever its
-    /// masters became: its volumes can be read, and recovered.
+    /// The reason to stop, if this server has never reached its own cluster, and either every
+    /// configured master belongs to another one or the wait for the rest has timed out. A server
+    /// that has reached its cluster keeps running whatever happens to the masters, so that its
+    /// volumes can be read and recovered.
     fn must_stop(&self, now: BootTime) -> Option<String> {
         let message = |at: &ServerAddress| match self.outcomes.get(at) {
             Some(Outcome::OtherCluster(message)) => Some(message.clone()),

@@ -1,4 +1,5 @@
-//! What a server notices of its clock and its disks before anything fails: the masters show it.
+//! Early warnings about a server's clock and disks. Heartbeats carry them, and the masters show
+//! them.
 
 use std::time::Duration;
 
@@ -6,9 +7,9 @@ use dulse_shared::wire::Warning;
 
 use crate::store::Store;
 
-/// Clocks that differ by more than a minute keep what has expired from being deleted.
+/// Well below the minute of skew at which the deletion of expired data stops.
 const MAX_APART_SECS: f64 = 10.0;
-/// Everybody who writes waits for a sync.
+/// Every write waits for a sync.
 const SLOW_SYNC: Duration = Duration::from_secs(1);
 /// A new volume has three files.
 const FEW_FILES: u64 = 1_000;

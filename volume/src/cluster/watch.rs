@@ -1,5 +1,5 @@
-//! The request that is held open at each master: answered when a configuration changed that
-//! concerns this server. That it breaks off tells the master that this process died.
+//! A long poll at each master, which returns when a configuration of this server changes. If its
+//! connection breaks, the master learns at once that this process may have died.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,24 +10,23 @@ use dulse_shared::{
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// A master holds it for half a minute.
+/// A master holds the request for half a minute.
 const TIMEOUT: Duration = Duration::from_secs(40);
-/// Between attempts while a master cannot be reached; its heartbeats say so in the log.
+/// The retry interval while a master is unreachable. The heartbeats log that failure.
 const RETRY: Duration = Duration::from_millis(250);
 
 /// Watches one master.
 #[derive(Debug)]
 pub(crate) struct Watcher {
-    /// What is asked for; the version is added.
+    /// The request, with the last version seen.
     pub(crate) watch: Watch,
     /// `host:port` of the master's cluster port.
     pub(crate) master: String,
-    /// How it is reached.
     pub(crate) peers: PeerClient,
-    /// Cancelled when the master was told that this server stops.
+    /// Cancelled after the last heartbeat to this master.
     pub(crate) ended: CancellationToken,
-    /// Has a heartbeat sent: its answer says what changed, or that the master is away, which then is
-    /// tried in quick succession.
+    /// Triggers a heartbeat, which fetches the changes, or finds the master unreachable and then
+    /// retries quickly.
     pub(crate) news: Arc<Notify>,
 }
 
@@ -48,10 +47,9 @@ impl Watcher {
                     }
                 }
                 None => {
-                    // A master that was restarted knows nobody: it should hear of this server as
-                    // soon as it is back, not with the next regular heartbeat.
+                    // A restarted master knows no servers. It should get a heartbeat as soon as it
+                    // is back, and not at the next interval.
                     self.news.notify_one();
-                    // It is asked anew.
                     self.watch.since = None;
                     tokio::select! {
                         () = tokio::time::sleep(RETRY) => {}

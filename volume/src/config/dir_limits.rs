@@ -1,14 +1,13 @@
-//! What a data directory may hold and has to leave free, and which of the values that were given
-//! belong to which directory.
+//! The volume limit and the reserve of a data directory, and how flag values are assigned to
+//! directories.
 //!
-//! One value is for all directories; more are one for each, in their order. Any other number of
-//! them is refused rather than guessed at.
+//! One value applies to all directories. Otherwise there must be one per directory, in order.
 
 use std::str::FromStr;
 
 use dulse_shared::{capacity::default_reserve, size::ByteSize};
 
-/// What says that a directory decides by its disk.
+/// The value that derives a limit from the disk's size.
 const BY_THE_DISK: &str = "auto";
 /// Hundredths of a per cent in a whole.
 const WHOLE: u16 = 10_000;
@@ -16,9 +15,9 @@ const WHOLE: u16 = 10_000;
 /// The limits of one data directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct DirLimits {
-    /// Volumes it holds at most; none derives it from the disk's size.
+    /// The most volumes that it holds. `None` derives that from the disk's size.
     pub max_volumes: Option<u32>,
-    /// When its disk counts as short of room.
+    /// Its reserve.
     pub min_free_space: MinFreeSpace,
 }
 
@@ -28,14 +27,14 @@ pub enum MinFreeSpace {
     /// 2 % of the disk, at most 60 GB, but so much that the largest upload fits; on a small disk a tenth.
     #[default]
     Default,
-    /// This many.
+    /// A number of bytes.
     Bytes(u64),
-    /// So many hundredths of a per cent of the disk, at most all of it.
+    /// A share of the disk in hundredths of a per cent, at most all of it.
     HundredthsOfPercent(u16),
 }
 
 impl DirLimits {
-    /// Neither a number of volumes nor room to leave free.
+    /// No volume limit and no reserve.
     pub const NONE: Self = Self { max_volumes: None, min_free_space: MinFreeSpace::Bytes(0) };
 
     /// The limits of each of `dirs` directories, by the values of the two flags.
@@ -107,13 +106,13 @@ impl FromStr for MinFreeSpace {
     }
 }
 
-/// A number of per cent, in hundredths.
+/// Parses a percentage into hundredths of a per cent.
 fn hundredths(text: &str) -> Option<u16> {
     let percent: f64 = text.parse().ok()?;
     (0.0..=100.0).contains(&percent).then_some((percent * 100.0).round() as u16)
 }
 
-/// A number of volumes, or none where the disk decides.
+/// Parses `--max-volumes`. `None` stands for `auto`.
 pub fn parse_max_volumes(text: &str) -> Result<Option<u32>, String> {
     let text = text.trim();
     if text.eq_ignore_ascii_case(BY_THE_DISK) {

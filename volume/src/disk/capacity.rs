@@ -1,8 +1,9 @@
-//! The space of one file system, between two measurements of it.
+//! Tracks the free space of one file system between measurements.
 //!
-//! It is measured twice a second, in which a fast disk takes gigabytes. So what is written since is
-//! counted against what was free, and what a measurement may have seen or not is counted once more.
-//! Directories on one file system share a count, and with it their claims and their trash.
+//! It is measured twice a second, and a fast disk takes gigabytes in that time. So writes since the
+//! last measurement are subtracted from its result, and a write that overlaps a measurement may be
+//! counted twice. Directories on one file system share these counts, and with them their claims and
+//! their trash.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +32,7 @@ impl FileSystems {
     }
 }
 
-/// What is known of a file system's space.
+/// The space accounting of one file system.
 #[derive(Debug, Default)]
 pub(super) struct FileSystemSpace {
     counts: Mutex<Counts>,
@@ -56,7 +57,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// What is free at least.
+    /// A lower bound on the free bytes.
     pub(super) fn free_bytes(&self) -> u64 {
         self.measured.free_bytes.saturating_sub(self.taken_bytes)
     }
@@ -75,12 +76,13 @@ impl Counts {
 }
 
 impl FileSystemSpace {
-    /// Held for a moment only.
+    /// Hold the guard only briefly.
     pub(super) fn counts(&self) -> MutexGuard<'_, Counts> {
         self.counts.lock()
     }
 
-    /// Takes in what `probe` finds, unless that is another file system than `device`.
+    /// Measures with `probe`, and adopts the result unless it is for another file system than
+    /// `device`.
     pub(super) fn measure(
         &self,
         device: u64,
@@ -99,7 +101,7 @@ impl FileSystemSpace {
         Ok(capacity)
     }
 
-    /// Takes in the current sums of the directories' trash.
+    /// Updates the total of the directories' purgeable trash.
     pub(super) fn recount_trash(&self) {
         let trashes = self.trashes();
         let mut counts = self.counts();

@@ -1,7 +1,7 @@
-//! A data directory: its lock, its identity, the volume files in it, and the room of its disk.
+//! A data directory: its lock, its identity, its volume files and its disk's capacity.
 //!
-//! One process holds a directory at a time. The identity (`dulse.json`) says which server and
-//! which cluster the files belong to, whatever address the server has today.
+//! One process holds a directory at a time. The identity (`dulse.json`) names the server and the
+//! cluster that own the files, whatever the server's current address.
 
 use std::{
     io,
@@ -37,7 +37,7 @@ const FORMAT_VERSION: u32 = FeatureLevel::HIGHEST.0;
 /// A directory has failed once its disk has returned errors for this long.
 const PATIENCE: Duration = Duration::from_millis(1500);
 
-/// Whose files a directory holds.
+/// The server and the cluster that own a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Identity {
     /// The format of the directory.
@@ -50,7 +50,7 @@ pub struct Identity {
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The file system says no.
+    /// A file system operation failed.
     #[error(
         "data directory {dir}: cannot {action}: {source}; check --dir and the directory's \
          permissions"
@@ -61,7 +61,7 @@ pub enum DataDirError {
         #[source]
         source: io::Error,
     },
-    /// Another process has it.
+    /// Another process holds its lock.
     #[error(
         "data directory {0} is listed twice or in use by another dulse process: stop that \
          process, or pass a different --dir"
@@ -85,12 +85,12 @@ pub enum DataDirError {
          `dulse volume` for each"
     )]
     Mixed { first: PathBuf, second: PathBuf },
-    /// Each of them was known and none is there.
+    /// All directories were known, and none is usable.
     #[error(
         "none of the data directories {0:?} is usable: see the preceding errors for the causes"
     )]
     NoneLeft(Vec<PathBuf>),
-    /// It was known and is not there.
+    /// It was used at the last start, but has no identity file now.
     #[error(
         "dulse.json is missing but existed at the last start: check that the disk is mounted. If \
          the disk is permanently lost, start once without this --dir; it can then be added as a \
@@ -108,23 +108,22 @@ pub struct DataDir {
     identity: Mutex<IdentityFile>,
     limits: DirLimits,
     space: Arc<DirSpace>,
-    /// Since when its disk answers errors.
+    /// Since when its disk has returned errors.
     troubled_since: Mutex<Option<BootTime>>,
     failure: OnceLock<String>,
-    /// How long a sync took lately, in microseconds.
+    /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
-    /// Held for as long as the directory is used; none of one that cannot be.
+    /// Held while the directory is in use. `None` if it is unusable.
     _lock: Option<Box<dyn Lock>>,
 }
 
-/// What the identity's file says.
+/// The contents of the identity file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct IdentityFile {
-    /// Whose files they are.
     #[serde(flatten)]
     pub(super) identity: Identity,
-    /// The directories that the server was last started with, so that one that is missing is not
-    /// taken for a new one.
+    /// The directories of the server's last start, so that a missing one is not mistaken for a new
+    /// one.
     #[serde(default)]
     pub(super) dirs: Vec<String>,
     /// The cluster's default of `--erasure-coding`, for a recovery of its masters. Stored from format 3 on.
@@ -136,15 +135,14 @@ pub(super) struct IdentityFile {
 }
 
 impl Identity {
-    /// That of a server which starts for the first time.
+    /// The identity of a server that starts for the first time.
     pub(super) fn fresh() -> Self {
         Self { version: FeatureLevel::INITIAL.0, server: ServerId::random(), cluster: None }
     }
 }
 
 impl DataDir {
-    /// A directory that was identified, on a disk whose room is known; without a lock nothing in it is
-    /// touched.
+    /// An identified and measured directory. Without a lock, nothing in it may be touched.
     pub(super) fn new(
         files: &Arc<dyn Disk>,
         config: &DirConfig,
@@ -167,18 +165,18 @@ impl DataDir {
         }
     }
 
-    /// Why it is not used, if so.
+    /// Why it is unusable, if it has failed.
     pub fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
 
-    /// It is not used until the server is started again: only a start looks at what the disk holds.
+    /// Stops using it until the server restarts, because only a start examines the disk's contents.
     pub(crate) fn fail(&self, reason: &str) {
         self.failure.get_or_init(|| bounded_sentence(reason));
         self.space.trash().abandon();
     }
 
-    /// Where its files come from.
+    /// The file system that it is on.
     pub fn files(&self) -> &Arc<dyn Disk> {
         &self.files
     }
@@ -191,23 +189,23 @@ impl DataDir {
         &self.path
     }
 
-    /// The kind of disk it lies on.
+    /// The configured disk type.
     pub fn disk(&self) -> &DiskType {
         &self.disk
     }
 
-    /// A number of the file system it lies on; 0 if it cannot be used.
+    /// The device number of its file system; 0 if it is unusable.
     pub fn device(&self) -> u64 {
         self.space.device()
     }
 
-    /// Whose files it holds.
+    /// The server and the cluster that own it.
     pub fn identity(&self) -> Identity {
         self.identity.lock().identity
     }
 
-    /// Records the cluster that the server has joined, durably. One that cannot be used is passed
-    /// over: it takes over what the others say when it is there again.
+    /// Durably records the cluster that the server has joined. A failed directory is skipped, and
+    /// adopts the others' identity when it is back.
     pub fn join(&self, cluster: ClusterId) -> Result<(), DataDirError> {
         self.update_identity(|file| file.identity.cluster = Some(cluster))
     }
@@ -249,7 +247,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// The volumes whose `.dat` lies here.
+    /// The volumes that have a `.dat` here.
     pub fn volume_names(&self) -> Result<Vec<VolumeName>, DataDirError> {
         let entries =
             self.files.list(&self.path).map_err(io_error("list the files", &self.path))?;
@@ -270,12 +268,12 @@ impl DataDir {
         Ok(names)
     }
 
-    /// Asks the file system how much room there is, and whether it is there and can be written.
+    /// Measures the free space, and checks that the file system is still mounted and writable.
     pub fn measure(&self, clock: &Clock) {
         if self.failure().is_some() {
             return;
         }
-        // Without syncs it is forgotten within a minute.
+        // Decays the average, so that without syncs it fades within a minute.
         self.note_sync(self.mean_sync() * 3 / 4);
         let (found, mut since, path) =
             (self.probe(), self.troubled_since.lock(), self.path.display());
@@ -311,19 +309,19 @@ impl DataDir {
         }
     }
 
-    /// Takes note of how long a sync took.
+    /// Records the latency of a sync.
     pub fn note_sync(&self, took: Duration) {
         let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let mean = self.mean_sync.load(Ordering::Relaxed);
         self.mean_sync.store(mean - mean / 8 + took / 8, Ordering::Relaxed);
     }
 
-    /// How long syncs took lately, on average.
+    /// The moving average of the sync latency.
     pub fn mean_sync(&self) -> Duration {
         Duration::from_micros(self.mean_sync.load(Ordering::Relaxed))
     }
 
-    /// Files that can still be made.
+    /// The number of free inodes.
     pub fn free_files(&self) -> u64 {
         self.space.counts().measured.free_files
     }
@@ -333,12 +331,12 @@ impl DataDir {
         self.space.counts().measured.total_bytes
     }
 
-    /// Bytes free for us at least.
+    /// A lower bound on the free bytes.
     pub fn free_bytes(&self) -> u64 {
         self.space.counts().free_bytes()
     }
 
-    /// Volumes it holds at most, if somebody said so.
+    /// The configured limit on its volumes, if any.
     pub fn max_volumes(&self) -> Option<u32> {
         self.limits.max_volumes
     }
@@ -358,7 +356,7 @@ impl DataDir {
         !self.space.admits(Work::Placement, 0) || self.failure().is_some()
     }
 
-    /// Less than twice the reserve is available: garbage is not left for later.
+    /// Less than twice the reserve is available, so vacuums run more eagerly.
     pub fn is_short(&self) -> bool {
         !self.space.admits(Work::Placement, self.min_free_bytes())
     }
@@ -384,7 +382,7 @@ impl DataDir {
     }
 }
 
-/// Makes sure that no other process uses a directory for as long as the answer is held.
+/// Locks a directory against other processes, until the result is dropped.
 pub(super) fn lock_dir(files: &dyn Disk, path: &Path) -> Result<Box<dyn Lock>, DataDirError> {
     files.lock(path).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => DataDirError::InUse(path.to_owned()),
@@ -392,7 +390,7 @@ pub(super) fn lock_dir(files: &dyn Disk, path: &Path) -> Result<Box<dyn Lock>, D
     })
 }
 
-/// What the identity's file says, if there is one.
+/// Reads the identity file, if there is one.
 pub(super) fn read_identity(
     files: &dyn Disk,
     dir: &Path,
@@ -410,7 +408,7 @@ pub(super) fn read_identity(
     Ok(Some(file))
 }
 
-/// Replaces the identity's file, durably.
+/// Durably replaces the identity file.
 pub(super) fn write_identity(
     files: &dyn Disk,
     dir: &Path,

@@ -1,9 +1,9 @@
-//! Files and directories as the engine uses them: positional reads and writes, a sync, entries
-//! that are made, renamed and removed.
+//! The file system as the engine uses it: positional reads and writes, syncs, and creating,
+//! renaming and removing files.
 //!
-//! The engine sees only these traits, so that a test can put a disk beneath it that fails, tears
-//! and forgets. What is written is durable after a sync of its file, what is made or renamed after
-//! a sync of its directory, and neither before.
+//! The engine sees only these traits, so tests can substitute a disk that fails, tears writes and
+//! loses power. Written data is durable only after a sync of its file, and a created or renamed
+//! file only after a sync of its directory.
 
 use std::{
     fmt::Debug,
@@ -17,25 +17,24 @@ use dulse_shared::disk::parent;
 
 use super::Stub;
 
-/// No larger piece of a file is cached as one; pieces lie at multiples of their length.
+/// The largest unit in which the kernel caches a file. Units are aligned to their size.
 pub const CACHED_AS_ONE_BYTES: u64 = 2 << 20;
 
-/// A file that is read and written at offsets its users own. What has a body here is that of a file which
-/// is only read, past the page cache.
+/// A file with positional reads and writes. The default methods are those of a read-only file
+/// without a page cache.
 pub trait VolumeFile: Send + Sync + Debug {
     /// Reads up to `buffer.len()` bytes at `offset`; fewer at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// The same if it needs no wait for the disk, else `None`.
+    /// Reads without waiting for the disk. `None` if the bytes are not cached.
     fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<Option<usize>> {
         Ok(None)
     }
 
-    /// Has the disk begin to read `range` into the page cache, where the next reads find it. It
-    /// promises nothing and waits for nothing.
+    /// Starts read-ahead of `range` into the page cache. It is only a hint, and does not block.
     fn begin_reading(&self, _range: Range<u64>) {}
 
-    /// Writes some of `slices` at `offset`, in one call; how many bytes.
+    /// Writes a prefix of `slices` at `offset` in one call, and returns its length.
     fn write_vectored_at(&self, _slices: &[IoSlice<'_>], _offset: u64) -> io::Result<usize> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
@@ -45,19 +44,18 @@ pub trait VolumeFile: Send + Sync + Debug {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
 
-    /// Has the disk begin with what was written in `range`, so that the next sync finds less to do.
-    /// It promises nothing and waits for nothing.
+    /// Starts writeback of `range`, so that the next sync has less to do. It is only a hint, and
+    /// does not block.
     fn begin_writeback(&self, _range: Range<u64>) {}
 
-    /// Lets the page cache forget what is durable of `range`, so that the next reads come from the
-    /// disk. After a failed sync the cache may hold what the disk does not. What is written or read
-    /// by another just then stays, and so do pieces (see [`CACHED_AS_ONE_BYTES`]) that the range has
-    /// a part of only.
+    /// Evicts the clean pages of `range`, so that the next reads come from the disk. After a failed
+    /// sync the cache may hold what the disk does not. Pages in concurrent use stay, and so do
+    /// units (see [`CACHED_AS_ONE_BYTES`]) that the range covers only partly.
     fn forget_cached(&self, _range: Range<u64>) -> io::Result<()> {
         Ok(())
     }
 
-    /// Cuts the file to `len` bytes.
+    /// Truncates the file to `len` bytes.
     fn truncate(&self, _len: u64) -> io::Result<()> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }
@@ -65,18 +63,18 @@ pub trait VolumeFile: Send + Sync + Debug {
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether there is nothing in it.
+    /// Whether its length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// The same file as a stub, if its needles lie in shards.
+    /// This file as a stub, if it is one: its needles are then stored in shards.
     fn stub(&self) -> Option<&Stub> {
         None
     }
 }
 
-/// A file that is not there, read as an empty one.
+/// Stands in for a missing file, and reads as empty.
 #[derive(Clone, Copy, Debug)]
 pub struct NoFile;
 
@@ -93,64 +91,65 @@ impl VolumeFile for NoFile {
 /// How a file is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
-    /// One that is there, only to read.
+    /// An existing file, read-only.
     Read,
-    /// One that is there, to read and write.
+    /// An existing file, for reading and writing.
     Write,
-    /// To read and write; made if it is missing.
+    /// For reading and writing; created if it is missing.
     WriteOrCreate,
-    /// To read and write; it must not be there yet.
+    /// For reading and writing; it must not exist yet.
     CreateNew,
 }
 
 /// An entry of a directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirEntry {
-    /// Its name; one that is no UTF-8 is nobody's we know and is left out.
+    /// Its name. Entries whose names are not UTF-8 are never ours, and are skipped.
     pub name: String,
     /// Whether it is a directory.
     pub is_dir: bool,
 }
 
-/// The room of a file system, in bytes.
+/// The size and the free space of a file system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Capacity {
     pub total_bytes: u64,
-    /// What is free for us.
+    /// The bytes available to this process.
     pub free_bytes: u64,
-    /// Files that can still be made.
+    /// The number of free inodes.
     pub free_files: u64,
-    /// Which file system it is: another one once a disk was unmounted.
+    /// The device number, which changes if the disk is unmounted.
     pub device: u64,
-    /// Nothing can be written to it.
+    /// Whether it is mounted read-only.
     pub is_read_only: bool,
 }
 
 /// A lock, held until it is dropped or its process ends.
 pub trait Lock: Send + Sync + Debug {}
 
-/// Where the engine gets its files from.
+/// A file system: real, or simulated in tests.
 pub trait Disk: Send + Sync + Debug {
-    /// Opens a file. A file that is made is durable after a sync of its directory.
+    /// Opens a file. A new file is durable after a sync of its directory.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>>;
 
-    /// A file without a name, on the file system of `dir`: it is gone when nobody has it open any
-    /// more, a crash included.
+    /// Creates an unnamed file on the file system of `dir`. It disappears when it is closed, even
+    /// by a crash.
     fn spool(&self, dir: &Path) -> io::Result<Arc<dyn VolumeFile>>;
 
-    /// Renames a file over whatever is there. Atomic at once, durable after a sync of the directory.
+    /// Renames a file, replacing any target. It is atomic, and durable after a sync of the
+    /// directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Removes a file. Durable after a sync of its directory.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes files made, renamed and removed in `dir` survive a crash.
+    /// Makes the creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// Makes a directory and those above it that are missing, durably.
+    /// Durably creates a directory and its missing parents.
     fn create_dir(&self, path: &Path) -> io::Result<()>;
 
-    /// What lies in a directory, by name.
+    /// The entries of a directory, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
 
     /// The absolute path, without symbolic links.
@@ -159,19 +158,19 @@ pub trait Disk: Send + Sync + Debug {
     /// Locks a directory; `WouldBlock` if another process has it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 
-    /// Whether there is a file, without opening it.
+    /// Whether a path exists, without opening it.
     fn is_there(&self, path: &Path) -> io::Result<bool>;
 
-    /// How much room there is, and of which file system.
+    /// The capacity of the file system that holds `dir`.
     fn room(&self, dir: &Path) -> io::Result<Capacity>;
 
-    /// When a file was last written, in seconds since 1970; 0 if that cannot be told.
+    /// A file's modification time in seconds since 1970; 0 if it is unknown.
     fn modified_at_secs(&self, path: &Path) -> u64;
 }
 
 /// Slices that one system call takes (`UIO_MAXIOV` on Linux).
 const MAX_SLICES: usize = 1024;
-/// The longest file that is read as a whole. Ours have some hundred bytes.
+/// The limit of [`read_small_file`]. Our metadata files have a few hundred bytes.
 const MAX_SMALL_FILE_BYTES: u64 = 16 << 20;
 
 /// Reads exactly `buffer.len()` bytes; an end of file before that is `UnexpectedEof`.
@@ -210,7 +209,7 @@ pub fn write_all_at(
     Ok(())
 }
 
-/// A stretch of a file as a stream.
+/// A range of a file as a [`Read`].
 #[derive(Debug)]
 pub struct FileRange<'a> {
     file: &'a dyn VolumeFile,
@@ -253,29 +252,30 @@ pub fn read_small_file(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8
     Ok(Some(bytes))
 }
 
-/// Puts the synced file `new` in the place of `old`, durably.
+/// Durably replaces `old` by the synced file `new`.
 pub fn replace_file(disk: &dyn Disk, new: &Path, old: &Path) -> io::Result<()> {
     disk.rename(new, old)?;
     disk.sync_dir(parent(old))
 }
 
-/// Replaces `path` by `contents`: write beside it, sync, rename over it, sync the directory.
+/// Atomically replaces `path` by `contents`: writes a staged file, syncs it, renames it, and syncs
+/// the directory.
 ///
-/// When it returns, the new contents survive power loss; when it fails or the machine stops, the
-/// old file or the new one is there, whole. One caller a path at a time: the name of the new file
-/// is fixed, so that a crash leaves at most one stray, which the next call overwrites.
+/// On success the new contents survive a power loss. After a failure or a crash, either the old or
+/// the new file is there, complete. Calls for one path must not overlap: the staged name is fixed,
+/// so that a crash leaves at most one stray file, which the next call overwrites.
 pub fn durable_replace(disk: &dyn Disk, path: &Path, contents: &[u8]) -> io::Result<()> {
     let staged = staged_path(path);
     let renamed = write_file(disk, &staged, contents).and_then(|()| disk.rename(&staged, path));
     if renamed.is_err() {
-        // A stray is harmless; that it could not be removed was the lesser of the two failures.
+        // A stray file is harmless, and the first error is the one to report.
         drop(disk.remove(&staged));
     }
     renamed?;
     disk.sync_dir(parent(path))
 }
 
-/// Writes a file anew, durably once its directory is synced.
+/// Overwrites and syncs a file. A new file is durable once its directory is synced.
 pub fn write_file(disk: &dyn Disk, path: &Path, contents: &[u8]) -> io::Result<()> {
     let file = disk.open(path, OpenMode::WriteOrCreate)?;
     file.truncate(0)?;
@@ -283,7 +283,7 @@ pub fn write_file(disk: &dyn Disk, path: &Path, contents: &[u8]) -> io::Result<(
     file.sync_data()
 }
 
-/// Where the next contents of `path` are written.
+/// The path at which the replacement of `path` is written.
 pub fn staged_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".new");

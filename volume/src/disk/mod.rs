@@ -1,4 +1,10 @@
-//! The only place that touches files.
+//! Data directories and their files. No other module touches the file system.
+//!
+//! - `file`: the [`Disk`] and [`VolumeFile`] traits. `real` and [`simulated`] implement them.
+//! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
+//! - `capacity`, `space`: free space and its admission control. `trash`: deleted files.
+//! - `shard_file`, `stub`: the files of erasure-coded volumes. `seaweedfs_shards`: those of
+//!   SeaweedFS.
 
 mod capacity;
 mod data_dir;

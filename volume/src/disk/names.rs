@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use dulse_shared::id::{Collection, VolumeId};
 
-/// What the name of a volume's files says.
+/// The collection and the id that name a volume's files.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct VolumeName {
     /// The collection before the last `_`.
@@ -31,7 +31,7 @@ impl VolumeName {
         (name.stem() == stem).then_some(name)
     }
 
-    /// What the names of its files have in common.
+    /// The file name without its suffix.
     pub fn stem(&self) -> String {
         if self.collection.is_default() {
             self.id.to_string()
@@ -40,7 +40,7 @@ impl VolumeName {
         }
     }
 
-    /// A name for what is kept of the volume outside its files.
+    /// The name of the volume's file with this suffix.
     pub fn with_suffix(&self, suffix: &str) -> String {
         format!("{}.{suffix}", self.stem())
     }
@@ -58,17 +58,17 @@ impl VolumeName {
         dir.join(self.with_suffix("vif"))
     }
 
-    /// What a compaction makes of the volume file, before it takes its place.
+    /// The volume file that a compaction writes, before the swap.
     pub fn compacted_dat(&self, dir: &Path) -> PathBuf {
         dir.join(self.with_suffix("cpd"))
     }
 
-    /// What a compaction makes of the index file, before it takes its place.
+    /// The index that a compaction writes, before the swap.
     pub fn compacted_idx(&self, dir: &Path) -> PathBuf {
         dir.join(self.with_suffix("cpx"))
     }
 
-    /// Is there while compacted files take the place of the old ones.
+    /// The marker that exists while compacted files are being swapped in.
     pub fn swap_marker(&self, dir: &Path) -> PathBuf {
         dir.join(self.with_suffix("cpc"))
     }

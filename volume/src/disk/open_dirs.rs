@@ -1,9 +1,9 @@
-//! Which of the directories that a server is started with it uses.
+//! Opens a server's data directories, and decides which of them are usable.
 //!
-//! A mount point without its disk is an empty directory on another disk: to write there would fill
-//! that one and look as if the data were lost. So each directory remembers which ones the server
-//! had. One that was known and has no identity now is left alone, and the server starts without it
-//! and says so; one that was never seen is made. If no directory has an identity, all are new.
+//! A mount point without its disk is an empty directory on another disk. Writing there would fill
+//! that disk, and look like data loss. So each directory records all directories of the server. A
+//! known one that has no identity now is left untouched, and the server logs this and starts
+//! without it. An unknown one is created. If no directory has an identity, all are new.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,14 +24,13 @@ use super::{
 };
 use crate::config::DirConfig;
 
-/// The cluster that the directories of a server say they belong to, as far as one can be read; nothing
-/// is opened or changed.
+/// The cluster that the first readable identity names. Nothing is locked or modified.
 pub fn cluster_of(configs: &[DirConfig]) -> Option<ClusterId> {
     let identities = configs.iter().map(|config| read_identity(&RealDisk, &config.path));
     identities.filter_map(|file| file.ok()??.identity.cluster).next()
 }
 
-/// Whose files a directory holds, if it says so; nothing is opened or changed.
+/// A directory's identity, if it has one. Nothing is locked or modified.
 pub fn identity_of(dir: &Path) -> Result<Option<Identity>, DataDirError> {
     Ok(read_identity(&RealDisk, dir)?.map(|file| file.identity))
 }
@@ -39,16 +38,16 @@ pub fn identity_of(dir: &Path) -> Result<Option<Identity>, DataDirError> {
 /// A directory as it was found.
 struct FoundDir<'a> {
     config: &'a DirConfig,
-    /// Its path without symbolic links, and what it says, if it can be read.
+    /// Its resolved path and its identity file, or why they cannot be read.
     found: Result<(PathBuf, Option<IdentityFile>), DataDirError>,
     lock: Option<Box<dyn Lock>>,
 }
 
 /// Opens, locks and identifies all directories of a server.
 ///
-/// New ones take the identity of the others, or a fresh one; a mixture is refused before anything
-/// is written. One that is missing is in the answer as one that has failed, as long as another
-/// one of the server is there.
+/// New ones get the identity of the others, or a fresh one. A mixture of identities is refused
+/// before anything is written. A missing directory is returned as failed, provided that another one
+/// is usable.
 pub fn open_data_dirs(
     files: &Arc<dyn Disk>,
     configs: &[DirConfig],
@@ -104,12 +103,12 @@ pub(crate) fn open_data_dirs_on(
     }
 }
 
-/// Whether an error is the disk's, and not one of whoever starts the server.
+/// Whether an error is the disk's fault, and not the operator's.
 fn is_disk_trouble(error: &DataDirError) -> bool {
     matches!(error, DataDirError::Io { .. } | DataDirError::Identity(..) | DataDirError::Missing)
 }
 
-/// Looks at a directory and changes nothing.
+/// Reads a directory's identity without modifying anything.
 fn examine<'a>(files: &dyn Disk, config: &'a DirConfig) -> FoundDir<'a> {
     let path = &config.path;
     let resolved = match files.is_there(path) {
@@ -124,13 +123,13 @@ fn examine<'a>(files: &dyn Disk, config: &'a DirConfig) -> FoundDir<'a> {
     FoundDir { config, found, lock: None }
 }
 
-/// Every directory that one of them remembers.
+/// All directories that any identity file lists.
 fn known_dirs(found: &[FoundDir<'_>]) -> Vec<String> {
     let files = found.iter().filter_map(FoundDir::identity_file);
     files.flat_map(|file| file.dirs.iter().cloned()).collect()
 }
 
-/// What the directories of this start are called, to be remembered.
+/// The paths of this start's directories, to record in the identity files.
 fn spellings(found: &[FoundDir<'_>]) -> Vec<String> {
     let mut all: Vec<String> = found.iter().flat_map(FoundDir::spellings).collect();
     all.sort();
@@ -138,9 +137,9 @@ fn spellings(found: &[FoundDir<'_>]) -> Vec<String> {
     all
 }
 
-/// The identity that they share; none if none has one. A directory that was away while the server
-/// joined its cluster, or that a crash kept from being told, takes over the cluster of the others,
-/// and likewise their feature level.
+/// The identity that the directories share, if any has one. A directory that missed the joining of
+/// the cluster, by its absence or a crash, adopts the others' cluster, and likewise their feature
+/// level.
 fn common_identity(found: &[FoundDir<'_>]) -> Result<Option<Identity>, DataDirError> {
     let mut common: Option<(&PathBuf, Identity)> = None;
     for dir in found {
@@ -167,7 +166,7 @@ impl FoundDir<'_> {
         self.found.as_ref().ok()?.1.as_ref()
     }
 
-    /// Makes sure that no other process uses a directory which has an identity.
+    /// Locks the directory if it has an identity.
     fn lock(&mut self, files: &dyn Disk) -> Result<(), DataDirError> {
         let Ok((path, Some(_))) = &self.found else { return Ok(()) };
         match lock_dir(files, path) {
@@ -186,7 +185,7 @@ impl FoundDir<'_> {
         given.into_iter().chain(resolved).map(text).collect()
     }
 
-    /// Makes it if it is new, and has it say whose it is.
+    /// Creates the directory if it is new, and updates its identity file.
     fn open(
         self,
         files: &Arc<dyn Disk>,

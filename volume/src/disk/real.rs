@@ -1,4 +1,4 @@
-//! The disks of the machine.
+//! The operating system's file system, behind the [`Disk`] and [`VolumeFile`] traits.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -22,7 +22,7 @@ use rustix::{
 
 use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
 
-/// The disks of the machine.
+/// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
 
@@ -35,7 +35,7 @@ impl Disk for RealDisk {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let path = dir.join(format!("{}-{number}.spool", std::process::id()));
-        // A crash may have left one of this name, and it is empty.
+        // A crash may have left an empty file of this name.
         let file =
             OpenOptions::new().read(true).write(true).create(true).truncate(true).open(&path)?;
         fs::remove_file(&path)?;
@@ -87,7 +87,7 @@ impl Disk for RealDisk {
         Ok(Capacity {
             total_bytes: stat.f_blocks.saturating_mul(stat.f_frsize),
             free_bytes: stat.f_bavail.saturating_mul(stat.f_frsize),
-            // Some file systems have no limit, and say 0 of 0.
+            // File systems without an inode limit report 0 of 0.
             free_files: if stat.f_files == 0 { u64::MAX } else { stat.f_favail },
             device: fs::metadata(dir)?.dev(),
             is_read_only: stat.f_flag.contains(StatVfsMountFlags::RDONLY),
@@ -110,7 +110,7 @@ impl Lock for RealLock {}
 #[derive(Debug)]
 pub struct RealFile {
     file: File,
-    /// Whether the file system refused the non-blocking read once: it is not asked again.
+    /// Set once the file system has refused a non-blocking read, which is then not tried again.
     lacks_nowait: AtomicBool,
 }
 
@@ -174,8 +174,8 @@ impl VolumeFile for RealFile {
     }
 
     fn begin_writeback(&self, range: Range<u64>) {
-        // Linux starts to write what is dirty before it drops what is clean, and this was just
-        // written: nothing is dropped. If it does nothing the sync does it all.
+        // Linux starts writeback of dirty pages before it drops clean ones. These were just
+        // written, so none is dropped. If the hint has no effect, the sync does all the work.
         let len = NonZeroU64::new(range.end.saturating_sub(range.start));
         if len.is_some() {
             let _ = fadvise(&self.file, range.start, len, Advice::DontNeed);
@@ -184,7 +184,7 @@ impl VolumeFile for RealFile {
 
     fn forget_cached(&self, range: Range<u64>) -> io::Result<()> {
         match NonZeroU64::new(range.end.saturating_sub(range.start)) {
-            // Without a length the kernel would forget all to the end of the file.
+            // A length of 0 would evict everything up to the end of the file.
             None => Ok(()),
             len => Ok(fadvise(&self.file, range.start, len, Advice::DontNeed)?),
         }

@@ -113,7 +113,7 @@ impl ShardFile {
         Ok(bytes)
     }
 
-    /// The corrupt pages among `bytes`. The masters hear of new ones, and have the shard rebuilt.
+    /// The corrupt pages among `bytes`. New ones are reported to the masters, which have the shard rebuilt.
     pub(crate) fn verify(&self, first: u64, bytes: &[u8]) -> Vec<u64> {
         let corrupt = corrupt_pages(self.id, first, bytes);
         let is_new = |page: &&u64| self.trailer.lost_pages.binary_search(page).is_err();
@@ -136,7 +136,7 @@ impl ShardFile {
     }
 
     /// Reads the whole shard and returns its corrupt pages. An error if all pages verify, but are not those that
-    /// the descriptor names. `progress` hears how many more bytes were read.
+    /// the descriptor names. `progress` is called with the number of additional bytes read.
     pub(crate) fn verify_all(&self, progress: &mut dyn FnMut(u64)) -> io::Result<Vec<u64>> {
         let (mut corrupt, mut checksum) = (Vec::new(), ShardChecksum::default());
         self.file.forget_cached(0..self.size_bytes.next_multiple_of(CACHED_AS_ONE_BYTES))?;

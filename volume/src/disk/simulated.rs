@@ -1,11 +1,11 @@
-//! A disk in memory that forgets, tears, fails and lies as its seed says.
+//! A simulated disk in memory, which injects errors, torn and misdirected writes, and power loss.
 //!
-//! What was not synced is kept apart from what was, directory entries included. A crash keeps of
-//! the former what the seed picks: of a file any mixture of its sectors' states, of a directory any
-//! of its changes. Everything is determined by the seed and the order of operations, so that a
-//! failure replays. Files opened before a crash are dead after it.
+//! Unsynced data and directory entries are tracked apart from synced ones. A crash keeps a random
+//! subset: any mixture of a file's sector states, and any of a directory's changes. The seed and
+//! the order of operations determine everything, so a failure can be replayed. Files that were
+//! opened before a crash fail after it.
 //!
-//! It is part of the library because the tests of the engine, which lie outside, stand on it.
+//! It is part of the library because the engine's integration tests use it.
 
 mod fault;
 mod inode;
@@ -36,19 +36,19 @@ impl SimulatedDisk {
         Self(Arc::new(Mutex::new(State::new(seed))))
     }
 
-    /// After `operations` more operations that change something, everything fails until the crash
-    /// that this is the beginning of.
+    /// Fails every operation after `operations` more modifying ones, until
+    /// [`SimulatedDisk::crash`].
     pub fn stop_after(&self, operations: u64) {
         let mut state = self.0.lock();
         state.stop_at = Some(state.operations.len() as u64 + operations);
     }
 
-    /// Whether it has come to that.
+    /// Whether that point has been reached.
     pub fn is_stopped(&self) -> bool {
         self.0.lock().is_stopped
     }
 
-    /// Power is lost and comes back: what was not synced is there in part. Faults are over.
+    /// Simulates a power loss, which keeps only part of the unsynced state, and ends all faults.
     pub fn crash(&self) {
         self.0.lock().crash();
     }
@@ -65,7 +65,7 @@ impl SimulatedDisk {
         self.0.lock().faults.push(Planned { operation, extension, countdown: nth, fault });
     }
 
-    /// Planned faults that have not come to pass are dropped; whether there were none left.
+    /// Drops the planned faults that have not occurred. Returns whether there were none.
     pub fn forgive(&self) -> bool {
         let faults = std::mem::take(&mut self.0.lock().faults);
         faults.is_empty()
@@ -77,7 +77,7 @@ impl SimulatedDisk {
         state.capacity = state.used_bytes() + bytes;
     }
 
-    /// What a look at the mount says from now on: which file system it is, and if it is only read.
+    /// Sets the device number and the read-only flag that the file system reports.
     pub fn mount(&self, device: u64, is_read_only: bool) {
         self.0.lock().mounted = (device, is_read_only);
     }

@@ -1,9 +1,9 @@
-//! The trash of a data directory: what was cut off, set aside or deleted, so that nothing is thrown
-//! away unseen.
+//! The trash of a data directory, which keeps truncated tails, deleted volumes and shards for a
+//! while, so that a mistake can be examined and undone.
 //!
-//! An entry's name says what it was and when it came, `7.1795305600000000000.torn`: a rename keeps
-//! the time of modification, so that cannot tell its age. Only what has such a name is ever removed,
-//! in `purge` and nowhere else, but for a copy that could not be finished.
+//! An entry's name holds its origin and its time of arrival, as in `7.1795305600000000000.torn`,
+//! because a rename keeps the modification time. Only files with such names are ever removed, and
+//! only by `purge`, apart from a copy that could not be completed.
 
 mod deleted_volume;
 mod ledger;
@@ -22,12 +22,12 @@ use super::file::{Disk, OpenMode, VolumeFile, write_all_at};
 const TRASH: &str = "trash";
 /// Bytes that are copied at once.
 const COPY_BYTES: usize = 1 << 20;
-/// The end of a volume file that no write was answered for.
+/// The suffix of a truncated tail, for which no write was acknowledged.
 const TORN: &str = "torn";
 /// A shard. It is kept as long as a deleted volume.
 const SHARD: &str = "shard";
 
-/// A directory's trash, made when the first thing goes there.
+/// A directory's trash, which is created on first use.
 #[derive(Clone, Debug)]
 pub struct Trash {
     disk: Arc<dyn Disk>,
@@ -41,14 +41,15 @@ impl Trash {
         Self { disk, dir: dir.to_owned(), path: dir.join(TRASH) }
     }
 
-    /// Keeps a copy of `bytes`, the torn end of the volume file with this stem, durably; its path.
-    /// Nothing of it is left where that fails.
+    /// Durably saves `bytes`, the truncated tail of the volume file with this stem, and returns the
+    /// path. A partial copy is removed.
     pub fn keep_torn(&self, stem: &str, now_ns: u64, bytes: &mut dyn Read) -> io::Result<PathBuf> {
         self.disk.create_dir(&self.path)?;
         let (path, file) = self.unused(stem, now_ns)?;
         let kept = self.copy_in(&*file, bytes);
         if kept.is_err() {
-            // The original is still where it was; what stays here is purged like a whole one.
+            // The original is still in place. A partial copy that stays is purged like a complete
+            // one.
             drop(self.disk.remove(&path));
         }
         kept.map(|()| path)
@@ -83,7 +84,7 @@ impl Trash {
         self.disk.sync_dir(&self.path)
     }
 
-    /// An empty file whose name nothing else has.
+    /// Creates a file with an unused name.
     fn unused(&self, stem: &str, now_ns: u64) -> io::Result<(PathBuf, Arc<dyn VolumeFile>)> {
         let path = self.path.join(kept_name(stem, now_ns, TORN));
         match self.disk.open(&path, OpenMode::CreateNew) {
@@ -110,12 +111,12 @@ fn kept_name(what: &str, now_ns: u64, kind: &str) -> String {
     format!("{what}.{now_ns}.{kind}")
 }
 
-/// What the name of an entry says.
+/// The parts of an entry's name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct KeptName<'a> {
-    /// When it came here, in nanoseconds since 1970.
+    /// Its time of arrival, in nanoseconds since 1970.
     since_ns: u64,
-    /// What it was called, or the stem of the volume it is from.
+    /// Its original name, or the stem of its volume.
     what: &'a str,
     kind: &'a str,
 }

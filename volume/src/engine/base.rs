@@ -1,7 +1,8 @@
-//! A volume's live needles as the bytes of a base, and how a replica stands to its volume's coding state.
+//! Reads a volume's live needles as the base of an erasure coding, and relates a replica to its
+//! volume's coding state.
 //!
-//! A volume with a coding state refuses uploads. A base that is read from any of its committed states therefore
-//! holds every needle that is live in any later one, in the same version.
+//! A volume with a coding state refuses uploads. A base that is read from any of its committed
+//! states therefore holds every needle that is live in any later one, in the same version.
 
 use std::{collections::VecDeque, io, ops::Range, sync::Arc, time::Duration};
 
@@ -22,7 +23,7 @@ use crate::{
 
 /// Bytes that are read at once.
 const PIECE_BYTES: u64 = 1 << 20;
-/// Between two looks whether the wait for a running compaction was cancelled.
+/// How often the wait for a running compaction checks for cancellation.
 const COMPACTION_WAIT: Duration = Duration::from_millis(200);
 
 /// Where the parts of a base begin and end.

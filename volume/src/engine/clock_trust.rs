@@ -1,8 +1,8 @@
-//! Whether this server may delete by its clock what has expired.
+//! Decides whether this server's clock is reliable enough to delete expired data.
 //!
-//! A wrong clock hides what it takes for expired, which ends when the clock is set right; what was
-//! deleted is gone. So nothing is deleted in the first hour after the start, in which a machine gets
-//! its clock set, nor unless every master that was heard has the same time, give or take a minute.
+//! A wrong clock that hides needles does no lasting harm, but a deletion is permanent. So nothing
+//! is deleted in the first hour after the start, while the machine's clock may still be set, nor
+//! unless every master that has responded agrees with it within a minute.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,24 +14,24 @@ const WAIT_AFTER_START: Duration = Duration::from_secs(3600);
 /// How far two clocks may differ.
 const TOLERANCE: Duration = Duration::from_secs(60);
 
-/// A server's clock, and whether it deletes by it.
+/// A server's clock, and the masters' clocks to compare it with.
 #[derive(Debug)]
 pub struct ClockTrust {
     clock: Clock,
     started: BootTime,
-    /// By how many nanoseconds each master's wall time is ahead of this machine's boot time, so that
-    /// a jump of our clock shows before the master is heard again.
+    /// Each master's wall time minus this machine's boot time, in nanoseconds. A jump of our wall
+    /// clock thus shows before the master's next response.
     masters: Mutex<BTreeMap<String, i128>>,
 }
 
 impl ClockTrust {
-    /// Of a server that starts now; no master was heard yet.
+    /// For a server that starts now.
     pub fn new(clock: Clock) -> Self {
         let started = clock.boot();
         Self { clock, started, masters: Mutex::default() }
     }
 
-    /// Seconds since 1970, if something may be deleted by them.
+    /// The time in seconds since 1970, if it is reliable enough to delete by.
     pub fn secs_to_delete_by(&self) -> Option<u64> {
         let now = self.clock.read();
         let masters = self.masters.lock();
@@ -40,7 +40,7 @@ impl ClockTrust {
         (has_run && agree && !masters.is_empty()).then_some(now.wall_ns / 1_000_000_000)
     }
 
-    /// Takes in a master's wall time, of just now. The log hears of a difference.
+    /// Records a master's current wall time, and logs a warning if it differs.
     pub fn heard(&self, master: &str, wall_ns: u64) {
         let now = self.clock.read();
         let difference_ns = i128::from(wall_ns) - i128::from(now.wall_ns);
@@ -54,7 +54,7 @@ impl ClockTrust {
         }
     }
 
-    /// A master is not asked any more.
+    /// Drops a master that is no longer reported to.
     pub fn forget(&self, master: &str) {
         self.masters.lock().remove(master);
     }

@@ -1,4 +1,4 @@
-//! How many needles and bytes of a volume live, and a digest that tells two sets of them apart.
+//! A volume's needle and byte counts, and a digest with which replicas are compared.
 
 use dulse_shared::id::{NeedleKey, Ts};
 
@@ -16,12 +16,13 @@ pub struct Counters {
     pub garbage_needles: u64,
     /// Seconds since 1970 of the last write; 0 if there was none.
     pub modified_at_secs: u64,
-    /// The sum of a hash of each live needle: the same on every copy, whatever was compacted where.
+    /// The wrapping sum of a hash of each live needle's key and size. It is equal on all replicas,
+    /// whichever of them were compacted.
     pub digest: u64,
 }
 
 impl Counters {
-    /// Takes note that a key went from `before` to `after`.
+    /// Accounts for a key's change from `before` to `after`.
     pub fn moved(&mut self, key: NeedleKey, before: Option<Entry>, after: Entry, version: Version) {
         if let Some(Entry { size: RowSize::Live(size), .. }) = before {
             self.digest = self.digest.wrapping_sub(hash(key, size));
@@ -36,7 +37,7 @@ impl Counters {
         }
     }
 
-    /// Takes note of when a record was written.
+    /// Accounts for a record's timestamp.
     pub fn written(&mut self, ts: Ts) {
         self.modified_at_secs = self.modified_at_secs.max(ts.0 / 1_000_000_000);
     }

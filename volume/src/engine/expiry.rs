@@ -1,10 +1,11 @@
-//! The end of a whole volume: its time is over, or the cluster has deleted it.
+//! Ends a whole volume, because it has expired or the cluster has deleted it.
 //!
-//! A volume whose needles expire is over once nothing was written to it for their ttl and a grace.
-//! So is one that nobody used for a day: then the member that orders its writes says so.
-//! The decision is taken between two batches, so that every write either came before it and counts, or
-//! is refused. It is in the sidecar before it is reported, so that neither a clock that goes back nor a
-//! restart makes the volume take writes while the masters delete it.
+//! A volume with a TTL expires once its last write is older than the TTL plus a grace period. The
+//! primary also expires a volume that was never written for a day.
+//!
+//! The decision is made between two batches, so each write either precedes it and counts, or is
+//! refused. It is stored in the sidecar before it is reported, so neither a clock that goes back
+//! nor a restart lets the volume accept writes while the masters delete it.
 
 use std::{io, time::Duration};
 
@@ -15,19 +16,19 @@ use dulse_shared::{
 
 use super::{log::Log, volume::Volume};
 
-/// A volume to which nothing was ever written is of no use after this time.
+/// A volume that was never written expires after this time.
 const UNUSED_FOR: Duration = Duration::from_secs(24 * 3600);
 
 impl Volume {
-    /// Ends the volume if its time is over by the server's clock, or if nobody used it; whether it ended
-    /// just now.
+    /// Marks the volume as expired if its TTL has passed or it was never used. Returns whether this
+    /// call did so.
     pub fn expire_if_due(&self) -> io::Result<bool> {
         if !is_due(self) && !was_never_written(self) {
             return Ok(false);
         }
-        // Heartbeats wait for this.
+        // It must not block: heartbeats wait for this call.
         let Some(mut log) = self.log.try_lock() else { return Ok(false) };
-        // A write may have come in between, or wait for other members.
+        // A write may have arrived since the check, or be uncommitted.
         let is_written = log.indexed < log.replica.log().end;
         if is_written || (!is_due(self) && !is_unused(self, &log)) {
             return Ok(false);
@@ -44,9 +45,9 @@ impl Volume {
         Ok(true)
     }
 
-    /// Takes the files of a volume that the cluster has deleted to the trash, durably; its thread
-    /// was closed before. From here on nothing is written to them, nor beside where they were.
-    /// Repeating it finishes what was begun. Readers that hold the file go on.
+    /// Durably moves the files of a deleted volume to the trash. Its writer thread must be closed.
+    /// Afterwards nothing is written to the files or to their old paths, but readers that hold the
+    /// file continue. A repeated call completes an interrupted move.
     pub fn withdraw(&self) -> io::Result<()> {
         let mut log = self.log();
         log.repair_claim = None;
@@ -56,8 +57,8 @@ impl Volume {
     }
 }
 
-/// Takes a volume out of use if nobody needs it up to this epoch; `false` if it is in a newer one, or its disk
-/// hangs.
+/// Marks a volume as deleted, unless it has accepted an epoch after `epoch` or its disk hangs.
+/// Returns whether it did.
 pub fn give_up(volume: &Volume, epoch: Epoch) -> bool {
     let Ok(log) = volume.try_lock_log() else { return false };
     let is_useless = log.config.epoch <= epoch;
@@ -72,7 +73,7 @@ fn was_never_written(volume: &Volume) -> bool {
         let published = volume.published();
         (published.log_end, published.counters)
     };
-    // The log of a volume from elsewhere begins behind its needles.
+    // An imported volume has needles before the start of its log.
     (log_end, counters.live_needles, counters.garbage_needles) == (LogIndex::default(), 0, 0)
         && volume.condition() < Condition::Damaged
         && !volume.is_foreign()
@@ -84,8 +85,8 @@ fn is_unused(volume: &Volume, log: &Log) -> bool {
         && volume.clock().since(log.checkpointed_at) >= UNUSED_FOR
 }
 
-/// Whether everything in it has expired, and the grace is over. Nothing has in an empty one, and one
-/// that failed or is damaged is left to people.
+/// Whether all needles have expired and the grace period is over. Never true for an empty volume,
+/// nor for a failed or damaged one, which is left to the operator.
 fn is_due(volume: &Volume) -> bool {
     let Some(lifetime) = volume.ttl().volume_lifetime() else {
         return false;

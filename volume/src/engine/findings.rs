@@ -1,9 +1,9 @@
-//! What was found to be wrong, up to a limit.
+//! A bounded list of findings, which counts those that it drops.
 
-/// Findings that are kept. A volume with more is no better understood by reading them.
+/// The most findings that are kept. More would not help to understand a volume's state.
 const MAX_KEPT: usize = 1000;
 
-/// What was found, in the order in which it was.
+/// Findings in the order of their discovery.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Findings<T> {
     kept: Vec<T>,
@@ -17,7 +17,7 @@ impl<T> Default for Findings<T> {
 }
 
 impl<T> Findings<T> {
-    /// What was kept of earlier findings.
+    /// Restores earlier findings, of which `more` were dropped.
     pub fn from_kept(mut kept: Vec<T>, more: u64) -> Self {
         kept.truncate(MAX_KEPT);
         Self { kept, more }
@@ -31,17 +31,17 @@ impl<T> Findings<T> {
         }
     }
 
-    /// Those that were kept.
+    /// The findings that were kept.
     pub fn as_slice(&self) -> &[T] {
         &self.kept
     }
 
-    /// How many more there were.
+    /// The number of dropped findings.
     pub fn more(&self) -> u64 {
         self.more
     }
 
-    /// How many there were.
+    /// The number of all findings, dropped ones included.
     pub fn len(&self) -> u64 {
         self.more.saturating_add(self.kept.len() as u64)
     }

@@ -1,7 +1,8 @@
-//! How long this server may read volumes that have copies elsewhere, without asking.
+//! The read lease: how long this server may serve reads of replicated volumes without asking other
+//! replicas.
 //!
-//! The masters begin no epoch that leaves a server out before its lease is over, or before it accepted
-//! that it is left out.
+//! The masters begin no epoch that excludes a server until its lease has expired, or it has
+//! accepted its exclusion.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,12 +13,13 @@ use dulse_shared::{clock::BootTime, wire::LEASE};
 pub struct Lease(AtomicU64);
 
 impl Lease {
-    /// The leading master granted it, in answer to what was sent at `sent`. Its clock may be slower.
+    /// Extends the lease, which the leading master granted in response to a request sent at `sent`.
+    /// A tenth is held back for clock drift.
     pub fn extend(&self, sent: BootTime) {
         self.0.fetch_max(nanos(sent.plus(LEASE * 9 / 10)), Ordering::Relaxed);
     }
 
-    /// Whether it holds.
+    /// Whether the lease is valid at `now`.
     pub fn holds(&self, now: BootTime) -> bool {
         nanos(now) < self.0.load(Ordering::Relaxed)
     }

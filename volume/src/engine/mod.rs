@@ -1,14 +1,14 @@
-//! The volume engine, over [`crate::disk`]: each volume is a log of records and a map of where its
-//! live needles are.
+//! The storage engine, over [`crate::disk`]: each volume is a log of records, and an in-memory map
+//! of its live needles.
 //!
-//! - [`volume`]: a volume's parts. `published`: what readers see of it.
-//! - [`log`]: how writes become durable, by the volume's own thread.
-//! - [`open`]: from files to a volume, after whatever happened to them.
-//! - [`map`]: where needles are, in memory. [`records`]: walking a volume file.
-//! - [`compact`], [`scrub`], [`check`]: what is done to a volume while it is served.
-//! - `base`: what is erasure-coded of a volume.
-//! - `space`: the claim of a new replica, and uploads that another replica has no space for.
+//! - [`volume`]: one open volume. `published`: what readers see of it.
+//! - [`log`]: the commit path. `needle_data`: the data of a write.
+//! - [`open`]: creation and crash recovery.
+//! - [`map`]: needle locations in memory. [`records`]: scans of a volume file.
+//! - [`compact`], [`scrub`], [`check`], [`expiry`]: vacuum, verification and expiry.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
+//! - `base`: the erasure-coded part of a volume.
+//! - `space`: the claim of a new replica, and uploads that another replica has no space for.
 
 pub(crate) mod base;
 pub mod check;

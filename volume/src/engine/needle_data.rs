@@ -1,9 +1,8 @@
 //! The data of a needle that is to be stored: in memory, or in a spool file if it is large.
 //!
-//! A spool file is never synced and normally never written to the disk: it keeps bytes in the page
-//! cache instead of in our memory, until they are copied into a volume file. It is gone once nobody
-//! holds the data any more. Who makes one, and from which size on, is decided where uploads are
-//! received.
+//! A spool file is never synced, and normally never reaches the disk. It keeps the bytes in the
+//! page cache instead of the heap until they are copied into a volume file, and disappears with its
+//! last handle. `io::collector` decides when to spool.
 
 use std::{
     io::{self, Read},
@@ -17,7 +16,7 @@ use crate::{
     format::DataLen,
 };
 
-/// Data that was received whole. Cheap to clone.
+/// Completely received data. Cheap to clone.
 #[derive(Clone, Debug)]
 pub enum NeedleData {
     /// In memory.
@@ -34,7 +33,7 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// The first `len` bytes of `file`, which nobody writes to any more.
+    /// The first `len` bytes of `file`, which must no longer be written.
     pub fn new(file: Arc<dyn VolumeFile>, len: u64) -> Self {
         Self { file, len }
     }
@@ -57,7 +56,7 @@ impl NeedleData {
         matches!(self, Self::Spooled(_))
     }
 
-    /// All of it as a stream. Reading a spooled one may wait for a disk.
+    /// A reader of all data. Reading spooled data may block on the disk.
     pub fn reader(&self) -> Box<dyn Read + '_> {
         match self {
             Self::Memory(bytes) => Box::new(&bytes[..]),
@@ -65,7 +64,7 @@ impl NeedleData {
         }
     }
 
-    /// Whether `bytes` are what is at `position`. May wait for a disk.
+    /// Whether the data at `position` equals `bytes`. May block on the disk.
     pub fn has_at(&self, position: u64, bytes: &[u8]) -> io::Result<bool> {
         match self {
             Self::Memory(data) => {

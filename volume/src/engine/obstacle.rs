@@ -1,15 +1,15 @@
-//! What keeps a volume from being written until its server is started again.
+//! A failure that keeps a volume read-only until its server restarts.
 
 use dulse_shared::wire::{Condition, bounded_sentence};
 use parking_lot::RwLock;
 
-/// The gravest thing that happened, and the sentence that tells it.
+/// The most severe condition so far, and its message.
 #[derive(Debug, Default)]
 pub(super) struct Obstacle(RwLock<Option<(Condition, Option<String>)>>);
 
 impl Obstacle {
-    /// Takes note of it, unless something as grave happened before: what follows mostly follows from
-    /// that.
+    /// Records a condition, unless an equally severe one came first: later failures are usually its
+    /// consequences.
     pub(super) fn set(&self, condition: Condition, message: Option<&str>) {
         let mut known = self.0.write();
         if known.as_ref().is_none_or(|(known, _)| *known < condition) {
@@ -17,7 +17,6 @@ impl Obstacle {
         }
     }
 
-    /// Which condition follows from it.
     pub(super) fn condition(&self) -> Option<Condition> {
         let known = self.0.read();
         known.as_ref().map(|(condition, _)| *condition)

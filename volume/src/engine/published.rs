@@ -1,7 +1,8 @@
-//! What readers see of a volume: its file, where each needle is in it, and how many there are.
+//! What readers see of a volume: its file, its needle map and its counters.
 //!
-//! Readers take map and file together under a short lock and then read with no lock held. A record
-//! appears here only once it is committed; a compaction replaces everything at once.
+//! A reader takes the location and the file together under a short lock, and then reads without
+//! one. A record appears here only once it is committed. A compaction replaces everything
+//! atomically.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,28 +16,29 @@ use super::{
 };
 use crate::{disk::VolumeFile, format::RowSize};
 
-/// Entries that are taken from the map under one lock.
+/// The most map entries that are copied under one lock.
 const ENTRIES_AT_ONCE: usize = 4096;
 
 #[derive(Debug)]
 pub struct Published {
     pub(super) dat: Arc<dyn VolumeFile>,
-    /// Which file it is: its compaction revision.
+    /// The file's compaction revision.
     pub(super) revision: u16,
-    /// Where the last committed record ends.
+    /// The file offset after the last committed record.
     pub(super) end: u64,
-    /// The index of the next one.
+    /// The log index after the last committed record.
     pub(super) log_end: LogIndex,
-    /// Records from here on are our own: header and metadata have sums.
+    /// Records from this offset on were written by dulse, and have checksums over header and
+    /// metadata.
     pub(super) own_from: u64,
     pub(super) map: NeedleMap,
     pub(super) counters: Counters,
-    /// Needles of which the file holds a newer version that is not committed yet; of volumes with
-    /// several copies.
+    /// The needles that have a newer, uncommitted version in the file. Only replicated volumes
+    /// track them.
     pub(super) newer: HashMap<NeedleKey, Newer>,
 }
 
-/// A version of a needle that is not committed yet.
+/// An uncommitted version of a needle.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Newer {
     pub(super) index: LogIndex,
@@ -47,31 +49,31 @@ pub(super) struct Newer {
 #[derive(Clone, Debug)]
 pub struct Located {
     pub dat: Arc<dyn VolumeFile>,
-    /// Its compaction revision: offsets mean nothing in another.
+    /// The file's compaction revision. The offset is valid only in that revision.
     pub revision: u16,
     /// Byte position of the record.
     pub offset: u64,
-    /// What the index says of its size.
+    /// Its size according to the index.
     pub size: RowSize,
-    /// Whether the record is our own.
+    /// Whether dulse wrote the record, so that its padding holds checksums.
     pub is_own: bool,
 }
 
-/// Entries of the map in the order of keys.
+/// Consecutive map entries, in key order.
 pub(super) struct MapPiece {
     pub(super) revision: u16,
     pub(super) entries: Vec<(NeedleKey, Entry)>,
-    /// Where the next piece begins; `None` behind the last.
+    /// The first key of the next piece; `None` after the last.
     pub(super) next: Option<NeedleKey>,
 }
 
 impl Located {
-    /// What its record is known by, whichever files come and go.
+    /// The record's location, which stays unambiguous across compactions.
     pub fn place(&self) -> Place {
         Place { revision: self.revision, offset: self.offset }
     }
 
-    /// Length of the body, by the index; 0 of a tombstone.
+    /// The body length according to the index; 0 for a tombstone.
     pub fn body_len(&self) -> u32 {
         self.size.body_len()
     }
@@ -93,8 +95,8 @@ impl Published {
         self.newer.contains_key(&key)
     }
 
-    /// Live needles from `first` on, some of them, each with the length of its body, and where the next
-    /// ones begin.
+    /// One page of the live needles from `first` on, each with its body length, and the first key
+    /// of the next page.
     pub fn needles_from(
         &self,
         first: Option<NeedleKey>,
@@ -115,14 +117,14 @@ impl Published {
         Some(Located { dat, revision, offset, size, is_own })
     }
 
-    /// Forgets a newer version that is committed now, as all records before `end`.
+    /// Drops the uncommitted version of `key` if it precedes the commit index `end`.
     pub(super) fn forget_newer(&mut self, key: NeedleKey, end: LogIndex) {
         if self.newer.get(&key).is_some_and(|newer| newer.index < end) {
             self.newer.remove(&key);
         }
     }
 
-    /// The entries from `first` on, a bounded number of them.
+    /// A bounded number of entries from `first` on.
     pub(super) fn piece(&self, first: NeedleKey) -> MapPiece {
         let entries: Vec<_> = self.map.iter_from(first).take(ENTRIES_AT_ONCE).collect();
         let last = entries.last().map(|(key, _)| key.as_u64());

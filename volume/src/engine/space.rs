@@ -1,5 +1,5 @@
-//! What a replica does about disk space for the sake of its volume's other replicas: it claims space before it is
-//! sent their log, and refuses uploads for which they have none.
+//! Disk space across the replicas of a volume: a new replica claims space before it receives the
+//! log, and the primary refuses uploads for which another replica has none.
 
 use std::time::Duration;
 

@@ -1,19 +1,19 @@
-//! Which large needles were verified as a whole lately.
+//! A cache of the large needles whose checksum was verified recently.
 //!
-//! One checksum covers all of a needle's data, so that a part of it cannot be verified alone. The
-//! first range of a large needle costs a read of the whole; the next ones, shortly after, do not.
+//! One checksum covers all of a needle's data, so a range cannot be verified alone. The first range
+//! request reads the whole needle, and those shortly after do not.
 
 use std::{collections::VecDeque, time::Duration};
 
 use dulse_shared::clock::BootTime;
 use parking_lot::Mutex;
 
-/// Needles remembered for one volume at a time: players and downloaders read few at once.
+/// The cache size per volume. Players and downloaders read few needles at once.
 const MAX_REMEMBERED: usize = 256;
-/// How long a verification counts.
+/// How long a verification stays valid.
 const REMEMBERED_FOR: Duration = Duration::from_secs(60);
 
-/// Where a record lies: in which of a volume's files, and at which offset.
+/// A record's location: the revision of the volume file, and the offset in it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Place {
     /// The file's compaction revision.
@@ -26,12 +26,12 @@ pub struct Place {
 #[derive(Debug, Default)]
 pub struct VerifiedLately {
     records: Mutex<VecDeque<(Place, BootTime)>>,
-    /// Held while a record is verified, by its place: whoever wants the same one waits for it.
+    /// Striped locks by location, so that concurrent readers of one record verify it only once.
     turns: [tokio::sync::Mutex<()>; 16],
 }
 
 impl VerifiedLately {
-    /// Takes note that the record at `place` verified at `now`.
+    /// Records that the record at `place` was verified at `now`.
     pub fn note(&self, place: Place, now: BootTime) {
         let mut records = self.records.lock();
         if records.len() == MAX_REMEMBERED {
@@ -40,7 +40,7 @@ impl VerifiedLately {
         records.push_back((place, now));
     }
 
-    /// Waits until nobody else verifies the record at `place`.
+    /// Waits until no other reader is verifying the record at `place`.
     pub async fn turn(&self, place: Place) -> tokio::sync::MutexGuard<'_, ()> {
         self.turns[(place.offset / 8 % 16) as usize].lock().await
     }

@@ -1,6 +1,6 @@
-//! One volume: its parts, and what it says about itself.
+//! One open volume: its parts, its condition and its report.
 //!
-//! Writes go through its `Log`, one thread at a time; readers see what is `Published`.
+//! Writes go through its `Log`, one thread at a time. Readers see only what is `Published`.
 
 use std::{
     io,
@@ -39,73 +39,74 @@ use crate::{
     replica::{Reads, Replica},
 };
 
-/// The last second that the format of dates can say: the end of the year 9999.
+/// The last second that an HTTP date can express: the end of the year 9999.
 const END_OF_DATES_SECS: u64 = 253_402_300_799;
-/// A disk that has not ended a sync by then hangs.
+/// A disk whose sync takes longer than this counts as hung.
 const HUNG_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long callers that must not block wait for the log.
+/// The longest wait for the log's lock by callers that must not block.
 const LOG_LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What all volumes of a server share.
 #[derive(Debug)]
 pub struct Shared {
     pub clock: Clock,
-    /// This run of the server.
+    /// This run of the server: an id that changes with every restart.
     pub run: Incarnation,
-    /// Says whether something may be deleted by the clock.
+    /// Decides whether the clock is reliable enough to delete expired data.
     pub clock_trust: ClockTrust,
-    /// The size at which a volume is full; 0 until a master told it, when nothing is full.
+    /// The size at which a volume is full. It is 0, meaning no limit, until a master reports it.
     pub volume_size_limit_bytes: AtomicU64,
-    /// The largest needle, in bytes of data: a volume is full once its offsets could not address one
-    /// more.
+    /// The largest needle, in bytes of data. A volume is also full once its offsets could not
+    /// address one more such needle.
     pub max_needle_bytes: u64,
     pub metrics: EngineMetrics,
-    /// What goes to other members of volumes.
+    /// Messages and requests to other servers.
     pub outbox: Outbox,
-    /// How long volumes with copies elsewhere may be read.
+    /// The lease for reads of replicated volumes.
     pub lease: Lease,
 }
 
+/// An open volume: one replica's files, log and needle map.
 #[derive(Debug)]
 pub struct Volume {
     pub(super) name: VolumeName,
     pub(crate) dir: Arc<DataDir>,
-    /// What the file said of itself when it was opened; its compaction revision is that of then.
+    /// The superblock as it was opened. Its compaction revision is not updated.
     pub(super) superblock: Superblock,
     pub(super) width: OffsetWidth,
     pub(super) shared: Arc<Shared>,
-    /// This server, as it is a member of the volume.
+    /// This run of the server, as a configuration names it.
     pub(super) me: Member,
     pub(super) served: RwLock<Served>,
     pub(super) published: RwLock<Published>,
-    /// What changes the files. Its own thread has it while it writes.
+    /// Whoever changes the files holds this lock, usually the writer thread.
     pub(super) log: Mutex<Log>,
     pub(super) queue: Queue,
-    /// When the sync under way began.
+    /// When the running sync began.
     pub(super) syncing_since: Mutex<Option<BootTime>>,
-    /// The epoch in which something that was sent to another member is lost, or not stored.
+    /// The last epoch in which a message to another member was lost or not acknowledged.
     pub(super) stuck_in: AtomicU64,
     pub(super) obstacle: Obstacle,
-    /// Held by the one compaction at a time.
+    /// Allows one compaction at a time.
     pub(super) compaction: Mutex<()>,
-    /// Large needles that were read whole lately.
+    /// Large needles whose checksum was verified recently.
     pub(crate) verified: VerifiedLately,
     pub(super) scrubbed: ScrubBook,
-    /// Of a copy that will take the place of this one.
+    /// Bytes received so far of a transfer that will replace this replica.
     pub(super) arrived_bytes: AtomicU64,
-    /// Until then another replica has no space for uploads.
+    /// Uploads are refused until then, because another replica has no space for them.
     pub(super) uploads_paused_until: Mutex<Option<BootTime>>,
 }
 
-/// The configuration that is served.
+/// The configuration in effect, readable without the log's lock.
 #[derive(Clone, Debug)]
 pub(super) struct Served {
     config: Arc<VolumeConfig>,
-    /// What reads may answer without a lease, and with one.
+    /// What reads may return without a lease, and with one.
     reads: [Reads; 2],
 }
 
-/// Why a volume takes no such write at present.
+/// A write was refused because of the volume's condition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("volume {volume} {}", condition.sentence())]
 pub struct Refusal {
@@ -114,8 +115,8 @@ pub struct Refusal {
 }
 
 impl Served {
-    /// Of a copy that shows the records before `indexed`. After a start that may be more than is
-    /// committed, and then nobody may read.
+    /// `indexed` is the end of the records that readers can find. After a restart it may be past
+    /// the commit index, and reads are then refused.
     pub(super) fn new(config: VolumeConfig, replica: &Replica, indexed: LogIndex) -> Self {
         let shows_too_much = replica.committed() < indexed;
         let reads =
@@ -123,7 +124,7 @@ impl Served {
         Self { config: Arc::new(config), reads: [false, true].map(reads) }
     }
 
-    /// What follows from the configuration, if a member takes no writes by it.
+    /// The condition that the configuration imposes, if it restricts writes on this member.
     fn condition(&self, me: Member, stuck_in: u64) -> Option<Condition> {
         match self.config.state {
             VolumeState::Writable | VolumeState::Repairing { .. }
@@ -153,7 +154,7 @@ impl Volume {
         &self.name.collection
     }
 
-    /// The ttl that its needles take unless they bring their own.
+    /// The default TTL of its needles.
     pub fn ttl(&self) -> Ttl {
         self.superblock.ttl
     }
@@ -171,18 +172,18 @@ impl Volume {
         &self.shared.clock
     }
 
-    /// The configuration that it serves.
+    /// The configuration in effect.
     pub fn config(&self) -> Arc<VolumeConfig> {
         self.served.read().config.clone()
     }
 
-    /// Whether the masters have not agreed on it yet: it came from another program, or lost its
-    /// sidecar. Nobody reads or writes it until then.
+    /// Whether the masters have not admitted it yet: it came from another program, or lost its
+    /// sidecar. It is neither read nor written until then.
     pub fn is_foreign(&self) -> bool {
         self.config().epoch == Epoch::default()
     }
 
-    /// Whether its first record was written by this program.
+    /// Whether its first record was written by dulse.
     pub fn has_own_records(&self) -> bool {
         let published = self.published();
         if published.dat.stub().is_some() {
@@ -199,7 +200,8 @@ impl Volume {
         self.published().locate(key).filter(|located| located.size != RowSize::Tombstone)
     }
 
-    /// What a read may answer now, or once the other copies confirmed that this one counts.
+    /// What a read may return now. `is_confirmed` stands in for the lease: all other replicas have
+    /// just confirmed that they know no newer epoch.
     pub fn reads(&self, is_confirmed: bool) -> Reads {
         let [without_lease, with_lease] = self.served.read().reads;
         let counts = without_lease != with_lease
@@ -207,13 +209,13 @@ impl Volume {
         if counts { with_lease } else { without_lease }
     }
 
-    /// So many bytes of a copy are there that will take its place.
+    /// Records the progress of a transfer that will replace this replica.
     pub fn note_arrived(&self, bytes: u64) {
         self.arrived_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Needles that cannot be read here are taken from another copy, if there is one: those that are
-    /// known, and `suspect`.
+    /// Requests a repair from another replica, if there is one, of the known corrupt needles and of
+    /// `suspect`.
     pub fn ask_to_mend(&self, suspect: Option<NeedleKey>) {
         let is_due = suspect.is_some() || self.scrubbed.has_bad_needles();
         if is_due && self.config().placement.copies() > 1 {
@@ -221,12 +223,12 @@ impl Volume {
         }
     }
 
-    /// What scrubs found out about it.
+    /// Its known corrupt needles, and the result of its last scrub.
     pub fn scrubbed(&self) -> &ScrubBook {
         &self.scrubbed
     }
 
-    /// What the server says of it in heartbeats and on its pages.
+    /// Its status, for heartbeats and status pages.
     pub fn report(&self) -> VolumeReport {
         let (revision, end, size_bytes, log_end, counters) = {
             let Published { dat, revision, end, log_end, counters, .. } = &*self.published();
@@ -258,7 +260,7 @@ impl Volume {
         }
     }
 
-    /// Whether it takes writes, and why not.
+    /// Whether it accepts writes, and if not, why.
     pub fn condition(&self) -> Condition {
         if let Some(condition) = self.obstacle.condition() {
             condition
@@ -267,8 +269,8 @@ impl Volume {
         } else if self.version() != CURRENT_VERSION {
             Condition::OldFormat
         } else if conversion_of(self) == Conversion::Stranded {
-            // A member is stranded only if the masters are outdated. It may have the newest log, so the volume
-            // stops instead of going on without it.
+            // A member is stranded only if the masters are outdated. It may have the newest log, so
+            // the volume stops instead of continuing without it.
             let is_member = self.config().has_member(self.me.server);
             if is_member { Condition::Sealed } else { Condition::Damaged }
         } else {
@@ -278,40 +280,40 @@ impl Volume {
         }
     }
 
-    /// Whether its disk does not answer.
+    /// Whether a sync has been running for too long.
     fn hangs(&self) -> bool {
         let since = *self.syncing_since.lock();
         since.is_some_and(|since| self.clock().since(since) > HUNG_SYNC_TIMEOUT)
     }
 
-    /// Its refusal of a write, in its present condition.
     pub(crate) fn refusal(&self, condition: Condition) -> Refusal {
         Refusal { volume: self.id(), condition }
     }
 
-    /// Whether new needles and overwrites are taken.
+    /// Fails unless new needles and overwrites are accepted.
     pub fn check_takes_uploads(&self) -> Result<(), Refusal> {
         let condition = self.condition();
         if condition.takes_uploads() { Ok(()) } else { Err(self.refusal(condition)) }
     }
 
-    /// Whether deletes are taken.
+    /// Fails unless deletes are accepted.
     pub fn check_takes_deletes(&self) -> Result<(), Refusal> {
         let condition = self.condition();
         if condition.takes_deletes() { Ok(()) } else { Err(self.refusal(condition)) }
     }
 
-    /// Nothing more is stored by all members before the next epoch.
+    /// Marks the current epoch as stuck: nothing more can commit, so the masters must begin a new
+    /// one.
     pub fn note_stuck(&self) {
         self.stuck_in.store(self.config().epoch.0, Ordering::Relaxed);
     }
 
-    /// Whether its thread takes more of what other members say.
+    /// Whether the writer thread's queue can take another replication message.
     pub fn has_room_to_hear(&self) -> bool {
         self.queue.can_take_incoming()
     }
 
-    /// Nothing is written to it any more, because `action` failed.
+    /// Makes the volume read-only until the server restarts, because `action` failed.
     pub(super) fn fail(&self, action: &str, error: &dyn std::fmt::Display) {
         let now_secs = self.clock().wall_secs().min(END_OF_DATES_SECS);
         let at = httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_secs(now_secs));
@@ -323,7 +325,7 @@ impl Volume {
         self.obstacle.set(Condition::Failed, Some(&message));
     }
 
-    /// What readers see now; held for a moment only.
+    /// The state that readers see. Hold the guard only briefly: it blocks commits.
     pub fn published(&self) -> RwLockReadGuard<'_, Published> {
         self.published.read()
     }
@@ -332,7 +334,7 @@ impl Volume {
         self.log.lock()
     }
 
-    /// The same for who must not wait for a disk that hangs.
+    /// Locks the log with a timeout, for callers that must not wait for a hung disk.
     pub(super) fn try_lock_log(&self) -> io::Result<MutexGuard<'_, Log>> {
         let limit = if self.hangs() { Duration::ZERO } else { LOG_LOCK_TIMEOUT };
         self.log.try_lock_for(limit).ok_or_else(|| io::ErrorKind::TimedOut.into())
@@ -342,7 +344,7 @@ impl Volume {
 fn trouble(volume: &Volume) -> Option<String> {
     let hangs = || volume.hangs().then_some("the disk is not responding");
     let of_disk = || volume.dir.failure().or_else(hangs).map(str::to_owned);
-    // One that is no member is about to go to the trash.
+    // A stranded replica that is not a member is about to go to the trash.
     let stranded = || {
         let is_stranded = conversion_of(volume) == Conversion::Stranded
             && volume.config().has_member(volume.me.server);

@@ -1,7 +1,7 @@
 //! One row of an index file.
 //!
-//! A row that parses has a needle key other than 0, and a size that a record can have. Whether
-//! its offset lies inside the volume file is for the reader of both files to say.
+//! A row that parses has a key other than 0 and a valid size. The caller checks whether its offset
+//! is inside the volume file.
 
 use dulse_shared::id::NeedleKey;
 

@@ -1,8 +1,8 @@
-//! The files of a volume, as bytes: superblock, needle records, index rows, volume information.
+//! The byte formats of a volume's files: superblock, needle records, index rows and volume
+//! information.
 //!
-//! A pure codec: it neither opens nor reads nor writes files, and knows no clock. Its invariant:
-//! no input makes it panic or allocate more than a small multiple of the input's length. What a
-//! record that does not verify means for its volume is the engine's business.
+//! A pure codec, without I/O or a clock. No input makes it panic, or allocate more than a small
+//! multiple of the input's length. The engine decides what an invalid record means for its volume.
 #![doc = ""]
 #![doc = include_str!("../../FORMAT.md")]
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]

@@ -1,8 +1,7 @@
-//! The headers that describe a needle: what was stored with it, then what the request overrides.
-//! Pure.
+//! The response headers of a needle: those stored with it, then the request's overrides. Pure.
 //!
-//! Whatever was stored or asked for, only types that are known to be harmless leave the sandbox, and
-//! no stored pair can give orders to a proxy or a browser.
+//! Whatever was stored or requested, only types that are known to be harmless are served without
+//! the sandbox, and no stored pair can control a proxy or a browser.
 
 use std::borrow::Cow;
 
@@ -15,12 +14,12 @@ use dulse_shared::{
 use super::{needle_path::NeedlePath, pair_headers::add_pairs, query::Query};
 use crate::format::NeedleMeta;
 
-/// The type of what has no other.
+/// The default content type.
 pub(super) const OCTET_STREAM: &str = "application/octet-stream";
-/// Enough for a usual answer without growing.
+/// The initial capacity of a header map, enough for a typical response.
 const USUAL_HEADERS: usize = 16;
 
-/// Query parameters that set a header of the answer.
+/// Query parameters that set a response header.
 const OVERRIDES: [(&str, HeaderName); 6] = [
     ("response-cache-control", header::CACHE_CONTROL),
     ("response-content-disposition", header::CONTENT_DISPOSITION),
@@ -30,7 +29,7 @@ const OVERRIDES: [(&str, HeaderName); 6] = [
     ("response-expires", header::EXPIRES),
 ];
 
-/// Types that no browser runs or asks others about.
+/// Types that no browser executes or loads other resources for.
 const HARMLESS: [&str; 21] = [
     OCTET_STREAM,
     "application/gzip",
@@ -61,7 +60,7 @@ pub(super) struct Described<'a> {
     pub(super) meta: &'a NeedleMeta,
     /// The ETag with its quotes, and the time.
     pub(super) validators: Validators<'a>,
-    /// The path it was asked by.
+    /// The path of the request.
     pub(super) path: NeedlePath<'a>,
     pub(super) query: Query<'a>,
 }
@@ -91,7 +90,7 @@ pub(super) fn check_query(query: Query<'_>) -> Result<(), Problem> {
 }
 
 impl Described<'_> {
-    /// The headers of an answer with content.
+    /// The headers of a response with content.
     pub(super) fn headers(&self) -> HeaderMap {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
         add_pairs(&self.meta.pairs, &mut headers);
@@ -106,7 +105,7 @@ impl Described<'_> {
         headers
     }
 
-    /// The headers of an answer that says that nothing changed.
+    /// The headers of a 304 response.
     pub(super) fn headers_without_content(&self) -> HeaderMap {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
         self.add_validators(&mut headers);
@@ -180,8 +179,8 @@ impl Described<'_> {
     }
 }
 
-/// The type that a file name's extension stands for; `None` without one, or for plain bytes. Text is
-/// taken to be UTF-8: without a word of it browsers take it for something older.
+/// The type for a file name's extension; `None` without one, or for plain bytes. Text is declared
+/// as UTF-8, or browsers would assume a legacy encoding.
 pub(super) fn type_of_extension(name: &str) -> Option<String> {
     let (_, extension) = name.rsplit_once('.')?;
     let mime = mime_guess::from_ext(extension).first_raw().filter(|mime| *mime != OCTET_STREAM)?;
@@ -189,8 +188,8 @@ pub(super) fn type_of_extension(name: &str) -> Option<String> {
     Some(format!("{mime}{charset}"))
 }
 
-/// Whether no browser does more with content of this type than to show it. Of several types in one value
-/// browsers may take any.
+/// Whether browsers only display content of this type. A value with several types is not harmless,
+/// because they may pick any.
 fn is_harmless(content_type: &HeaderValue) -> bool {
     let text = content_type.to_str().ok().filter(|text| !text.contains(','));
     let essence = text.and_then(|text| text.split(';').next()).unwrap_or_default().trim();
@@ -199,7 +198,7 @@ fn is_harmless(content_type: &HeaderValue) -> bool {
 
 /// `inline; filename=…`: a token bare, other ASCII quoted, everything else percent-encoded.
 fn disposition(kind: &str, name: &[u8]) -> String {
-    // Room for quotes and a few escapes.
+    // Space for quotes and a few escapes.
     let mut text = String::with_capacity(kind.len() + name.len() + 24);
     text.push_str(kind);
     if !name.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\t')) {

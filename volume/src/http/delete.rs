@@ -1,7 +1,7 @@
 //! DELETE of a needle.
 //!
-//! A success names the bytes that the needle took, never 0. That nothing was there is said by a size
-//! of 0 and nothing else: some clients read numbers only.
+//! A success reports the needle's size, which is never 0. A missing needle gets only a size of 0,
+//! because some clients read nothing else.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ async fn chunks(volume: &Arc<Volume>, fid: Fid) -> Result<Option<Vec<Fid>>, Prob
         Ok(needle) if needle.meta().is_chunk_manifest => {
             manifest::listed_fids(needle).await.map(Some)
         }
-        // What is damaged can be deleted all the same.
+        // A corrupt needle can be deleted too.
         Ok(_) | Err(ReadError::NotFound | ReadError::Corrupt { .. }) => Ok(None),
         Err(error) => Err(read_problem(fid, &error)),
     }

@@ -1,4 +1,5 @@
-//! The cluster's other volume servers, as a master last listed them. Reads search them while no master answers.
+//! The cluster's other volume servers, as a master last listed them. Reads search them while no
+//! master is reachable.
 
 use std::{sync::Arc, time::Duration};
 

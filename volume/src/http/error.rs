@@ -1,7 +1,7 @@
-//! What goes wrong below, as an answer: the only place of this server that chooses codes.
+//! Converts the errors of the lower layers into error codes.
 //!
-//! Each error is matched without a wildcard, so that a new one has to be given its code here. The
-//! status that goes with a code, and the JSON, are the business of the layer that all servers share.
+//! Each error is matched without a wildcard, so a new one must be given its code here.
+//! `dulse_shared` maps codes to statuses and JSON.
 
 use dulse_shared::{
     id::{Fid, VolumeId},
@@ -28,7 +28,7 @@ pub(super) fn volume_not_here(store: &Store, id: VolumeId) -> Problem {
     Problem::new(Code::VolumeNotFound, message)
 }
 
-/// A read that gave nothing.
+/// The problem for a failed read.
 pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
     match error {
         ReadError::NotFound => Problem::new(
@@ -53,7 +53,7 @@ pub(super) fn read_problem(fid: Fid, error: &ReadError) -> Problem {
     }
 }
 
-/// A write or delete that did not happen, or may not have.
+/// The problem for a write or delete that failed, or whose outcome is unknown.
 pub(super) fn write_problem(fid: Fid, error: &WriteError) -> Problem {
     let code = match error {
         WriteError::NotFound => Code::NotFound,

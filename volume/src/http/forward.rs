@@ -1,8 +1,8 @@
-//! Passing a request on to another server of the volume: a write to the one that orders them, a read to
-//! one whose copy is sound, and both to one that has the volume where this one has not.
+//! Forwards requests between volume servers: a write to the primary, a read to an intact replica,
+//! and either to a server that has the volume if this one does not.
 //!
-//! Who receives such a request does not search any more, so that none goes in circles. A request keeps its
-//! caller's permissions: a public one goes to public ports only.
+//! The receiver of a forwarded request does not search again, so requests cannot loop. A request
+//! keeps its caller's permissions: a public one goes to public ports only.
 
 use std::{fmt::Display, time::Duration};
 
@@ -36,25 +36,25 @@ use super::{
 };
 use crate::config::ReadMode;
 
-/// On a request that was passed on: how many times.
+/// The number of times that a request has been forwarded.
 const FORWARDED: HeaderName = HeaderName::from_static("dulse-forwarded");
-/// To a server that has the volume, and from there to the one that orders its writes.
+/// Once to a server that has the volume, and from there to the primary.
 const MAX_FORWARDS: u8 = 2;
-/// A master knows where volumes are without asking anybody; one that just started waits a second.
+/// A master serves lookups from memory, but one that has just started waits a second.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The first byte of what is read comes by then, or another server is asked.
+/// If a read's response has not begun by then, the next server is tried.
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
-/// A write is answered so long after its last byte was sent, and later if it has many.
+/// The time for a write's response after its last byte was sent. It grows with the body's length.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 
-/// Servers that are asked at a time for a volume that no master can locate.
+/// How many servers are asked at once for a volume that no master can locate.
 const SEARCH_WIDTH: usize = 16;
 
 /// Why the servers of a volume are unknown.
 enum LookupError {
-    /// A master says that none is available.
+    /// A master reports that no replica is available.
     Unavailable(Problem),
     NoMaster(VolumeId),
 }
@@ -73,7 +73,7 @@ impl From<LookupError> for Problem {
     }
 }
 
-/// Where a write belongs, if that is another server.
+/// The server to forward a write to, or `None` if this one handles it.
 pub(super) async fn write_target(
     state: &PublicPort,
     request: &Parts,
@@ -89,7 +89,8 @@ pub(super) async fn write_target(
     }
 }
 
-/// What another server answers to a write.
+/// Forwards a write and returns the response. It is never retried, because it could take effect
+/// twice.
 pub(super) async fn forward_write(
     state: &PublicPort,
     request: &Parts,
@@ -99,7 +100,7 @@ pub(super) async fn forward_write(
     let url = &server.public;
     let len = body.size_hint().exact().unwrap_or(state.settings.max_needle_bytes);
     let limit = WRITE_TIMEOUT + Duration::from_secs(len / SLOWEST_BYTES_A_SECOND);
-    // The body is dropped when all of it is sent.
+    // The timeout starts when the body is dropped, which happens once it is fully sent.
     let (sent, is_sent) = oneshot::channel::<()>();
     let body = Body::new(body.map_frame(move |frame| (frame, &sent).0));
     let response = send(state, server, forwarded(request, body));
@@ -113,7 +114,8 @@ pub(super) async fn forward_write(
     }
 }
 
-/// The answer to a read of a volume that this server has not; `None` if it is to say so itself.
+/// Proxies or redirects a read of a volume that this server lacks. `None` means that the caller
+/// reports it as not found.
 pub(super) async fn read_from_holder(
     state: &PublicPort,
     request: &Parts,
@@ -151,7 +153,7 @@ pub(super) async fn read_from_holder(
     Ok(Some(response))
 }
 
-/// `None` unless that server has the needle: the volume may have left it since.
+/// Tries the cached holder. Only a success counts, because the volume may have moved since.
 async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Response> {
     let volume = fid_of(request).filter(|_| forward_count(request) == 0)?.volume;
     let server = state.holders.find(volume, state.settings.clock.boot())?;
@@ -162,7 +164,7 @@ async fn read_from_last_holder(state: &PublicPort, request: &Parts) -> Option<Re
     response
 }
 
-/// Asks the server that last served the volume, and then all others. Only a success is believed.
+/// Asks the server that last served the volume, and then all others. Only a success counts.
 async fn search(state: &PublicPort, request: &Parts, volume: VolumeId) -> Option<Response> {
     let last = state.holders.last(volume);
     let all = state.directory.servers();
@@ -189,7 +191,7 @@ fn read_timeout(request: &Parts) -> Duration {
     }
 }
 
-/// Other servers that have the volume, by the word of a master.
+/// Asks the masters which other servers have the volume.
 async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, LookupError> {
     let settings = &state.settings;
     let id = fid_of(request).map(|fid| fid.volume);
@@ -223,7 +225,7 @@ async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, 
     Err(LookupError::NoMaster(id))
 }
 
-/// A needle that is damaged here, as another copy has it; then it is mended too.
+/// Serves a needle that is corrupt here from another replica, and requests its repair.
 pub(super) async fn read_around_corruption(
     state: &PublicPort,
     request: &Parts,
@@ -239,7 +241,7 @@ pub(super) async fn read_around_corruption(
     Some(response)
 }
 
-/// A needle that the replica here may not serve now, for example because it is still being copied.
+/// Serves a needle from another replica while this one may not, for example during its transfer.
 pub(super) async fn read_from_other_replica(
     state: &PublicPort,
     request: &Parts,
@@ -250,7 +252,7 @@ pub(super) async fn read_from_other_replica(
     first_success(state, request, others.into_iter().map(neighbour_ports)).await
 }
 
-/// For servers that may have lost the volume: their 404 says nothing about the needle.
+/// For servers that may have lost the volume, whose 404 says nothing about the needle.
 async fn first_success(
     state: &PublicPort,
     request: &Parts,
@@ -260,7 +262,8 @@ async fn first_success(
     response.status().is_success().then_some(response)
 }
 
-/// The first answer that is no failure of its server, and that server.
+/// Tries the servers in turn. Returns the first response that is not a server error, and its
+/// sender.
 async fn ask_others(
     state: &PublicPort,
     request: &Parts,

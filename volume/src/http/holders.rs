@@ -23,7 +23,7 @@ impl Holders {
         (now.since(*noted) < TTL).then(|| server.clone())
     }
 
-    /// Whatever its age.
+    /// The last holder, even if its entry has expired.
     pub(super) fn last(&self, volume: VolumeId) -> Option<ServerPorts> {
         self.0.lock().get(&volume).map(|(_, server)| server.clone())
     }

@@ -1,4 +1,5 @@
-//! What a server has of the volume that a request names, for a process that chooses among several servers.
+//! A server's role for the volume that a request names, for a process that chooses among several
+//! servers.
 
 use dulse_shared::id::VolumeId;
 

@@ -1,8 +1,8 @@
-//! A file in chunks: a needle that lists the needles which hold its parts.
+//! Chunked files: a manifest needle that lists the needles with the file's parts.
 //!
-//! Chunks are asked for as clients do, but within this server, which knows where those are that it
-//! has not. A manifest that cannot be used is an error to read, since nobody wants it in place of
-//! the file, but it can be deleted.
+//! Chunks are requested through this server's own routes, which forward to other servers where
+//! necessary. An invalid manifest fails a read, since no client wants it in place of the file, but
+//! it can be deleted.
 
 use std::{fmt::Display, io, ops::Range};
 
@@ -30,7 +30,7 @@ use crate::{
 const MAX_STORED_BYTES: usize = 16 << 20;
 /// Chunks that are deleted at a time.
 const DELETED_AT_ONCE: usize = 8;
-/// The answer to a delete is a number.
+/// The response to a delete is just a number.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// The list of a file's chunks, in their order.
@@ -39,16 +39,16 @@ pub(super) struct Manifest {
     name: Option<String>,
     mime: Option<String>,
     chunks: Vec<Chunk>,
-    /// What it was read from: the memory of an answer that nobody takes is counted by it.
+    /// The source JSON, which keeps a stalled response's memory accounted.
     held: Bytes,
 }
 
 impl Manifest {
-    /// What a needle lists that was found.
+    /// Parses the manifest in a needle.
     pub(super) async fn of(found: &Found) -> Result<Self, Problem> {
         match found {
             Found::Whole(needle) => Self::parse(&needle.meta, &needle.data),
-            // In a box: the answer to every other read would be as large.
+            // Boxed, or the future of every other read would be as large.
             Found::Large(needle) => {
                 Self::parse(needle.meta(), &Box::pin(read_data(needle.clone())).await?)
             }
@@ -68,7 +68,7 @@ impl Manifest {
         self.chunks.last().map_or(0, |last| last.offset + last.size)
     }
 
-    /// What is said about the file, where `meta` is said about the list.
+    /// The file's metadata, given the `meta` of the manifest needle.
     pub(super) fn describe(&self, meta: &NeedleMeta) -> NeedleMeta {
         let or = |own: &Option<String>, else_: &Option<Bytes>| match own.as_deref() {
             None | Some("") => else_.clone(),
@@ -138,7 +138,7 @@ async fn read_chunk(
     let Chunk { fid, size, .. } = chunk;
     let mut request = request(Method::GET, fid, port.settings.tokens.read.as_ref(), &port)?;
     let is_part = part != (0..size);
-    // A whole one is verified while it is sent, a part of it before.
+    // A whole chunk is verified while it is sent, and a range before.
     if is_part {
         let range = format!("bytes={}-{}", part.start, part.end - 1);
         request
@@ -149,7 +149,7 @@ async fn read_chunk(
     let response = ask(port, request).await.map_err(|problem| cannot(problem.message))?;
     let sent = match response.status() {
         StatusCode::PARTIAL_CONTENT if is_part => part.clone(),
-        // One that is compressed has no parts.
+        // A compressed chunk does not support ranges.
         StatusCode::OK => 0..size,
         other => return Err(cannot(other.to_string())),
     };
@@ -199,7 +199,7 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
     let request = request.map_err(|error| cannot(&error.to_string()))?;
     let response = match ask(port, request).await {
         Ok(response) => response,
-        // Its volume is deleted, and it with that.
+        // The chunk was deleted with its volume.
         Err(problem) if problem.code == Code::VolumeNotFound => return Ok(()),
         Err(problem) => return Err(cannot(&problem.message)),
     };
@@ -209,12 +209,13 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
         return Ok(());
     }
     let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
-    // Deleted now or before. Any other answer has a reason in place of a size.
+    // Deleted now or earlier. Any other response has an error instead of a size.
     let deleted = serde_json::from_slice::<DeleteResponse>(&body);
     deleted.map(drop).map_err(|_| cannot(status.as_str()))
 }
 
-/// A request for a needle as such, even if it is a list itself, with what another server asks for.
+/// A request for a needle's own bytes, even if it is a manifest, with the token that another server
+/// may require.
 pub(super) fn request(
     method: Method,
     fid: Fid,
@@ -229,7 +230,7 @@ pub(super) fn request(
     Ok(request)
 }
 
-/// Boxed, as an answer may ask for others in turn.
+/// Serves an internal request. Boxed, because it may recurse.
 pub(super) fn ask(
     mut port: PublicPort,
     request: Parts,

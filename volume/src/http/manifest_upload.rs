@@ -1,7 +1,7 @@
 //! Checks an uploaded chunk manifest before it is stored, so that its file can be read.
 //!
-//! The checks find a client's mistakes. A chunk whose server does not answer in time is not one, so
-//! it does not fail the upload.
+//! The checks find a client's mistakes. A chunk whose server does not respond in time is not one,
+//! so it does not fail the upload.
 
 use std::{io::Read, time::Duration};
 

@@ -1,8 +1,8 @@
-//! The public port of a volume server: needles, and pages about the server.
+//! The public port of a volume server: needles and status pages.
 //!
-//! What a request says is decided by pure functions (`needle_path`, `query`,
-//! `content_headers`); `read`, `write` and `delete` act on it. Errors of
-//! the layers below become problems in `error` and nowhere else.
+//! `router` dispatches. Pure functions parse a request (`needle_path`, `query`, `content_headers`),
+//! `read`, `write` and `delete` act on it, and `forward` hands it to another server. `error`
+//! converts the errors of the lower layers.
 
 mod byte_ranges;
 mod content_headers;

@@ -1,7 +1,7 @@
-//! The path of a needle: `/vid,fid[.ext]`, `/vid/fid[.ext]` or `/vid/fid/filename`.
+//! The path of a needle: `/vid,fid[.ext]`, `/vid/fid[.ext]` or `/vid/fid/filename`. Pure.
 //!
-//! Pure. The extension and the file name are the client's wish for a type and a name; they take
-//! no part in finding the needle.
+//! The extension and the file name only suggest a content type and a name. They play no part in
+//! finding the needle.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
@@ -13,7 +13,7 @@ use dulse_shared::{
 };
 use percent_encoding::percent_decode_str;
 
-/// A path that was understood.
+/// A parsed path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct NeedlePath<'a> {
     pub(super) fid: Fid,
@@ -26,7 +26,7 @@ pub(super) struct NeedlePath<'a> {
 /// A path that names no needle.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum NeedlePathError {
-    /// The fid in it.
+    /// The fid is invalid.
     #[error("invalid needle path {0:?}: {1}")]
     Fid(String, ParseFidError),
     /// Too many segments, or a comma in the first of several.

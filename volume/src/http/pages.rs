@@ -1,6 +1,7 @@
-//! What is not a needle: status, health, metrics, and the page that people look at.
+//! The routes other than needles: status, health, metrics and the status page.
 //!
-//! Pages only read, and escape all they show. Numbers come from the store at the time of the request.
+//! They are read-only, and escape all that they show. Figures come from the store at the time of
+//! the request.
 
 use std::{collections::BTreeSet, mem::take, sync::atomic::Ordering};
 
@@ -25,8 +26,8 @@ use serde::Serialize;
 use super::{state::PublicPort, status};
 use crate::{cluster::masters::Contradiction, store::Foreign};
 
-/// Answers with the page at the path; `None` for what may be a needle. HEAD is answered as GET; the body
-/// is left out on the way.
+/// Serves the page at the path, or returns `None` if it may name a needle. HEAD is handled like
+/// GET, and the listener drops the body.
 pub(super) fn serve(state: &PublicPort, request: &Parts) -> Option<Result<Response, Problem>> {
     let path = request.uri.path();
     // Volume numbers start with a digit: the usual path is none of these.
@@ -76,7 +77,7 @@ struct Overview {
     volume_size_limit_bytes: u64,
     dirs: Vec<DirReport>,
     volumes: Vec<VolumeLine>,
-    /// What is being done in the background.
+    /// The running background jobs.
     jobs: Vec<JobProgress>,
     /// Seconds since 1970, on the server's clock.
     now_secs: u64,
@@ -90,11 +91,11 @@ struct Overview {
 struct ForeignLine {
     id: VolumeId,
     collection: Collection,
-    /// How far it is on its way, or why it stays out.
+    /// Its admission status, or why it was refused.
     state: String,
 }
 
-/// A volume, and whether and why it takes no writes.
+/// A volume's report and state.
 #[derive(Debug, Serialize)]
 struct VolumeLine {
     #[serde(flatten)]
@@ -227,7 +228,7 @@ impl VolumeLine {
 }
 
 impl ServerPage {
-    /// What keeps it from its work, if something does.
+    /// The problem to show at the top of the page, if any.
     fn trouble(&self) -> Option<String> {
         let Overview { cluster, dirs, unserved, .. } = &self.overview;
         if cluster.is_none() {

@@ -1,7 +1,7 @@
-//! The parameters after the question mark. Pure; unknown ones are ignored.
+//! The query parameters of a request. Pure; unknown ones are ignored.
 //!
-//! Nothing is decoded or allocated before it is asked for: most requests have no parameters. A
-//! value that cannot be read is an error that names the parameter.
+//! Nothing is decoded or allocated until it is needed, because most requests have no parameters. An
+//! invalid value gives an error that names the parameter.
 
 use std::borrow::Cow;
 
@@ -43,7 +43,7 @@ impl<'a> Query<'a> {
         matches!(self.flag(name), Ok(Some(true)))
     }
 
-    /// Whether a list of chunks is meant itself, not the file that it stands for.
+    /// Whether the request is for a chunk manifest itself, and not for its file.
     pub(super) fn means_list(self) -> Result<bool, Problem> {
         Ok(self.flag("cm")? == Some(false))
     }

@@ -1,7 +1,7 @@
 //! GET and HEAD of a needle.
 //!
-//! A small needle is verified before its first byte leaves; of a large one the last chunk leaves
-//! only when the whole was right. HEAD always tells the length without compression.
+//! A small needle is verified before its first byte is sent. The last chunk of a large one is sent
+//! only if the checksum matches. HEAD always reports the uncompressed length.
 
 use std::ops::Range;
 
@@ -43,11 +43,11 @@ use crate::{
 
 /// More gzip than this is decompressed on the blocking pool: it takes a millisecond.
 const INLINE_GUNZIP_BYTES: usize = 4 << 10;
-/// What says whether data looks like gzip lies in its first bytes.
+/// The length of the gzip magic number.
 const GZIP_MAGIC_BYTES: u64 = 2;
 static READERS: gunzip::Cores = gunzip::Cores::new(gunzip::cores);
 
-/// Answers with the needle that the path names.
+/// Serves the needle that the path names.
 pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     let path = needle_path::decode(request.uri.path())?;
     let path = NeedlePath::parse(&path)?;
@@ -97,7 +97,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
     }
 }
 
-/// Answers with the needle's image, cropped or resized.
+/// Serves the needle's image, cropped or resized.
 async fn read_image(
     state: &PublicPort,
     request: &Parts,
@@ -125,7 +125,7 @@ async fn read_image(
     responder.content(responder.described.headers(), data)
 }
 
-/// One request for one needle.
+/// Builds the response to one request for one needle.
 struct Responder<'a> {
     request: &'a Parts,
     described: Described<'a>,
@@ -185,7 +185,7 @@ impl<'a> Responder<'a> {
             return Ok(unsatisfiable(len));
         };
         let mut data = Box::pin(manifest.stream(port, range).peekable());
-        // A file that cannot be read from its beginning is an error that can be told.
+        // An error in the first piece can still be reported with a status.
         match data.as_mut().peek().await {
             Some(Err(error)) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
             _ => Ok(respond(status, headers, response_memory::body(data))),
@@ -223,8 +223,8 @@ impl<'a> Responder<'a> {
         requested.map_or(Selection::Whole, |requested| select(requested, len))
     }
 
-    /// What is sent of `len` bytes, said in the headers too; `None` if nothing exists of what was asked for.
-    /// Several ranges get the whole.
+    /// The status and the range to send of `len` bytes, which are also set in `headers`. `None` if
+    /// the range is unsatisfiable. Several ranges get the whole.
     fn select(&self, headers: &mut HeaderMap, len: u64) -> Option<(StatusCode, Range<u64>)> {
         let (status, range) = match self.selection(len) {
             Selection::Unsatisfiable => return None,
@@ -251,7 +251,7 @@ impl<'a> Responder<'a> {
         Ok(gunzip::is_gzip(&start))
     }
 
-    /// Data that is at hand, all of it or the part asked for.
+    /// Serves data from memory, whole or the requested ranges.
     fn content(&self, mut headers: HeaderMap, data: Bytes) -> Result<Response, Problem> {
         let len = data.len() as u64;
         if self.is_head() {
@@ -272,8 +272,8 @@ impl<'a> Responder<'a> {
         Ok(respond(status, headers, Body::from(part)))
     }
 
-    /// Gzipped data too long to decompress in memory: a stream whose length nobody knows, and of
-    /// which there are no parts.
+    /// Streams gzipped data that is too long to decompress in memory, without a length and without
+    /// ranges.
     async fn decompressed<S>(&self, mut headers: HeaderMap, zipped: S) -> Result<Response, Problem>
     where
         S: stream::Stream<Item = std::io::Result<Bytes>> + Send + 'static,

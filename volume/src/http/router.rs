@@ -1,8 +1,8 @@
-//! Which request goes where. One handler for all: the path of a needle is no pattern that a router
-//! would match faster than a look at its first character.
+//! Dispatches the requests of the public port. There is one handler for all, because no router
+//! matches a needle's path faster than a test of its first character.
 //!
-//! Browsers of other origins are answered here, for every route alike. Request ids, error bodies
-//! and metrics are added further out, by the listener.
+//! CORS is handled here, for all routes alike. The listener adds request ids, error bodies and
+//! metrics.
 
 use axum::{
     body::{Body, HttpBody},
@@ -32,7 +32,7 @@ use super::{
     write,
 };
 
-/// Verbs that a browser is told of.
+/// The methods that CORS allows.
 const VERBS: HeaderValue = HeaderValue::from_static("PUT, POST, GET, DELETE, OPTIONS");
 
 impl Answer for PublicPort {
@@ -70,7 +70,7 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
         Ok(()) => serve(state, request, body).await,
         Err(problem) => refuse(request, body, problem).await,
     };
-    // Who passed a request on counts it.
+    // A forwarded request is counted by the server that forwarded it.
     if forward::forward_count(request) == 0 {
         count(state, request, begun, &response);
     } else if let Err(problem) = &mut response
@@ -104,13 +104,13 @@ fn count(
     traffic.note(is_read, status >= 500, bytes.unwrap_or(0), clock.since(begun));
 }
 
-/// Whoever is still sending would not see the answer.
+/// Discards the body first: a client that is still sending would not see the response.
 async fn refuse(request: &Parts, body: Body, problem: Problem) -> Result<Response, Problem> {
     Box::pin(Incoming::new(&request.headers, body).discard()).await;
     Err(problem)
 }
 
-/// The answer to a request for a needle, by whoever may ask for it.
+/// Serves an authorized request for a needle.
 pub(super) async fn serve(
     state: &PublicPort,
     request: &Parts,
@@ -135,7 +135,7 @@ pub(super) async fn serve(
         Err(problem) if problem.code == Code::NotReady && state.caller == Caller::Gateway => {
             Box::pin(forward::read_from_other_replica(state, request)).await.ok_or(problem)
         }
-        // Without a body: some clients take whatever comes for the file.
+        // Without a body, because some clients take any body for the file.
         Err(problem) if problem.code == Code::NotFound => Ok(StatusCode::NOT_FOUND.into_response()),
         response => response,
     }
@@ -147,7 +147,7 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
         let text = format!("unsupported method {method}: use GET, HEAD, PUT, POST or DELETE");
         return Err(Problem::new(Code::BadRequest, text));
     }
-    // Until it is answered, copies are kept equal, even when the server stops.
+    // Keeps replication running until this write has its response, even if the server is stopping.
     let _write = state.settings.links.begin_write();
     let conditions = [header::IF_MATCH, header::IF_NONE_MATCH, header::IF_UNMODIFIED_SINCE];
     if let Some(name) = conditions.iter().find(|name| request.headers.contains_key(*name)) {
@@ -162,7 +162,7 @@ async fn change(state: &PublicPort, request: &Parts, body: Body) -> Result<Respo
     }
 }
 
-/// Whoever confuses the two ports is told the right one.
+/// Points a client that confused the two ports to the master.
 fn refuse_master_route(port: &PublicPort, request: &Parts) -> Result<(), Problem> {
     let path = request.uri.path();
     let first = path.trim_start_matches('/').split('/').next().unwrap_or_default();

@@ -1,7 +1,6 @@
-//! What every request may use: the volumes, the clock, and the bound on bytes of uploads.
+//! The state that all requests share: the volumes, the clock and the upload budget.
 //!
-//! Made once, when the port is about to be served; nothing here changes afterwards but what the
-//! parts keep inside.
+//! It is built once, before the port is served. Only its parts' interior state changes afterwards.
 
 use std::sync::Arc;
 
@@ -25,41 +24,41 @@ use crate::{
     store::Store,
 };
 
-/// What the public port is made of.
+/// The dependencies of the public port.
 #[derive(Clone, Debug)]
 pub struct HttpSettings {
     pub store: Store,
-    /// To other servers of its volumes.
+    /// Replication with other servers.
     pub links: Replicator,
-    /// What is done to them in the background.
+    /// The background jobs.
     pub maintenance: Maintenance,
     /// Decides what "now" is for uploads and the pages.
     pub clock: Clock,
     /// Counts requests for needles.
     pub traffic: Arc<TrafficCounter>,
-    /// What graphs show of them.
+    /// The samples for the status page's graphs.
     pub history: Arc<History>,
     /// What `/metrics` shows.
     pub metrics: Metrics,
     /// Tells that the process is stopping.
     pub tasks: Tasks,
-    /// The masters: they know where other volumes are.
+    /// The masters, which locate other volumes.
     pub masters: Arc<Masters>,
-    /// What clients have to show for a needle.
+    /// The keys that verify clients' tokens.
     pub tokens: TokenKeys,
-    /// Who signs the certificates of public ports, if those speak TLS.
+    /// The CAs of the public ports' certificates, if they use TLS.
     pub authorities: Option<Authorities>,
-    /// What becomes of reads of those.
+    /// How reads of volumes on other servers are handled.
     pub read_mode: ReadMode,
     /// `host:port` that others use for this server, as the pages show it.
     pub url: String,
-    /// The same for clients outside.
+    /// The same address as given to clients.
     pub public_url: String,
     /// The largest needle, in bytes of data.
     pub max_needle_bytes: u64,
 }
 
-/// The public port: its settings and what grew out of them.
+/// The public port: its settings, and the state derived from them.
 #[derive(Clone, Debug)]
 pub struct PublicPort {
     pub(super) settings: HttpSettings,

@@ -1,7 +1,6 @@
-//! `/status`: disks and volumes in the shape and spelling that existing clients parse.
+//! `/status`: disks and volumes, in the JSON that existing clients parse.
 //!
-//! Field names and units are theirs; what the numbers mean is said where they are counted. All are
-//! taken at the time of the request.
+//! Field names and units are SeaweedFS's. All figures are computed at the time of the request.
 
 use dulse_shared::{
     id::{ReplicaPlacement, Ttl},
@@ -21,7 +20,7 @@ pub(super) struct Status {
     version: String,
     disk_statuses: Vec<DiskStatus>,
     volumes: Vec<VolumeInfo>,
-    /// What is being done in the background.
+    /// The running background jobs.
     jobs: Vec<Job>,
     /// Volumes with files here that are not served, and why.
     unserved: Vec<Unserved>,
@@ -63,7 +62,7 @@ struct Unserved {
 struct ForeignInfo {
     id: u32,
     collection: String,
-    /// How far it is on its way, or why it stays out, in words.
+    /// Its admission status, or why it was refused.
     state: String,
 }
 

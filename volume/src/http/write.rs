@@ -1,7 +1,7 @@
 //! PUT and POST of a needle.
 //!
-//! The answer 201 is given once the needle is durable; 204 says that the very same needle was
-//! there already. Everything that can be refused is refused before the body is read.
+//! The response is 201 once the needle is durable on all members, or 204 if an identical needle
+//! exists. Whatever can be checked without the body is checked before it is read.
 
 use std::sync::Arc;
 
@@ -34,7 +34,8 @@ use crate::{
     io::writer::{self, PutOutcome},
 };
 
-/// A needle up to this long is not worth a task: a full queue of them is a gigabyte.
+/// A needle up to this size needs no task to hold its upload budget: a full queue of them is only a
+/// gigabyte.
 const ATTACHED_BYTES: u64 = 64 << 10;
 
 /// Stores the needle that the path names.
@@ -62,7 +63,7 @@ async fn store(
     let (mut upload, reservation) =
         upload::receive(&state.uploads, request, body, path.base, volume.dir()).await?;
     let file_len = upload.inspect().await?;
-    // A gateway lists what it has just written itself.
+    // A gateway's manifest lists chunks that it has just written, so it needs no check.
     if options.is_chunk_manifest && state.caller == Caller::Public {
         Box::pin(manifest_upload::check(state, path.fid, &upload)).await?;
     }
@@ -99,8 +100,8 @@ async fn guard_s3(
     }
 }
 
-/// Stores a needle whose room is taken until it is written, even if the client goes away: its bytes
-/// are in memory or in a spool file until then.
+/// Stores a needle in a task of its own, which holds the upload's `charge` until the write ends,
+/// even if the client disconnects. The bytes stay in memory or in a spool file until then.
 async fn put_detached(
     state: &PublicPort,
     volume: Arc<Volume>,
@@ -113,10 +114,10 @@ async fn put_detached(
     state.settings.tasks.spawn_contained(async move {
         let data = needle.data.clone();
         let outcome = writer::put(&volume, needle, is_time_given).await;
-        // Whether anybody still waits makes no difference to the needle.
+        // The client may be gone.
         let _ = sender.send(outcome);
         if data.is_spooled() {
-            // To give back its pages takes as long as many small requests.
+            // Freeing the spool file's pages takes as long as many small requests.
             let done = tokio::task::spawn_blocking(move || drop(data)).await;
             drop(done);
         }
@@ -125,7 +126,7 @@ async fn put_detached(
     receiver.await.unwrap_or(Err(WriteError::Unknown(id)))
 }
 
-/// Where the needle goes, and how: all that is known without the body.
+/// Validates all that is known without the body: the path, the volume and the options.
 fn target<'a>(
     state: &PublicPort,
     request: &Parts,
@@ -139,7 +140,7 @@ fn target<'a>(
     let volume = store.volume(id).ok_or_else(|| volume_not_here(store, id))?;
     let options = Options::parse(query)?;
     options.refuse_to_outlive(&volume)?;
-    // What is here already may be the same.
+    // A volume that refuses uploads still returns 204 for an identical needle.
     if let Err(refusal) = volume.check_takes_uploads()
         && volume.locate(path.fid.key).is_none()
     {
@@ -148,7 +149,8 @@ fn target<'a>(
     Ok((path, volume, options))
 }
 
-/// Copies talk to each other elsewhere, where they know that they are copies.
+/// Refuses SeaweedFS's `type=replicate`. Replication uses the cluster port, where peers are known
+/// to be replicas.
 pub(super) fn refuse_replica_traffic(query: Query<'_>) -> Result<(), Problem> {
     if query.value("type").as_deref() != Some("replicate") {
         return Ok(());
@@ -159,7 +161,7 @@ pub(super) fn refuse_replica_traffic(query: Query<'_>) -> Result<(), Problem> {
 
 /// The parameters of an upload.
 struct Options {
-    /// When the file was modified, in seconds since 1970, if the uploader says so.
+    /// The modification time in seconds since 1970, if the uploader gave one.
     ts: Option<u64>,
     ttl: Option<Ttl>,
     is_chunk_manifest: bool,
@@ -167,7 +169,7 @@ struct Options {
 
 impl Options {
     fn parse(query: Query<'_>) -> Result<Self, Problem> {
-        // Every write is synced, whatever this says.
+        // Validated but ignored: every write is synced.
         query.flag("fsync")?;
         Ok(Self {
             ts: query.parsed("ts")?.filter(|ts| *ts > 0),
@@ -176,7 +178,7 @@ impl Options {
         })
     }
 
-    /// A volume with a ttl goes as a whole, with everything in it.
+    /// A volume with a TTL is deleted as a whole, so no needle may have a longer TTL.
     fn refuse_to_outlive(&self, volume: &Volume) -> Result<(), Problem> {
         let (Some(asked), Some(longest)) = (self.ttl, volume.ttl().duration()) else {
             return Ok(());

@@ -2,7 +2,7 @@
 
 use std::io;
 
-/// Runs what may wait for a disk off the runtime's threads.
+/// Runs `work`, which may block on a disk, on the blocking pool.
 pub(crate) async fn on_blocking_pool<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

@@ -1,8 +1,8 @@
-//! Chunks of a body on their way to one piece, summed as they come.
+//! Collects the chunks of a body into one needle's data, and checksums them as they arrive.
 //!
-//! Up to a megabyte they are kept in memory, and a body that comes in one chunk, as small ones do,
-//! is not copied. A longer body stays in memory if its length is known and [`large_buffer`] has space
-//! for it. Any other goes into a spool file.
+//! Up to a megabyte stays in memory, and a body of one chunk, as small ones are, is not copied. A
+//! longer body stays in memory if its length is known and [`large_buffer`] has space for it. Any
+//! other goes into a spool file.
 
 use bytes::{Bytes, BytesMut};
 use dulse_shared::wire::Problem;
@@ -14,14 +14,14 @@ use super::{
 };
 use crate::{disk::DataDir, engine::needle_data::NeedleData, format::append_crc};
 
-/// An upload up to this is always kept in memory: about as much as a spooled one holds there anyway. A
-/// larger one is counted as spooled, even if `large_buffer` finds memory for it.
+/// An upload up to this size always stays in memory, since a spooled one holds about as much there.
+/// A larger one is budgeted as spooled, even if `large_buffer` finds memory for it.
 pub(crate) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
 
 /// What was received so far.
 #[derive(Debug)]
 pub(crate) struct Collector<'a> {
-    /// Where a spool file would be made.
+    /// The directory for a spool file.
     dir: &'a DataDir,
     /// The length of the whole, if it is known.
     expected: Option<u64>,

@@ -1,7 +1,7 @@
-//! One read of a volume file from a runtime's thread, which never waits for the disk.
+//! Reads a volume file from a runtime thread without ever blocking on the disk.
 //!
-//! What the page cache holds is read at once, because a handover to the blocking pool costs more than the
-//! copy. The bytes are not verified here.
+//! Cached bytes are read inline, because a handover to the blocking pool costs more than the copy.
+//! Nothing is verified here.
 
 use std::{io, sync::Arc};
 
@@ -14,8 +14,8 @@ use crate::{
     erasure::{BaseReader, Descriptor},
 };
 
-/// A read that has its buffer. That is allocated on the thread that frees it: the allocator would keep it
-/// for the blocking thread, which may be idle.
+/// A prepared read. Its buffer is allocated on the thread that will free it: otherwise the
+/// allocator would keep the memory for a blocking thread that may be idle.
 pub(crate) struct FileRead {
     file: Arc<dyn VolumeFile>,
     offset: u64,
@@ -29,7 +29,7 @@ pub(crate) enum Cached {
 }
 
 impl FileRead {
-    /// Of `len` bytes, for which `held` accounts.
+    /// A read of `len` bytes, for which `held` accounts.
     pub(crate) fn new(file: Arc<dyn VolumeFile>, offset: u64, held: Held, len: usize) -> Self {
         Self { file, offset, held, buffer: ReadBuffer::new(len) }
     }
@@ -42,8 +42,9 @@ impl FileRead {
         })
     }
 
-    /// The base, if all bytes lie in it. Waiting for its holders on the blocking pool could exhaust the pool
-    /// that they need for this server's shards.
+    /// A reader of the erasure-coded base, if all bytes lie in it. That read stays async: waiting
+    /// for other servers on the blocking pool could exhaust the pool that they need to read this
+    /// server's shards.
     fn base(&self) -> Option<io::Result<BaseReader>> {
         let (stub, end) = (self.file.stub()?, self.offset + self.buffer.as_ref().len() as u64);
         let Descriptor { records_start, records_end, .. } = *stub.descriptor();

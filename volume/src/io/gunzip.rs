@@ -1,8 +1,8 @@
-//! Undoing gzip with bounds: on the input taken at a time, on the output held, on the output in
-//! all, and on the threads that do it.
+//! Gzip decompression with limits on the input per step, the buffered output, the total output and
+//! the number of threads.
 //!
-//! A kilobyte of gzip can stand for a megabyte, so nothing here trusts a length, and output exists
-//! in pieces of a fixed size: each is looked at before the next one is made.
+//! A kilobyte of gzip can expand to a megabyte, so no declared length is trusted. Output is
+//! produced in pieces of a fixed size, and each is checked before the next.
 
 use std::{
     io::{self, BufRead, Read},
@@ -19,16 +19,16 @@ use super::{
     response_memory::{self, Held},
 };
 
-/// Output in all, of one needle: far above every real one, and far below what crafted input of a
-/// needle's size could stand for.
+/// The most output for one needle: far above any real one, and far below what a crafted needle
+/// could expand to.
 pub(crate) const MAX_OUTPUT_BYTES: u64 = 1 << 30;
-/// Output that is collected to know its length; more is streamed without one.
+/// The most output that is buffered to learn its length. More is streamed without one.
 pub(crate) const MAX_COLLECTED_BYTES: usize = 8 << 20;
-/// Output made at a time: it fits a processor's cache.
+/// The output per step, which fits in the CPU cache.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Long decompressions at a time: as many as there are cores. More would take the blocking pool's
-/// hundreds of threads from the reads and writes of disks, and not be done sooner.
+/// Limits long decompressions to one per core. More would finish no sooner, and would take the
+/// blocking pool's threads from disk I/O.
 pub(crate) type Cores = LazyLock<Semaphore>;
 
 pub(crate) fn cores() -> Semaphore {
@@ -42,14 +42,15 @@ pub(crate) async fn with_one_of<T: Send + 'static>(
 ) -> io::Result<T> {
     let core = cores.acquire().await.map_err(io::Error::other)?;
     on_blocking_pool(move || {
-        // Given back by the work, which goes on if nobody waits for it any more.
+        // The work holds the permit, because it continues even if its caller is cancelled.
         let _core = core;
         work()
     })
     .await
 }
 
-/// Whether data looks like gzip. Other programs flag some that is not; it is sent as it lies.
+/// Whether data has the gzip magic number. Other programs flag some data that does not, which is
+/// sent as stored.
 pub(crate) fn is_gzip(data: &[u8]) -> bool {
     data.starts_with(&[0x1f, 0x8b])
 }
@@ -62,8 +63,7 @@ pub(crate) fn collect(data: &[u8], limit: usize) -> io::Result<Option<Bytes>> {
     Ok((output.len() <= limit).then(|| output.into()))
 }
 
-/// Length of the whole output; an error if it is more than [`MAX_OUTPUT_BYTES`]. Each piece is
-/// shown to `see` on its way.
+/// The length of the output, or an error above [`MAX_OUTPUT_BYTES`]. Each piece is passed to `see`.
 pub(crate) fn measure(data: impl Read, mut see: impl FnMut(&[u8])) -> io::Result<u64> {
     let mut decoder = read::MultiGzDecoder::new(data);
     let mut piece = vec![0; PIECE_BYTES];
@@ -107,7 +107,7 @@ where
         .await
 }
 
-/// Input of a decoder as far as it came: at its end a reader that would block, until it is whole.
+/// The decoder's input so far. At its end it returns `WouldBlock`, until the input is complete.
 struct Arrived {
     pending: Bytes,
     is_whole: bool,
@@ -142,7 +142,8 @@ struct Walk<S> {
 
 impl<S: Stream<Item = io::Result<Bytes>>> Walk<S> {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        // Others have the core in between: there may be a gigabyte of it, and nobody who waits for a piece.
+        // Lets other tasks run: there may be a gigabyte of output, and no consumer that makes this
+        // one wait.
         tokio::task::yield_now().await;
         let len = response_memory::share(PIECE_BYTES);
         let (held, mut piece) = (Held::piece(len), BytesMut::zeroed(len));

@@ -1,7 +1,7 @@
-//! A needle too large to hold: its data as a stream of chunks, in bounded memory.
+//! Streams the data of a large needle in bounded memory.
 //!
-//! Whoever receives the whole stream has received what was written: the last chunk leaves only
-//! when the checksum of all is right, and otherwise the stream ends with an error.
+//! A stream that completes has delivered exactly what was written: the last chunk is sent only if
+//! the checksum matches, and otherwise the stream ends with an error.
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -24,9 +24,11 @@ use crate::{
     format::{DataLen, Head, NeedleMeta, Tail, append_crc},
 };
 
-/// Bytes of a chunk from the disk. A stream holds two: one on its way out, one being read.
+/// The chunk size for reads from the disk. A stream holds two chunks: one being sent, and one being
+/// read.
 const CHUNK_BYTES: usize = 512 << 10;
-/// Bytes of a chunk from the page cache: it stays in the processor's cache from the read to the socket.
+/// The chunk size for reads from the page cache, small enough to stay in the CPU cache until it is
+/// sent.
 const CACHED_CHUNK_BYTES: usize = 128 << 10;
 
 /// A needle whose head and tail were read and verified, its data not yet.
@@ -58,7 +60,7 @@ impl LargeNeedle {
         self.cookie
     }
 
-    /// Name, type and the like.
+    /// Its name, MIME type and other metadata.
     pub fn meta(&self) -> &NeedleMeta {
         &self.tail.meta
     }
@@ -85,10 +87,9 @@ impl LargeNeedle {
         stream::try_unfold(walk, Walk::next)
     }
 
-    /// A part of the data. The whole is read and verified first, unless that was done within the
-    /// last minute. Either way the bytes of the part are then read anew and not verified a second
-    /// time, since one checksum covers all of the data: a bit that goes bad between the two reads
-    /// is not noticed.
+    /// Streams a range of the data. One checksum covers all data, so the whole needle is verified
+    /// first, unless that happened within the last minute. The range is then read again without
+    /// verification, so corruption between the two reads goes unnoticed.
     pub async fn stream_range(
         self,
         range: Range<u64>,
@@ -126,8 +127,8 @@ impl LargeNeedle {
         Ok(())
     }
 
-    /// Whether the data is this, which has that checksum. Only data of the same length and checksum
-    /// is read.
+    /// Whether the stored data equals `data`, whose checksum is `checksum`. It is read only if
+    /// length and checksum match.
     pub(crate) async fn has_data(self, data: &NeedleData, checksum: u32) -> bool {
         if self.data_len != data.data_len() || !self.tail.checksum_matches(checksum) {
             return false;
@@ -150,13 +151,13 @@ impl LargeNeedle {
         self.read(position, end, CHUNK_BYTES).finish().await
     }
 
-    /// The read of the chunk at `position`.
+    /// Prepares the read of the chunk at `position`.
     fn read(&self, position: u64, end: u64, longest: usize) -> FileRead {
         let len = response_memory::share(longest).min((end - position) as usize);
         FileRead::new(self.located.dat.clone(), self.data_start + position, Held::piece(len), len)
     }
 
-    /// What is wrong with the data, which is mended if there is another copy.
+    /// Requests a repair from another replica, and describes the mismatch.
     fn mismatch(&self, crc: u32) -> String {
         self.volume.ask_to_mend(Some(self.key));
         format!(
@@ -166,13 +167,13 @@ impl LargeNeedle {
     }
 }
 
-/// A whole needle on its way out.
+/// The state of a stream of the whole needle.
 struct Walk {
     needle: LargeNeedle,
     position: u64,
     crc: u32,
-    /// The chunk at `position`. While chunks come from the disk, each is read while the one before it goes
-    /// out, unless memory is short.
+    /// The read-ahead of the chunk at `position`. It runs while the previous chunk is sent, if
+    /// chunks come from the disk and memory is not short.
     reading: Option<JoinHandle<io::Result<Bytes>>>,
 }
 

@@ -1,11 +1,11 @@
-//! How fast background work reads and sends: a number of bytes a second, never in bursts.
+//! A rate limiter for background work, in bytes per second and without bursts.
 
 use std::{num::NonZeroU64, time::Duration};
 
 use dulse_shared::clock::{BootTime, Clock};
 use parking_lot::Mutex;
 
-/// When the next bytes may be read, for all who share it.
+/// A rate that all its users share.
 #[derive(Debug)]
 pub(crate) struct Pacer {
     bytes_per_sec: NonZeroU64,
@@ -17,7 +17,7 @@ impl Pacer {
         Self { bytes_per_sec, next_at: Mutex::default() }
     }
 
-    /// How long to wait at `now` before `bytes` are read. What was slow before is not made good.
+    /// Reserves `bytes`, and returns how long to wait from `now`. Unused time earns no credit.
     pub(crate) fn wait(&self, bytes: u64, now: BootTime) -> Duration {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_sec.get());
         let length = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
@@ -27,7 +27,7 @@ impl Pacer {
         start.since(now)
     }
 
-    /// Waits until it is time for so many more bytes.
+    /// Waits until `bytes` more are allowed.
     pub(crate) async fn take(&self, bytes: u64) {
         tokio::time::sleep(self.wait(bytes, Clock::System.boot())).await;
     }

@@ -1,7 +1,7 @@
-//! Reading a needle: find it, read it with no lock held, verify it, and only then let it go.
+//! Reads a needle: locates it, reads it without a lock, and verifies it before returning it.
 //!
-//! A needle over a megabyte is streamed, its last chunk held back until the checksum of the whole is
-//! right.
+//! A needle above one megabyte is streamed, and its last chunk is withheld until the checksum
+//! matches.
 
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
@@ -23,23 +23,23 @@ use crate::{
     replica::Reads,
 };
 
-/// A body up to this long is read whole and verified before its first byte leaves.
+/// A body up to this size is read completely and verified before its first byte is sent.
 pub const WHOLE_BODY_BYTES: u32 = 1 << 20;
-/// How long a read waits for what becomes of a newer version, and how often it looks.
+/// How long a read waits for an uncommitted version to be decided, and how often it polls.
 const NEWER_LIMIT: Duration = Duration::from_millis(500);
 const NEWER_PAUSE: Duration = Duration::from_millis(1);
 
 /// A needle that was found.
 #[derive(Debug)]
 pub enum Found {
-    /// All of it, verified.
+    /// Read and verified completely.
     Whole(Needle),
-    /// Its ends, verified; the data is streamed.
+    /// Only its head and tail are verified so far. The data is streamed.
     Large(LargeNeedle),
 }
 
 impl Found {
-    /// Name, type and the like.
+    /// Its name, MIME type and other metadata.
     pub fn meta(&self) -> &NeedleMeta {
         match self {
             Self::Whole(needle) => &needle.meta,
@@ -51,16 +51,16 @@ impl Found {
 /// Why a needle cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// Missing, deleted, expired, or another cookie: the caller cannot tell which.
+    /// Missing, deleted, expired, or with a different cookie. The caller cannot tell which.
     #[error("needle not found: it was deleted, has expired, or never existed")]
     NotFound,
-    /// The leading master did not say lately that this copy still counts.
+    /// This replica has no lease from the leading master, so it may be outdated.
     #[error(
         "cannot read volume {0}: the master leader has not recently confirmed that this replica \
          is up to date; read another replica, or try again"
     )]
     NoLease(VolumeId),
-    /// A newer version of the needle is stored here, and not known to be stored by all.
+    /// This replica has a newer version of the needle that is not known to be committed.
     #[error(
         "cannot read the needle until all replicas of volume {0} acknowledge its latest write: \
          try again"
@@ -68,22 +68,12 @@ pub enum ReadError {
     Undecided(VolumeId),
     /// The stored bytes are not what was written.
     #[error("needle {key} of volume {volume} is corrupt: {reason}")]
-    Corrupt {
-        /// The volume.
-        volume: VolumeId,
-        /// The needle.
-        key: NeedleKey,
-        /// What is wrong.
-        reason: String,
-    },
-    /// The disk does not give the bytes.
+    Corrupt { volume: VolumeId, key: NeedleKey, reason: String },
+    /// The disk read failed.
     #[error("cannot read needle {key} of volume {volume}: {source}")]
     Io {
-        /// The volume.
         volume: VolumeId,
-        /// The needle.
         key: NeedleKey,
-        /// Why.
         #[source]
         source: io::Error,
     },
@@ -98,7 +88,8 @@ pub async fn read_needle(
     read_confirmed(volume, key, cookie, false).await
 }
 
-/// The same, at a copy that needs no lease if all others said since that they know of no newer epoch.
+/// Like [`read_needle`]. With `is_confirmed` it needs no lease: all other replicas have just
+/// confirmed that they know no newer epoch.
 pub(crate) async fn read_confirmed(
     volume: &Arc<Volume>,
     key: NeedleKey,
@@ -123,7 +114,8 @@ pub(crate) async fn read_confirmed(
     Ok(Found::Whole(needle))
 }
 
-/// Where the committed version is, if this copy may say so.
+/// Locates the committed version, if this replica may serve it. Waits while an uncommitted version
+/// makes that unsafe.
 async fn locate(
     volume: &Arc<Volume>,
     key: NeedleKey,
@@ -144,9 +136,9 @@ async fn locate(
     }
 }
 
-/// Whether the same needle is stored already, so that storing it again would change nothing. The
-/// time counts only if the uploader gave one. With a ttl, the needle's or the volume's, a repeat
-/// renews the needle's life.
+/// Whether an identical needle is already stored. The modification time is compared only if the
+/// uploader gave one. Never true with a TTL on the needle or the volume, because a repeated upload
+/// then extends the needle's life.
 pub async fn is_unchanged(
     volume: &Arc<Volume>,
     new: &NewNeedle<NeedleData>,
@@ -181,8 +173,8 @@ fn is_same_meta(old: &NeedleMeta, new: &NeedleMeta, is_time_given: bool) -> bool
     *old == new
 }
 
-/// What is committed here of a needle that is about to be deleted, without its data. It waits for nobody,
-/// as the delete itself does: of a newer version that is not decided the log knows.
+/// Reads the head and tail of a needle that is about to be deleted. Like the delete itself, it
+/// needs no lease and does not wait: the log checks for an uncommitted version.
 pub(crate) async fn read_ends(
     volume: &Arc<Volume>,
     key: NeedleKey,
@@ -192,7 +184,7 @@ pub(crate) async fn read_ends(
     read_large(Context { volume, key }, located, Some(cookie)).await
 }
 
-/// The same for whoever may know the cookie.
+/// Like [`read_ends`], for a trusted caller that need not present the cookie.
 pub(crate) async fn describe(
     volume: &Arc<Volume>,
     key: NeedleKey,
@@ -222,7 +214,7 @@ async fn read_large(
     Ok(LargeNeedle::new(context.volume.clone(), located, &head, tail))
 }
 
-/// Some of the bytes of a record.
+/// Reads part of a record.
 async fn read_record(located: &Located, part: Range<u64>) -> io::Result<Bytes> {
     let len = part.end.saturating_sub(part.start);
     let capacity = usize::try_from(len).map_err(io::Error::other)?;
@@ -235,7 +227,7 @@ fn is_expired(volume: &Volume, meta: &NeedleMeta, ts: Ts) -> bool {
     meta.expires_at_secs(ts).is_some_and(|expires_at| now_secs >= expires_at)
 }
 
-/// What an error about a needle names.
+/// The needle being read, for error messages.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) volume: &'a Arc<Volume>,
@@ -243,7 +235,7 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// The index must speak of the record that was found.
+    /// Checks that the record matches its index entry.
     fn check(&self, key: NeedleKey, size: u32, located: &Located) -> Result<(), ReadError> {
         if key == self.key && size == located.body_len() {
             return Ok(());
@@ -252,7 +244,8 @@ impl Context<'_> {
         Err(ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason })
     }
 
-    /// The page cache may hold better bytes than the disk, but not for long.
+    /// Refuses a needle that a scrub found corrupt. The page cache may still hold intact bytes, but
+    /// not for long.
     fn refuse_known_bad(&self, located: &Located) -> Result<(), ReadError> {
         match self.volume.scrubbed().reason_to_refuse(located.place()) {
             None => Ok(()),
@@ -268,7 +261,7 @@ impl Context<'_> {
     }
 
     pub(crate) fn io(&self, source: io::Error) -> ReadError {
-        // An index row that points past the end is damage, not a failing disk.
+        // An index row that points past the end means corruption, and not a failing disk.
         if source.kind() == io::ErrorKind::UnexpectedEof {
             let reason = "the record extends past the end of the volume file".to_owned();
             return ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason };

@@ -1,6 +1,8 @@
-//! Memory that answers under way hold until their clients take it. The more it is, the smaller the pieces in
-//! which further answers are read from the disk, and from some point on an answer gets one after the other:
-//! clients that take nothing cost little, and nobody waits for them.
+//! Accounts for the memory that responses hold until their clients have read them.
+//!
+//! The more is held, the smaller the pieces in which responses are read from the disk. Above a
+//! threshold each response holds only one piece at a time. Stalled clients therefore cost little,
+//! and nobody waits for them.
 
 use std::{
     io,
@@ -15,30 +17,31 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use tokio::sync::Semaphore;
 
-/// From here on it is much.
+/// The threshold above which memory counts as short.
 const MUCH_BYTES: usize = 40 << 20;
-/// A piece is no longer than this part of what is left until then: 64 answers get 200 KiB at a time.
+/// A piece is at most this fraction of what remains below the threshold: 64 responses get 200 KiB
+/// each.
 const SHARES: usize = 8;
-/// But as long as this, at which a read costs about what its bytes do.
+/// The smallest piece. At this size the fixed cost of a read about equals that of its bytes.
 const MIN_PIECE_BYTES: usize = 16 << 10;
-/// Answers up to this long are not counted: the kernel mostly takes them at once.
+/// Responses up to this size are not counted, because the socket buffer usually takes them at once.
 pub(crate) const SMALL_BYTES: u32 = 64 << 10;
 
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// Whether memory is to be spared.
+/// Whether responses hold more than the threshold.
 pub(crate) fn is_short() -> bool {
     HELD_BYTES.load(Ordering::Relaxed) > MUCH_BYTES
 }
 
-/// The length of an answer's next piece, `longest` where memory is plenty.
+/// The length of a response's next piece: `longest` while memory is plentiful.
 pub(crate) fn share(longest: usize) -> usize {
     let left = MUCH_BYTES.saturating_sub(HELD_BYTES.load(Ordering::Relaxed));
     (left / SHARES).clamp(MIN_PIECE_BYTES, longest)
 }
 
-/// An answer in pieces. While memory is short, the next one is made when the one before is gone: whoever keeps
-/// pieces together has to copy them, or waits for ever.
+/// A response body made of `pieces`. While memory is short, the next piece is produced only after
+/// the previous one is dropped, so a consumer that collects pieces must copy them or it deadlocks.
 pub(crate) fn body(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Body {
     let turn = Arc::new(Semaphore::new(1));
     Body::from_stream(stream::unfold((Box::pin(pieces), turn), async |(mut pieces, turn)| {
@@ -51,7 +54,7 @@ pub(crate) fn body(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'stati
     }))
 }
 
-/// Memory that is counted, from before it is filled: those that look meanwhile are to know of it.
+/// Accounted memory. It counts from before the buffer is filled, so that concurrent readers see it.
 pub(crate) struct Held(usize);
 
 impl Held {
@@ -59,13 +62,13 @@ impl Held {
         Self::piece(if len <= SMALL_BYTES as usize { 0 } else { len })
     }
 
-    /// For a piece of an answer, which counts however short it is.
+    /// For a piece of a streamed response, which counts however short it is.
     pub(crate) fn piece(len: usize) -> Self {
         HELD_BYTES.fetch_add(len, Ordering::Relaxed);
         Self(len)
     }
 
-    /// Counts on for as long as somebody has the data.
+    /// Keeps the memory counted until the last reference to `data` is dropped.
     pub(crate) fn with(self, data: impl Into<Bytes>) -> Bytes {
         let data = data.into();
         if self.0 == 0 { data } else { Bytes::from_owner(With(data, self)) }
@@ -78,7 +81,7 @@ impl Drop for Held {
     }
 }
 
-/// Data, and what ends with it.
+/// Data, and a guard that is dropped with it.
 struct With<T>(Bytes, T);
 
 impl<T> AsRef<[u8]> for With<T> {

@@ -1,8 +1,8 @@
-//! A large upload on its way into a spool file, in the directory of the volume that it is for.
+//! Writes a large upload to a spool file in its volume's directory.
 //!
-//! One piece is written on the blocking pool, and summed there, while the next one comes off the
-//! socket: so much of an upload is in memory and no more, and the runtime's thread never waits for
-//! a disk. Whoever drops this before its end leaves nothing behind: the file has no name.
+//! One piece is checksummed and written on the blocking pool while the next is received. That
+//! bounds the upload's memory, and the runtime thread never waits for the disk. The file has no
+//! name, so an abandoned upload leaves nothing behind.
 
 use std::{
     io::{self, IoSlice},
@@ -21,13 +21,13 @@ use crate::{
     format::append_crc,
 };
 
-/// Bytes that are written at once. An upload holds this much, as much again that is being written,
-/// and the chunk that comes; handing a piece over costs far less than writing it.
+/// The write size, at which the handover costs far less than the write. An upload holds one piece
+/// that is filling, one that is being written, and the arriving chunk.
 const PIECE_BYTES: usize = 512 << 10;
 /// A slow sender's chunks are short, and each keeps a read buffer of its connection alive.
 const MAX_PIECE_CHUNKS: usize = 64;
 
-/// What was received so far, but for the last pieces in a file.
+/// A spool file, and the chunks that are not written yet.
 #[derive(Debug)]
 pub(super) struct Spooler {
     file: Arc<dyn VolumeFile>,
@@ -38,7 +38,7 @@ pub(super) struct Spooler {
     /// Bytes that are in the file or on their way into it.
     handed_over: u64,
     checksum: u32,
-    /// The piece that is being written; the sum once it is.
+    /// The running write, which returns the checksum so far.
     writing: Option<JoinHandle<io::Result<u32>>>,
 }
 
@@ -81,7 +81,7 @@ impl Spooler {
         Ok((data, self.checksum))
     }
 
-    /// Has what is pending written, once the piece before it is.
+    /// Starts the write of the pending chunks, after the previous write has finished.
     async fn hand_over(&mut self) -> Result<(), Problem> {
         self.written().await?;
         let piece = std::mem::take(&mut self.pending);
@@ -89,7 +89,8 @@ impl Spooler {
         self.handed_over += std::mem::take(&mut self.pending_bytes) as u64;
         let (space, len) = (self.space.clone(), self.handed_over);
         self.writing = Some(tokio::task::spawn_blocking(move || {
-            // The upload was admitted as a whole, perhaps on the strength of trash.
+            // The upload was admitted as a whole, possibly counting on trash that must be purged
+            // now.
             space.clear_for(len);
             for chunk in &piece {
                 checksum = append_crc(checksum, chunk);

@@ -1,4 +1,4 @@
-//! Writes to a volume from the runtime's side.
+//! Puts and deletes needles from async code, by queueing them in the volume's log.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ use crate::{
     format::NewNeedle,
 };
 
-/// What a put did.
+/// The result of a successful put.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PutOutcome {
     /// The needle is stored, durably.
     Stored,
-    /// The same needle was stored already; nothing was written.
+    /// An identical needle already exists, and nothing was written.
     Unchanged,
 }
 
-/// Stores a needle, or finds that it is stored already. `is_time_given` says that its time of
-/// modification came from the uploader and so counts for whether it is the same.
+/// Stores a needle durably, unless an identical one exists. The modification time is compared only
+/// if `is_time_given`, that is, if the uploader supplied it.
 pub async fn put(
     volume: &Arc<Volume>,
     needle: NewNeedle<NeedleData>,
@@ -43,7 +43,7 @@ pub async fn put(
     Ok(PutOutcome::Stored)
 }
 
-/// Deletes a needle; how many bytes its body took, never 0.
+/// Deletes a needle. Returns the size of its body, which is never 0.
 pub async fn delete(
     volume: &Arc<Volume>,
     key: NeedleKey,

@@ -1,4 +1,4 @@
-//! What background work counts.
+//! The metrics of scrubs and vacuums.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ pub(super) struct ScrubMetrics {
     /// Records that did not verify, each time they were found.
     pub(super) corrupt: Counter<u64, AtomicU64>,
     last_complete_secs: Gauge<i64, AtomicI64>,
-    /// The same for each directory.
+    /// The oldest last scrub of each directory.
     oldest_secs: Arc<Mutex<BTreeMap<PathBuf, u64>>>,
 }
 
@@ -43,7 +43,7 @@ impl ScrubMetrics {
         }
     }
 
-    /// Takes note of since when the volume that waits longest in `dir` has not been read.
+    /// Records the oldest last scrub among the volumes of `dir`.
     pub(super) fn note_oldest(&self, dir: &Path, secs: u64) {
         let mut oldest = self.oldest_secs.lock();
         oldest.insert(dir.to_owned(), secs);
@@ -54,7 +54,6 @@ impl ScrubMetrics {
 
 #[derive(Clone, Debug)]
 pub(super) struct VacuumMetrics {
-    /// Vacuums that did not come about.
     pub(super) failures: Counter<u64, AtomicU64>,
     reclaimed_bytes: Counter<u64, AtomicU64>,
     stopped_seconds: Histogram,
@@ -72,7 +71,7 @@ impl VacuumMetrics {
         }
     }
 
-    /// A vacuum went well.
+    /// Records a successful vacuum.
     pub(super) fn note(&self, reclaimed_bytes: u64, writes_stopped: Duration) {
         self.reclaimed_bytes.inc_by(reclaimed_bytes);
         self.stopped_seconds.observe(writes_stopped.as_secs_f64());

@@ -1,4 +1,5 @@
-//! What a volume server does to its volumes in the background, one thing at a time on each disk.
+//! Background work on a server's volumes: scrubs and vacuums, one job at a time per disk, and
+//! purges of the trash.
 
 mod metrics;
 pub(crate) mod purge;

@@ -1,4 +1,5 @@
-//! When the trash is emptied: what occupies the reserve within a second, and what has expired once a minute.
+//! Empties the trash in the background: within a second what occupies the reserve, and once a
+//! minute what has expired.
 //!
 //! Writes and jobs also purge on demand, in `disk::space`.
 

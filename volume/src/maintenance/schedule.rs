@@ -1,8 +1,8 @@
-//! Which volume is scrubbed next, and when: pure.
+//! Decides which volume is scrubbed next, and when. Pure.
 //!
-//! Every volume is read again within the interval. All of a disk take some time at the given rate,
-//! so a volume is due that much before its interval is over: whichever order they come due in, the
-//! last one is not late.
+//! Every volume is scrubbed within the interval. Scrubbing a whole disk takes time at the
+//! configured rate, so each volume is due that much earlier. The last one is then on time, whatever
+//! the order.
 
 use dulse_shared::id::VolumeId;
 
@@ -17,7 +17,7 @@ pub(super) struct Candidate {
     pub(super) size_bytes: u64,
 }
 
-/// The volume whose scrub is due at `now_secs`, and longest so.
+/// The volume whose scrub is most overdue at `now_secs`, if any is due.
 pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) -> Option<VolumeId> {
     let interval_secs = routine.scrub_interval?.as_secs();
     let all_bytes: u64 = candidates.iter().map(|candidate| candidate.size_bytes).sum();
@@ -25,7 +25,7 @@ pub(super) fn due(candidates: &[Candidate], routine: &Routine, now_secs: u64) ->
     let age_secs = interval_secs.saturating_sub(all_secs);
     let oldest = candidates.iter().min_by_key(|candidate| candidate.completed_at_secs)?;
     let due_at_secs = oldest.completed_at_secs.saturating_add(age_secs);
-    // A clock that was set back must not put it off for good.
+    // A clock that was set back must not postpone the scrub indefinitely.
     let is_from_the_future = oldest.completed_at_secs > now_secs;
     let is_due = oldest.completed_at_secs == 0 || due_at_secs <= now_secs || is_from_the_future;
     is_due.then_some(oldest.volume)

@@ -1,9 +1,8 @@
-//! What scrubs found out, over restarts: `scrub.json` in each data directory.
+//! Persists scrub results across restarts, in each data directory's `scrub.json`.
 //!
-//! A server that is restarted every week would otherwise never come to the end of its volumes. It is
-//! a file of its own and no part of the sidecars: nothing depends on it, its loss costs an early
-//! scrub, and a sidecar is written with the volume's index and while its writes wait. Only the
-//! directory's worker writes it.
+//! Otherwise a server that restarts weekly would never get through its volumes. They are not in the
+//! sidecars, whose writes sync the index and block clients: nothing depends on this file, and its
+//! loss only causes an early scrub. Only the directory's worker writes it.
 
 use std::{collections::BTreeMap, io, path::Path};
 
@@ -16,9 +15,9 @@ use crate::{
 };
 
 const FILE: &str = "scrub.json";
-/// Findings of one volume that are kept: fewer than a run keeps, because the file is written whole at
-/// the end of each scrub and holds those of all volumes. After a restart one that is still bad is enough
-/// for its volume to get no new needles; the others are found by reads, and by the next scrub.
+/// The findings kept per volume. It is fewer than in memory, because the file covers all volumes
+/// and is rewritten after each scrub. After a restart, one needle that is still bad keeps new
+/// needles off its volume; reads and the next scrub find the others.
 const MAX_KEPT: usize = 100;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -34,7 +33,7 @@ pub(super) struct ScrubRecord {
     /// When its last scrub was complete; 0 if none ever was.
     pub(super) completed_at_secs: u64,
     pub(super) findings: Vec<ScrubFinding>,
-    /// How many more it found.
+    /// The number of findings that were dropped.
     pub(super) more_findings: u64,
 }
 
@@ -58,12 +57,11 @@ impl ScrubFile {
         durable_replace(disk, &dir.join(FILE), &serde_json::to_vec(self)?)
     }
 
-    /// What is known of a volume.
     pub(super) fn record(&self, volume: VolumeId) -> Option<&ScrubRecord> {
         self.volumes.get(&volume)
     }
 
-    /// Takes note of what a scrub found.
+    /// Records the result of a scrub.
     pub(super) fn complete(
         &mut self,
         volume: VolumeId,
@@ -77,7 +75,7 @@ impl ScrubFile {
         record.findings = kept;
     }
 
-    /// Takes note of which volumes there are, in the order of their ids; whether that is news.
+    /// Updates the set of volumes, which must be sorted by id. Returns whether it changed.
     pub(super) fn see(&mut self, volumes: &[VolumeId], now_secs: u64) -> bool {
         let before = self.volumes.len();
         self.volumes.retain(|id, _| volumes.binary_search(id).is_ok());
@@ -91,8 +89,8 @@ impl ScrubFile {
         is_news
     }
 
-    /// Since when the volume that waits longest has not been scrubbed; a volume counts from when it
-    /// came here. `None` without volumes.
+    /// The oldest last scrub among the volumes, counting a new volume from its arrival. `None`
+    /// without volumes.
     pub(super) fn oldest_secs(&self) -> Option<u64> {
         let since = |record: &ScrubRecord| match record.completed_at_secs {
             0 => record.seen_at_secs,

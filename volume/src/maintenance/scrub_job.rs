@@ -1,4 +1,5 @@
-//! The scrub as a job of a directory's worker: which volume is due, and what becomes of the result.
+//! Scrubs as jobs of a directory's worker: picks the due volume, runs the scrub, and saves its
+//! result.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ use crate::{
 };
 
 impl Worker {
-    /// Takes up what the last run of the server knew. Needles that were bad are looked at again: the
+    /// Restores the results from before the restart. Bad needles are verified again, because the
     /// file may have been restored meanwhile.
     pub(super) fn restore(&self) {
         *self.file.lock() = ScrubFile::read(&**self.dir.files(), self.dir.path());
@@ -37,7 +38,7 @@ impl Worker {
         }
     }
 
-    /// Takes note of which volumes there are.
+    /// Updates the scrub file and its gauge with the current volumes.
     pub(super) fn see(&self) {
         let ids: Vec<VolumeId> = self.volumes().iter().map(|volume| volume.id()).collect();
         let now_secs = self.clock.wall_secs();
@@ -49,7 +50,7 @@ impl Worker {
         self.metrics.note_oldest(self.dir.path(), oldest_secs);
     }
 
-    /// The routine scrub whose time has come.
+    /// The automatic scrub that is due, if any.
     pub(super) fn due_scrub(&self) -> Option<Job> {
         let candidate = |volume: Arc<Volume>| Candidate {
             volume: volume.id(),
@@ -61,7 +62,7 @@ impl Worker {
         Some((JobKind::Scrub, volume))
     }
 
-    /// Scrubs a volume to its end.
+    /// Scrubs a volume, and starts over if a compaction replaces its file.
     pub(super) fn scrub(&self, volume: &Arc<Volume>) {
         let pacer = Pacer::new(self.routine.scrub_bytes_per_sec);
         let step = |bytes| {

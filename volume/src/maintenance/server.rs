@@ -1,5 +1,5 @@
-//! The background work of a whole server: a worker for each data directory, so that one disk's work
-//! does not wait for another's.
+//! The background work of a server, with one worker per data directory, so that disks do not wait
+//! for each other.
 
 use std::{pin::pin, sync::Arc};
 
@@ -33,7 +33,7 @@ pub struct Maintenance {
 }
 
 impl Maintenance {
-    /// Workers that do nothing until they are spawned.
+    /// Creates the workers, which [`Maintenance::spawn`] starts.
     pub fn new(store: Store, routine: Routine, clock: &Clock, metrics: &Metrics) -> Self {
         let metrics = (ScrubMetrics::register(metrics), VacuumMetrics::register(metrics));
         let worker = |dir| Worker::new(dir, store.clone(), routine, clock.clone(), metrics.clone());
@@ -48,12 +48,13 @@ impl Maintenance {
         }
     }
 
-    /// What is being done.
+    /// The running jobs.
     pub fn running(&self) -> Vec<JobProgress> {
         self.workers.iter().flat_map(|worker| worker.running()).collect()
     }
 
-    /// Scrubs a volume, or all, ahead of routine work. The answer says what was known before.
+    /// Queues a scrub of one volume, or of all, ahead of automatic work. The report has the
+    /// previous results.
     pub fn start_scrub(&self, volume: Option<VolumeId>) -> ScrubReport {
         let mut report = self.scrub_report(volume);
         for scrub in &mut report.volumes {
@@ -65,7 +66,7 @@ impl Maintenance {
         report
     }
 
-    /// What is known of the scrubs of a volume, or of all. A volume that is not here is left out.
+    /// The scrub status of one volume, or of all. A volume that is not here is omitted.
     pub fn scrub_report(&self, volume: Option<VolumeId>) -> ScrubReport {
         let volumes = self.which(volume);
         ScrubReport { volumes: volumes.iter().map(|volume| self.scrub_of(volume)).collect() }
@@ -78,8 +79,8 @@ impl Maintenance {
         }
     }
 
-    /// Compacts a volume, or all with enough garbage, ahead of routine work. The answer says what
-    /// was known before of those.
+    /// Queues a vacuum of one volume, or of all, ahead of automatic work, if it has enough garbage.
+    /// The report has the previous results of those that were queued.
     pub fn start_vacuum(&self, request: StartVacuum) -> VacuumReport {
         let mut report = VacuumReport { volumes: Vec::new() };
         for volume in self.which(request.volume) {
@@ -107,7 +108,7 @@ impl Maintenance {
         report
     }
 
-    /// What is known of the vacuums of a volume, or of all. A volume that is not here is left out.
+    /// The vacuum status of one volume, or of all. A volume that is not here is omitted.
     pub fn vacuum_report(&self, volume: Option<VolumeId>) -> VacuumReport {
         let volumes = self.which(volume);
         VacuumReport { volumes: volumes.iter().map(|volume| self.vacuum_of(volume)).collect() }
@@ -132,8 +133,8 @@ impl Maintenance {
         }
     }
 
-    /// Whether one is under way. Whoever looks afterwards how many have ended sees one that ends meanwhile as
-    /// complete or as running.
+    /// A job's phase. Callers read the number of completed jobs afterwards, so a job that ends in
+    /// between shows as running or as complete, never as neither.
     fn job_of(&self, volume: &Volume, kind: JobKind) -> VolumeJob {
         let worker = self.worker_of(volume.id());
         let (phase, at) =
@@ -154,7 +155,7 @@ impl Maintenance {
     }
 }
 
-/// A worker, from its start to the server's stop.
+/// Runs a worker on the blocking pool until the server stops.
 async fn live(worker: Arc<Worker>, tasks: Tasks) {
     let working = worker.clone();
     let work = on_blocking_pool(move || {

@@ -1,5 +1,5 @@
-//! The vacuum as a job of a directory's worker: which volume is due, how fast it goes, and how it
-//! ended.
+//! Vacuums as jobs of a directory's worker: picks the due volume, throttles the compaction, and
+//! records its outcome.
 
 use std::{
     collections::BTreeMap,
@@ -28,10 +28,10 @@ use crate::{
     },
 };
 
-/// After a step a vacuum rests for this many times as long as the step took, so that most of a busy
-/// disk and processor are left to clients.
+/// After each step a vacuum sleeps this multiple of the step's duration, which leaves most of a
+/// busy disk and CPU to clients.
 const REST_PER_STEP: u32 = 3;
-/// A step that took long because others were busy is not made to wait for longer than this.
+/// The longest sleep, for steps that were slow only because the disk was busy.
 const MAX_REST: Duration = Duration::from_millis(250);
 /// A vacuum of a coded volume reports a failure if no encoding runs for this long. It is below the pause after a
 /// failed encoding, so that the wait ends.
@@ -44,13 +44,14 @@ pub(super) type Vacuums = BTreeMap<VolumeId, Vacuumed>;
 #[derive(Clone, Debug)]
 pub(super) struct Vacuumed {
     pub(super) completed: u64,
-    /// How the last one did.
+    /// The outcome of the last one.
     pub(super) last: VacuumOutcome,
     ended_at: BootTime,
 }
 
 impl Worker {
-    /// The routine vacuum whose time has come. Those of coded volumes are requested from the masters instead.
+    /// The automatic vacuum that is due, if any. Those of coded volumes are requested from the
+    /// masters instead.
     pub(super) fn due_vacuum(&self) -> Option<Job> {
         let (threshold, now) = (self.routine.garbage_threshold?, self.clock.boot());
         self.dir.measure(&self.clock);
@@ -133,11 +134,11 @@ impl Worker {
             }
         };
         let report = volume.report();
-        // What lives is read again once it is copied.
+        // The live needles are read a second time, to verify the copy.
         self.starts(report.size_bytes.saturating_add(report.live_bytes));
         let mut step_began = self.clock.boot();
         let result = volume.compact(&mut |bytes| {
-            // Where room is short everybody waits for it.
+            // With little free space, clients are waiting for the vacuum, so it sleeps less.
             let factor = if self.dir.is_short() { 1 } else { REST_PER_STEP };
             let rest = (self.clock.since(step_began) * factor).min(MAX_REST);
             let goes_on = self.step(volume, bytes, || rest);

@@ -1,13 +1,14 @@
-//! Which volume is compacted next: pure.
+//! Decides which volume is vacuumed next. Pure.
 //!
-//! The less headroom a directory has, the less garbage it tolerates. One that is full reclaims all garbage in the
-//! end, but what yields little goes slowly: a full disk must not rewrite a volume for every deleted file.
+//! The less headroom a directory has, the less garbage it tolerates. A full one reclaims all
+//! garbage in the end, but slowly where the yield is low: a full disk must not rewrite a volume for
+//! every deleted file.
 
 use std::time::Duration;
 
 use dulse_shared::{clock::BootTime, id::VolumeId};
 
-/// The part that is garbage before a volume is compacted, unless somebody says otherwise.
+/// The default garbage ratio above which a volume is vacuumed.
 pub(super) const DEFAULT_THRESHOLD: f64 = 0.3;
 /// Lack of headroom lowers the threshold to this at most, where a vacuum copies 19 bytes to free one.
 const LOWEST_THRESHOLD: f64 = 0.05;
@@ -19,10 +20,10 @@ const TRICKLE_BYTES_PER_SEC: u64 = 2 << 20;
 const MIN_GARBAGE_BYTES: u64 = 4 << 20;
 /// Less garbage than one block frees nothing.
 const BLOCK_BYTES: u64 = 4 << 10;
-/// A volume rests this long after a vacuum, whether it went well or not: deletes tend to go on, and what stood in
-/// the way is mostly still there a moment later.
+/// The pause after a volume's vacuum, successful or not: deletes tend to continue, and the cause of
+/// a failure usually persists.
 const REST: Duration = Duration::from_secs(15 * 60);
-/// The same where space is short, after a success and after a failure.
+/// The pauses when space is short, after a success and after a failure.
 const REST_WHEN_SHORT: Duration = Duration::from_secs(5);
 const RETRY_WHEN_SHORT: Duration = Duration::from_secs(30);
 

@@ -1,9 +1,8 @@
-//! One data directory's background work: a thread that does one job at a time.
+//! The background worker of one data directory: a thread that runs one job at a time.
 //!
-//! What an operator asked for goes first, even in the middle of a routine scrub, and so does a vacuum
-//! where space is short. Nothing interrupts a vacuum, which holds a claim on the disk's space. Every
-//! pause of a job ends at once when the server stops. What a job does has a file of its own; another
-//! kind of job is an arm in [`Worker::perform`].
+//! An operator's request preempts an automatic scrub, and so does a vacuum when space is short.
+//! Nothing interrupts a vacuum, which holds a claim on disk space. Every pause ends at once when
+//! the server stops. Each kind of job has its own file, and an arm in [`Worker::perform`].
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -21,11 +20,11 @@ use super::{
 };
 use crate::{config::Routine, disk::DataDir, engine::volume::Volume, store::Store};
 
-/// How often routine work is looked for, and where space is short.
+/// How often the worker checks for automatic work: normally, and when space is short.
 const TICK: Duration = Duration::from_secs(30);
 const TICK_WHEN_SHORT: Duration = Duration::from_secs(2);
 
-/// What is done to which volume.
+/// The kind of a job, and its volume.
 pub(super) type Job = (JobKind, VolumeId);
 
 #[derive(Debug)]
@@ -35,7 +34,7 @@ pub(super) struct Worker {
     pub(super) routine: Routine,
     pub(super) clock: Clock,
     pub(super) metrics: ScrubMetrics,
-    /// Only the worker's own thread looks at it.
+    /// Only the worker's thread uses it.
     pub(super) file: Mutex<ScrubFile>,
     pub(super) vacuum_metrics: VacuumMetrics,
     pub(super) vacuums: Mutex<Vacuums>,
@@ -48,9 +47,9 @@ pub(super) struct Worker {
 #[derive(Debug, Default)]
 struct State {
     requested: VecDeque<Job>,
-    /// What is being done. The last is under way; those before wait for it.
+    /// A stack of jobs: the last one runs, and has preempted those before it.
     running: Vec<JobProgress>,
-    /// When a scrub looks next whether a vacuum is urgent.
+    /// When a scrub next checks for an urgent vacuum.
     next_check_at: BootTime,
     is_stopping: bool,
 }
@@ -88,8 +87,7 @@ impl Worker {
         self.store.volumes().into_iter().filter(|volume| self.has(volume)).collect()
     }
 
-    /// Does a job as soon as those that were asked for before are done. One that waits or runs
-    /// already is not done twice.
+    /// Queues a requested job, unless it is queued or running already.
     pub(super) fn ask(&self, job: Job) {
         let mut state = self.state.lock();
         if let Some(running) = state.running.iter_mut().find(|at| is_it(at, job)) {
@@ -100,12 +98,11 @@ impl Worker {
         }
     }
 
-    /// What is being done.
     pub(super) fn running(&self) -> Vec<JobProgress> {
         self.state.lock().running.clone()
     }
 
-    /// Whether a job waits or runs, and how far it is if it runs.
+    /// A job's phase, and its progress if it is running.
     pub(super) fn phase(&self, job: Job) -> (JobPhase, Option<JobProgress>) {
         let state = self.state.lock();
         if let Some(at) = state.running.iter().find(|at| is_it(at, job)) {
@@ -120,7 +117,7 @@ impl Worker {
         self.wake.notify_all();
     }
 
-    /// The worker's life, on a thread of its own.
+    /// The worker's main loop. Blocks.
     pub(super) fn run(&self) {
         self.restore();
         let quiet_until = self.clock.boot().plus(self.routine.quiet_after_start);
@@ -138,8 +135,8 @@ impl Worker {
         }
     }
 
-    /// The routine work whose time has come. Garbage first: it takes up room, and a full disk does not wait
-    /// until the start is long over.
+    /// The automatic job that is due. Vacuums go first because they free space, and with a full
+    /// disk they ignore the delay after the start.
     fn due(&self, is_quiet: bool) -> Option<Job> {
         match is_quiet {
             true => self.due_vacuum().filter(|_| self.headroom().is_short()),
@@ -147,7 +144,7 @@ impl Worker {
         }
     }
 
-    /// The next job that was asked for; it counts as running from now on.
+    /// Takes the next requested job, and marks it as running.
     fn take_requested(&self) -> Option<Job> {
         let mut state = self.state.lock();
         let job = state.requested.pop_front()?;
@@ -166,7 +163,8 @@ impl Worker {
         });
     }
 
-    /// Does a job that counts as running, unless the server stops or the volume goes.
+    /// Runs a job that is marked as running, until it ends, the server stops or its volume is
+    /// removed.
     fn perform(&self, (kind, volume): Job) {
         let volume = self.store.volume(volume).filter(|volume| self.has(volume));
         if let Some(volume) = volume {
@@ -178,15 +176,15 @@ impl Worker {
         self.state.lock().running.pop();
     }
 
-    /// The job under way begins, with so much to do.
+    /// Resets the progress of the running job.
     pub(super) fn starts(&self, total_bytes: u64) {
         if let Some(running) = self.state.lock().running.last_mut() {
             (running.done_bytes, running.total_bytes) = (0, total_bytes);
         }
     }
 
-    /// A step of a job, of so many bytes: first comes what is more urgent, then a pause. `false` if the
-    /// job must end.
+    /// Accounts for a step of `bytes`: runs more urgent jobs first, and then pauses. Returns
+    /// `false` if the job must end.
     pub(super) fn step(
         &self,
         volume: &Arc<Volume>,
@@ -204,7 +202,7 @@ impl Worker {
         goes_on
     }
 
-    /// Does what must not wait for the scrub under way.
+    /// Runs the jobs that preempt the current scrub.
     fn give_way(&self) {
         let is_asked_for = || self.state.lock().running.last().is_some_and(|at| at.is_asked_for);
         while !is_asked_for()
@@ -225,7 +223,7 @@ impl Worker {
         self.state.lock().next_check_at = self.clock.boot().plus(TICK_WHEN_SHORT);
     }
 
-    /// Waits; `false` if the server stops.
+    /// Sleeps. Returns `false` if the server is stopping.
     pub(super) fn pause(&self, length: Duration) -> bool {
         let mut state = self.state.lock();
         self.wake.wait_while_for(&mut state, |state| !state.is_stopping, length);

@@ -1,5 +1,5 @@
-//! Checking the volumes of a directory that no server has open, our own and those of another
-//! program. Nothing is written: what can be mended, the next start of the server mends.
+//! Checks the volumes of a directory that no server has open, whether dulse or another program
+//! wrote them. Nothing is written: the next server start repairs what can be repaired.
 
 use std::{
     collections::BTreeSet,
@@ -28,7 +28,7 @@ use crate::{
 pub struct DirReport {
     pub dir: PathBuf,
     pub volumes: Vec<VolumeReport>,
-    /// What belongs to none of them.
+    /// Findings that belong to no volume.
     pub findings: Vec<Finding>,
 }
 
@@ -64,7 +64,7 @@ pub fn bytes_to_check(disk: &dyn Disk, dir: &Path) -> Result<u64, OfflineError> 
     Ok(bytes)
 }
 
-/// Checks a directory. `progress` hears how many more bytes were read.
+/// Checks a directory. `progress` is called with the number of additional bytes read.
 pub fn check_dir(
     disk: &Arc<dyn Disk>,
     dir: &Path,
@@ -93,7 +93,7 @@ pub fn count_shards(disk: &dyn Disk, dir: &Path) -> Result<usize, OfflineError> 
     Ok(list_shards(disk, dir)?.len())
 }
 
-/// Checks a volume. What keeps it from being looked at is a finding as well.
+/// Checks a volume. A failure to open it is a finding too.
 pub(super) fn check_volume(
     disk: &Arc<dyn Disk>,
     dir: &Path,

@@ -1,7 +1,7 @@
-//! A data directory as it lies there: its volumes, and what is left over in it.
+//! Lists the volumes and the leftover files of a data directory.
 //!
-//! A directory with neither is none: a mistyped path or a disk that is not mounted must not pass for
-//! one in which all is well.
+//! A directory with neither is an error: a mistyped path or an unmounted disk must not pass for a
+//! healthy directory.
 
 use std::{collections::BTreeSet, io, path::Path};
 
@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// Why nothing can be done with a directory: a sentence that says what to do.
+/// Why a directory cannot be processed, as a message that says what to do.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct OfflineError(pub String);
@@ -49,7 +49,7 @@ impl OfflineError {
 pub struct Directory {
     /// Its volumes, in the order of their ids.
     pub volumes: Vec<VolumeName>,
-    /// What belongs to none of them.
+    /// Findings that belong to no volume.
     pub findings: Vec<Finding>,
 }
 

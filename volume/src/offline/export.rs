@@ -1,8 +1,8 @@
-//! Taking out what the volumes of a directory hold, as files.
+//! Exports the needles of a directory's volumes as files.
 //!
-//! Each volume gets a directory of its own in an output directory that was empty before, and each
-//! live needle a new file in it: nothing that is there is written over, whatever needles are
-//! called. Every needle is verified; one that cannot be is reported and left out.
+//! Each volume gets a subdirectory of the output directory, which must be empty, and each live
+//! needle a new file in it. Nothing is ever overwritten, whatever the needles' names. Every needle
+//! is verified, and a corrupt one is reported and skipped.
 
 use std::{
     io::{self, IoSlice},
@@ -43,7 +43,7 @@ use crate::{
 /// Names that are tried for a needle.
 const MAX_ATTEMPTS: u32 = 1000;
 
-/// What is taken out, and how.
+/// Which volumes to export, and how.
 #[derive(Clone, Debug, Default)]
 pub struct ExportOptions {
     pub collection: Option<Collection>,
@@ -52,7 +52,7 @@ pub struct ExportOptions {
     pub is_raw: bool,
 }
 
-/// What came of it.
+/// The result of an export.
 #[derive(Debug, Default)]
 pub struct ExportReport {
     /// Files that were written.
@@ -61,7 +61,7 @@ pub struct ExportReport {
     pub bytes: u64,
     /// Needles that have expired.
     pub expired: u64,
-    /// What could not be taken out, and why.
+    /// The needles and volumes that could not be exported, each with its reason.
     pub problems: Findings<String>,
 }
 
@@ -83,8 +83,8 @@ impl ExportOptions {
     }
 }
 
-/// Writes the live needles of the directory `dir` into `out`. `progress` hears how many more bytes
-/// were read: each volume file is verified first, and then read again.
+/// Writes the live needles of the directory `dir` into `out`. `progress` is called with the number
+/// of additional bytes read: each volume file is verified first, and then read again.
 pub fn export_dir(
     disk: &Arc<dyn Disk>,
     dir: &Path,

@@ -1,7 +1,7 @@
-//! File names for needles: what their uploaders called them, made harmless.
+//! Derives safe file names from the names that uploaders gave to needles.
 //!
-//! A name that comes out of here is one component of a path, neither `.` nor `..` nor empty, of at
-//! most 255 bytes with whatever is added to it, and without control characters.
+//! The result is a single path component without control characters. It is not empty, `.` or `..`,
+//! and has at most 255 bytes including any suffix.
 
 use dulse_shared::id::Fid;
 

@@ -1,4 +1,4 @@
-//! What is done with a data directory that no server has open: check it, repair it, take out what it holds.
+//! Tools for a data directory that no server has open: check, repair, export and import.
 
 pub mod check;
 pub mod directory;

@@ -23,7 +23,8 @@ use crate::{
     format::OffsetWidth,
 };
 
-/// Repairs what is safe to repair, and reports what remains. `progress` hears how many more bytes were read.
+/// Repairs what is safe to repair, and reports what remains. `progress` is called with the number
+/// of additional bytes read.
 pub fn repair_dir(
     disk: &Arc<dyn Disk>,
     dir: &Path,

@@ -37,7 +37,8 @@ fn open_shard(disk: &dyn Disk, id: ShardId, path: &Path) -> io::Result<ShardFile
     ShardFile::open(disk.open(path, OpenMode::Read)?, id)
 }
 
-/// Verifies every page of the shards in a directory. `progress` hears how many more bytes were read.
+/// Verifies every page of the shards in a directory. `progress` is called with the number of
+/// additional bytes read.
 pub(super) fn check_shards(
     disk: &dyn Disk,
     dir: &Path,
@@ -69,7 +70,7 @@ pub(super) struct LocalShards {
 }
 
 impl LocalShards {
-    /// A shard that cannot be opened is left out, and `note` hears why.
+    /// A shard that cannot be opened is skipped, and `note` is called with the reason.
     pub(super) fn open(
         disk: &dyn Disk,
         dirs: &[&Path],

@@ -1,4 +1,4 @@
-//! What happens to a member, what it wants done, and what members tell each other.
+//! The inputs and outputs of the state machine, and the messages between members.
 
 use dulse_shared::{
     id::{LogIndex, ServerId},
@@ -8,70 +8,73 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{LogExtent, Segment};
 
+/// An input of the state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// Clients write here: so many records passed every check against the newest state.
+    /// Clients have submitted `count` records, which passed validation.
     Write { count: u64 },
-    /// The records of the last [`Action::Append`] did not get into the file, and nothing of them is
-    /// left there.
+    /// The last [`Action::Append`] failed and was rolled back completely.
     TakenBack,
-    /// Everything that was appended is on the disk.
+    /// All appended records are durable.
     Synced,
-    /// A write that could not be taken back, or a sync, failed: this copy is at its end.
+    /// A sync failed, or a failed write could not be rolled back. This replica takes no further
+    /// part.
     DiskFailed,
-    /// The masters agreed on a configuration. After a restart the one on the disk is stepped too,
-    /// once the masters said that there is none newer.
+    /// The masters committed a configuration. After a restart the stored one is stepped too, once
+    /// the masters have confirmed that there is no newer one.
     Configured(Box<VolumeConfig>),
-    /// Another server of the volume says something. A message of an epoch that is newer than this
-    /// member's is held back until the configuration is here.
+    /// A message from another member. The caller holds back a message of a newer epoch until its
+    /// configuration has arrived.
     Received { from: ServerId, message: Message },
-    /// The file was compacted: its log now begins here, at a committed record or behind it.
+    /// The file was compacted. Its log now begins at `begin`, at or just after a committed record.
     Compacted { begin: LogIndex },
 }
 
-/// What is to be done. The actions of a step are performed in their order; the first that fails ends
-/// them, and is told with the next event.
+/// An output of the state machine. The caller executes a step's actions in order, stops at the
+/// first failure, and reports that as the next event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// Nothing is stored: this member does not order writes now.
+    /// Reject the write: this member is not the primary.
     Refuse,
     /// Make the configuration and the epoch history durable.
     Fence,
-    /// Append the records that came with the event; the first gets this index.
+    /// Append the event's records, starting at this log index.
     Append(LogIndex),
     /// Sync what was appended, then step [`Event::Synced`].
     Sync,
-    /// Every record before this index is committed: make it visible and answer its client.
+    /// Every record before this index is committed: publish it and acknowledge it to its client.
     Commit(LogIndex),
-    /// Send this, with the records if it is a batch. One connection to each server keeps the order;
-    /// when it breaks, the masters are asked for a new epoch.
+    /// Send a message, with its records if it is a batch. One connection per server preserves the
+    /// order. If it breaks, the masters are asked for a new epoch.
     Send { to: ServerId, message: Message },
-    /// Cut the log off before this index, durably. Whoever waits for one of those records is told
-    /// that its outcome is unknown.
+    /// Durably truncate the log at this index. Clients that wait for a truncated record get an
+    /// unknown outcome.
     Cut(LogIndex),
-    /// Put a copy of this member's whole file in the place of the own one: see [`super::Replica::recovered`].
+    /// Replace the local files by a transfer from this member, and restart from
+    /// [`super::Replica::recovered`].
     Copy { from: ServerId },
 }
 
-/// What one member tells another. Only the epoch that both are in counts.
+/// A message between members. The receiver ignores it unless both are in the same epoch.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Message {
     pub epoch: Epoch,
+    /// The message's body.
     pub word: MessageBody,
 }
 
-/// See [`Message`].
+/// The body of a [`Message`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum MessageBody {
-    /// From the first member: its next records, and up to where all is committed. One without
-    /// records may wait 2 ms for the next batch, which says the same.
+    /// From the first member: its next records and its commit index, like Raft's `AppendEntries`.
+    /// An empty batch only announces the commit index.
     Batch { run: Segment, committed: LogIndex },
-    /// To the first member: everything before this index is on the disk.
+    /// To the first member: all records before `end` are durable here.
     Stored { end: LogIndex },
-    /// To the first member: this is my log, give me yours.
+    /// From a joiner to the first member: a request to catch up from this log.
     Follow { log: LogExtent },
-    /// The answer to who has a log like this: it parts from mine here, and the rest follows. None: copy
-    /// the whole file.
+    /// The response to a joiner whose log ends at `log`: the logs diverge at `at`, and batches with
+    /// the rest follow. `None` means that it needs a file transfer.
     Parted { log: LogTip, at: Option<LogIndex> },
 }

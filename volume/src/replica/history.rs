@@ -1,7 +1,8 @@
-//! How far a log goes, and which epoch each part of it was written in.
+//! The extent of a log, the epoch of each of its records, and where two logs diverge.
 //!
-//! An epoch is ordered by one run of one server, so epoch and index name one record for ever, and
-//! logs that have a record in common are the same up to it.
+//! An epoch has one primary, which is one run of one server. So epoch and index identify one record
+//! forever, and two logs that share a record are identical up to it, as with Raft's log matching
+//! property.
 
 use dulse_shared::{
     id::LogIndex,
@@ -9,8 +10,8 @@ use dulse_shared::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Epochs that are remembered: one for each start of a server that was followed by a write. Copies
-/// that parted longer ago are told apart by their whole files.
+/// The length of the history, which grows by one for each epoch that has a write, such as after a
+/// restart. Replicas that diverged earlier need a file transfer.
 const MAX_EPOCHS: usize = 1_000;
 
 /// The epochs of a log's records, oldest first, each with the index of its first record.
@@ -19,7 +20,7 @@ const MAX_EPOCHS: usize = 1_000;
 pub struct EpochHistory(Vec<(Epoch, LogIndex)>);
 
 impl EpochHistory {
-    /// Records from `first` on are written in `epoch`.
+    /// Notes that the records from `first` on belong to `epoch`.
     pub fn begin(&mut self, epoch: Epoch, first: LogIndex) {
         self.cut(first);
         if self.0.len() == MAX_EPOCHS {
@@ -28,19 +29,19 @@ impl EpochHistory {
         self.0.push((epoch, first));
     }
 
-    /// Forgets what is said of records from `end` on.
+    /// Drops the epochs that begin at or after `end`.
     fn cut(&mut self, end: LogIndex) {
         while self.0.last().is_some_and(|(_, first)| *first >= end) {
             self.0.pop();
         }
     }
 
-    /// The epoch that the next record is in, if nothing is said.
+    /// The latest epoch, to which further records belong unless another begins.
     pub fn newest(&self) -> Option<Epoch> {
         self.0.last().map(|(epoch, _)| *epoch)
     }
 
-    /// The epoch of the record before `end`; none if that is not remembered.
+    /// The epoch of the record before `end`; `None` if the history does not reach back that far.
     pub fn epoch_before(&self, end: LogIndex) -> Option<Epoch> {
         self.segment_before(end).map(|(epoch, _)| epoch)
     }
@@ -50,29 +51,30 @@ impl EpochHistory {
     }
 }
 
-/// What a file holds as a log.
+/// The range of log records that a volume file holds.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct LogExtent {
     /// The epochs of its records.
     pub history: EpochHistory,
-    /// Its first record. What came before was compacted: the needles are there, not the records.
+    /// The first index. Earlier records were compacted: their live needles remain, but not as a
+    /// log.
     pub begin: LogIndex,
     /// The index of the next record.
     pub end: LogIndex,
 }
 
-/// Records that were written in one epoch.
+/// Consecutive records of one epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Segment {
-    /// The epoch that they were written in.
+    /// The epoch in which they were written.
     pub written: Epoch,
-    /// The index of the first.
+    /// The log index of the first record.
     pub first: LogIndex,
     pub count: u64,
 }
 
 impl LogExtent {
-    /// What tells logs apart, and which is longer.
+    /// The epoch of the last record and the end index, by which logs are compared.
     pub fn tip(&self) -> LogTip {
         let epoch = self.history.epoch_before(self.end).unwrap_or_default();
         LogTip { epoch, end: self.end }
@@ -84,8 +86,8 @@ impl LogExtent {
         self.end = end;
     }
 
-    /// Where another log has to go on to become this one; none if this one does not hold all the
-    /// records from there on, or the other cannot be cut there.
+    /// The first index at which the logs diverge, from which `other` must take this log's records.
+    /// `None` if this log no longer holds all of those, or `other` cannot be truncated there.
     pub fn parting(&self, other: &Self) -> Option<LogIndex> {
         let first = self.history.0.first().map_or(self.end, |(_, first)| *first);
         let at = self.common_prefix_end(other);
@@ -103,7 +105,7 @@ impl LogExtent {
         }
     }
 
-    /// The records from `first` on.
+    /// The records from `first` on, as one segment per epoch.
     pub fn runs_from(&self, first: LogIndex) -> impl Iterator<Item = Segment> {
         let ends = self.history.0.iter().skip(1).map(|(_, next)| *next).chain([self.end]);
         self.history.0.iter().zip(ends).filter_map(move |((written, begun), end)| {

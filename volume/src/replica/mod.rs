@@ -1,26 +1,32 @@
-//! One member of a volume's log: the replication protocol, pure.
+//! The replication protocol for one member of a volume, as a pure state machine.
 //!
-//! A volume is a log, the same on every copy. [`Replica::step`] takes what happened and says what to
-//! do; whoever owns the files does it, in that order. No I/O, no clock, no bytes of needles: a record is
-//! known by its epoch and its index. The scheme is that of PacificA (Microsoft, 2008).
+//! A volume is a log that is identical on every replica. [`Replica::step`] takes an event and
+//! returns actions, which `engine::log` executes in order. There is no I/O, no clock and no needle
+//! data here: a record is just an epoch and an index.
 //!
-//! - **Epochs.** The masters agree on the members of a volume, epoch by epoch. Who accepted an epoch
-//!   refuses everything older, for good. A member is one *run* of a server: after a restart an epoch has
-//!   to count it in again, because an older state of its disk may have been put back.
-//! - **Writes.** While an epoch is writable its first member, the *sequencer*, gives each record an index
-//!   and sends it to the others. They append what is next in order, sync, and say so. What all have on
-//!   disk is *committed*: visible and answered. What was sent is never taken back: either it is committed
-//!   or the epoch ends. A write that was passed on to the sequencer is not passed on again, unless it was
-//!   refused: it would take effect twice.
-//! - **Reads** give the committed version of a needle, never older or newer bytes. They need a lease,
-//!   unless the volume has one copy.
-//! - **The end of an epoch.** When a member is lost, each that is left syncs and says how far its log
-//!   goes. The masters put the longest log first; the others cut theirs off where it parts from that one
-//!   and take over the rest, or the whole file if the log in it begins later. Then an epoch begins in
-//!   which all of it is committed. Until then what was under way is neither read nor answered.
+//! The scheme is that of PacificA (Microsoft, 2008). Unlike in Raft, members hold no elections and
+//! a write needs all of them, not a majority. The masters choose the members and the primary.
 //!
-//! The masters' part is `dulse_master::plan::replication`. `tests/model` drives both through every order
-//! of events within bounds: whoever changes a rule makes it pass again.
+//! - **Epochs.** The masters commit a volume's members, epoch by epoch. A member that has accepted
+//!   an epoch refuses all older ones for good; storing it durably is the *fence*. A member is one
+//!   *run* of a server: after a restart a new epoch must include it again, because its disk may
+//!   have been restored to an older state.
+//! - **Writes.** In a writable epoch the first member is the *primary*. It gives each record an
+//!   index and sends it to the followers, which append in order, sync and acknowledge. A record is
+//!   *committed* once all members have it on disk, and is then published and acknowledged to the
+//!   client. A record that was sent is never rolled back: either it commits or the epoch ends. A
+//!   write that was forwarded to the primary is not forwarded again unless it was refused, because
+//!   it could take effect twice.
+//! - **Reads** return the committed version of a needle, never an older or a newer one. They need
+//!   a lease, unless the volume has one replica.
+//! - **Failover.** When a member fails, each remaining one syncs and reports its log position. The
+//!   masters put the longest log first. The others truncate theirs where it diverges from that one
+//!   and fetch the rest, or the whole file if those records were compacted away. Then an epoch
+//!   begins in which the entire log is committed. Until then, writes that were in flight are
+//!   neither readable nor acknowledged.
+//!
+//! The masters' part is `dulse_master::plan::replication`. `tests/model` drives both through every
+//! order of events within bounds, and every change to a rule must pass it.
 
 mod event;
 mod history;

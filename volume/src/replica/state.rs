@@ -1,4 +1,4 @@
-//! The state of one member, and the steps that change it.
+//! The state machine of one member: its role, its log positions, and its reaction to each event.
 
 use dulse_shared::{
     id::{LogIndex, ServerId},
@@ -10,67 +10,71 @@ use super::{
     history::{LogExtent, Segment},
 };
 
-/// What a member does in its epoch.
+/// A member's role in its epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Role {
+    /// Orders the writes. It is the first member of a writable epoch.
     Primary,
     /// Appends what the first member sends.
     Follower,
-    /// The same, once its log was cut off where it parts from that of the first member.
+    /// Catching up in a repair epoch. It becomes a follower once its log is truncated where it
+    /// diverges from the first member's.
     Joiner,
-    /// Neither: the log stays as it is.
+    /// Does not change its log.
     Idle,
 }
 
+/// Under which condition this member may serve reads.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Access {
     Nobody,
     WithLease,
-    /// There never was another copy. (An old directory that is put back after its volume was moved does
-    /// not know better until a master tells it.)
+    /// There never was another replica, so no lease is needed. (An old directory that is restored
+    /// after its volume was moved also believes this, until a master corrects it.)
     Always,
 }
 
-/// What a read may answer.
+/// What a read may return.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Reads {
-    /// Nothing: another member has to be asked.
+    /// Nothing: the client must ask another member.
     Refused,
-    /// The committed version of the needle, whatever else the log holds: nobody else can know of a
-    /// newer one that is committed.
+    /// The committed version, even if the log has a newer one. No other member can know of a later
+    /// commit.
     Committed,
-    /// The committed version, unless the log holds a newer record of the needle: another member may
-    /// have answered that one, so the read waits until it is committed.
+    /// The committed version, unless the log has a newer record of the needle. Another member may
+    /// already have returned that one, so the read waits until it is committed here.
     UnlessNewer,
 }
 
-/// One member of one volume's log.
+/// The protocol state of one member of one volume.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
     me: Member,
-    /// The newest epoch that was accepted, and its members.
+    /// The newest accepted epoch, and its members.
     epoch: Epoch,
     members: Vec<Member>,
     role: Role,
     access: Access,
-    /// Whether epoch and history are on the disk.
+    /// Whether the epoch and the history are durable.
     is_fenced: bool,
     has_failed: bool,
     log: LogExtent,
-    /// Where the last append began.
+    /// The first index of the last append, to which a failed append rolls back.
     appended: LogIndex,
-    /// Records before this index are on the disk.
+    /// Records before this index are durable here.
     synced: LogIndex,
     /// Records before this index are committed.
     committed: LogIndex,
-    /// The same as `synced` for each other member, as far as the sequencer heard.
+    /// On the primary: the `synced` index that each other member has acknowledged, like Raft's
+    /// `matchIndex`.
     stored: Vec<LogIndex>,
 }
 
 impl Replica {
-    /// A member as its server starts: `config` and `log` are what its disk says. The only member of a
-    /// volume has nobody to ask, so all that its disk has is committed; it orders writes once a
-    /// configuration names this run of its server.
+    /// The state after a restart, from the `config` and `log` on disk. A volume's only member
+    /// treats its whole log as committed, since there is no other replica to compare with. It
+    /// becomes primary once a configuration names this run of its server.
     pub fn recovered(me: Member, config: &VolumeConfig, log: LogExtent) -> Self {
         let mut replica = Self {
             me,
@@ -93,7 +97,7 @@ impl Replica {
         replica
     }
 
-    /// The log that it holds.
+    /// The extent and the epoch history of its log.
     pub fn log(&self) -> &LogExtent {
         &self.log
     }
@@ -103,17 +107,17 @@ impl Replica {
         self.committed
     }
 
-    /// Whether it orders the writes of the present epoch.
+    /// Whether it is the primary of the current epoch, and its disk has not failed.
     pub fn is_sequencer(&self) -> bool {
         self.role == Role::Primary && !self.has_failed
     }
 
-    /// Whether it orders the writes and is the only member: nobody else has to store them.
+    /// Whether it is the primary and the only member, so that a local sync commits.
     pub fn is_alone(&self) -> bool {
         self.role == Role::Primary && self.members.len() == 1
     }
 
-    /// What a read here may answer while the server has a lease, or has none.
+    /// What a read may return, with or without a lease.
     pub fn reads(&self, has_lease: bool) -> Reads {
         match (self.access, self.role) {
             (Access::Nobody, _) => Reads::Refused,
@@ -123,19 +127,20 @@ impl Replica {
         }
     }
 
-    /// What the masters hear.
+    /// The report to the masters. It includes the log position only if all of the log and the fence
+    /// are durable.
     pub fn report(&self) -> LogReport {
         let is_durable = self.is_fenced && self.synced == self.log.end && !self.has_failed;
         LogReport { run: self.me.run, epoch: self.epoch, tip: is_durable.then(|| self.log.tip()) }
     }
 
-    /// Takes one event and appends to `actions` what is to be done about it, in order.
+    /// Handles one event, and appends the actions to execute, in order, to `actions`.
     pub fn step(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
             Event::Write { count } if self.is_sequencer() => self.replicate(count, actions),
             Event::Write { .. } => actions.push(Action::Refuse),
             Event::TakenBack => {
-                // Perhaps it was the fence that did not reach the disk.
+                // If nothing was appended, it may be the fence that failed, so it is written again.
                 self.is_fenced &= self.appended == self.log.end;
                 self.log.cut(self.appended);
             }
@@ -147,6 +152,7 @@ impl Replica {
         }
     }
 
+    /// The primary appends new records, and sends them to the followers while it syncs.
     fn replicate(&mut self, count: u64, actions: &mut Vec<Action>) {
         let run = Segment { written: self.epoch, first: self.log.end, count };
         self.append(run, actions);
@@ -159,7 +165,8 @@ impl Replica {
             self.log.history.begin(run.written, run.first);
             self.is_fenced = false;
         }
-        // Before the first record, so that epoch and index name one record for ever.
+        // The epoch is durable before its first record, so that epoch and index identify one record
+        // forever.
         self.fence(actions);
         actions.push(Action::Append(run.first));
         self.appended = run.first;
@@ -200,7 +207,8 @@ impl Replica {
         }
     }
 
-    /// What every member has on its disk is committed.
+    /// Commits what every member has acknowledged, and announces the new commit index with an empty
+    /// batch.
     fn commit_stored(&mut self, actions: &mut Vec<Action>) {
         let stored = self.stored.iter().copied().fold(self.synced, LogIndex::min);
         if self.commit(stored, actions) {
@@ -209,6 +217,7 @@ impl Replica {
         }
     }
 
+    /// Advances the commit index to `end`. Returns whether it moved.
     fn commit(&mut self, end: LogIndex, actions: &mut Vec<Action>) -> bool {
         let has_advanced = end > self.committed;
         if has_advanced {
@@ -219,7 +228,7 @@ impl Replica {
     }
 
     fn configure(&mut self, config: &VolumeConfig, actions: &mut Vec<Action>) {
-        // A joiner that hears of its epoch again asks for the log again.
+        // A joiner that is sent its epoch again repeats its request for the log.
         let is_active = matches!(self.role, Role::Primary | Role::Follower);
         if config.epoch < self.epoch || (config.epoch == self.epoch && is_active) {
             return;
@@ -271,13 +280,13 @@ impl Replica {
                 self.serve_catch_up(from, &log, actions);
             }
             MessageBody::Follow { .. } => {}
-            // Perhaps an answer to the run before this one, which had less.
+            // Possibly the response to an earlier run of this server, whose log was different.
             MessageBody::Parted { log, .. } if log != self.log.tip() => {}
             MessageBody::Parted { at, .. } => self.join(at, actions),
         }
     }
 
-    /// Appends what the first member sent, if it is the next in order.
+    /// A follower appends a batch only if it continues its log exactly.
     fn append_batch(&mut self, run: Segment, committed: LogIndex, actions: &mut Vec<Action>) {
         if self.role != Role::Follower || run.first != self.log.end {
             return;
@@ -289,7 +298,7 @@ impl Replica {
         self.commit(committed.min(self.synced), actions);
     }
 
-    /// Gives a joiner all that its log lacks.
+    /// Tells a joiner where their logs diverge, and sends it all records from there on.
     fn serve_catch_up(&self, to: ServerId, log: &LogExtent, actions: &mut Vec<Action>) {
         let at = self.log.parting(log);
         self.send(to, MessageBody::Parted { log: log.tip(), at }, actions);
@@ -298,7 +307,8 @@ impl Replica {
         }
     }
 
-    /// Nothing that is committed here is ever cut off.
+    /// Truncates the log at the divergence point `at`, and starts to follow. Without such a point,
+    /// or if committed records would be truncated, it requests a file transfer instead.
     fn join(&mut self, at: Option<LogIndex>, actions: &mut Vec<Action>) {
         match (self.role, at.filter(|at| *at >= self.committed)) {
             (Role::Joiner, Some(at)) => {
@@ -319,7 +329,7 @@ impl Replica {
     }
 }
 
-/// Whether everything in the logs of the members is committed as the epoch begins.
+/// Whether the members' entire logs count as committed when this epoch begins.
 fn begins_committed(config: &VolumeConfig) -> bool {
     let is_repairing = matches!(config.state, VolumeState::Repairing { .. });
     !is_repairing && config.last_writable.as_ref().is_none_or(|last| last.epoch == config.epoch)
@@ -338,7 +348,8 @@ fn role(me: Member, config: &VolumeConfig) -> Role {
     }
 }
 
-/// A run that was not there when the volume was writable last may have an older copy.
+/// Only a run that was a member of the last writable epoch may serve reads: any other may have an
+/// outdated replica.
 fn access(me: Member, config: &VolumeConfig) -> Access {
     let last = config.last_writable.as_ref();
     let is_alone = matches!(config.members.as_slice(), [only] if only.server == me.server);

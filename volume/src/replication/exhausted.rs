@@ -1,7 +1,7 @@
 //! Stops uploads to a volume when the disk of any replica is exhausted, and not only the primary's.
 //!
-//! A replica must store whatever its primary has ordered. Without a word to the primary, uploads to fids that were
-//! assigned earlier could fill its reserve, and leave no space for a vacuum.
+//! A follower must store whatever its primary sends. Unless the primary is told, uploads to fids
+//! that were assigned earlier could fill the follower's reserve, and leave no space for a vacuum.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,14 +14,15 @@ use crate::{engine::space, store::Store};
 
 pub(super) const ROUTE: &str = "/replica/exhausted";
 
-/// Between two looks at the disks.
+/// How often the disks are checked.
 const INTERVAL: Duration = Duration::from_millis(250);
-/// A primary that takes longer is told again.
+/// The request timeout. The next round repeats the request.
 const LIMIT: Duration = Duration::from_secs(1);
-/// How long a primary refuses uploads after it was told: longer than a round in which another one is unreachable.
+/// How long a primary refuses uploads after a warning. It outlasts a round in which another primary
+/// is unreachable.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Tells the primaries of the volumes on exhausted disks, for as long as those stay exhausted.
+/// Warns the primaries of the volumes on exhausted disks, for as long as those stay exhausted.
 pub(crate) async fn warn_primaries(replicator: Replicator) {
     loop {
         let by_primary = exhausted_by_primary(&replicator.store);

@@ -1,4 +1,5 @@
-//! Messages as bytes: the length of the message and of its records, the message as JSON, the records.
+//! The wire framing of replication messages: the lengths of the message and of its records, the
+//! message as JSON, and then the records.
 
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
@@ -13,14 +14,14 @@ use crate::{
     replica::Message,
 };
 
-/// Before the message: its length, and that of the records.
+/// The message length (u32) and the records' length (u64), big-endian.
 const HEAD_BYTES: usize = 12;
-/// No message is longer: one that tells a whole history of epochs has 40 KB.
+/// The longest message. One with a full epoch history has 40 KB.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// Records are read from the file in pieces of this many bytes.
 const PIECE_BYTES: u64 = 256 << 10;
 
-/// Everything of a message but its records.
+/// Encodes a frame up to its records, which have `records` bytes.
 pub(super) fn head(message: &Message, records: u64) -> io::Result<Bytes> {
     let message = serde_json::to_vec(message)?;
     let mut bytes = BytesMut::with_capacity(HEAD_BYTES + message.len());
@@ -30,7 +31,7 @@ pub(super) fn head(message: &Message, records: u64) -> io::Result<Bytes> {
     Ok(bytes.freeze())
 }
 
-/// The next bytes of records, and where those behind them begin.
+/// Reads the next piece of `range`, and advances the range. Blocks.
 pub(super) fn piece(dat: &dyn VolumeFile, range: &mut Range<u64>) -> io::Result<Bytes> {
     let len = (range.end - range.start).min(PIECE_BYTES);
     let mut bytes = vec![0; usize::try_from(len).map_err(io::Error::other)?];
@@ -39,17 +40,17 @@ pub(super) fn piece(dat: &dyn VolumeFile, range: &mut Range<u64>) -> io::Result<
     Ok(bytes.into())
 }
 
-/// The same from a runtime's thread. New records are in the page cache.
+/// Like [`piece`], for a runtime thread. New records are usually in the page cache.
 pub(super) fn next_piece(dat: Arc<dyn VolumeFile>, range: &mut Range<u64>) -> FileRead {
     let (offset, len) = (range.start, (range.end - range.start).min(PIECE_BYTES));
     range.start += len;
     FileRead::new(dat, offset, Held::new(0), len as usize)
 }
 
-/// Who sends nothing for so long is gone: repairs that wait for their turn say something before.
+/// A sender that is silent for this long is gone. Even rate-limited repairs send something sooner.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Reads messages from what comes over a connection.
+/// Decodes frames from a stream of chunks.
 pub(super) struct Frames<S> {
     chunks: S,
     left: Bytes,
@@ -60,7 +61,7 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
         Self { chunks, left: Bytes::new() }
     }
 
-    /// The next message with its records; none at the end.
+    /// The next message with its records, or `None` at the end of the stream.
     pub(super) async fn next(
         &mut self,
         dir: &DataDir,
@@ -102,7 +103,7 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
         Ok(joined.freeze())
     }
 
-    /// The next bytes of those that are missing.
+    /// Returns the next available bytes, at most `missing`, and subtracts them from it.
     pub(super) async fn some(&mut self, missing: &mut u64) -> io::Result<Bytes> {
         if self.left.is_empty() && !self.fill().await? {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -112,7 +113,7 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
         Ok(self.left.split_to(here))
     }
 
-    /// Waits for more; `false` at the end.
+    /// Waits for more bytes. Returns `false` at the end of the stream.
     async fn fill(&mut self) -> io::Result<bool> {
         while self.left.is_empty() {
             match timeout(IDLE_TIMEOUT, self.chunks.next()).await? {

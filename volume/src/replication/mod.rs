@@ -1,8 +1,12 @@
-//! Between the servers of a volume: what its members tell each other, and what the leading master tells
-//! them.
+//! Replication traffic: between the members of a volume, and from the leading master to them.
 //!
-//! What the members say is decided by [`crate::replica`]. It goes in order, over one connection for each
-//! volume and direction; when that breaks, something is lost and the masters begin another epoch.
+//! [`crate::replica`] decides what members send. Messages travel in order, over one connection per
+//! volume and direction. If that breaks, messages may be lost, so the masters begin a new epoch.
+//!
+//! - `send`, `receive`: the two ends of a log stream, in the framing of `frame`.
+//! - `transfer`: replaces a replica by another's files. `restore`: receives a volume from a backup.
+//! - `repair`: fetches intact records for corrupt ones.
+//! - `exhausted`: tells primaries that a follower's disk is full.
 
 mod exhausted;
 mod frame;

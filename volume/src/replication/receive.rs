@@ -1,4 +1,5 @@
-//! What a member hears: from other members, and from the leading master.
+//! The receiving side of replication: the `/replica` routes, which other members and the leading
+//! master call.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -29,14 +30,13 @@ use crate::{
     store::Store,
 };
 
-/// A message waits so long for the masters to tell its epoch, and for those before it.
+/// How long a message waits for its epoch's configuration, and for space in the volume's queue.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Needles that are described at a time.
+/// The page size of `/replica/described`.
 const MAX_DESCRIBED: usize = 1_000;
-/// Between two looks whether a volume has come to an epoch, or has room for more.
+/// The polling interval of that wait.
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// What the servers of a volume are asked.
 pub(crate) fn routes(replicator: Replicator) -> Router {
     Router::new()
         .route("/replica/log", post(receive_log))
@@ -58,7 +58,7 @@ struct Sender {
     from: ServerId,
 }
 
-/// Takes messages for as long as they come.
+/// Passes a stream of messages to the volume's writer thread, in order.
 async fn receive_log(
     State(replicator): State<Replicator>,
     Query(Sender { volume: id, from }): Query<Sender>,
@@ -67,7 +67,8 @@ async fn receive_log(
     let mut frames = Frames::new(body.into_data_stream());
     let broken = |error: io::Error| Problem::new(Code::BadRequest, error.to_string());
     let store = &replicator.store;
-    // Not the volume: its open files would keep their space after a move to the trash.
+    // Only the directory is kept: the volume's open files would hold their space after a move to
+    // the trash.
     let dir = find(store, id)?.dir.clone();
     loop {
         let next = tokio::select! {
@@ -80,7 +81,8 @@ async fn receive_log(
         until(is_ready).await.map_err(broken)?;
         let begins_log = matches!(message.word, MessageBody::Parted { at: Some(_), .. });
         if begins_log && transfer::claim_for_log(&replicator, &volume, from).await.is_err() {
-            // As after any failure of a repair. The copy is refused in turn, and tells the masters.
+            // Falls back to a transfer, as after any failed repair. That is refused too, and
+            // reports it to the masters.
             replicator.tasks.spawn_in_background(transfer::transfer_volume(
                 replicator.clone(),
                 id,
@@ -93,11 +95,10 @@ async fn receive_log(
     }
 }
 
-/// The volume that is asked about.
 #[derive(Deserialize)]
 struct VolumeQuery {
     volume: VolumeId,
-    /// The first needle that is listed.
+    /// The first key to list.
     first: Option<NeedleKey>,
 }
 
@@ -107,7 +108,7 @@ pub(super) fn find(store: &Store, id: VolumeId) -> Result<Arc<Volume>, Problem> 
     store.volume(id).ok_or_else(gone)
 }
 
-/// The newest epoch that the copy here accepted.
+/// The newest epoch that this replica has accepted.
 async fn epoch(
     State(Replicator { store, .. }): State<Replicator>,
     Query(query): Query<VolumeQuery>,
@@ -115,7 +116,7 @@ async fn epoch(
     Ok(Json(find(&store, query.volume)?.config().epoch))
 }
 
-/// Sends a whole volume.
+/// Streams a whole volume.
 async fn send_file(
     State(replicator): State<Replicator>,
     Query(query): Query<transfer::FileQuery>,
@@ -136,7 +137,7 @@ async fn needles(
     Ok(Json(CopyNeedles { needles, next, condition: volume.condition() }))
 }
 
-/// Tells what is stored with live needles. One that is corrupt is passed over: a scrub reports it.
+/// Lists live needles with their metadata. Corrupt ones are skipped: a scrub reports them.
 async fn described(
     State(Replicator { store, .. }): State<Replicator>,
     Query(VolumeQuery { volume, first }): Query<VolumeQuery>,
@@ -153,7 +154,7 @@ async fn described(
                 let pairs = String::from_utf8_lossy(&needle.meta().pairs).into_owned();
                 needles.push((fid, needle.data_len(), pairs));
             }
-            // The needle exists, and a list without it would be taken for complete.
+            // The needle exists, and a list without it would pass for complete.
             Err(ReadError::Io { source, .. }) if source.kind() == UNAVAILABLE => {
                 let message =
                     format!("cannot list the needles of volume {}: {source}", volume.id());
@@ -165,14 +166,14 @@ async fn described(
     Ok(Json(DescribedNeedles { needles, next }))
 }
 
-/// Takes a copy out of use that an operator decided against.
+/// Moves a replica to the trash on an operator's order.
 async fn discard(
     State(Replicator { store, .. }): State<Replicator>,
     Json(Discard { cluster, volume: id, epoch }): Json<Discard>,
 ) -> Result<Json<()>, Problem> {
     let discarded = on_blocking_pool(move || {
         store.discard_surplus(cluster, &[(id, epoch)]);
-        // A newer one was made since then.
+        // A replica of a later epoch was created since, and stays.
         Ok(store.open_volume(id).is_none_or(|volume| volume.config().epoch > epoch))
     });
     match discarded.await {
@@ -187,7 +188,7 @@ async fn discard(
     }
 }
 
-/// Waits until something is so; an error if that takes too long.
+/// Polls `condition` until it holds, or fails after `READY_TIMEOUT`.
 async fn until(condition: impl Fn() -> bool) -> io::Result<()> {
     let wait = async {
         while !condition() {
@@ -197,6 +198,7 @@ async fn until(condition: impl Fn() -> bool) -> io::Result<()> {
     tokio::time::timeout(READY_TIMEOUT, wait).await.map_err(io::Error::other)
 }
 
+/// Accepts configurations from the leading master, and reports each log's position.
 async fn configure(
     State(Replicator { store, .. }): State<Replicator>,
     Json(Configure { cluster, servers, volumes }): Json<Configure>,

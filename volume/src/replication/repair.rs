@@ -1,4 +1,4 @@
-//! Mending needles that the disk gives wrong, from another copy.
+//! Repairs corrupt needles from other replicas, and serves intact records to them.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -22,12 +22,12 @@ use crate::{
     io::blocking::on_blocking_pool,
 };
 
-/// What is not mended is tried again after a pause, each twice as long as the one before: a server that
-/// was just started does not know yet who has copies.
+/// A failed repair is retried with exponential backoff: a server that has just started does not
+/// know the other replicas yet.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
-/// A record that another copy has wrong; see [`BadRecord`].
+/// A request for a record that is corrupt on another replica; see [`BadRecord`].
 #[derive(Deserialize)]
 pub(super) struct Wanted {
     volume: VolumeId,
@@ -60,14 +60,14 @@ pub(super) async fn send_record(
     Ok(stream_files(None, vec![(record.dat, record.range)], replicator.rate))
 }
 
-/// Mends all needles of a volume that are known to be bad, and `suspect` if it is.
+/// Repairs all known corrupt needles of a volume, and `suspect` if it proves corrupt.
 pub(super) async fn repair_needles(
     replicator: Replicator,
     id: VolumeId,
     suspect: Option<NeedleKey>,
 ) {
     if let (Some(volume), Some(key)) = (replicator.store.volume(id), suspect) {
-        // Whoever is at it already finds it among the others.
+        // This marks it if it is corrupt, so a repair that is already running finds it too.
         drop(on_blocking_pool(move || Ok(bad_record(&volume, key))).await);
     }
     if suspect.is_some() {
@@ -93,7 +93,7 @@ pub(super) async fn repair_needles(
     replicator.repairing.end(id);
 }
 
-/// Asks whoever has a copy or had one: what one of the present ones lost may be whole in an old one.
+/// Asks every present and former replica: an old one may still have what the present ones lost.
 async fn repair_needle(replicator: &Replicator, volume: &Arc<Volume>, key: NeedleKey) {
     for other in replicator.store.neighbours().all() {
         match fetch(replicator, volume, key, &other).await {
@@ -110,7 +110,7 @@ async fn repair_needle(replicator: &Replicator, volume: &Arc<Volume>, key: Needl
     }
 }
 
-/// Whether the needle verifies now.
+/// Repairs a needle from one server. Returns whether it is intact now.
 async fn fetch(
     replicator: &Replicator,
     volume: &Arc<Volume>,

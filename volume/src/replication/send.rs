@@ -1,4 +1,5 @@
-//! Carries what volumes here tell members on other servers.
+//! The sending side of replication: runs the outbox's jobs, and streams each send queue over one
+//! connection.
 
 use std::{io, num::NonZeroU64, ops::Range, sync::Arc, time::Duration};
 
@@ -30,16 +31,16 @@ use crate::{
     store::Store,
 };
 
-/// A connection on which nothing is said for so long is closed.
+/// An idle connection is closed after this time.
 const IDLE: Duration = Duration::from_secs(60);
-/// Writes that take longer than this when a server stops are not waited for.
+/// How long a stopping server waits for the writes in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// A member that does not say so soon which epoch it is in does not confirm anything.
+/// A member that does not report its epoch within this time does not confirm a read.
 const CONFIRM_TIMEOUT: Duration = Duration::from_millis(500);
-/// More records than these are sent in several messages: who receives them keeps as many in memory.
+/// A larger batch is split into several messages, because the receiver buffers each in memory.
 const MESSAGE_BYTES: u64 = 512 << 10;
 
-/// Runs the errands of volumes: a connection for each line, and one for each copy.
+/// Runs the jobs of all volumes, with one connection per send queue and one per file transfer.
 #[derive(Clone, Debug)]
 pub struct Replicator {
     pub(crate) store: Store,
@@ -47,27 +48,27 @@ pub struct Replicator {
     pub(super) tasks: Tasks,
     pub(super) transferring: Arc<InProgress>,
     pub(super) repairing: Arc<InProgress>,
-    /// Of what is sent to servers that lack it.
+    /// The rate limit for repair traffic.
     pub(crate) rate: Arc<Pacer>,
-    /// Writes of clients that are under way.
+    /// The client writes in progress.
     writes: TaskTracker,
 }
 
 impl Replicator {
-    /// Those of the server that has `store`; repairs get so many bytes a second.
+    /// A replicator for `store`. `repair_rate` is in bytes per second.
     pub fn new(store: Store, peers: PeerClient, tasks: Tasks, repair_rate: NonZeroU64) -> Self {
         let rate = Arc::new(Pacer::new(repair_rate));
         let (transferring, repairing) = (Arc::default(), Arc::default());
         Self { store, peers, tasks, transferring, repairing, rate, writes: TaskTracker::new() }
     }
 
-    /// A write of a client is under way for as long as this is held.
+    /// Counts a client write as in progress until the token is dropped.
     pub(crate) fn begin_write(&self) -> TaskTrackerToken {
         self.writes.token()
     }
 
-    /// Resolves when the server stops, once the writes under way are answered: they need other servers, and
-    /// those of others need this one.
+    /// Resolves when the server is stopping and its writes in progress have finished. Replication
+    /// must outlast them: they need the other members, whose writes need this one.
     pub(super) async fn stopped(&self) {
         self.tasks.stopped().await;
         self.writes.close();
@@ -96,8 +97,8 @@ impl Replicator {
         }
     }
 
-    /// Whether every other member of a volume is here and knows of no newer epoch: then a copy counts even
-    /// if no master says so.
+    /// Whether all other replicas respond and know no newer epoch. This replica is then current,
+    /// and may serve a read without a lease.
     pub(crate) async fn confirm(&self, volume: &Volume) -> bool {
         let config = volume.config();
         let (others, all) = self.store.neighbours().others(volume);
@@ -110,6 +111,8 @@ impl Replicator {
         all > 0 && responses.len() == all && responses.into_iter().all(knows_no_newer)
     }
 
+    /// Streams a queue to its server until it is idle. After a failure, the volume is marked as
+    /// stuck.
     async fn send_queue(self, queue: SendQueue) {
         let SendQueue { volume, to, .. } = queue;
         let overflow = queue.backlog.overflow.clone();
@@ -144,13 +147,13 @@ impl Replicator {
 /// A message with its records.
 type Part = (Message, Records);
 
-/// What is on its way over one connection.
+/// The state of one outgoing stream.
 struct Sender {
     replicator: Replicator,
     queue: SendQueue,
-    /// Records of the parcel that is being sent.
+    /// The unsent bytes of the current message's records.
     records: Option<Records>,
-    /// Records that make messages of their own.
+    /// The remainder of a batch that was split.
     left: Option<Part>,
 }
 
@@ -187,15 +190,15 @@ impl Sender {
         Ok(Some((head, self)))
     }
 
-    /// Whether it repairs a copy in an epoch that is over.
+    /// Whether the message is catch-up traffic of an epoch that has ended.
     fn is_obsolete(&self, message: &Message) -> bool {
         let now =
             self.replicator.store.volume(self.queue.volume).map(|volume| volume.config().epoch);
         is_repair(message) && now.is_none_or(|now| now > message.epoch)
     }
 
-    /// The next parcel; none when there was none for long. What comes in that very moment is lost, and
-    /// said to be.
+    /// The next message, or `None` after the idle timeout. One that is queued just as the queue
+    /// closes is lost, which is reported as an error.
     async fn receive(&mut self) -> io::Result<Option<Outgoing>> {
         if let Ok(outgoing) = timeout(IDLE, self.queue.parcels.recv()).await {
             return Ok(outgoing.inspect(|_| self.queue.backlog.release()));
@@ -211,8 +214,8 @@ impl Sender {
     }
 }
 
-/// Whether it has records that were written before the epoch in which they are sent: new ones never wait
-/// for repairs.
+/// Whether the message carries records of an earlier epoch. Only those are rate limited, so new
+/// writes never wait for repairs.
 fn is_repair(message: &Message) -> bool {
     matches!(message.word, MessageBody::Batch { run, .. } if run.written < message.epoch)
 }
@@ -221,8 +224,8 @@ fn len(range: &Range<u64>) -> u64 {
     range.end - range.start
 }
 
-/// Takes as many records as one message has room for, or one that is longer. Whoever gets them verifies
-/// them.
+/// Splits a batch at the first record boundary at or after `MESSAGE_BYTES`. Only record heads are
+/// read: the receiver verifies the records.
 fn split(message: Message, records: Records) -> io::Result<(Part, Option<Part>)> {
     let MessageBody::Batch { run, committed } = message.word else {
         return Ok(((message, records), None));

@@ -1,4 +1,5 @@
-//! Copying a whole volume from another server, when the log there begins later than the one here ends.
+//! File transfer: replaces a replica by another server's files when it cannot catch up from the
+//! log, like Raft's `InstallSnapshot`.
 
 use std::{
     collections::HashSet,
@@ -34,17 +35,17 @@ use crate::{
     io::{blocking::on_blocking_pool, pacer::Pacer},
 };
 
-/// After a copy that failed.
+/// The delay after a failed transfer.
 const PAUSE: Duration = Duration::from_secs(5);
-/// The length of a snapshot comes before it.
+/// The length prefix of the snapshot.
 const LEN_BYTES: usize = 4;
 
-/// Volumes with a copy, or a mend, under way.
+/// The volumes for which a transfer, or a needle repair, is running.
 #[derive(Debug, Default)]
 pub(crate) struct InProgress(Mutex<HashSet<VolumeId>>);
 
 impl InProgress {
-    /// Whether nobody was at it.
+    /// Marks a volume. Returns `false` if it was marked already.
     pub(super) fn begin(&self, id: VolumeId) -> bool {
         self.0.lock().insert(id)
     }
@@ -54,7 +55,8 @@ impl InProgress {
     }
 }
 
-/// Copies the volume, unless that is under way. One that fails is tried again in another epoch.
+/// Transfers the volume, unless a transfer is running. A failure marks the epoch as stuck, so the
+/// next epoch retries.
 pub(super) async fn transfer_volume(replicator: Replicator, id: VolumeId, from: ServerId) {
     if !replicator.transferring.begin(id) {
         return;
@@ -71,8 +73,8 @@ pub(super) async fn transfer_volume(replicator: Replicator, id: VolumeId, from: 
     replicator.transferring.end(id);
 }
 
-/// Claims the space for a new replica that is about to be sent its volume's log. A member that only catches up is
-/// never refused, because the volume takes no deletes without it.
+/// Claims the disk space for a new replica that is about to receive its volume's log. A member that
+/// only catches up is never refused, because the volume accepts no deletes without it.
 pub(super) async fn claim_for_log(
     replicator: &Replicator,
     volume: &Arc<Volume>,
@@ -89,8 +91,9 @@ pub(super) async fn claim_for_log(
     on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
 }
 
-/// A stub is needed for deletes, and a member's new replica replaces its old one. Any other may replace a lost
-/// one, which uploads had put inside the reserve. The masters plan moves outside of it.
+/// How much of the reserve a transfer may use. A stub is needed for deletes, and a member's new
+/// replica replaces its old one, so both count as reclaiming. Any other replica may replace a lost
+/// one that uploads had put inside the reserve. The masters plan moves outside of it.
 fn work_of(config: &VolumeConfig, me: ServerId) -> Work {
     if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Upload }
 }
@@ -99,7 +102,7 @@ fn was_member(config: &VolumeConfig, me: ServerId) -> bool {
     config.holders().any(|holder| holder.server == me)
 }
 
-/// Asks for a volume's files: their snapshot, and the stream of their bytes.
+/// Requests a volume's files. Returns their snapshot and the stream of their bytes.
 async fn request(
     replicator: &Replicator,
     id: VolumeId,
@@ -141,13 +144,13 @@ async fn fetch(replicator: &Replicator, id: VolumeId, from: ServerId) -> io::Res
     let copied = copied.await;
     volume.note_arrived(0);
     for path in [dat, idx] {
-        // They are there only if they were not used.
+        // The staged files still exist only if they were not installed.
         drop(volume.dir().files().remove(&staged_path(&path)));
     }
     copied
 }
 
-/// Writes what comes beside the file whose place it will take.
+/// Receives `len` bytes into the staged file of `path`, and syncs it.
 async fn receive<S>(
     frames: &mut Frames<S>,
     volume: &Arc<Volume>,
@@ -194,8 +197,8 @@ pub(super) struct FileQuery {
     snapshot_only: bool,
 }
 
-/// A volume as [`fetch`] reads it. A replica, which asks for `pending_rows`, gets a stub as it is stored. A backup
-/// gets the ordinary volume that it stands for.
+/// Streams a volume in the form that [`fetch`] reads. A replica, which asks for `pending_rows`,
+/// gets a stub as it is stored. A backup gets the ordinary volume that the stub stands for.
 pub(super) fn stream_volume(
     volume: &Volume,
     query: &FileQuery,
@@ -219,7 +222,7 @@ pub(super) fn stream_volume(
     Ok(stream_files(Some(first.into()), files, rate))
 }
 
-/// The bytes of `first`, then those of the files, the last one before the others.
+/// Streams `first`, and then the files in reverse order, at the given rate.
 pub(super) fn stream_files(
     first: Option<Bytes>,
     files: Vec<(Arc<dyn VolumeFile>, Range<u64>)>,

@@ -1,8 +1,7 @@
-//! How volumes end: those whose time is over, those that the cluster has deleted, and what is left
-//! of them in the trash.
+//! Removes volumes: expires them, moves deleted ones to the trash, and purges the trash.
 //!
-//! A volume leaves the store only once its files have left their place, so that a move that fails
-//! is asked for again by the next answer to a heartbeat.
+//! A volume leaves the store only after its files have moved, so the next heartbeat's response
+//! retries a failed move.
 
 use std::sync::Arc;
 
@@ -17,12 +16,12 @@ use crate::{
     engine::{expiry::give_up, log::close, volume::Volume},
 };
 
-/// Volumes that end, and volumes that go to the trash, at one heartbeat: each takes some syncs, and
-/// the next heartbeat must not be late.
+/// How many volumes expire, or move to the trash, per heartbeat. Each takes several syncs, and the
+/// next heartbeat must not be late.
 const MAX_AT_ONCE: usize = 4;
 
 impl Store {
-    /// Ends the volumes whose time is over, a few at a time.
+    /// Marks the volumes whose TTL has passed as expired, a few per call.
     pub fn expire_volumes(&self) {
         let mut ended = 0;
         for volume in self.volumes() {
@@ -34,15 +33,16 @@ impl Store {
         }
     }
 
-    /// Takes volumes out of use that the cluster has deleted, and their files to the trash, a few
-    /// at a time. Only a volume of that very cluster: another's ids are others.
+    /// Moves volumes that the cluster has deleted to the trash, a few per call. Does nothing for
+    /// another cluster, whose ids mean other volumes.
     pub fn discard(&self, cluster: ClusterId, ids: &[VolumeId]) {
         self.discard_if(cluster, ids.iter().copied(), |volume| {
             !volume.is_foreign() && give_up(volume, Epoch(u64::MAX))
         });
     }
 
-    /// The same for copies that are not needed any more in these epochs, unless a newer one counts them in.
+    /// Like [`Store::discard`], for replicas that are surplus in the given epochs. One that has
+    /// accepted a newer epoch stays.
     pub fn discard_surplus(&self, cluster: ClusterId, surplus: &[(VolumeId, Epoch)]) {
         let is_surplus = |volume: &Volume| {
             surplus.iter().any(|(id, epoch)| *id == volume.id() && give_up(volume, *epoch))
@@ -78,11 +78,11 @@ impl Store {
         self.0.changed.send_replace(());
     }
 
-    /// Removes what has been in the trash long enough, by a clock that may be believed, or what its
-    /// disk cannot do without.
+    /// Purges the trash that occupies the reserve, and, if the clock is trusted, the trash that has
+    /// expired.
     pub fn purge_trash(&self) {
         let believed = self.shared().clock_trust.secs_to_delete_by();
-        // At the beginning of time nothing is old.
+        // With an untrusted clock, time 0 makes nothing old enough.
         let now_ns = believed.map_or(0, |secs| secs.saturating_mul(1_000_000_000));
         for dir in self.0.dirs.iter().filter(|dir| dir.failure().is_none()) {
             dir.space().clear_reserve();
@@ -91,7 +91,7 @@ impl Store {
     }
 }
 
-/// Takes the volume out of use and its files to the trash; a failure is logged once.
+/// Closes the volume and moves its files to the trash. A failure is logged only once.
 fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
     let id = volume.id();
     close(volume);
@@ -107,8 +107,7 @@ fn discard_one(store: &Store, volume: &Arc<Volume>, is_first_attempt: bool) {
     }
 }
 
-/// Finishes moves to the trash that were interrupted. At a start this comes before anything is
-/// opened.
+/// Finishes interrupted moves to the trash. It runs at startup, before any volume is opened.
 pub(super) fn finish_moves(dir: &DataDir) {
     match dir.space().move_to_trash(Trash::finish_moves) {
         Ok(volumes) => {

@@ -1,7 +1,8 @@
-//! Volumes that the masters have not agreed on: they came from another program, or lost their sidecar.
+//! Foreign volumes, which the masters have not admitted: they came from another program, or lost
+//! their sidecar.
 //!
-//! They are open like all others, so that the masters' word is all that is missing; until then nobody
-//! reads or writes them.
+//! They are opened like all others, so admission needs only a configuration. Until then they are
+//! neither read nor written.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use crate::engine::volume::Volume;
 #[derive(Clone, Debug)]
 pub struct Foreign {
     pub volume: ForeignVolume,
-    /// Why it stays out, if a master said so.
+    /// The reason, if a master refused to admit it.
     pub refused: Option<String>,
 }
 
@@ -21,7 +22,7 @@ pub struct Foreign {
 pub struct ForeignVolumes(Mutex<BTreeMap<VolumeId, Foreign>>);
 
 impl ForeignVolumes {
-    /// Takes note of a volume that was opened, if it is foreign.
+    /// Records a newly opened volume if it is foreign.
     pub(super) fn note(&self, volume: &Volume) {
         if !volume.is_foreign() {
             return;
@@ -47,7 +48,7 @@ impl ForeignVolumes {
         self.0.lock().values().cloned().collect()
     }
 
-    /// Takes note of why one stays out.
+    /// Records why a master refused to admit a volume.
     pub fn refuse(&self, id: VolumeId, reason: &str) {
         let mut foreign = self.0.lock();
         if let Some(foreign) = foreign.get_mut(&id)

@@ -1,8 +1,8 @@
-//! What a server's volume files are made of, which of its volumes are read-only and why, how much
-//! room its directories have, and how far its clock is from the masters'.
+//! A server's gauges: the composition of its volume files, its read-only volumes by reason, free
+//! space, and clock skew.
 //!
-//! They are counted when they are asked for. The bytes of live needles, garbage and overhead add up to
-//! the length of all volume files. Series are bounded by directories, reasons and masters, never by volumes.
+//! They are computed on each scrape. Live, garbage and overhead bytes add up to the length of all
+//! volume files. There are series per directory, reason and master, but never per volume.
 
 use dulse_shared::{
     net::metrics::{Metrics, encode_family},

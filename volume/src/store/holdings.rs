@@ -1,8 +1,8 @@
-//! What a server's directories hold by their sidecars, for masters that have lost what they agreed
-//! on.
+//! Lists the volumes on a server's disks by their sidecars, to recover masters that have lost their
+//! state.
 //!
-//! Read from the disks and not from the open volumes: one that cannot be opened was agreed on too,
-//! and its id stays taken. Nothing is changed.
+//! It reads the disks and not the open volumes, because a volume that cannot be opened still
+//! exists, and its id stays taken. Nothing is modified.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,11 @@ use crate::{
     engine::{log::sidecar::Sidecar, open::read_sidecar},
 };
 
-/// By which files a volume is known.
+/// The files that show that a volume id is taken.
 const SUFFIXES: [&str; 4] = ["dat", "dulse", "idx", "vif"];
-/// Sentences at most; more are of the same kind.
+/// The most messages about skipped files. More would only repeat them.
 const MAX_LEFT_OUT: usize = 1_000;
 
-/// What was found so far.
 #[derive(Default)]
 struct Found {
     configs: BTreeMap<VolumeId, VolumeConfig>,
@@ -31,7 +30,7 @@ struct Found {
 }
 
 impl Store {
-    /// Reads all sidecars; `masters` are those that answer.
+    /// Reads all sidecars. `masters` are the reachable masters.
     pub fn held_volumes(&self, masters: Vec<String>) -> HeldVolumes {
         let mut found = Found::default();
         for dir in self.data_dirs() {

@@ -1,13 +1,12 @@
-//! Work on many things by a few threads, each taking the next as soon as it is free.
+//! Processes a slice in parallel on a few scoped threads.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
     thread::{Builder, scope},
 };
 
-/// Does `work` on each of `items`, up to `at_once` of them at a time, and returns when all is done.
-/// Where the system has fewer threads to give there are fewer; the
-/// caller's own is one of them.
+/// Calls `work` for each item, with up to `at_once` threads, and returns when all are done. The
+/// calling thread is one of them, so it also works if no thread can be spawned.
 pub(super) fn in_parallel<T: Sync>(items: &[T], at_once: usize, work: impl Fn(&T) + Sync) {
     let next = AtomicUsize::new(0);
     let take_on = || {

@@ -1,4 +1,5 @@
-//! Volumes with copies on other servers: what the masters tell of them, and where those servers are.
+//! The store's part in replication: accepts configurations, installs transferred files, and knows
+//! the addresses of other replicas.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -19,10 +20,10 @@ use crate::engine::{
     volume::Volume,
 };
 
-/// Configurations that are taken over side by side.
+/// How many configurations are accepted in parallel.
 const CONFIGURED_AT_ONCE: usize = 16;
 
-/// Where other volume servers are reached.
+/// The addresses of other volume servers.
 #[derive(Debug)]
 pub struct Neighbours {
     me: ServerId,
@@ -34,25 +35,25 @@ impl Neighbours {
         Self { me, known: Mutex::default() }
     }
 
-    /// Takes note of where other servers are.
+    /// Records the addresses of other servers.
     pub fn meet(&self, servers: Vec<Neighbour>) {
         let mut known = self.known.lock();
         known.extend(servers.into_iter().map(|known| (known.server, known)));
     }
 
-    /// Where a server is reached, once a master told it.
+    /// A server's address, once a master has reported it.
     pub(crate) fn find(&self, server: ServerId) -> Option<Neighbour> {
         self.known.lock().get(&server).cloned()
     }
 
-    /// All servers that have or had copies of volumes here.
+    /// All servers that hold or held a replica of one of this server's volumes.
     pub(crate) fn all(&self) -> Vec<Neighbour> {
         let known = self.known.lock();
         known.values().filter(|known| known.server != self.me).cloned().collect()
     }
 
-    /// The other servers that may have answered writes of a volume, as far as it is known where they are,
-    /// and how many there are.
+    /// The other servers that may have acknowledged writes to a volume: those with a known address,
+    /// and the total number.
     pub(crate) fn others(&self, volume: &Volume) -> (Vec<Neighbour>, usize) {
         let config = volume.config();
         let holders = config.holders().map(|member| member.server);
@@ -60,7 +61,7 @@ impl Neighbours {
         (others.iter().filter_map(|id| self.find(*id)).collect(), others.len())
     }
 
-    /// Where the writes of a volume are ordered, if that is another server.
+    /// The primary of a writable volume, if that is another server.
     pub(crate) fn primary(&self, volume: &Volume) -> Option<Neighbour> {
         let config = volume.config();
         let first = config.members.first().filter(|_| config.state == VolumeState::Writable)?;
@@ -69,8 +70,8 @@ impl Neighbours {
 }
 
 impl Store {
-    /// Puts what was copied from another server in the place of the copy here, if that is still wanted
-    /// in `epoch`. Reading all of it takes a while, in which the volume is not here.
+    /// Replaces the replica `old` by the staged files of a transfer, if it is still in `epoch`. The
+    /// volume is absent while the new files are scanned, which takes a while.
     ///
     /// The received files are first verified and repaired from `old`, which stays if that fails.
     pub fn replace_copy(
@@ -112,7 +113,7 @@ impl Store {
         accepted.map(drop).map_err(|error| StoreError::of(id, &error))
     }
 
-    /// Takes over configurations, several at a time: each takes some syncs.
+    /// Accepts configurations in parallel, because each takes several syncs.
     pub fn configure_all(&self, cluster: ClusterId, configs: &[VolumeConfig]) -> Vec<CopyReport> {
         let reports = Mutex::new(Vec::new());
         in_parallel(configs, CONFIGURED_AT_ONCE, |config| {
@@ -122,8 +123,8 @@ impl Store {
         reports.into_inner()
     }
 
-    /// Takes over a configuration, makes the copy that it gives to this server, and says how far the
-    /// log goes; nothing if there is none.
+    /// Accepts a configuration, and creates the replica if it makes this server a repair target.
+    /// Returns the log position, or `None` if there is no replica.
     fn configure(&self, cluster: ClusterId, config: VolumeConfig) -> Option<CopyReport> {
         let id = config.id;
         if self.0.replaced.lock().contains(&id) {
@@ -139,11 +140,12 @@ impl Store {
             return None;
         }
         self.check_cluster(cluster).ok()?;
-        // Files of another program are nobody's copy.
+        // A foreign volume is not a replica.
         let volume = self.open_volume(id).filter(|volume| !volume.is_foreign())?;
         match volume.accept_config(cluster, config) {
             Ok(log) => Some(CopyReport { id, log }),
-            // On its way to the trash, where another one can be made in a moment, or busy.
+            // The replica is busy, or on its way to the trash, after which a new one can be
+            // created.
             Err(error)
                 if volume.condition() == Condition::Deleted
                     || error.kind() == io::ErrorKind::TimedOut =>
@@ -158,7 +160,8 @@ impl Store {
         }
     }
 
-    /// Something that a volume sent to another server is lost: the masters have to begin a new epoch.
+    /// Marks a volume as stuck because a message to server `to` was lost. The masters then begin a
+    /// new epoch.
     pub fn note_stuck(&self, id: VolumeId, to: ServerId) {
         if let Some(volume) = self.open_volume(id).filter(|volume| volume.config().names(to)) {
             volume.note_stuck();

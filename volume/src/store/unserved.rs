@@ -1,7 +1,7 @@
-//! The volumes that have files on this server and are not served, and why.
+//! The volumes that have files on this server but are not served, each with its reason.
 //!
-//! They are told to the masters and shown on every page: a volume that could not be opened, or whose
-//! volume file went missing, is data that somebody may be missing. Their ids are taken.
+//! They are reported to the masters and shown on the status pages, because a volume that cannot be
+//! opened, or whose `.dat` is missing, may be lost data. Their ids stay taken.
 
 use std::{collections::BTreeSet, io};
 
@@ -15,12 +15,12 @@ use crate::{
     engine::open::{Leftovers, find_leftovers, remove_leftovers},
 };
 
-/// The list, in the order in which they were found.
+/// In the order of discovery.
 #[derive(Debug, Default)]
 pub(crate) struct Unserved(Vec<UnservedVolume>);
 
 impl Unserved {
-    /// Notes a volume and says so in the log.
+    /// Records and logs an unserved volume.
     pub(crate) fn note(&mut self, name: &VolumeName, reason: &str) {
         tracing::error!(
             "volume {} failed to load, so requests for it are not served: {reason}",
@@ -30,8 +30,8 @@ impl Unserved {
         self.0.push(UnservedVolume { id, collection, reason: bounded_sentence(reason) });
     }
 
-    /// Removes what interrupted creations left in a directory, and notes the volumes whose `.dat` went
-    /// missing.
+    /// Removes the files of interrupted creations from a directory, and records the volumes whose
+    /// `.dat` is missing.
     pub(crate) fn scan_leftovers(&mut self, dir: &DataDir) -> io::Result<()> {
         let disk = &**dir.files();
         let entries = disk.list(dir.path())?;
@@ -55,7 +55,6 @@ impl Unserved {
         Ok(())
     }
 
-    /// Whether a volume's id is taken by one of them.
     pub(crate) fn has(&self, id: VolumeId) -> bool {
         self.0.iter().any(|volume| volume.id == id)
     }
@@ -66,7 +65,7 @@ impl Unserved {
         Some(&volume.reason)
     }
 
-    /// What masters hear.
+    /// The list for heartbeats, up to its limit.
     pub(crate) fn reports(&self) -> Vec<UnservedVolume> {
         self.0.iter().take(MAX_UNSERVED).cloned().collect()
     }

@@ -1,4 +1,4 @@
-//! What can be made to go wrong on the simulated disk, and when.
+//! The faults that the simulated disk can inject, and their triggers.
 
 use std::{io, path::Path};
 
@@ -30,7 +30,7 @@ pub enum Fault {
     Fails(i32),
     /// A write writes a part and says so.
     WritesShort,
-    /// A write writes a part and fails for want of room.
+    /// A write stores a part, and fails for lack of space.
     Tears,
     /// A write goes somewhere else in its file and succeeds.
     Misdirects,

@@ -1,8 +1,9 @@
-//! A file of the simulated disk: what reads see, what the disk surely has, and what lies between.
+//! A file of the simulated disk: its page cache, its durable contents, and the pending changes
+//! between them.
 //!
-//! The page cache writes back when it likes, sector by sector and in any order. So what a crash
-//! leaves of each sector is what some of its writes made of it, oldest first, whatever became of
-//! its neighbours; and the length is one of those the file had since its last sync.
+//! Writeback happens at any time, sector by sector and in any order. So after a crash each sector
+//! reflects some prefix of its writes, independently of its neighbours, and the length is one of
+//! those that the file has had since its last sync.
 
 use std::{collections::BTreeSet, ops::Range};
 

@@ -13,7 +13,7 @@ use super::{
     random::Random,
 };
 
-/// Room of a disk unless a test limits it.
+/// The disk's capacity, unless a test limits it.
 const CAPACITY_BYTES: u64 = 1 << 40;
 
 /// Everything on the disk.
@@ -240,7 +240,7 @@ impl State {
         inodes.map(|inode| self.inodes[*inode].cache.len() as u64).sum()
     }
 
-    /// Writes what there is room for.
+    /// Writes as much as fits.
     pub(super) fn write(&mut self, inode: usize, offset: usize, bytes: &[u8]) -> io::Result<usize> {
         let end = offset + bytes.len();
         let grows = end.saturating_sub(self.inodes[inode].cache.len());

@@ -1,9 +1,9 @@
-//! The files of a deleted volume on their way to the trash.
+//! Moves the files of a deleted volume to the trash, safely against a crash.
 //!
-//! The volume file goes first, durably, and only then what lies beside it: a crash leaves either
-//! the whole volume, sidecar included, or files without a volume file, which the next start sends
-//! after it. A volume file without its sidecar, which would be taken for another program's, is never
-//! left. All files of one deletion carry the same time.
+//! The `.dat` moves first, durably, and then its companion files. A crash leaves either the
+//! complete volume, or companions without a `.dat`, which the next start moves too. It never leaves
+//! a `.dat` without its sidecar, which would pass for a foreign volume. All files of one deletion
+//! get the same time.
 
 use std::{io, path::PathBuf};
 
@@ -13,11 +13,11 @@ use super::{KeptName, SHARD, Trash, kept_name};
 use crate::disk::VolumeName;
 
 const VOLUME_FILE: &str = "dat";
-/// What may lie beside a volume file, leftovers of a compaction included: none of them may be taken
-/// for a volume that is still wanted.
+/// The files that accompany a `.dat`, a compaction's included. None may stay behind and pass for a
+/// volume that is still wanted.
 const COMPANIONS: [&str; 6] = ["dulse", "idx", "vif", "cpc", "cpd", "cpx"];
 
-/// Whether files of a deleted volume end so.
+/// Whether a deleted volume can have a file with this suffix.
 pub(super) fn is_file_of_one(kind: &str) -> bool {
     kind == VOLUME_FILE || kind == SHARD || COMPANIONS.contains(&kind)
 }
@@ -31,7 +31,7 @@ pub struct TrashedVolume {
 }
 
 impl Trash {
-    /// Moves a volume's files here, durably, or what an earlier attempt left of them.
+    /// Durably moves a volume's files here, or those that an earlier attempt left.
     pub fn take_volume(&self, name: &VolumeName, now_ns: u64) -> io::Result<()> {
         self.disk.create_dir(&self.path)?;
         let files = self.names_in_data_dir()?;
@@ -47,7 +47,7 @@ impl Trash {
         self.take_companions(name)
     }
 
-    /// Finishes the moves that a crash or an error interrupted; the volumes.
+    /// Completes the moves that a crash or an error interrupted, and returns their volumes.
     pub fn finish_moves(&self) -> io::Result<Vec<VolumeName>> {
         let kept = self.names()?;
         if kept.is_empty() {
@@ -91,7 +91,7 @@ impl Trash {
         Ok(replicas.collect())
     }
 
-    /// Sends the other files after the volume file, once its move is durable.
+    /// Moves the companion files, after making the move of the `.dat` durable.
     fn take_companions(&self, name: &VolumeName) -> io::Result<()> {
         self.sync_move()?;
         let kept = self.names()?;
@@ -101,7 +101,7 @@ impl Trash {
         let files = self.names_in_data_dir()?;
         for end in COMPANIONS {
             let (file, to) = (name.with_suffix(end), kept_name(&name.stem(), at_ns, end));
-            // One that came with the volume file is of that, this one of another.
+            // If the trash has this companion already, the file here belongs to another volume.
             if files.contains(&file) && !kept.contains(&to) {
                 self.disk.rename(&self.dir.join(&file), &self.path.join(to))?;
             }
@@ -119,7 +119,7 @@ impl Trash {
     }
 }
 
-/// When the volume file came here last.
+/// When the volume's `.dat` last arrived in the trash.
 fn time_of(kept: &[String], name: &VolumeName) -> Option<u64> {
     let stem = name.stem();
     let parsed = kept.iter().filter_map(|kept| KeptName::parse(kept));

@@ -9,11 +9,11 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use super::{KeptName, SHARD, TORN, Trash};
 
-/// Kept of a deleted volume at least this long, while there is room.
+/// How long a deleted volume is kept while there is free space.
 const KEEP_VOLUME: Duration = Duration::from_secs(24 * 3600);
-/// Torn ends: somebody may ask weeks later what happened.
+/// How long torn tails are kept: an investigation may come weeks later.
 const KEEP_EVIDENCE: Duration = Duration::from_secs(30 * 24 * 3600);
-/// The same, at least, on a disk that is short of room: it may be what lies there.
+/// The minimum for torn tails when space is low. They may still hold data that is needed.
 const KEEP_EVIDENCE_WHEN_LOW: Duration = Duration::from_secs(24 * 3600);
 
 /// What is purged together: a shard, the files of one deleted volume, or a torn tail. Entries are ordered as they
@@ -33,8 +33,8 @@ pub(super) enum EntryKind {
 }
 
 impl Trash {
-    /// Removes what has been here long enough at `now_ns`, and while `is_low` says that the disk is
-    /// short of room the oldest of what may go before; the names of what was removed.
+    /// Removes the entries that have expired at `now_ns`, and while `is_low` reports a lack of
+    /// space, the oldest ones that may go early. Returns the names of the removed files.
     pub fn purge(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> io::Result<Vec<String>> {
         self.remove(self.entries()?.into_iter().filter(|entry| entry.is_due(now_ns, is_low)))
     }
@@ -55,7 +55,7 @@ impl Trash {
         Ok(grouped.into_iter().map(entry).collect())
     }
 
-    /// Removes the entries, durably; the names of their files.
+    /// Durably removes the entries, and returns the names of their files.
     pub(super) fn remove(&self, entries: impl Iterator<Item = Entry>) -> io::Result<Vec<String>> {
         let mut removed = Vec::new();
         for name in entries.flat_map(|entry| entry.names) {
@@ -70,7 +70,7 @@ impl Trash {
 }
 
 impl Entry {
-    /// What came at a time that is still to come is new: the clock was wrong then or is now.
+    /// An entry with a time in the future counts as new: the clock was wrong then, or is now.
     pub(super) fn is_due(&self, now_ns: u64, is_low: &mut dyn FnMut() -> bool) -> bool {
         let age = Duration::from_nanos(now_ns.saturating_sub(self.since_ns));
         match self.kind {

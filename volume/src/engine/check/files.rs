@@ -1,4 +1,4 @@
-//! A volume's records, and its index held against them.
+//! Checks a volume's records, and compares its index with them.
 
 use std::io;
 
@@ -16,21 +16,21 @@ use crate::{
     format::RowSize,
 };
 
-/// What the records say, and what is wrong with the files.
+/// The result of a check.
 #[derive(Debug)]
 pub struct Checked {
     pub findings: Findings<Finding>,
-    /// Where the needles are, by the volume file.
+    /// The needle map according to the volume file.
     pub map: NeedleMap,
     pub counters: Counters,
     pub records: u64,
     /// Where the last record ends.
     pub end: u64,
-    /// Records from where the log begins on.
+    /// The number of records from the log's start on.
     pub log_records: u64,
 }
 
-/// Reads all of a volume. `progress` hears up to where.
+/// Reads a whole volume. `progress` is called with the offset reached.
 pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::Result<Checked> {
     let mut findings = Findings::default();
     let (by_index, is_sure) = read_index(subject)?;
@@ -69,7 +69,7 @@ pub fn check_files(subject: &Subject<'_>, progress: &mut dyn FnMut(u64)) -> io::
     Ok(Checked { findings, map, counters, records, end, log_records })
 }
 
-/// What the index says, and whether it is that of the checkpoint.
+/// The needle map according to the index, and whether the index matches the checkpoint.
 fn read_index(subject: &Subject<'_>) -> io::Result<(NeedleMap, bool)> {
     let mut loader = Loader::default();
     let enter = |row: crate::format::IndexRow| {
@@ -88,7 +88,8 @@ fn read_index(subject: &Subject<'_>) -> io::Result<(NeedleMap, bool)> {
     Ok((loader.finish(|_, _, _| {}), is_sure))
 }
 
-/// Tells every needle that one of two maps has and the other has not, or in another version.
+/// Calls `differs` for every needle that is live in only one map, or has different versions in
+/// them.
 fn compare(one: &NeedleMap, other: &NeedleMap, mut differs: impl FnMut(NeedleKey)) {
     let live = |map: &NeedleMap, key| map.lookup(key).filter(|e| e.size != RowSize::Tombstone);
     for (key, _) in one.iter() {

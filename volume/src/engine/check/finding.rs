@@ -1,43 +1,43 @@
-//! What can be wrong with a volume, in words and as a code for programs.
+//! The defects that a check can find, each with a message and a stable code.
 
 use dulse_shared::id::NeedleKey;
 
 use crate::format::DecodeError;
 
-/// Something that is not as it should be.
+/// A defect of a volume's files.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Finding {
-    /// The volume cannot even be looked at.
+    /// The volume cannot be opened.
     #[error("{0}")]
     Unreadable(String),
-    /// A volume's other files are there without it.
+    /// The `.dat` is missing, but other files of the volume exist.
     #[error("the volume file is missing although {0} exists: restore it from a backup")]
     NoVolumeFile(String),
-    /// A record that was durable is damaged.
+    /// A record that was durable is corrupt.
     #[error("needle {key} at offset {offset} is corrupt: {reason}")]
     Record { key: NeedleKey, offset: u64, reason: DecodeError },
-    /// Records that were durable are gone, or nothing says where they are.
+    /// Records that were durable are missing, or cannot be located.
     #[error(
         "the records from offset {offset} onward are lost: restore the volume, or salvage the \
          remaining needles with `dulse export`"
     )]
     Lost { offset: u64 },
-    /// The end of the file was never acknowledged.
+    /// The file ends with an incomplete write, which was never acknowledged.
     #[error(
         "incomplete write (torn tail) of {len} bytes at offset {offset}; no acknowledged data is \
          affected"
     )]
     TornTail { offset: u64, len: u64 },
-    /// The index does not say where a needle is.
+    /// The index disagrees with the volume file about a needle.
     #[error(
         "the index entry for needle {key} does not match the volume file: delete the .idx file, \
          and the server rebuilds it at the next start"
     )]
     Index { key: NeedleKey },
-    /// The checkpoint does not fit the files.
+    /// The index does not match the checkpoint.
     #[error("the index does not match the checkpoint: the server rebuilds it at the next start")]
     Checkpoint,
-    /// A leftover of something that was interrupted.
+    /// A file remains from an interrupted operation.
     #[error(
         "the file {0} remains from an interrupted operation: the server cleans it up at the next \
          start"
@@ -46,7 +46,7 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// One word for programs.
+    /// A stable code for programs.
     pub fn code(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "unreadable",

@@ -1,5 +1,5 @@
-//! Checking a volume: a recovery that writes nothing, and its result held against what is
-//! there.
+//! Checks a volume: runs recovery's scan without writing, and compares the result with the stored
+//! index.
 
 mod files;
 mod finding;

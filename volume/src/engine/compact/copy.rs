@@ -1,8 +1,8 @@
-//! The new files in the making.
+//! Writes the new files of a compaction.
 //!
-//! First the live needles are copied, in the order of the file; garbage is not even read, and deletes
-//! stay behind. What is written meanwhile is the end of the log: it is copied as it is, in rounds, the
-//! last one while writes wait. Each round is read back from the disk before the next begins.
+//! First the live needles are copied in file order; garbage is not read, and tombstones are
+//! dropped. Records that were appended meanwhile are then copied verbatim, in rounds, the last one
+//! with writes blocked. Each round is read back from the disk before the next begins.
 
 use std::{
     io::{self, IoSlice},
@@ -30,14 +30,14 @@ use crate::{
     format::{IndexRow, Offset, RowSize, SUPERBLOCK_LEN, Superblock, Version},
 };
 
-/// Bytes that are read, and copied, at once, before others have their turn.
+/// Bytes that are copied between two pauses.
 const STEP_BYTES: u64 = 256 << 10;
-/// Bytes that are left to the page cache at most: a sync of many would hold up those of writers.
+/// The most unsynced bytes. A larger sync would delay the syncs of client writes.
 const UNSYNCED_BYTES: u64 = 1 << 20;
-/// Expired needles that are deleted together.
+/// Expired needles that are deleted in one batch.
 const EXPIRED_AT_ONCE: usize = 1024;
 
-/// The new files, and up to where they follow the old one.
+/// The new files, and how much of the old file they cover.
 #[derive(Debug)]
 pub(super) struct Copy<'a> {
     pub(super) volume: &'a Arc<Volume>,
@@ -50,12 +50,12 @@ pub(super) struct Copy<'a> {
     /// Length of the new file.
     pub(super) len: u64,
     pub(super) superblock: Superblock,
-    /// Where the log goes on in it.
+    /// Where the log begins in the new file.
     pub(super) log: LogStart,
     /// Needles that were deleted because they had expired.
     pub(super) expired: u64,
     own_from: Option<u64>,
-    /// Up to where the old file was copied, and the index of the record there.
+    /// The offset and the log index up to which the old file has been copied.
     pub(super) copied_to: u64,
     copied_index: LogIndex,
     is_primary: bool,
@@ -73,7 +73,7 @@ struct Source {
     own_from: u64,
 }
 
-/// What was chosen and not written yet: neighbouring stretches of the old file, and their rows.
+/// Records that are selected but not yet written: ranges of the old file, and their new rows.
 #[derive(Debug, Default)]
 struct Pending {
     ranges: Vec<Range<u64>>,
@@ -81,7 +81,7 @@ struct Pending {
     rows: Vec<IndexRow>,
 }
 
-/// What a round copied: to be found again on the disk.
+/// A digest of the records that a round copied, to compare with what is read back.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct RoundDigest {
     from: u64,
@@ -90,10 +90,10 @@ struct RoundDigest {
 }
 
 impl<'a> Copy<'a> {
-    /// Empty files beside the old ones.
+    /// Creates the new files beside the old ones.
     pub(super) fn begin(volume: &'a Arc<Volume>, claim: &'a Claim) -> io::Result<Self> {
         let (source, copied_to, index, is_primary) = {
-            // Between two batches, so that the log's end and its index are of one moment.
+            // Under the lock, so that the end offset and the log index are consistent.
             let log = volume.log();
             let published = volume.published();
             let (dat, revision, own_from) =
@@ -144,7 +144,7 @@ impl<'a> Copy<'a> {
         end.saturating_sub(self.copied_to)
     }
 
-    /// What the sidecar says of the new files so far.
+    /// The sidecar's entry for the new files in their current state.
     pub(super) fn facts(&self, log: &Log) -> FileFacts {
         let modified_at_secs = self.volume.published().counters.modified_at_secs;
         let counters = Counters { modified_at_secs, ..self.counters };
@@ -155,7 +155,7 @@ impl<'a> Copy<'a> {
         FileFacts { revision, own_from, log: self.log, checkpoint }
     }
 
-    /// Copies what lives of the log as it was when the copy began.
+    /// Copies the live needles among the records that existed when the compaction began.
     pub(super) fn copy_live(
         &mut self,
         pace: &mut dyn FnMut(u64) -> bool,
@@ -192,7 +192,8 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
-    /// Lets the log follow what the new file holds so far, in which own records begin at `own_from`.
+    /// Starts the log at the new file's current end. Records from `own_from` on were written by
+    /// dulse.
     pub(super) fn begin_log(&mut self, own_from: u64) {
         (self.own_from, self.log.offset) = (Some(own_from), self.len);
         self.round = RoundDigest { from: self.len, ..RoundDigest::default() };
@@ -208,14 +209,14 @@ impl<'a> Copy<'a> {
             Ok(Ok(record)) if (record.key, record.size) == (key, size) => return Ok(record),
             Ok(Ok(_)) => "the index points to a different record".to_owned(),
             Ok(Err(error)) => error.to_string(),
-            // The needle is intact, and must not be given up.
+            // Its shards are only unreachable, so the needle must not be reported as damaged.
             Err(error) if error.kind() == UNAVAILABLE => return Err(error.into()),
             Err(error) => format!("disk read failed: {error}"),
         };
         Err(CompactionError::Damaged { key, offset, reason })
     }
 
-    /// Copies the log as it went on until now.
+    /// Copies the records that were committed since the last round.
     pub(super) fn copy_log(
         &mut self,
         pace: &mut dyn FnMut(u64) -> bool,
@@ -232,8 +233,8 @@ impl<'a> Copy<'a> {
         self.end_round(pace)
     }
 
-    /// Copies the records that are not committed yet behind the others: readers do not see them. The
-    /// caller holds the log.
+    /// Copies the uncommitted records to the end, without entering them in the map. Returns the new
+    /// end. The caller holds the log's lock.
     pub(super) fn copy_pending(&mut self, log: &Log) -> Result<u64, CompactionError> {
         let (from, mut end) = (self.copied_to, self.len);
         let mut buffer = vec![0; usize::try_from(log.end - from).map_err(io::Error::other)?];
@@ -249,10 +250,10 @@ impl<'a> Copy<'a> {
         Scanner::new(dat, version, own_from, range.start, range.end).in_small_steps()
     }
 
-    /// Whether a needle is to be deleted, by the copy that orders the writes. One that a wrong clock takes
-    /// for expired is only hidden, until the clock is set right: deleted it would be gone.
+    /// Whether to delete a needle as expired, which only the primary does. With an untrusted clock
+    /// the needle is merely hidden, which a corrected clock undoes.
     fn has_expired(&self, record: &Scanned) -> bool {
-        // A stub does not know when its needles were written, which an expiry has to name.
+        // A stub lacks its needles' timestamps, which an expiry has to name.
         if !self.is_primary || self.source.dat.stub().is_some() {
             return false;
         }
@@ -261,7 +262,8 @@ impl<'a> Copy<'a> {
         trust.secs_to_delete_by().is_some_and(is_over)
     }
 
-    /// Deletes what has expired as a client would. What was written anew meanwhile stays.
+    /// Deletes expired needles through the log, like a client. A needle that was overwritten
+    /// meanwhile stays.
     fn delete(&mut self, expired: &mut Vec<Write>) -> Result<(), CompactionError> {
         for outcome in enqueue_all(self.volume, std::mem::take(expired)) {
             match outcome {
@@ -335,8 +337,8 @@ impl<'a> Copy<'a> {
         Ok(())
     }
 
-    /// Reads what the round wrote from the disk: it must be what was copied, and each record where
-    /// the new map says, unless a later one replaced it.
+    /// Syncs the round's output and reads it back from the disk. It must equal what was copied, and
+    /// the new map must point to each record or to a later version.
     fn end_round(&mut self, pace: &mut dyn FnMut(u64) -> bool) -> Result<(), CompactionError> {
         self.write_pending()?;
         self.sync()?;
@@ -384,10 +386,10 @@ impl RoundDigest {
     }
 }
 
-/// A walk in steps, with a pause after each.
+/// Paces a scan, with a pause after every `STEP_BYTES`.
 struct Steps<'a> {
     pace: &'a mut dyn FnMut(u64) -> bool,
-    /// Where the last pause was.
+    /// The offset of the last pause.
     reached: u64,
 }
 

@@ -1,10 +1,10 @@
-//! Compaction: a volume's live needles go into a new file, which takes the place of the old one
-//! while readers and writers go on.
+//! Compaction (a vacuum): copies a volume's live needles into a new file, which replaces the old
+//! one while reads and writes continue.
 //!
-//! - `copy`: what goes into the new file, and that it is what lies on the disk.
-//! - `swap`: the new files in the place of the old ones, whole over a crash at any moment.
+//! - `run`: the sequence of steps, and their errors.
+//! - `copy`: writes the new files, and verifies them from the disk.
 //! - `switch`: a stub as the new file.
-//! - `run`: the order of both, and what stands in the way.
+//! - `swap`: replaces the old files, safely against a crash at any point.
 
 mod copy;
 mod run;

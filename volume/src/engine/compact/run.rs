@@ -1,7 +1,7 @@
-//! One compaction from start to end.
+//! Runs one compaction from start to end.
 //!
-//! Copy, sync, read back, compare what lives; only then swap, and only then let the old file go. Whatever goes
-//! wrong before the swap leaves the volume as it was.
+//! It copies, syncs, reads back and compares the live needles. Only then does it swap the files,
+//! and only after that release the old one. A failure before the swap leaves the volume unchanged.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -22,13 +22,13 @@ use crate::{
     erasure::{BaseReader, ROW_BYTES},
 };
 
-/// Bytes that may be left for the last round, while which writes wait: some milliseconds.
+/// The most bytes left for the last round, which blocks writes: a few milliseconds.
 const LAST_ROUND_BYTES: u64 = 1 << 20;
-/// Rounds after the first: each is shorter than the one before, unless writes come faster than they
-/// can be copied.
+/// The most catch-up rounds. Each is shorter than the last, unless writes arrive faster than they
+/// are copied.
 const MAX_ROUNDS: u32 = 16;
 
-/// What a compaction did.
+/// The result of a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Compacted {
     /// Length of the volume file before, in bytes.
@@ -37,20 +37,20 @@ pub struct Compacted {
     pub after_bytes: u64,
     /// Needles that were deleted because they had expired.
     pub expired: u64,
-    /// For how long writes waited at the end.
+    /// How long the last round blocked writes.
     pub writes_stopped: Duration,
 }
 
-/// Why a volume was not compacted; it is as it was before.
+/// Why a compaction failed. The volume is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactionError {
-    /// Another compaction of it is under way.
+    /// Another compaction of the volume is running.
     #[error("a vacuum of this volume is already running")]
     Busy,
-    /// It takes no deletes either.
+    /// The volume's condition does not even allow deletes.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// It would not fit beside the old file.
+    /// The new file would not fit beside the old one.
     #[error(
         "the vacuum needs {needed} bytes of free space, but {free} are available to it: free disk \
          space or add a disk"
@@ -60,30 +60,25 @@ pub enum CompactionError {
         needed: u64,
         free: u64,
     },
-    /// It was asked to stop.
+    /// It was cancelled.
     #[error("the vacuum was cancelled before it finished")]
     Stopped,
-    /// The record of a needle does not verify, or the disk does not give it.
+    /// A needle's record is corrupt or unreadable.
     #[error(
         "cannot copy needle {key} at offset {offset}: {reason}; find its fid with `dulse volume \
          scrub`, upload it again or delete it, then retry the vacuum"
     )]
-    Damaged {
-        key: NeedleKey,
-        offset: u64,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Damaged { key: NeedleKey, offset: u64, reason: String },
     /// Expired needles could not be deleted.
     #[error("cannot delete expired needles: {0}")]
     Expire(#[source] WriteError),
-    /// What was written is not what was copied.
+    /// The new file does not match what was copied.
     #[error("the compacted file does not match the data written to it: check the disk for errors")]
     Differs,
     /// It never caught up with the writes.
     #[error("the vacuum cannot keep up with incoming writes: try again under lower load")]
     Outrun,
-    /// The disk says no.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -95,11 +90,11 @@ impl From<NoSpace> for CompactionError {
 }
 
 impl Volume {
-    /// Writes the live needles into a new file and puts it in the place of the old one. Readers and
-    /// writers go on meanwhile; writes wait while the last megabyte at most is copied.
+    /// Copies the live needles into a new file, which replaces the old one. Reads and writes
+    /// continue, except that writes block while at most the last megabyte is copied.
     ///
-    /// `pace` hears how many bytes were read, and waits as long as others should have the disk; `false`
-    /// stops the compaction.
+    /// `pace` is called with the number of bytes read. It may sleep to throttle the compaction, or
+    /// return `false` to cancel it.
     pub fn compact(
         self: &Arc<Self>,
         pace: &mut dyn FnMut(u64) -> bool,
@@ -142,7 +137,7 @@ impl Output<'_> {
     }
 }
 
-/// Replaces a replica by a stub, or a stub by a full replica, in the way of a compaction.
+/// Replaces a full replica by a stub, or a stub by a full replica, as a compaction.
 pub(crate) fn convert(
     volume: &Arc<Volume>,
     output: Output<'_>,
@@ -182,7 +177,7 @@ pub(crate) fn compacted_bytes(volume: &Volume) -> u64 {
     framing + counters.live_bytes + counters.live_needles * volume.width.row_len() as u64
 }
 
-/// What is written to the volume meanwhile is not known yet, and exceeds the claim.
+/// The claim does not cover concurrent writes, whose size is not known yet.
 fn claim_space(volume: &Volume, output: Output<'_>) -> Result<Claim, CompactionError> {
     let space = volume.dir.space();
     match output {
@@ -210,12 +205,12 @@ fn copy_and_swap(
         Output::Stub(base) => copy.take_base(base)?,
     }
     let mut rounds = 0;
-    // Announcing takes some syncs, during which much may be written.
+    // `announce` takes several syncs, during which much may be written.
     let (mut log, stopped_at) = loop {
         catch_up(&mut copy, &mut rounds)?;
         announce(volume, &copy)?;
         let log = volume.log();
-        // With what other members have not stored yet.
+        // `log.end` includes the uncommitted records.
         if copy.left_bytes_until(log.end) <= LAST_ROUND_BYTES {
             break (log, volume.clock().boot());
         }
@@ -230,7 +225,7 @@ fn copy_and_swap(
     Ok(Compacted { before_bytes, after_bytes, expired, writes_stopped })
 }
 
-/// Has the sidecar speak of the new files as well, so that whichever a start finds is known.
+/// Adds the new files to the sidecar, so that recovery can use whichever files it finds.
 fn announce(volume: &Volume, copy: &Copy<'_>) -> Result<(), CompactionError> {
     copy.idx.sync()?;
     let mut log = volume.log();
@@ -238,7 +233,7 @@ fn announce(volume: &Volume, copy: &Copy<'_>) -> Result<(), CompactionError> {
     Ok(log.write_sidecar(volume)?)
 }
 
-/// Removes what was begun, unless a start may still need it.
+/// Removes the new files, unless the volume has failed and recovery may need them.
 fn abort(volume: &Volume) {
     let mut log = volume.log();
     if volume.condition() == Condition::Failed {
@@ -247,12 +242,12 @@ fn abort(volume: &Volume) {
     log.next = None;
     let (disk, dir) = (volume.dir.files(), volume.dir.path());
     for path in [volume.name.compacted_dat(dir), volume.name.compacted_idx(dir)] {
-        // One that stays is removed by the next start, or written over.
+        // A file that stays is removed by the next start, or overwritten.
         drop(disk.remove(&path));
     }
 }
 
-/// Copies until little is left, in some rounds at most.
+/// Copies rounds until little is left, or fails after `MAX_ROUNDS`.
 fn catch_up(copy: &mut Copy<'_>, rounds: &mut u32) -> Result<(), CompactionError> {
     loop {
         *rounds += 1;

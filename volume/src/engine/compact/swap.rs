@@ -1,13 +1,12 @@
-//! The new files take the place of the old ones.
+//! Replaces a volume's files by the output of a compaction, atomically with respect to crashes.
 //!
-//! What a crash can leave, and why each is whole:
-//! 1. Before the marker is durable: the old files, and new ones that nobody counts on. A start
-//!    removes them.
-//! 2. With the marker: the new files are complete and synced, and the sidecar says what holds for
-//!    either `.dat`. A start renames what is not renamed yet.
-//! 3. After both renames: the new files. A marker that is left renames nothing.
+//! A marker file is the commit point. A crash can leave these states:
+//! 1. No durable marker: the old files count, and recovery removes the new ones.
+//! 2. The marker: the new files are complete and synced, and the sidecar has an entry for either
+//!    `.dat`. Recovery finishes the renames.
+//! 3. Both renames done: the new files count, and a remaining marker has no effect.
 //!
-//! Writes wait from the last round on, so nothing that was answered is in the old file alone.
+//! Writes are blocked from the last round on, so no acknowledged write exists only in the old file.
 
 use std::{io, path::Path};
 
@@ -24,30 +23,30 @@ use crate::{
     replica::Event,
 };
 
-/// What was replaced, to be let go once nobody waits: the system frees a large file's blocks and pages
-/// as it is closed, which takes a tenth of a second for the index alone of 30 million needles.
+/// The old files, to be dropped after writes have resumed. Closing a large deleted file frees its
+/// blocks and pages, which takes 0.1 s for the index of 30 million needles alone.
 pub(super) struct Replaced {
     _published: Published,
     _idx: IndexFile,
 }
 
 impl Copy<'_> {
-    /// Puts the new files in the place of the old ones, on the disk and in memory. The caller holds
-    /// the log, and the sidecar speaks of both.
+    /// Swaps the files on disk and in memory. The caller holds the log's lock, and the sidecar has
+    /// entries for both.
     pub(super) fn swap(mut self, log: &mut Log) -> Result<Replaced, CompactionError> {
         let facts = self.facts(log);
         let volume = self.volume.clone();
-        // Every live needle and no other, each with its size.
+        // The digest covers exactly the live needles and their sizes.
         if volume.published().counters.digest != self.counters.digest {
             return Err(CompactionError::Differs);
         }
         let end = self.copy_pending(log)?;
-        // Held until nobody waits: see `Replaced`.
+        // Keeps the old index open, so that it is freed later: see `Replaced`.
         log.idx.reopen(&volume)?;
         let (disk, dir) = (&**volume.dir.files(), volume.dir.path());
         put_marker(disk, dir, &volume.name).inspect_err(|_| take_marker_back(&volume))?;
         if let Err(error) = rename_all(disk, dir, &volume.name) {
-            // Which file the next start finds is open, so neither may grow.
+            // It is unknown which file recovery will use, so neither may be appended to.
             volume.fail("switching to the compacted files", &error);
             return Err(error.into());
         }
@@ -57,7 +56,7 @@ impl Copy<'_> {
     }
 
     fn take_over(self, log: &mut Log, facts: FileFacts, end: u64) -> Replaced {
-        // What the sidecar on the disk says of this file.
+        // The checkpoint that the stored sidecar has for the new file.
         log.checkpoint = log.next.take().map_or(facts.checkpoint, |next| next.checkpoint);
         log.sidecar_is_unknown = true;
         log.start = facts.log;
@@ -88,7 +87,8 @@ impl Copy<'_> {
     }
 }
 
-/// Takes the marker away again; if it may have stayed, a start would swap.
+/// Removes the marker after a failure. If it may have stayed, recovery would swap, so the volume
+/// fails.
 fn take_marker_back(volume: &Volume) {
     let (disk, dir) = (&**volume.dir.files(), volume.dir.path());
     if let Err(error) = remove_marker(disk, dir, &volume.name) {
@@ -101,8 +101,8 @@ fn put_marker(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> 
     disk.sync_dir(dir)
 }
 
-/// Makes sure that no marker is there: one that an earlier swap left, or one whose removal a crash
-/// undoes, would have a start take unfinished files for finished ones.
+/// Durably removes any marker. One left by an earlier swap, or one whose removal a crash undoes,
+/// would make recovery install unfinished files.
 pub(super) fn remove_marker(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> {
     match disk.remove(&name.swap_marker(dir)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -116,7 +116,7 @@ fn rename_all(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<()> 
     disk.sync_dir(dir)
 }
 
-/// Finishes a swap that a crash interrupted; whether there was one.
+/// Completes a swap that a crash interrupted. Returns whether there was one.
 pub fn finish_swap(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> Result<bool, OpenError> {
     let marker = name.swap_marker(dir);
     match disk.open(&marker, OpenMode::Read) {

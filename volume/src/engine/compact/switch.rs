@@ -93,7 +93,7 @@ fn check_is_not_newer(volume: &Volume, base: &Descriptor) -> io::Result<()> {
     let has_newer_base =
         dat.stub().is_some_and(|stub| stub.descriptor().encoded_in > base.encoded_in);
     let is_local = |offset: &u64| dat.stub().is_none_or(|stub| !stub.is_in_base(*offset));
-    // Stamps increase within a file.
+    // Timestamps increase within a file.
     let newest = match last_live_offset(volume).filter(is_local) {
         Some(offset) => {
             Scanner::new(&*dat, CURRENT_VERSION, own_from, offset, end).record_at(offset)?.ok()

@@ -1,10 +1,9 @@
-//! Laying the records of a batch behind each other in the volume file.
+//! Writes the bytes of a batch's records to the volume file.
 //!
-//! Small data in memory goes there with its neighbours in one call. Spooled data is read and written a
-//! piece at a time, and summed on the way: what the file gets is what was received, whatever the
-//! page cache or the disk did to the spool meanwhile. The disk is told to begin with each stretch as
-//! soon as it is written, so that the sync at the end is short. Taking a failed write back is left
-//! to the caller.
+//! Small records in memory share one vectored write. Spooled data is copied in pieces and
+//! checksummed again, so corruption of the spool file, in the page cache or on disk, is detected.
+//! Writeback of large data starts while it is written, which keeps the final sync short. The caller
+//! rolls back a failed write.
 
 use std::io::{self, IoSlice};
 
@@ -15,14 +14,15 @@ use crate::{
     format::{DataLen, Record, TOMBSTONE_LEN, append_crc},
 };
 
-/// Spooled bytes in memory at a time: they stay in the processor's cache from the read to the write.
+/// The copy buffer for spooled data. It is small enough to stay in the CPU cache between read and
+/// write.
 const PIECE_BYTES: usize = 256 << 10;
-/// The disk is told of this many bytes at a time: some milliseconds of its work.
+/// Writeback of spooled data starts after every so many bytes: a few milliseconds of disk time.
 const WRITEBACK_BYTES: u64 = 8 << 20;
-/// The same for data in memory, whose needles are smaller.
+/// The writeback interval for data in memory, whose needles are smaller.
 const MEMORY_WRITEBACK_BYTES: usize = 2 << 20;
 
-/// What is to be written.
+/// The encoded bytes of one or more records.
 #[derive(Debug)]
 pub enum RecordBytes {
     Put {
@@ -30,18 +30,18 @@ pub enum RecordBytes {
         checksum: u32,
     },
     Tombstone([u8; TOMBSTONE_LEN]),
-    /// Several, as another copy has them.
+    /// Consecutive records, exactly as another replica stores them.
     Copied {
         data: NeedleData,
         checksum: u32,
     },
 }
 
-/// Why records could not be laid.
+/// Why an append failed.
 pub(super) enum AppendError {
-    /// The volume file did not take them.
+    /// The write to the volume file failed.
     Volume(io::Error),
-    /// A spool file does not give back what was put there.
+    /// The spool file is unreadable or corrupt.
     Spool(io::Error),
 }
 
@@ -55,8 +55,8 @@ impl RecordBytes {
     }
 }
 
-/// Writes `records` from `start` on with `zeros` behind them, or without if there is no room for
-/// those; how many it was.
+/// Writes `records` at `start`, followed by `zeros` bytes of preallocation. If the disk is full,
+/// retries without them. Returns the number of zeros written.
 pub(super) fn append_records(
     dat: &dyn VolumeFile,
     records: &[&RecordBytes],
@@ -66,7 +66,7 @@ pub(super) fn append_records(
     match try_append(dat, records, zeros, start) {
         Ok(()) => Ok(zeros),
         Err(AppendError::Volume(error)) if zeros > 0 && is_out_of_space(&error) => {
-            // What was written of them takes the room that others need.
+            // Partly written zeros would occupy space that other writes need.
             dat.truncate(start).map_err(AppendError::Volume)?;
             try_append(dat, records, 0, start).map(|()| 0)
         }
@@ -97,14 +97,14 @@ fn try_append(
     end.write(&mut slices)
 }
 
-/// Up to where the volume file is written.
+/// The write position in the volume file.
 struct Cursor<'a> {
     dat: &'a dyn VolumeFile,
     position: u64,
 }
 
 impl Cursor<'_> {
-    /// Writes what the slices hold and empties the list.
+    /// Writes and clears `slices`.
     fn write(&mut self, slices: &mut Vec<IoSlice<'_>>) -> Result<(), AppendError> {
         let len: usize = slices.iter().map(|slice| slice.len()).sum();
         write_all_at(self.dat, slices, self.position).map_err(AppendError::Volume)?;
@@ -113,7 +113,8 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// Adds data to the slices; what is large or spooled is written at once.
+    /// Adds small data to `slices`. Large or spooled data is written at once, after the slices
+    /// before it.
     fn put<'a>(
         &mut self,
         data: &'a NeedleData,
@@ -138,7 +139,7 @@ impl Cursor<'_> {
         Ok(())
     }
 
-    /// Copies what is spooled, if it still has its sum.
+    /// Copies a spool file, and fails if its checksum has changed.
     fn copy(&mut self, spool: &Spool, checksum: u32) -> Result<(), AppendError> {
         let mut buffer = vec![0; PIECE_BYTES];
         let (mut copied, mut computed, mut begun_to) = (0, 0, self.position);

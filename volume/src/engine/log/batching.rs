@@ -1,24 +1,23 @@
-//! The order in which writes that wait are taken.
+//! How queued writes are grouped into batches.
 //!
-//! Small writes go in batches, in the order they came. A large one goes alone, because writing
-//! and syncing it takes a while that no other write should wait for twice: small ones that came
-//! meanwhile go before the next large one, and that before the small ones after them. So neither
-//! kind keeps the other from its turn.
+//! Small writes are batched in arrival order. A large write is a batch of its own, because it takes
+//! long to write and sync. Large writes and small batches alternate, so a small write never waits
+//! for two large ones, and neither kind starves.
 
 use std::collections::VecDeque;
 
 use super::queue::Queued;
 
-/// Writes of one batch at most: beyond it a sync is well used, and answers should not wait.
+/// The most writes in a batch. More would hardly amortize the sync further, and would add latency.
 pub(super) const BATCH_WRITES: usize = 1024;
-/// Bytes of one batch at most, unless a single needle is larger.
+/// The most bytes in a batch, unless a single needle is larger.
 const BATCH_BYTES: u64 = 32 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     small: VecDeque<Queued>,
     large: VecDeque<Queued>,
-    /// The last batch was a large write.
+    /// Whether the last batch was a large write.
     is_turn_of_small: bool,
 }
 
@@ -40,7 +39,7 @@ impl Waiting {
         *self = Self::default();
     }
 
-    /// What is to be committed together next; empty if nothing waits.
+    /// Removes the next batch, which is empty if nothing is queued.
     pub(super) fn take_batch(&mut self) -> Vec<Queued> {
         let takes_small =
             !self.small.is_empty() && (self.is_turn_of_small || self.large.is_empty());

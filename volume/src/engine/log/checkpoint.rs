@@ -1,9 +1,9 @@
-//! Checkpoints: up to where a volume's files agree and are durable, so that a start reads only what
-//! comes after.
+//! Checkpoints and the acceptance of new configurations, both of which rewrite the sidecar.
 //!
-//! One is written between two batches: the index is synced, then the sidecar replaced. The
-//! configuration that this copy accepted and the epochs of its log are in the same file, so a fence
-//! is made durable here as well.
+//! A checkpoint is an offset up to which `.dat` and `.idx` agree and are durable, so recovery scans
+//! only what follows. It is taken between two batches: the index is synced, then the sidecar is
+//! replaced. The sidecar also holds the accepted configuration and the epoch history, so the same
+//! write makes a fence durable.
 
 use std::{io, time::Duration};
 
@@ -27,15 +27,16 @@ use crate::{
     replica::Event,
 };
 
-/// A restart reads what was written after the last checkpoint: at most about this much.
+/// A checkpoint is due after this many bytes, which bounds what recovery has to scan.
 const CHECKPOINT_BYTES: u64 = 64 << 20;
-/// And a checkpoint of a volume that is written to is never older than this.
+/// A checkpoint is also due after this time, if the volume is being written.
 const CHECKPOINT_AGE: Duration = Duration::from_secs(10);
-/// A configuration that is told again within this time changes nothing: whoever joins has asked for the log.
+/// A configuration that is repeated within this time is ignored: a joining replica has only just
+/// requested the log.
 const REPEAT_WINDOW: Duration = Duration::from_secs(5);
 
 impl Volume {
-    /// Writes a checkpoint, so that a restart reads only what comes after.
+    /// Writes a checkpoint, unless nothing has changed since the last one.
     pub fn checkpoint(&self) -> io::Result<()> {
         let mut log = self.log();
         if log.next_checkpoint(self) == log.checkpoint && !log.sidecar_is_unknown {
@@ -44,8 +45,8 @@ impl Volume {
         log.write_sidecar(self)
     }
 
-    /// Brings the files to rest: cuts off the zeros behind the last record, so that other programs
-    /// can read them, and writes a checkpoint.
+    /// Trims the preallocated zeros, so that other programs can read the file, and writes a
+    /// checkpoint.
     pub fn rest(&self) -> io::Result<()> {
         if self.is_foreign() {
             return Ok(());
@@ -54,14 +55,14 @@ impl Volume {
         trimmed.and(self.checkpoint())
     }
 
-    /// Takes over a configuration, unless a newer one is here, and says how far the log goes. The first
-    /// one admits a foreign volume into `cluster`.
+    /// Accepts a configuration unless a newer one is known, and reports the log's position. The
+    /// first configuration admits a foreign volume into `cluster`.
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
         let report = adopt_config(self, cluster, config)?;
         if conversion_of(self) != Conversion::Stranded {
             return Ok(report);
         }
-        // A stub without shards equals no replica, however far its log goes.
+        // A stub whose shards are gone is not equivalent to any replica, whatever its log position.
         let config = self.config();
         let is_target = config.state == VolumeState::Repairing { target: self.me.server };
         if let Some(first) = config.members.first().filter(|first| is_target && **first != self.me)
@@ -103,7 +104,8 @@ fn adopt_config(
             (log.config, log.configured_at) = (before, None);
             return Err(error);
         }
-        // The masters go on without this copy, once they hear that it knows of that.
+        // The masters continue without this replica once it reports the new epoch with no log
+        // position.
         volume.fail("writing the sidecar file", &error);
         log.replica.step(Event::DiskFailed, &mut Vec::new());
     }
@@ -125,6 +127,7 @@ impl Log {
         bytes >= CHECKPOINT_BYTES || volume.clock().since(self.checkpointed_at) >= CHECKPOINT_AGE
     }
 
+    /// Truncates the preallocated zeros.
     fn trim(&mut self, volume: &Volume) -> io::Result<()> {
         let (dat, end) = (volume.published().dat.clone(), self.end);
         if !self.fill.is_beyond(end) || volume.condition() == Condition::Failed {
@@ -135,8 +138,9 @@ impl Log {
         dat.sync_data().inspect_err(|error| volume.fail("syncing the volume file", error))
     }
 
-    /// All that is published is durable: commits sync before that, and a start syncs what it found.
-    /// So only the index is left to sync. A deleted volume's sidecar is in the trash.
+    /// Writes a checkpoint and the current configuration. Published records are already durable,
+    /// because both commit and recovery sync first, so only the index needs a sync. A deleted
+    /// volume is skipped: its sidecar is in the trash.
     pub(in crate::engine) fn write_sidecar(&mut self, volume: &Volume) -> io::Result<()> {
         if volume.condition() == Condition::Deleted {
             return Ok(());
@@ -165,7 +169,8 @@ impl Log {
         FileFacts { revision, own_from, log: self.start, checkpoint }
     }
 
-    /// A sync that failed may have lost rows that the page cache still shows.
+    /// A failed sync may have lost rows that the page cache still shows, so the index then counts
+    /// as broken.
     fn sync_index(&mut self, volume: &Volume) -> io::Result<()> {
         if self.idx_is_broken {
             return Ok(());
@@ -176,15 +181,15 @@ impl Log {
         })
     }
 
-    /// Up to where the files agree: all of them, unless the volume is damaged or its index could not
-    /// be written. Then the last checkpoint stays, and the next start looks for itself.
+    /// A checkpoint over all published records. If the volume is damaged or its index is broken,
+    /// the previous checkpoint stays, and the next recovery rescans from there.
     fn next_checkpoint(&self, volume: &Volume) -> Checkpoint {
         if self.idx_is_broken || volume.obstacle.condition() == Some(Condition::Damaged) {
             return self.checkpoint;
         }
         let published = volume.published();
-        // Until a received file is repaired, every start has to find its corrupt records again: the masters
-        // keep the replica that it succeeds only while they are reported.
+        // Until a transferred file is repaired, every recovery must find its corrupt records again:
+        // the masters keep the replica that it succeeds only while they are reported.
         if self.checkpoint.is_of_copy() && volume.scrubbed.may_have_bad_needles() {
             return Checkpoint::of_copy(published.end);
         }

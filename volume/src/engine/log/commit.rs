@@ -1,8 +1,12 @@
-//! Writes and messages become steps of the replica, and its actions become files and answers.
+//! Drives the replication state machine: turns writes and messages into its events, and executes
+//! its actions.
 //!
-//! [`crate::replica`] says what is done and in which order; here it is done. A batch whose sync failed
-//! is never tried again, because the kernel may have dropped its pages and would report success; the
-//! volume then takes no more writes.
+//! [`crate::replica`] decides what happens, and the order is always fence, append, sync, index,
+//! publish, acknowledge. Responses collect in `Log::responses`, and are sent after the log's lock
+//! is released.
+//!
+//! A failed sync is never retried: the kernel may have dropped the dirty pages, and would then
+//! report success. The volume rejects writes until the server restarts.
 
 use std::io;
 
@@ -26,45 +30,46 @@ use crate::{
     replica::{Action, Event, Reads},
 };
 
-/// How a step came to nothing.
+/// Why an action of the state machine failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum Failure {
     #[error("the write was rejected because this replica is not currently the volume's primary")]
     Refused,
     #[error("the write failed because the disk is out of space")]
     NoRoom,
-    /// The file is as it was before.
+    /// The file is unchanged.
     #[error("the disk write failed and was rolled back")]
     RolledBack,
-    /// The same.
+    /// The received records did not verify. The file is unchanged.
     #[error("the write was rolled back because the received data failed an integrity check")]
     Corrupt,
-    /// Nobody knows what the file holds.
+    /// The file's contents are unknown.
     #[error(
         "writing to the volume file failed with a disk error, and the data may be partly written"
     )]
     Disk,
 }
 
-/// The records that come with an event.
+/// The records that accompany an event.
 pub(super) enum Payload<'a> {
     Nothing,
-    /// By clients.
+    /// Validated writes of clients.
     Writes(&'a Batch),
-    /// By the member that orders the writes.
+    /// Encoded records from the primary.
     Replicated(RecordBytes),
 }
 
 impl Volume {
-    /// Commits `writes` together with one sync; an answer for each, in their order. What becomes of
-    /// them is unknown so soon if the volume has several copies.
+    /// Commits `writes` as one batch on the calling thread, and returns their outcomes in order. It
+    /// does not wait for other members, so on a replicated volume the outcomes are unknown.
     pub fn commit(&self, writes: Vec<Write>) -> Vec<Result<Written, WriteError>> {
         let unknown = |_| Err(WriteError::Unknown(self.id()));
         let receivers = self.begin(writes).into_iter();
         receivers.map(|mut receiver| receiver.try_recv().unwrap_or_else(unknown)).collect()
     }
 
-    /// Takes `writes` together; what becomes of each is told once it is known.
+    /// Appends and syncs `writes` as one batch on the calling thread. Each receiver gets its
+    /// outcome once that is known.
     pub fn begin(&self, writes: Vec<Write>) -> Vec<oneshot::Receiver<Outcome>> {
         let (clients, receivers): (Vec<Client>, Vec<_>) =
             writes.iter().map(|_| Client::new(None)).unzip();
@@ -76,7 +81,7 @@ impl Volume {
         receivers
     }
 
-    /// Takes what other members say.
+    /// Processes replication messages from other members on the calling thread.
     pub fn hear(&self, incoming: Vec<Incoming>) {
         let responses = self.log().receive(self, incoming);
         send_all(responses);
@@ -84,7 +89,8 @@ impl Volume {
 }
 
 impl Log {
-    /// Takes writes of clients together; who can be answered now, and what.
+    /// Validates, appends and syncs a batch. Returns the responses that are ready; the other
+    /// clients wait in `pending` until all members have the batch.
     pub(super) fn commit_batch(
         &mut self,
         volume: &Volume,
@@ -119,7 +125,7 @@ impl Log {
         self.step(event, volume, &Payload::Writes(batch))
     }
 
-    /// Takes what other members say; who can be answered now, and what.
+    /// Processes replication messages, with one sync for all. Returns the responses that are ready.
     pub(super) fn receive(
         &mut self,
         volume: &Volume,
@@ -133,7 +139,8 @@ impl Log {
                     volume = %volume.id(),
                     "cannot store records replicated from server {from}: {failure}"
                 );
-                // Whole files are copied with what is damaged in them; then that can be replaced.
+                // A repair falls back to a file transfer, which copies corrupt records too. Those
+                // can be repaired afterwards.
                 match self.config.state {
                     VolumeState::Repairing { .. } => {
                         volume.shared.outbox.request_transfer(volume.id(), from)
@@ -146,7 +153,8 @@ impl Log {
         std::mem::take(&mut self.responses)
     }
 
-    /// Steps an event and does what the replica asks for, but for syncs: see [`Log::sync_and_commit`].
+    /// Feeds an event to the state machine, and executes its actions up to the first failure. A
+    /// sync is only noted, so that several steps share it: see [`Log::sync_and_commit`].
     pub(super) fn step(
         &mut self,
         event: Event,
@@ -171,7 +179,7 @@ impl Log {
                 Ok(())
             }
         });
-        // What is committed stays so, whatever became of the actions before that.
+        // Committed records are published even if an earlier action failed.
         self.publish(volume, self.replica.committed());
         match done {
             Ok(()) | Err(Failure::Refused) => {}
@@ -184,7 +192,8 @@ impl Log {
         done
     }
 
-    /// Syncs all that was appended since the last time.
+    /// Performs the sync that earlier steps asked for, and tells the state machine, which then
+    /// commits or acknowledges to the primary.
     pub(super) fn sync_and_commit(&mut self, volume: &Volume) {
         if !std::mem::take(&mut self.is_sync_due) {
             return;
@@ -198,12 +207,13 @@ impl Log {
         }
     }
 
-    /// Tells those who wait for records from `end` on that nobody knows what becomes of them.
+    /// Gives an unknown outcome to every client that waits for a record at or after `end`.
     pub(super) fn fail_waiters(&mut self, volume: &Volume, end: LogIndex) {
         let unknown = |client| (client, Err(WriteError::Unknown(volume.id())));
         self.responses.extend(self.pending.take_waiters_after(end).map(unknown));
     }
 
+    /// Makes the accepted configuration and the epoch history durable.
     fn fence(&mut self, volume: &Volume) -> Result<(), Failure> {
         self.write_sidecar(volume).map_err(|error: io::Error| {
             tracing::error!(
@@ -215,7 +225,8 @@ impl Log {
     }
 }
 
-/// What a delete does not find, another copy may have by now.
+/// A replica that may not serve reads must not report "not found" or a cookie mismatch either:
+/// another replica may have a newer version by now.
 fn refuse_stale_outcomes(volume: &Volume, batch: &Batch, outcomes: &mut [Outcome]) {
     for (index, outcome) in outcomes.iter_mut().enumerate() {
         let depends_on_state =

@@ -1,13 +1,12 @@
-//! The version of a needle that a write would replace.
+//! Looks up the version of a needle that a write would replace.
 //!
-//! Its record is read for the cookie, which a write has to name. What is read is verified, all but the
+//! A write must present that version's cookie, so its record is read and verified, except for the
 //! data.
 //!
-//! A needle whose record does not verify is lost, and writing it anew or deleting it is how that is
-//! mended. Its cookie guards it all the same, but for one flipped bit in it, unless there is nothing
-//! left of the record, or another one in its place. A disk that does not
-//! give the bytes may give them next time: only once a scrub has found the needle bad is it written
-//! over as well.
+//! A corrupt needle is lost, and overwriting or deleting it is the remedy. Its cookie still
+//! protects it, allowing for one flipped bit, unless the record is gone or another one is in its
+//! place. A read error may be transient, so an unreadable needle can be replaced only after a scrub
+//! has marked it.
 
 use std::io;
 
@@ -30,31 +29,31 @@ pub(in crate::engine) struct Existing {
 }
 
 impl Existing {
-    /// One that was just written.
+    /// The version in an uncommitted record.
     pub(super) fn of(record: &NewRecord) -> Self {
         let NewRecord { row, cookie, ts } = *record;
         Self { size: row.size, cookie, ts, is_committed: false }
     }
 }
 
-/// Why a record is no proof of anything.
+/// Why a record's header and trailer cannot be trusted.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RecordError {
-    /// The disk does not give its bytes.
+    /// The read failed.
     #[error(transparent)]
     Disk(#[from] io::Error),
-    /// They have another key.
+    /// The record has a different key.
     #[error("the needle's record is not at the offset stored in the volume index")]
     Other,
-    /// This is its head, and not all of it verifies.
+    /// The record has the right key, but does not verify. Holds its head.
     #[error("the needle's record in the volume file is corrupt")]
     Corrupt([u8; HEAD_LEN]),
 }
 
 impl Volume {
-    /// The newest version of `key`, committed or not; tombstones count, because their cookie still guards
-    /// the fid. Of one that cannot be read the cookie is that of the caller, unless what is left of
-    /// it says otherwise.
+    /// The newest version of `key`, committed or not. Tombstones count, because their cookie still
+    /// protects the fid. An unreadable record is assumed to have the caller's `cookie`, unless its
+    /// remains show another.
     pub(super) fn existing(&self, key: NeedleKey, cookie: Cookie) -> io::Result<Option<Existing>> {
         let located = {
             let published = self.published();
@@ -92,7 +91,7 @@ impl Volume {
     }
 }
 
-/// The version whose record this is, if all but the data verifies.
+/// Reads and verifies a record's head and tail, but not its data.
 pub(super) fn read_ends(
     volume: &Volume,
     key: NeedleKey,
@@ -117,8 +116,8 @@ pub(super) fn read_ends(
     Ok(Existing { size: record.size, cookie, ts: tail.ts, is_committed: true })
 }
 
-/// The cookie of a record that does not verify: `claimed`, if it differs in one bit and the record
-/// verifies with it.
+/// The cookie of a corrupt record: `claimed`, if that differs from the stored one in one bit and
+/// the record verifies with it.
 fn cookie_of(
     volume: &Volume,
     mut head: [u8; HEAD_LEN],
@@ -138,7 +137,6 @@ fn cookie_of(
     if verifies { claimed } else { stored }
 }
 
-/// Whether a head is that of `key`, but for one bit.
 fn has_key_within_one_bit(head: &[u8; HEAD_LEN], key: NeedleKey) -> bool {
     let [_, _, _, _, k0, k1, k2, k3, k4, k5, k6, k7, ..] = *head;
     let found = u64::from_be_bytes([k0, k1, k2, k3, k4, k5, k6, k7]);

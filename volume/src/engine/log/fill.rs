@@ -1,40 +1,41 @@
-//! Zeros behind the last record, while a volume is written to.
+//! Preallocation: zeros after the last record while a volume is being written.
 //!
-//! A sync that has to record a new length or new blocks writes the file system's own structures as
-//! well, which takes longer than writing the needles. So an append that outgrows the file writes
-//! zeros behind itself, and those that follow write over them. There are as many as was written
-//! since the volume last rested, up to a limit: a lone write costs little more, and a busy volume
-//! writes each byte about twice at most. At rest the zeros are cut off, so that the file is what other
-//! programs read. Zeros are no record (key 0 does not exist), so a start tells them from one.
+//! A sync that must record a new length or new blocks also writes file system metadata, which takes
+//! longer than the needles. So an append that extends the file writes zeros after itself, and later
+//! appends overwrite them. The amount equals what was written since the volume was last idle, up to
+//! a limit: a single write costs little extra, and a busy volume writes each byte about twice at
+//! most.
+//!
+//! The zeros are trimmed when the volume is idle, so that other programs can read the file. Key 0
+//! does not exist, so recovery cannot mistake them for a record.
 
 use std::io::{self, IoSlice};
 
 use crate::disk::{VolumeFile, read_exact_at};
 
-/// Zeros that are written at once, at most: as long as a sync hardly takes longer for them.
+/// The most zeros in one write. Up to this size they hardly lengthen the sync.
 const MAX_FILL_BYTES: u64 = 512 << 10;
-/// After an append this long, writing its bytes twice costs more than the file system's metadata.
+/// From this append size on, writing the bytes twice costs more than the metadata update.
 const UNFILLED_FROM_BYTES: u64 = 128 << 10;
-/// The file then ends at a multiple of this.
+/// Preallocation ends at a multiple of this.
 const PAGE_BYTES: u64 = 4 << 10;
-/// Zeros in memory, written as often as needed.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
-/// How far the file reaches behind its last record.
+/// How far the file is preallocated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::engine) struct FillAhead {
     filled_to: u64,
-    /// Where the first record since the last rest lies.
+    /// The offset of the first record since the last trim.
     busy_from: u64,
 }
 
 impl FillAhead {
-    /// For a file that ends at `len`, with its last record.
+    /// The state of a file whose last record ends at its length, `len`.
     pub(in crate::engine) fn at_rest(len: u64) -> Self {
         Self { filled_to: len, busy_from: len }
     }
 
-    /// How many zeros shall follow records that are to lie from `start` to `end`.
+    /// The number of zeros to write after records that span `start..end`.
     pub(super) fn zeros_after(&self, start: u64, end: u64) -> u64 {
         let appended = end.saturating_sub(start);
         if end <= self.filled_to || appended >= UNFILLED_FROM_BYTES {
@@ -45,18 +46,18 @@ impl FillAhead {
         target.next_multiple_of(PAGE_BYTES) - end
     }
 
-    /// Takes note of a file that is written up to `len`.
+    /// Records that the file is written up to `len`.
     pub(super) fn reaches(&mut self, len: u64) {
         self.filled_to = self.filled_to.max(len);
     }
 
-    /// Whether there is anything behind `end`.
+    /// Whether the file extends past `end`.
     pub(super) fn is_beyond(&self, end: u64) -> bool {
         self.filled_to > end
     }
 }
 
-/// Adds `len` zeros to what is written.
+/// Appends `len` zeros to a vectored write.
 pub(super) fn push_zeros(slices: &mut Vec<IoSlice<'_>>, mut len: u64) {
     while len > 0 {
         let piece = usize::try_from(len).unwrap_or(usize::MAX).min(ZEROS.len());
@@ -65,7 +66,7 @@ pub(super) fn push_zeros(slices: &mut Vec<IoSlice<'_>>, mut len: u64) {
     }
 }
 
-/// Where the zeros begin that a file of `len` bytes ends with; not below `from`.
+/// The offset at which the trailing zeros of a file of `len` bytes begin, but at least `from`.
 pub fn end_of_data(file: &dyn VolumeFile, from: u64, len: u64) -> io::Result<u64> {
     let mut buffer = vec![0; ZEROS.len()];
     let mut end = len;

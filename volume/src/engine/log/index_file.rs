@@ -1,8 +1,7 @@
-//! The `.idx` file: an append-only log of where needles are, a cache of what `.dat` says.
+//! The `.idx` file: an append-only log of needle locations, and only a cache of `.dat`.
 //!
-//! Its rows are written after the records they speak of are durable, and are themselves synced
-//! only at checkpoints. The running checksum lets a restart tell an intact prefix from a damaged
-//! one without reading `.dat`.
+//! Rows are written after their records are durable, and are synced only at checkpoints. A running
+//! checksum lets recovery validate the checkpointed prefix without reading `.dat`.
 
 use std::{
     io::{self, IoSlice},
@@ -23,11 +22,11 @@ use crate::{
 /// Rows are loaded in pieces of this many, so that a large index needs no buffer of its size.
 const ROWS_PER_READ: usize = 1 << 16;
 
-/// An index file and its end.
+/// An index file, with the length and the checksum of its rows.
 #[derive(Debug)]
 pub struct IndexFile {
-    /// Closed between a checkpoint and the next append: a process may have so many files open, and most
-    /// volumes rest.
+    /// Closed from a checkpoint until the next append: file descriptors are limited, and most
+    /// volumes are idle.
     file: Option<Arc<dyn VolumeFile>>,
     width: OffsetWidth,
     len: u64,
@@ -35,18 +34,19 @@ pub struct IndexFile {
 }
 
 impl IndexFile {
-    /// The index in `file` up to `len`, whose CRC-32C is `crc`; what lies behind is written over by
-    /// what is appended, and goes with [`IndexFile::trim`].
+    /// The index in the first `len` bytes of `file`, whose CRC-32C is `crc`. Later bytes are
+    /// overwritten by appends, or removed by [`IndexFile::trim`].
     pub fn over(file: Arc<dyn VolumeFile>, width: OffsetWidth, len: u64, crc: u32) -> Self {
         Self { file: Some(file), width, len, crc }
     }
 
-    /// Closes the file. All rows are durable: [`IndexFile::sync`] does nothing until it is open again.
+    /// Closes the file, whose rows must be durable. [`IndexFile::sync`] does nothing until it is
+    /// reopened.
     pub fn close(&mut self) {
         self.file = None;
     }
 
-    /// Opens the file of `volume` again if it was closed.
+    /// Reopens the index of `volume` if it was closed.
     pub fn reopen(&mut self, volume: &Volume) -> io::Result<()> {
         if self.file.is_none() {
             let path = volume.name.idx(volume.dir.path());
@@ -61,7 +61,7 @@ impl IndexFile {
         })
     }
 
-    /// Cuts off what lies behind the last row.
+    /// Truncates the file after the last row.
     pub fn trim(&self) -> io::Result<()> {
         let file = self.file()?;
         if file.len()? == self.len { Ok(()) } else { file.truncate(self.len) }
@@ -78,7 +78,7 @@ impl IndexFile {
         Ok(())
     }
 
-    /// The row that `count` rows come behind, itself counted.
+    /// The `count`-th row from the end; 1 is the last.
     pub fn row_before_end(&self, count: u64) -> io::Result<IndexRow> {
         let mut bytes = vec![0; self.width.row_len()];
         let behind = count.saturating_mul(bytes.len() as u64);
@@ -87,7 +87,8 @@ impl IndexFile {
         IndexRow::parse(&bytes, self.width).ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
-    /// The index without its last `count` rows, cut off, and the map and counters that it then gives.
+    /// Truncates the last `count` rows. Returns the map, the index and the counters of the
+    /// remaining ones.
     pub fn without_last(&self, count: u64) -> io::Result<(NeedleMap, Self, Counters)> {
         let (mut loader, mut counters) = (Loader::default(), Counters::default());
         let len = self.len.saturating_sub(count.saturating_mul(self.width.row_len() as u64));
@@ -123,8 +124,8 @@ impl IndexFile {
     }
 }
 
-/// Reads the rows in `range` of `file`, in order, until one cannot be read. Returns where the last of
-/// them ends and their CRC-32C.
+/// Reads the rows in `range` in order, up to the first invalid one. Returns the offset after the
+/// last valid row, and the CRC-32C of the valid rows.
 pub fn load_rows(
     file: &dyn VolumeFile,
     width: OffsetWidth,

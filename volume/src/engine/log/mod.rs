@@ -1,11 +1,17 @@
-//! How writes become durable: append → sync → index → visible → answer, in that order always.
+//! A volume's log, and the commit path that makes writes durable.
 //!
-//! - `queue`, `waiting`, `thread`: what waits to be written, and the thread that commits it.
-//! - `judge`: which writes pass, against the newest state. `commit`: the steps of the replica. `tail`:
-//!   what they do to the files. `pending`: what is not committed yet.
-//! - `snapshot`: all of it, for a server that is given a copy. `parcel`: what goes to other members.
-//! - `volume_log`: the `Log` that the thread owns while it works. `checkpoint`: what a start reads.
-//! - `append_records`, `fill`, `index_file`, [`sidecar`]: the files. `mend`: a record that the disk gives wrong.
+//! The order is always fence, append, sync, index, publish, acknowledge. A write passes through:
+//!
+//! 1. `queue`: the inbox of the volume's writer `thread`, which takes writes in batches
+//!    (`batching`).
+//! 2. `validate`: checks each `write` against the `existing` version of its needle, and encodes it.
+//! 3. `commit`: steps the state machine of [`crate::replica`], and executes its actions.
+//! 4. `tail`: those actions. It writes the records (`append`, `fill`), hands them to the other
+//!    members (`outbox`), syncs, and publishes them to the map and the `index_file`.
+//! 5. `pending`: holds the records and their clients until every member has acknowledged.
+//!
+//! `volume_log` is the state that all of these share. `checkpoint` stores it in the [`sidecar`].
+//! `snapshot` exposes the files for a transfer, and `repair` overwrites a corrupt record.
 
 mod append;
 mod batching;

@@ -1,8 +1,9 @@
-//! What a member of a volume sends to another one.
+//! The outbox, through which volumes hand network work to `replication`: messages to other members,
+//! file transfers and needle repairs.
 //!
-//! A volume's thread must never wait for the network, so the channels have no capacity of their own and the
-//! limits are counted here. Each line and the suspects that reads report have one. Other errands arise once
-//! per line, repair attempt or scrub, and their receiver never waits.
+//! A writer thread must never wait for the network, so the channels are unbounded and the limits
+//! are counted here: one for each send queue, and one for the suspect needles that reads report.
+//! Other jobs arise once per send queue, repair attempt or scrub, and their receiver never blocks.
 
 use std::{
     collections::HashMap,
@@ -20,45 +21,48 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{disk::VolumeFile, replica::Message};
 
-/// Parcels that wait on one line. A repair queues one for each epoch that the other replica missed.
+/// The limit of one send queue. A catch-up queues one message for each epoch that the other replica
+/// missed.
 const MAX_QUEUED_MESSAGES: usize = 64 << 10;
-/// Suspect needles that wait to be verified. Others are reported again by their next read or scrub.
+/// The limit of suspect needles awaiting verification. Others are reported again by their next read
+/// or scrub.
 const MAX_SUSPECTS: usize = 1_024;
 
-/// A message, and where its records lie if it brings any.
+/// A replication message to send, and the location of its records if it has any.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
     pub message: Message,
     pub records: Option<Records>,
 }
 
-/// Records in a volume file: the same bytes on every copy.
+/// A range of records in a volume file. Their bytes are identical on every replica.
 #[derive(Clone, Debug)]
 pub struct Records {
     pub dat: Arc<dyn VolumeFile>,
     pub range: Range<u64>,
 }
 
-/// What one volume has to tell one server, in order. Whoever drops it lost what was in it: the volume
-/// then needs a new epoch.
+/// The ordered messages of one volume to one server. Dropping it loses them, and the volume then
+/// needs a new epoch.
 #[derive(Debug)]
 pub struct SendQueue {
     pub volume: VolumeId,
     pub to: ServerId,
+    /// The queued messages.
     pub parcels: UnboundedReceiver<Outgoing>,
     pub(crate) backlog: Arc<Backlog>,
 }
 
-/// How far the receiver of a line lags.
+/// The length of a send queue.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     queued: AtomicUsize,
-    /// Cancelled when a parcel was dropped because the line was full.
+    /// Cancelled when a message was dropped because the queue was full.
     pub(crate) overflow: CancellationToken,
 }
 
 impl Backlog {
-    /// A parcel was taken from the line.
+    /// Counts a message that was taken from the queue.
     pub(crate) fn release(&self) {
         self.queued.fetch_sub(1, Ordering::Relaxed);
     }
@@ -70,19 +74,20 @@ struct QueueSender {
     backlog: Arc<Backlog>,
 }
 
-/// What is to be done between servers.
+/// Work that involves another server.
 #[derive(Debug)]
 pub enum Job {
-    /// To carry these parcels.
+    /// Send the messages of this queue.
     Carry(SendQueue),
-    /// To copy the whole volume from a server, and put that in the place of the copy here.
+    /// Replace the local replica by a transfer of the whole volume from a server.
     Copy { volume: VolumeId, from: ServerId },
-    /// To take records from another copy where the disk here gives wrong ones: those that are known, and
-    /// this needle's if it is one.
+    /// Repair corrupt records from another replica: the known ones, and `suspect` if it proves
+    /// corrupt.
     Mend { volume: VolumeId, suspect: Option<NeedleKey> },
 }
 
-/// Takes errands of all volumes. It never waits: parcels are places in files, not their bytes.
+/// Accepts jobs from all volumes. It never blocks, and holds little memory: messages refer to
+/// records by their file range.
 #[derive(Debug)]
 pub struct Outbox {
     queues: Mutex<HashMap<(VolumeId, ServerId), QueueSender>>,
@@ -91,29 +96,32 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// An empty one, and where its errands come out.
+    /// An empty outbox, and the receiver of its jobs.
     pub fn new() -> (Self, UnboundedReceiver<Job>) {
         let (jobs, receiver) = unbounded_channel();
         (Self { queues: Mutex::default(), suspects: AtomicUsize::new(0), jobs }, receiver)
     }
 
-    /// Nobody takes errands once the server stops.
+    /// Requests a file transfer. The job is dropped if the server is stopping.
     pub(super) fn request_transfer(&self, volume: VolumeId, from: ServerId) {
         drop(self.jobs.send(Job::Copy { volume, from }));
     }
 
-    /// The same.
+    /// Requests a repair of corrupt needles. The job is dropped if the server is stopping, or if
+    /// too many suspects are waiting.
     pub fn mend(&self, volume: VolumeId, suspect: Option<NeedleKey>) {
         if suspect.is_none() || reserve(&self.suspects, MAX_SUSPECTS) {
             drop(self.jobs.send(Job::Mend { volume, suspect }));
         }
     }
 
-    /// The suspect of an [`Job::Mend`] was verified.
+    /// Frees the slot of a [`Job::Mend`] whose suspect has been verified.
     pub(crate) fn release_suspect(&self) {
         self.suspects.fetch_sub(1, Ordering::Relaxed);
     }
 
+    /// Adds a message to the send queue of this volume and server, and creates the queue if there
+    /// is none.
     pub(super) fn send(&self, volume: VolumeId, to: ServerId, outgoing: Outgoing) {
         let mut queues = self.queues.lock();
         let sent = match queues.get(&(volume, to)) {
@@ -122,7 +130,7 @@ impl Outbox {
                 queue.parcels.send(outgoing).map_err(|unsent| unsent.0)
             }
             Some(queue) => {
-                // As if its connection broke: the volume gets a new epoch.
+                // Handled like a broken connection: the volume gets a new epoch.
                 queue.backlog.overflow.cancel();
                 queues.remove(&(volume, to));
                 return;
@@ -140,7 +148,7 @@ impl Outbox {
     }
 }
 
-/// Counts one more, unless that would exceed `limit`.
+/// Increments `count` unless it has reached `limit`. Returns whether it did.
 fn reserve(count: &AtomicUsize, limit: usize) -> bool {
     let next = |count| (count < limit).then_some(count + 1);
     count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok()

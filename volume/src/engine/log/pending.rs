@@ -1,7 +1,7 @@
-//! Records that are in the file and not committed yet, and who waits for them.
+//! Records that are appended but not committed, and the clients that wait for them.
 //!
-//! With one copy that is a matter of one sync. With several the others have to store them first, and
-//! when one of those is lost meanwhile, the masters have to begin a new epoch.
+//! With one replica they are pending for one sync. With several they wait for every member's
+//! acknowledgement, or, if a member fails, for the masters to begin a new epoch.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -15,14 +15,14 @@ use crate::format::{IndexRow, Offset};
 
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Pending {
-    /// In the order of the log.
+    /// In log order.
     records: VecDeque<NewRecord>,
-    /// Since when the first of them waits.
+    /// When the oldest record was first seen waiting.
     since: Option<BootTime>,
     waiters: VecDeque<Waiter>,
 }
 
-/// A record that is in the file.
+/// An appended record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NewRecord {
     pub(super) row: IndexRow,
@@ -32,7 +32,7 @@ pub(super) struct NewRecord {
 
 #[derive(Debug)]
 struct Waiter {
-    /// It is answered once every record before this index is committed.
+    /// The client gets its outcome once every record before this index is committed.
     until: LogIndex,
     client: Client,
     outcome: Outcome,
@@ -51,7 +51,7 @@ impl Pending {
         self.records.extend(records);
     }
 
-    /// How long the first record has been waiting, as far as was looked.
+    /// How long the oldest record has waited, counted from the first call that saw it.
     pub(super) fn waits_for(&mut self, now: BootTime) -> Duration {
         if self.records.is_empty() {
             self.since = None;
@@ -60,12 +60,12 @@ impl Pending {
         now.since(*self.since.get_or_insert(now))
     }
 
-    /// Has a client wait for what its outcome rests on.
+    /// Holds back a client's outcome until the records before `until` are committed.
     pub(super) fn wait(&mut self, until: LogIndex, client: Client, outcome: Outcome) {
         self.waiters.push_back(Waiter { until, client, outcome });
     }
 
-    /// Gives the first records away, which are committed.
+    /// Removes the oldest `count` records, which are now committed.
     pub(super) fn take(&mut self, count: usize) -> impl Iterator<Item = NewRecord> + '_ {
         if count > 0 {
             self.since = None;
@@ -73,21 +73,21 @@ impl Pending {
         self.records.drain(..count.min(self.records.len()))
     }
 
-    /// Takes note that the records were moved, from one place on to another.
+    /// Adjusts the offsets after a compaction moved the pending records from `from` to `to`.
     pub(in crate::engine) fn moved(&mut self, from: u64, to: u64) {
         for record in &mut self.records {
             let offset = record.row.offset.as_bytes() - from + to;
-            // The file became shorter.
+            // The new offset is lower, so it is representable.
             record.row.offset = Offset::from_bytes(offset).unwrap_or_default();
         }
     }
 
-    /// Forgets all but the first records.
+    /// Keeps only the oldest `count` records.
     pub(super) fn truncate(&mut self, count: usize) {
         self.records.truncate(count);
     }
 
-    /// Those who wait for nothing from `end` on, and what they are told.
+    /// Removes the clients that wait only for records before `end`, and returns their outcomes.
     pub(super) fn take_committed_waiters(
         &mut self,
         end: LogIndex,
@@ -96,7 +96,7 @@ impl Pending {
         self.waiters.drain(..count).map(|waiter| (waiter.client, waiter.outcome))
     }
 
-    /// Those who wait for records from `end` on.
+    /// Removes the clients that wait for a record at or after `end`.
     pub(super) fn take_waiters_after(
         &mut self,
         end: LogIndex,

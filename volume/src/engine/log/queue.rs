@@ -1,4 +1,4 @@
-//! What waits to be written to a volume.
+//! The inbox of a volume's writer thread: clients' writes, and messages from other members.
 
 use std::time::Duration;
 
@@ -12,11 +12,12 @@ use super::{
 };
 use crate::replica::Message;
 
-/// Writes that may wait for one volume. Their bytes are bounded where they were received.
+/// The queue limit, in writes. Their bytes are limited by the upload budget.
 const MAX_QUEUED: usize = 16 << 10;
-/// Messages of other members that may wait: those that come while one sync lasts.
+/// The limit of queued replication messages: enough for those that arrive during one sync.
 const MAX_INCOMING: usize = 32;
 
+/// The result of one write.
 pub type Outcome = Result<Written, WriteError>;
 
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ pub struct Queue {
 struct QueueState {
     waiting: Waiting,
     incoming: Vec<Incoming>,
-    /// While the thread sleeps: how many writes shall wake it.
+    /// While the thread sleeps: the number of queued writes at which to wake it.
     wakes_at: Option<usize>,
     has_thread: bool,
     is_closed: bool,
@@ -42,34 +43,35 @@ pub(super) struct Queued {
     pub(super) at: BootTime,
 }
 
-/// Who waits for a write.
+/// The reply channel of a waiting client.
 pub(in crate::engine) type Client = Reply<Outcome>;
 
-/// What another member of the volume said.
+/// A replication message from another member of the volume.
 #[derive(Debug)]
 pub struct Incoming {
     pub from: ServerId,
     pub message: Message,
-    /// The records that came with it.
+    /// The records that accompany a batch.
     pub records: Option<RecordBytes>,
 }
 
-/// What comes next for the thread.
+/// The writer thread's next piece of work.
 pub(super) enum Next {
     Batch(Vec<Queued>),
     Incoming(Vec<Incoming>),
-    /// Nothing came for a while.
+    /// The idle timeout has passed.
     Rest,
+    /// The queue is closed and empty.
     End,
 }
 
-/// A write that was not queued: too much waits, or the volume is closed.
+/// A write or message was rejected: the queue is full or closed, or no thread could be started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot queue the write: the volume is not accepting more writes at the moment")]
 pub struct NotQueued;
 
 impl Queue {
-    /// Adds a write, and a thread if there is none.
+    /// Queues a write, and starts the writer thread if none is running.
     pub(super) fn push(
         &self,
         queued: Queued,
@@ -92,7 +94,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Adds what another member said; an error if there is no thread to take it.
+    /// Queues a replication message. Fails if the queue is closed or no thread can be started.
     pub(super) fn push_incoming(
         &self,
         incoming: Incoming,
@@ -109,19 +111,20 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether it takes nothing more.
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().is_closed
     }
 
+    /// The receiver checks this before it queues a message, which gives the sender backpressure.
     pub(in crate::engine) fn can_take_incoming(&self) -> bool {
         self.state.lock().incoming.len() < MAX_INCOMING
     }
 
-    /// Waits for `expected` writes, but no longer than `delay`; then for any, up to `idle`.
+    /// Waits up to `delay` for `expected` writes, and if nothing is queued then, up to `idle` for
+    /// anything. Replication messages go before writes.
     pub(super) fn next(&self, expected: usize, delay: Duration, idle: Duration) -> Next {
         let mut state = self.state.lock();
-        // One sleep for all that are expected, so that the first of them does not wake it alone.
+        // A single sleep for all expected writes, so that the first one does not cause a wakeup.
         self.sleep(&mut state, expected, delay);
         if state.waiting.is_empty() && state.incoming.is_empty() {
             self.sleep(&mut state, 1, idle);
@@ -135,7 +138,7 @@ impl Queue {
         Next::Batch(state.waiting.take_batch())
     }
 
-    /// Sleeps until `wanted` writes wait, but no longer than `limit`.
+    /// Sleeps until `wanted` writes or any message are queued, the queue closes, or `limit` passes.
     fn sleep(&self, state: &mut MutexGuard<'_, QueueState>, wanted: usize, limit: Duration) {
         state.wakes_at = Some(wanted);
         let is_early = |state: &mut QueueState| {
@@ -145,7 +148,7 @@ impl Queue {
         state.wakes_at = None;
     }
 
-    /// Whether the thread is there and has nothing to do.
+    /// Whether the writer thread is running, and asleep with no write queued.
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.wakes_at.is_some() && state.waiting.is_empty() && !state.is_closed
@@ -155,7 +158,7 @@ impl Queue {
         self.state.lock().waiting.len()
     }
 
-    /// The thread ends, unless something was queued meanwhile.
+    /// Lets the thread exit, unless something was queued meanwhile. Returns whether it may.
     pub(super) fn try_end(&self) -> bool {
         let mut state = self.state.lock();
         let may_end = state.waiting.is_empty() && state.incoming.is_empty();
@@ -166,8 +169,8 @@ impl Queue {
         may_end
     }
 
-    /// The thread broke off. What waits is dropped, which tells its clients that the outcome is
-    /// unknown.
+    /// Closes the queue after a panic. Dropping the queued writes tells their clients that the
+    /// outcome is unknown.
     pub(super) fn abandon(&self) {
         let mut state = self.state.lock();
         state.waiting.clear();
@@ -177,7 +180,7 @@ impl Queue {
         self.wake.notify_all();
     }
 
-    /// Takes nothing more, and waits until all that was queued is answered.
+    /// Closes the queue, and waits until the thread has processed all of it and exited.
     pub(super) fn drain(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;

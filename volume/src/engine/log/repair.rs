@@ -1,5 +1,5 @@
-//! Writing a record anew in its place, where the disk gives wrong bytes. Its bytes are the same on every
-//! copy.
+//! Repairs a corrupt record in place. A record's bytes are identical on every replica, so any
+//! intact one can overwrite it.
 
 use std::io;
 
@@ -18,19 +18,20 @@ use dulse_shared::{
     wire::Epoch,
 };
 
-/// What is known of a record that does not verify.
+/// Identifies a corrupt record to other replicas.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BadRecord {
     pub key: NeedleKey,
     /// Its length in bytes.
     pub len: u64,
-    /// When it was written, if it still says so: that tells it from other versions.
+    /// Its timestamp, if still readable, which identifies the version.
     pub ts: Option<Ts>,
-    /// The epoch of its copy. Without a time only members of the same epoch know which version it is.
+    /// The epoch of its replica. Without a timestamp, only members of the same epoch know which
+    /// version is meant.
     pub epoch: Epoch,
 }
 
-/// The record of a needle, if the disk gives wrong bytes.
+/// Verifies a needle from the disk, and describes its record if that is corrupt or unreadable.
 pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
     volume.scrub_needles(&[key], &|_| true);
     let found = volume.locate(key)?;
@@ -40,7 +41,7 @@ pub fn bad_record(volume: &Volume, key: NeedleKey) -> Option<BadRecord> {
     is_bad.then_some(BadRecord { key, len, ts, epoch })
 }
 
-/// Where the same record lies here, if all of it verifies.
+/// Locates the same version of the record in this replica, if it is intact here.
 pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Records>> {
     let BadRecord { key, len, ts, epoch } = *bad;
     let Some(found) = volume.locate(key) else { return Ok(None) };
@@ -57,10 +58,11 @@ pub fn intact_record(volume: &Volume, bad: &BadRecord) -> io::Result<Option<Reco
     Ok(is_same.then(|| Records { dat: found.dat.clone(), range: start..end }))
 }
 
-/// Writes `record` over one that does not verify; whether it does now.
+/// Overwrites a corrupt record with `record`. Returns whether the needle is no longer corrupt.
 pub fn repair_record(volume: &Volume, bad: &BadRecord, record: &RecordBytes) -> io::Result<bool> {
     {
-        // Nothing is cut off or appended meanwhile, and nobody else's failed sync is taken for this one.
+        // The lock excludes appends and truncations, and keeps this sync's error apart from that of
+        // another write.
         let mut log = volume.log();
         let Some(found) = volume.locate(bad.key) else { return Ok(true) };
         let is_bad = volume.scrubbed().has_bad_needle_at(found.place());

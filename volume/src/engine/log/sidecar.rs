@@ -1,9 +1,8 @@
-//! The sidecar: what a volume's plain files cannot say.
+//! The sidecar: a volume's metadata that the SeaweedFS-compatible files have no place for.
 //!
-//! `<base>.dulse` is one line of JSON and one line with its CRC-32C, replaced whole. It says whose
-//! volume it is, which configuration this copy accepted (its epoch is the fence), in which epochs the
-//! log was written, and up to where `.dat` and `.idx` were verified and synced. A sidecar that cannot
-//! be read counts as absent.
+//! `<base>.dulse` is one line of JSON and one line with its CRC-32C, and is replaced atomically. It
+//! records the cluster, the last accepted configuration (whose epoch is the fence), the epoch
+//! history of the log, and the checkpoint. An invalid sidecar counts as absent.
 
 use std::{io, path::Path};
 
@@ -20,8 +19,8 @@ use crate::{
     replica::EpochHistory,
 };
 
-/// The format that is written. Format 1 lacks what has a default here; a higher one is another
-/// program's, and the volume is then not opened.
+/// The format that is written. Format 1 lacks the fields that have defaults. A higher format comes
+/// from a newer release, and the volume is then not opened.
 const SIDECAR_VERSION: u32 = 2;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -31,38 +30,39 @@ pub struct Sidecar {
     pub config: VolumeConfig,
     #[serde(default)]
     pub history: EpochHistory,
-    /// The time of all its needles is over: it never takes writes again.
+    /// Whether the TTL of every needle has passed. The volume then never accepts writes again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_expired: bool,
     #[serde(flatten)]
     pub file: FileFacts,
-    /// What holds instead once a compaction's files have taken the place of the old ones.
+    /// Replaces `file` once a compaction's output has been swapped in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<FileFacts>,
 }
 
-/// What a sidecar says of one `.dat`, which is known by its compaction revision.
+/// The sidecar's entry for one `.dat` file, which is identified by its compaction revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct FileFacts {
     #[serde(rename = "generation")]
     pub revision: u16,
-    /// Records from this offset on were written here and have sums in their padding.
+    /// Records from this offset on were written by dulse, and have checksums in their padding.
     pub own_from: u64,
-    /// Where the log begins in it; before that lies what a compaction kept.
+    /// Where the log begins. The records before it are those that a compaction kept.
     #[serde(default)]
     pub log: LogStart,
     pub checkpoint: Checkpoint,
 }
 
 impl FileFacts {
-    /// Whether an index that fits the checkpoint is that of this file. Any index fits an empty one, and those
-    /// from before a compaction speak of another file. That of a copy is asked only about bad records.
+    /// Whether an index that matches the checkpoint certainly belongs to this file. Any index
+    /// matches an empty checkpoint, including one from before a compaction, which describes another
+    /// file. The index of a transferred file is consulted only about corrupt records.
     pub fn know_their_index(&self) -> bool {
         self.checkpoint.idx_len > 0 || (self.revision == 0 && !self.checkpoint.is_of_copy())
     }
 }
 
-/// A place in the file and in the log.
+/// The file offset and the log index of the log's first record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LogStart {
     pub offset: u64,
@@ -74,7 +74,7 @@ pub struct LogStart {
 pub struct Checkpoint {
     /// Bytes of `.dat` covered.
     pub dat_len: u64,
-    /// The index of the record that begins there.
+    /// The log index of the record at `dat_len`.
     #[serde(default)]
     pub index: LogIndex,
     /// Bytes of `.idx` covered.
@@ -82,33 +82,34 @@ pub struct Checkpoint {
     /// CRC-32C of those bytes of `.idx`.
     pub idx_crc32c: u32,
     pub live_needles: u64,
-    /// Bytes of their records.
+    /// Total length of the live records.
     pub live_bytes: u64,
     /// Needles overwritten or deleted.
     pub garbage_needles: u64,
-    /// The highest stamp covered.
+    /// The highest timestamp covered.
     pub max_ts: Ts,
     /// Seconds since 1970 of the last write covered; 0 if there was none.
     pub modified_at_secs: u64,
 }
 
-/// What a sidecar file holds.
+/// The result of reading a sidecar file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Found {
     Sidecar(Box<Sidecar>),
-    /// None that can be read, and why, if there is a file.
+    /// There is no valid sidecar. Holds the reason if a file exists.
     Absent(Option<String>),
-    /// One of a newer program.
+    /// The sidecar has this newer format.
     Newer(u32),
 }
 
 impl Checkpoint {
-    /// Of a file from another server, whose index came with it. It fits no index, so that all of the file is
-    /// read.
+    /// The checkpoint of a file that was transferred from another server together with its index.
+    /// It matches no index, which forces recovery to scan the whole file.
     pub fn of_copy(dat_len: u64) -> Self {
         Self { dat_len, idx_crc32c: 1, ..Self::default() }
     }
 
+    /// Whether this is the checkpoint of a transferred file: see [`Checkpoint::of_copy`].
     pub fn is_of_copy(&self) -> bool {
         *self == Self::of_copy(self.dat_len)
     }
@@ -136,14 +137,14 @@ impl Checkpoint {
 }
 
 impl Sidecar {
-    /// One that speaks of a single file.
+    /// A sidecar with no epoch history and no compaction in progress.
     pub fn new(cluster: ClusterId, config: VolumeConfig, file: FileFacts) -> Self {
         let history = EpochHistory::default();
         let (version, has_expired) = (SIDECAR_VERSION, false);
         Self { version, cluster, config, history, has_expired, file, next: None }
     }
 
-    /// What it says of the `.dat` with this compaction revision, if anything.
+    /// The entry for the `.dat` with this compaction revision, if any.
     pub fn facts_of(&self, revision: u16) -> Option<FileFacts> {
         [Some(self.file), self.next].into_iter().flatten().find(|file| file.revision == revision)
     }
@@ -176,7 +177,7 @@ impl Sidecar {
         }
     }
 
-    /// In format 1 records were not counted: its log begins behind the checkpoint.
+    /// Converts format 1, which had no log indexes: its log begins at the checkpoint.
     fn upgraded(mut self) -> Self {
         if self.version == 1 {
             for file in std::iter::once(&mut self.file).chain(&mut self.next) {
@@ -187,7 +188,7 @@ impl Sidecar {
         self
     }
 
-    /// What the sidecar of this volume holds.
+    /// Reads a volume's sidecar. One that belongs to another volume counts as absent.
     pub fn read(disk: &dyn Disk, dir: &Path, name: &VolumeName) -> io::Result<Found> {
         let bytes = read_small_file(disk, &name.sidecar(dir))?;
         let found = bytes.map_or(Found::Absent(None), |bytes| Self::decode(&bytes));

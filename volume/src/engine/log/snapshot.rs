@@ -1,4 +1,4 @@
-//! A whole volume as it is at one moment, for a server that is given a copy of it.
+//! A point-in-time view of a volume's files, for a transfer to another replica or to a backup.
 
 use std::{io, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::{
     replica::LogExtent,
 };
 
-/// What is to be known of the files beside their bytes.
+/// The metadata that accompanies the transferred files.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Snapshot {
     /// Lengths of the files, in bytes.
@@ -26,7 +26,8 @@ pub struct Snapshot {
     pub is_large: bool,
     pub file: FileFacts,
     pub log: LogExtent,
-    /// Records that were written anew in their places: a copy from before may have them wrong.
+    /// The number of records that were repaired in place. An earlier transfer may hold their corrupt
+    /// bytes.
     #[serde(default)]
     pub mended: u64,
 }
@@ -46,7 +47,8 @@ impl Snapshot {
 
     fn of(volume: &Volume, log: &Log) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
         let published = volume.published();
-        // A record that does not verify stays where it is: all copies have as many.
+        // Corrupt records are transferred in place, so that all replicas have the same number of
+        // records.
         let checkpoint = Checkpoint::of_copy(log.end);
         let (revision, own_from) = (published.revision, published.own_from);
         let snapshot = Self {
@@ -67,7 +69,8 @@ impl Snapshot {
 }
 
 impl Volume {
-    /// The volume at this moment, and its files: their bytes up to those lengths stay as they are.
+    /// A snapshot, and the `.dat` and `.idx` files. Appends do not change their bytes up to the
+    /// snapshot's lengths.
     pub fn snapshot(&self) -> io::Result<(Snapshot, [Arc<dyn VolumeFile>; 2])> {
         Snapshot::of(self, &self.log())
     }
@@ -79,7 +82,8 @@ impl Log {
         self.pending.records().map(|record| record.row)
     }
 
-    /// The index and the place of the first record that `other` does not share, if both logs show it.
+    /// The log index and the location of the first record that `other` does not share, if both logs
+    /// reach back that far.
     pub(in crate::engine) fn divergence_from(
         &mut self,
         volume: &Volume,

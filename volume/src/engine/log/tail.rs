@@ -1,5 +1,6 @@
-//! The end of a volume's file: records are written there, become visible once they are committed, are
-//! sent to other members, or are cut off.
+//! Operations on the tail of the log: append, sync, publish, send to other members, and truncate.
+//!
+//! Each executes one action of [`crate::replica`], and `commit` calls them in its order.
 
 use std::{io, ops::Range};
 
@@ -22,7 +23,8 @@ use crate::{
 };
 
 impl Log {
-    /// Writes records behind the last one; the first of them gets the index `first`.
+    /// Appends the payload's records, starting at log index `first`. They stay pending until they
+    /// are committed. Replicated records are read back and verified.
     pub(super) fn append(
         &mut self,
         volume: &Volume,
@@ -65,7 +67,8 @@ impl Log {
         Ok(())
     }
 
-    /// Has readers know which needles have newer versions, from the pending record `number` on.
+    /// Tells readers which needles have an uncommitted version, starting at position `number` in
+    /// `pending`.
     fn publish_uncommitted(&self, volume: &Volume, number: usize) {
         let first = self.indexed.0 + number as u64;
         let newer = self.pending.records().skip(number).zip(first..).map(|(record, index)| {
@@ -74,7 +77,7 @@ impl Log {
         volume.published.write().newer.extend(newer);
     }
 
-    /// Writes records from the end of the log to `end`.
+    /// Writes records from the log's current end up to `end`, and rolls back on failure.
     fn write_records(
         &mut self,
         volume: &Volume,
@@ -93,8 +96,8 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts a short or failed write off again. If that works nothing was stored; if not, the volume
-    /// has failed.
+    /// Truncates a partial or failed append. If that succeeds, nothing was stored; otherwise the
+    /// volume fails.
     fn roll_back(&mut self, volume: &Volume, error: AppendError) -> Failure {
         let (error, failure) = match error {
             AppendError::Volume(error) if is_out_of_space(&error) => (error, Failure::NoRoom),
@@ -115,8 +118,8 @@ impl Log {
         failure
     }
 
-    /// The records that were just written up to `end`, verified: another server may have read them
-    /// wrong.
+    /// Reads back and verifies the `count` replicated records that end at `end`: the sender may
+    /// have read them from a corrupt file.
     fn read_back(&self, volume: &Volume, end: u64, count: u64) -> io::Result<Vec<NewRecord>> {
         let (start, dat) = (self.end, volume.published().dat.clone());
         let mut scanner = Scanner::new(&*dat, volume.version(), start, start, end);
@@ -138,7 +141,7 @@ impl Log {
         )))
     }
 
-    /// Makes everything durable that was appended.
+    /// Makes all appended records durable. A failure fails the volume.
     pub(super) fn sync(&self, volume: &Volume) -> Result<(), Failure> {
         let before_sync = volume.clock().boot();
         let dat = volume.published().dat.clone();
@@ -157,7 +160,8 @@ impl Log {
         Ok(())
     }
 
-    /// Enters the records before `end` into index, map and counters, and answers who waited for them.
+    /// Makes the committed records before `end` visible: adds them to the index, the map and the
+    /// counters, and queues the responses to their clients.
     pub(super) fn publish(&mut self, volume: &Volume, end: LogIndex) {
         let count = usize::try_from(end.0.saturating_sub(self.indexed.0)).unwrap_or(usize::MAX);
         if count == 0 {
@@ -191,7 +195,7 @@ impl Log {
         self.responses.extend(self.pending.take_committed_waiters(end));
     }
 
-    /// Sends a message, with its records if it is to bring any.
+    /// Queues a message in the outbox. A batch refers to its records by their range in the file.
     pub(super) fn send(
         &mut self,
         volume: &Volume,
@@ -216,7 +220,7 @@ impl Log {
         Ok(())
     }
 
-    /// Where the record with this index begins. The rows of the index are in the order of the log.
+    /// The file offset of the record with this log index. Index rows are in log order.
     pub(super) fn offset_of(&mut self, volume: &Volume, index: LogIndex) -> io::Result<u64> {
         if index >= self.indexed {
             let number = usize::try_from(index.0 - self.indexed.0).unwrap_or(usize::MAX);
@@ -228,7 +232,7 @@ impl Log {
         Ok(row.offset.as_bytes())
     }
 
-    /// Cuts the log off before the record `end`: the others do not have it, so nobody was told of it.
+    /// Truncates the log at `end`. Later records were never replicated, so none was acknowledged.
     pub(super) fn truncate(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
         self.truncate_files(volume, end).map_err(|error| {
             volume.fail("truncating unreplicated records", &error);
@@ -254,7 +258,8 @@ impl Log {
         Ok(())
     }
 
-    /// If no copy kept running it may be the newest one that is cut.
+    /// Saves the truncated bytes to the trash. If no replica kept running, the one that is
+    /// truncated may have had the newest data.
     fn save_truncated(&self, volume: &Volume, len: u64) -> io::Result<()> {
         let dat = volume.published().dat.clone();
         let mut bytes = FileRange::new(&*dat, len..self.end);
@@ -269,8 +274,9 @@ impl Log {
         Ok(())
     }
 
-    /// Takes the records from `end` on, at `len`, out of index and map. A start has entered all that it
-    /// found, and nobody reads here until the masters have counted in this run of the server.
+    /// Removes the records from log index `end`, at file offset `len`, from the index and the map.
+    /// Recovery indexes every record that it finds, committed or not. No read has seen them,
+    /// because this replica serves none until an epoch includes this run of the server.
     fn unpublish(&mut self, volume: &Volume, end: LogIndex, len: u64) -> io::Result<()> {
         self.idx.reopen(volume)?;
         let (map, idx, mut counters) = self.idx.without_last(self.indexed.0 - end.0)?;
@@ -280,7 +286,7 @@ impl Log {
         (published.map, published.counters) = (map, counters);
         (published.end, published.log_end) = (len, end);
         drop(published);
-        // Before the file is cut: no checkpoint may cover what is gone.
+        // Before the file is truncated, so that no checkpoint covers missing records.
         self.write_sidecar(volume)
     }
 }

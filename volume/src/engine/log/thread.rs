@@ -1,10 +1,12 @@
-//! The thread that writes to a volume: it commits what waits in the volume's queue.
+//! A volume's writer thread, which commits the queued writes in batches.
 //!
-//! While one batch is synced the next gathers in the queue: that is the group commit. Clients that
-//! were just answered tend to write again at once, so the thread waits for as many as it saw last,
-//! but never longer than the last commit took, and not at all for a single one: see `Pace`. The
-//! thread lives while there is work and ends after a while without. A write that was queued finishes
-//! whatever becomes of the client that sent it.
+//! This is group commit: while one batch is synced, the next gathers in the queue. Clients that
+//! were just acknowledged tend to write again at once, so the thread waits for as many writers as
+//! it last saw. It never waits longer than the last commit took, and not at all for a single
+//! writer: see `Pace`.
+//!
+//! The thread starts on demand and exits when idle. A queued write completes even if its client
+//! disconnects.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -28,28 +30,29 @@ use super::{
 };
 use crate::engine::volume::Volume;
 
-/// A sync of this many bytes takes its time for them: sharing it with more writes saves little.
+/// The sync of a batch this large is dominated by its bytes, so adding more writes saves little.
 const FULL_BATCH_BYTES: u64 = 1 << 20;
-/// However slow a sync is, writes are not held back longer than this to share one.
+/// The longest that writes are delayed to share a sync, however slow syncs are.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
-/// Other members store what they are sent within this time, or are left out.
+/// A follower that has not acknowledged a batch within this time is considered stalled.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
-/// And for so many bytes another second.
+/// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes.
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
-/// While others have not stored everything the thread looks this often whether they are silent.
+/// How often the thread checks for a stalled follower while records are uncommitted.
 const IDLE_WITH_PENDING: Duration = Duration::from_secs(1);
-/// A client is told after this long that nobody knows what becomes of its write.
+/// After this time a waiting client is told that the outcome of its write is unknown.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Between two looks of who waits for many answers.
+/// The polling interval of `enqueue_all`.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A thread without work ends after this long, having brought the volume's files to rest.
+/// After this long without work, the thread trims and checkpoints the files, and exits.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Hands a write to the volume's thread and waits for what became of it.
+/// Queues a write for the volume's writer thread, and waits for its outcome.
 ///
-/// A client that is alone has its write committed right here, if no other member has to store it: waking
-/// that thread and being woken by it can take as long as the sync. A disk that hangs then holds up whoever
-/// connects to this thread meanwhile. The volume's thread stays, and brings the files to rest as ever.
+/// A small write to an idle, unreplicated volume commits inline if its connection has the calling
+/// thread to itself: waking the writer thread and being woken by it can take as long as the sync.
+/// The price is that a hung disk also blocks connections that are given to the calling thread
+/// meanwhile. The writer thread keeps running, and still trims and checkpoints when idle.
 pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, WriteError> {
     let is_only_replica = volume.config().members.len() == 1;
     let may_commit_inline = is_only_replica && !write.is_large() && is_alone();
@@ -58,7 +61,7 @@ pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, Writ
     } else {
         push(volume, write, Some(Handle::current()))
     }?;
-    // A volume with one copy answers soon; of others one may be lost meanwhile.
+    // Only a replicated write needs a timeout: it may wait for a member that has failed.
     let outcome = match is_only_replica {
         true => receiver.await.ok(),
         false => timeout(RESPONSE_TIMEOUT, receiver).await.ok().and_then(Result::ok),
@@ -66,6 +69,8 @@ pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, Writ
     outcome.unwrap_or(Err(WriteError::Unknown(volume.id())))
 }
 
+/// Commits on the calling thread. Queues the write instead if the log is locked or a checkpoint is
+/// due.
 fn commit_inline(
     volume: &Arc<Volume>,
     write: Write,
@@ -83,7 +88,7 @@ fn commit_inline(
     Ok(receiver)
 }
 
-/// The same for many, from a thread of its own.
+/// Like [`enqueue`] for several writes. Blocks, so it must not run on a runtime thread.
 pub(in crate::engine) fn enqueue_all(
     volume: &Arc<Volume>,
     writes: Vec<Write>,
@@ -93,7 +98,7 @@ pub(in crate::engine) fn enqueue_all(
     let wait = |mut receiver: oneshot::Receiver<Outcome>| loop {
         match receiver.try_recv() {
             Ok(outcome) => return outcome,
-            // Another member may be lost for hours.
+            // A failed member can delay the commit for hours.
             Err(TryRecvError::Empty) if volume.clock().boot() < until => std::thread::sleep(PAUSE),
             Err(_) => return Err(WriteError::Unknown(volume.id())),
         }
@@ -116,12 +121,13 @@ fn push(
     Ok(receiver)
 }
 
-/// Hands the volume's thread what another member said.
+/// Queues a replication message for the volume's writer thread.
 pub fn deliver(volume: &Arc<Volume>, incoming: Incoming) -> Result<(), NotQueued> {
     volume.queue.push_incoming(incoming, || spawn_thread(volume.clone()))
 }
 
-/// Takes no more writes, finishes those that wait, and brings the files to rest.
+/// Rejects further writes, processes the queued ones, and trims and checkpoints the files. Clients
+/// whose records are still uncommitted get an unknown outcome.
 pub fn close(volume: &Volume) {
     volume.queue.drain();
     let mut log = volume.log();
@@ -132,22 +138,22 @@ pub fn close(volume: &Volume) {
     rest(volume);
 }
 
-/// How many writers there seem to be, and how long it pays to wait for them.
+/// An estimate of the number of concurrent writers, and of how long it pays to wait for them.
 ///
-/// Without it two halves of the clients take turns, each half waiting for the other's sync: twice
-/// the syncs for the same writes.
+/// Without this wait the clients split into two groups that alternate, each queueing during the
+/// other's sync, which doubles the number of syncs.
 #[derive(Debug, Default)]
 struct Pace {
-    /// Writes of the last batch and those that waited when it was answered; 0: wait for none.
+    /// The size of the last batch plus the writes that were queued when it ended. 0 means no wait.
     expected: usize,
-    /// What the last commit took.
+    /// The duration of the last commit.
     commit: Duration,
 }
 
 impl Pace {
-    /// After a commit of `bytes` that took `commit`, with `seen` writers about.
+    /// The estimate after a batch of `bytes` that took `commit`, with `seen` concurrent writers.
     fn after(seen: usize, bytes: u64, commit: Duration) -> Self {
-        // A batch that has as much as it can take, or uses its sync well, has nothing to wait for.
+        // A batch that is full, by count or by bytes, gains nothing from more writes.
         let expected = if bytes >= FULL_BATCH_BYTES { 0 } else { seen.min(BATCH_WRITES) };
         Self { expected, commit }
     }
@@ -159,6 +165,7 @@ fn spawn_thread(volume: Arc<Volume>) -> io::Result<()> {
     Ok(())
 }
 
+/// The writer thread's main loop.
 fn run(volume: &Volume) {
     let _panic_guard = PanicGuard(volume);
     let mut pace = Pace::default();
@@ -183,7 +190,8 @@ fn run(volume: &Volume) {
             }
             Next::Rest | Next::End => {
                 detect_stalled_replica(volume);
-                // A write that was committed elsewhere meanwhile may wait for others.
+                // Records that were appended outside this loop may still be waiting for other
+                // members.
                 if volume.log().pending.len() > 0 && !volume.queue.is_closed() {
                     continue;
                 }
@@ -196,7 +204,8 @@ fn run(volume: &Volume) {
     }
 }
 
-/// If a commit panics, its clients learn that the outcome is unknown, and nobody waits for it.
+/// Fails the volume if a commit panics, so that its clients get an unknown outcome instead of
+/// waiting forever.
 struct PanicGuard<'a>(&'a Volume);
 
 impl Drop for PanicGuard<'_> {
@@ -215,8 +224,9 @@ fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
     }
 }
 
-/// Another member that does not store what it was sent for long has to be left out by the masters. What is
-/// left of an older epoch waits for the next one, which is on its way.
+/// Marks the volume as stuck if a follower has not acknowledged for too long, so that the masters
+/// exclude it. Only a primary does so: records left over from an older epoch wait for the next
+/// epoch, which the masters are already preparing.
 fn detect_stalled_replica(volume: &Volume) {
     let mut log = volume.log();
     if !log.replica.is_sequencer() {
@@ -240,7 +250,7 @@ fn checkpoint_if_due(volume: &Volume) {
     }
 }
 
-/// Brings the volume's files to rest.
+/// Trims and checkpoints the files, and logs a failure.
 fn rest(volume: &Volume) {
     if let Err(error) = volume.rest() {
         tracing::warn!(

@@ -1,5 +1,7 @@
-//! Which writes of a batch pass, against the newest state of their needles: the volume's and that of
-//! the writes before them.
+//! Validates the writes of a batch, and encodes the accepted ones as records.
+//!
+//! Each write is checked against the newest version of its needle, which may be committed, pending,
+//! or earlier in the same batch.
 
 use std::collections::HashMap;
 
@@ -22,25 +24,28 @@ use crate::{
     },
 };
 
-/// Writes that passed, in order.
+/// The accepted writes of a batch, in log order.
 pub(super) struct Batch {
-    /// Where their records end in the file.
+    /// The file offset at which their records will end.
     pub(super) end: u64,
     pub(super) records: Vec<Accepted>,
     /// The newest version of each key in the batch.
     newest: HashMap<NeedleKey, Existing>,
-    /// For each write whether its answer depends on what is not committed yet: on its own record, or on
-    /// the one by which it was judged. What becomes of that becomes of it, even if it stores nothing.
+    /// For each write, whether its response depends on an uncommitted record: its own, or the one
+    /// that it was validated against. Such a write shares that record's fate, even if it stores
+    /// nothing itself.
     waits: Vec<bool>,
 }
 
+/// An accepted write: its index row and its encoded bytes.
 pub(super) struct Accepted {
     pub(super) new: NewRecord,
     pub(super) bytes: RecordBytes,
 }
 
 impl Batch {
-    /// Judges `writes`; an answer for each, which holds if the batch is committed.
+    /// Validates `writes`. Returns the batch, and for each write the outcome that holds if the
+    /// batch commits.
     pub(super) fn validate(
         volume: &Volume,
         log: &mut Log,
@@ -58,7 +63,7 @@ impl Batch {
         (batch, outcomes)
     }
 
-    /// Whether the answer to a write has to wait.
+    /// Whether the response to the write at this position must wait for the commit.
     pub(super) fn waits(&self, write: usize) -> bool {
         self.waits.get(write).copied().unwrap_or_default()
     }
@@ -71,7 +76,7 @@ impl Batch {
         index: usize,
         write: Write,
     ) -> Result<Written, WriteError> {
-        // Even one that has begun: the shards would not have it.
+        // A coded volume refuses even uploads that began earlier: the shards would lack them.
         if log.config.coding.is_some() && matches!(write, Write::Put(_)) {
             return Err(volume.refusal(Condition::Full).into());
         }
@@ -88,7 +93,7 @@ impl Batch {
                 if existing.is_some_and(|existing| existing.cookie != needle.cookie) {
                     return Err(WriteError::CookieMismatch);
                 }
-                // Else a full volume could be overwritten without end.
+                // Otherwise overwrites could grow a full volume without limit.
                 if existing.is_some() && !condition.takes_uploads() {
                     return Err(volume.refusal(condition).into());
                 }
@@ -111,8 +116,8 @@ impl Batch {
         Ok(written)
     }
 
-    /// Puts a record behind the others. A volume is full long before its index cannot say where one
-    /// lies; but a batch may be long, and deletes are taken from a full one as well.
+    /// Assigns the next file offset to a record. A volume counts as full long before its index runs
+    /// out of offsets, but a batch can be large, and a full volume still accepts deletes.
     fn place(&mut self, volume: &Volume, bytes: &RecordBytes) -> Result<Offset, WriteError> {
         let offset = Offset::from_bytes(self.end);
         let end = offset.and_then(|offset| volume.width.end_of(offset, bytes.len()));
@@ -124,7 +129,7 @@ impl Batch {
     }
 }
 
-/// Counts a write against the room of the disk. Deletes take from what uploads leave.
+/// Charges a write against the disk's free space. Deletes may use the reserve that uploads leave.
 fn take_space(volume: &Volume, condition: Condition, write: &Write) -> Result<(), WriteError> {
     match write {
         Write::Put(_) if !condition.takes_begun_uploads() => Err(volume.refusal(condition).into()),
@@ -141,7 +146,7 @@ fn take_space(volume: &Volume, condition: Condition, write: &Write) -> Result<()
     }
 }
 
-/// The tombstone that deletes `existing`, its row's size, its cookie and the answer.
+/// The tombstone that deletes `existing`, with its row size, its cookie and the client's result.
 fn delete(
     key: NeedleKey,
     cookie: Cookie,
@@ -154,8 +159,8 @@ fn delete(
     Ok((RecordBytes::Tombstone(record), RowSize::Tombstone, cookie, written))
 }
 
-/// What a delete answers; an empty needle of another program's making has no body, but some
-/// clients take a size of 0 for "was not there".
+/// The size that a delete reports. An empty needle written by another program has no body, but
+/// reports its record length, because some clients read a size of 0 as "not found".
 fn deletable(existing: Option<Existing>, cookie: Cookie) -> Result<u64, WriteError> {
     match existing {
         None | Some(Existing { size: RowSize::Tombstone, .. }) => Err(WriteError::NotFound),

@@ -1,4 +1,5 @@
-//! What changes a volume's files, one thread at a time, and what it has to remember for that.
+//! The mutable state of a volume's log. Only the thread that holds its lock changes the volume's
+//! files.
 
 use std::sync::Arc;
 
@@ -19,42 +20,44 @@ use crate::{disk::Claim, replica::Replica};
 
 #[derive(Debug)]
 pub(in crate::engine) struct Log {
-    /// This copy's part in the protocol: it says what is to be done, and in which order.
+    /// The replication state machine, which decides what is done and in which order.
     pub(in crate::engine) replica: Replica,
-    /// The configuration that was accepted last: the sidecar gets it before anybody is told.
+    /// The last accepted configuration. It is written to the sidecar before other servers can rely
+    /// on it.
     pub(in crate::engine) config: Arc<VolumeConfig>,
     pub(in crate::engine) cluster: ClusterId,
-    /// Where the log begins in this file.
+    /// Where the log begins in the current file.
     pub(in crate::engine) start: LogStart,
-    /// The stamp of the last record.
+    /// The timestamp of the last record.
     pub(in crate::engine) last_ts: Ts,
-    /// Where the last record ends.
+    /// The file offset after the last record, committed or not.
     pub(in crate::engine) end: u64,
-    /// The records before this one are in index and map.
+    /// Records before this index are in the index file and the map.
     pub(in crate::engine) indexed: LogIndex,
     pub(in crate::engine) pending: Pending,
-    /// Who is to be told what, once the log is let go.
+    /// Responses to send once the lock is released.
     pub(in crate::engine) responses: Vec<(Client, Outcome)>,
-    /// Something was appended since the last sync.
+    /// Whether records were appended since the last sync.
     pub(in crate::engine) is_sync_due: bool,
     pub(in crate::engine) idx: IndexFile,
-    /// Set once the index could not be written: the next start makes it anew.
+    /// Set after a failed write or sync of the index. The next start rebuilds what is missing.
     pub(in crate::engine) idx_is_broken: bool,
-    /// Zeros behind the last record.
+    /// The preallocated zeros after the last record.
     pub(in crate::engine) fill: FillAhead,
-    /// What the sidecar says.
+    /// The checkpoint that the sidecar holds.
     pub(in crate::engine) checkpoint: Checkpoint,
-    /// The last attempt to replace the sidecar failed: it may be the old or the new one.
+    /// Whether the sidecar needs rewriting. After a failed replacement, either version may be on
+    /// disk.
     pub(in crate::engine) sidecar_is_unknown: bool,
     pub(in crate::engine) checkpointed_at: BootTime,
-    /// When a master told the configuration last.
+    /// When a master last sent the configuration.
     pub(in crate::engine) configured_at: Option<BootTime>,
-    /// The time of all needles is over.
+    /// Whether the TTL of every needle has passed.
     pub(in crate::engine) has_expired: bool,
-    /// Records that were written anew in their places since the start.
+    /// The number of records that were repaired in place since the volume was opened.
     pub(in crate::engine) repaired_records: u64,
-    /// What will hold once a compaction's files have taken the place of these.
+    /// The sidecar entry for a compaction's output, which applies once the files are swapped.
     pub(in crate::engine) next: Option<FileFacts>,
-    /// The space for the log that a new replica is sent in this epoch.
+    /// Disk space reserved for the log that a new replica receives in this epoch.
     pub(in crate::engine) repair_claim: Option<Claim>,
 }

@@ -1,4 +1,4 @@
-//! Writes to a volume and what becomes of them.
+//! A write to a volume, its result and its errors.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use crate::{
 /// About a millisecond of a disk's time.
 const LARGE_ABOVE_BYTES: u64 = 1 << 20;
 
-/// One write, as it comes from a client.
+/// One client write.
 #[derive(Clone, Debug)]
 pub enum Write {
     /// A needle to store.
@@ -23,17 +23,17 @@ pub enum Write {
         /// The caller's proof that it was told the fid.
         cookie: Cookie,
     },
-    /// A version of a needle to delete because its time is over; whatever was written since stays.
+    /// Deletes one expired version of a needle. A newer version is left alone.
     Expire {
         key: NeedleKey,
         cookie: Cookie,
-        /// The stamp of that version.
+        /// The timestamp of that version.
         written: Ts,
     },
 }
 
 impl Write {
-    /// Bytes that it adds to the volume, roughly.
+    /// The approximate number of bytes that it appends.
     pub fn weight(&self) -> u64 {
         match self {
             Self::Put(needle) => needle.data.data_len(),
@@ -41,7 +41,7 @@ impl Write {
         }
     }
 
-    /// Whether its data lies in a file and has to be copied first.
+    /// Whether its data is in a spool file.
     pub fn is_spooled(&self) -> bool {
         matches!(self, Self::Put(needle) if needle.data.is_spooled())
     }
@@ -66,54 +66,54 @@ impl Write {
     }
 }
 
-/// What a write did.
+/// The result of a successful write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Written {
     /// The needle is stored.
     Stored,
-    /// The needle is deleted; how many bytes its body took, never 0.
+    /// The needle is deleted. `body_bytes` is the size of its body, and never 0.
     Deleted { body_bytes: u64 },
 }
 
-/// Why a write did nothing, or may have done something.
+/// Why a write failed. Only after [`WriteError::Unknown`] may it have taken effect.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     /// There is no such needle to delete, or no such version of it.
     #[error("needle not found: it was deleted, has expired, or never existed")]
     NotFound,
-    /// The stored needle has another cookie.
+    /// The stored needle has a different cookie.
     #[error("the fid's cookie does not match the stored needle")]
     CookieMismatch,
-    /// The volume takes no such write; nothing was stored.
+    /// The volume's condition does not allow this write.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// It does not fit the format; nothing was stored.
+    /// The needle exceeds a limit of the file format.
     #[error(transparent)]
     Invalid(#[from] EncodeError),
-    /// The needle that it would replace cannot be read; nothing was stored.
+    /// The version that it would replace cannot be read.
     #[error(
         "cannot read the existing needle from disk: {0}; try again, or run `dulse volume scrub`, \
          after which unreadable needles can be overwritten or deleted"
     )]
     Unreadable(#[source] io::Error),
-    /// What was received did not survive until it was to be stored; nothing was stored.
+    /// The upload was corrupted between its receipt and the append.
     #[error(
         "the upload to volume {0} could not be read back intact from its temporary file; nothing \
          was stored: retry the upload and check the disk"
     )]
     Mangled(VolumeId),
-    /// The disk failed, and the file is as it was before.
+    /// The disk write failed and was rolled back.
     #[error(
         "the write to volume {0} failed with a disk error; nothing was stored: try again and \
          check the disk"
     )]
     NotStored(VolumeId),
-    /// Too much waits; nothing was stored.
+    /// The write queue is full.
     #[error(
         "the write queue of volume {0} is full: try again, or request a new fid from the master"
     )]
     Overloaded(VolumeId),
-    /// The disk failed, or another copy did not answer.
+    /// The disk failed, or another replica did not acknowledge.
     #[error(
         "the outcome of the write to volume {0} is unknown: not every replica confirmed that it \
          was stored; repeat the request, or upload to a new fid"

@@ -1,7 +1,7 @@
-//! Numbers of a fixed width, packed without gaps into 64-bit words.
+//! Fixed-width integers, bit-packed into 64-bit words.
 //!
-//! Number *n* of a run that starts at bit *s* lies at bit *s + n × width*, lowest bit first, and may
-//! straddle two words. The width is 0 to 64; a run of width 0 takes no room and reads as zeros.
+//! Number *n* of a run that starts at bit *s* is at bit *s + n × width*, lowest bit first, and may
+//! straddle two words. The width is 0 to 64. A run of width 0 takes no space, and reads as zeros.
 
 /// The bits that `value` needs.
 pub(super) fn width_of(value: u64) -> u8 {
@@ -15,12 +15,12 @@ pub(super) fn highest(width: u8) -> u64 {
     u64::MAX.checked_shr(u64::BITS - u32::from(width)).unwrap_or(0)
 }
 
-/// The number at `bit`. Bits behind the last word read as 0.
+/// The number at `bit`. Bits past the last word read as 0.
 #[inline]
 pub(super) fn read(words: &[u64], bit: usize, width: u8) -> u64 {
     let (word, shift) = (bit / 64, bit % 64);
     let low = words.get(word).copied().unwrap_or(0) >> shift;
-    // Shifted in two steps: by 64 at once is no shift in Rust.
+    // In two steps, because a shift by 64 overflows.
     let high = (words.get(word + 1).copied().unwrap_or(0) << 1) << (63 - shift);
     (low | high) & highest(width)
 }
@@ -38,11 +38,11 @@ pub(super) fn overwrite(words: &mut [u64], bit: usize, width: u8, value: u64) {
     }
 }
 
-/// Packs numbers one behind the other.
+/// Packs numbers consecutively.
 #[derive(Debug)]
 pub(super) struct Packer {
     words: Vec<u64>,
-    /// The word that is being filled, and how many of its bits are.
+    /// The word being filled, and the number of its bits in use.
     open: u64,
     filled: usize,
 }
@@ -84,7 +84,7 @@ impl Packer {
         self.push(read(words, bit, left), left);
     }
 
-    /// The words, without any room to spare.
+    /// The words, without spare capacity.
     pub(super) fn finish(mut self) -> Box<[u64]> {
         if self.filled > 0 {
             self.words.push(self.open);

@@ -1,9 +1,9 @@
-//! Up to 256 rows in key order, packed: each column as its distances from the column's lowest
-//! value, in as many bits as the largest distance needs.
+//! A block of up to 256 rows in key order, with frame-of-reference encoding: each column stores
+//! offsets from its minimum, in as many bits as the largest needs.
 //!
-//! Rows lie behind each other in one exact allocation, key, offset and size of each together: a
-//! search that guesses well touches one or two cache lines. A block is never empty. What does not
-//! fit into its columns is packed anew. Which block a key belongs into is the directory's business.
+//! Rows are consecutive in one exact allocation, each with its key, offset and size together, so a
+//! well-guessed search touches one or two cache lines. A block is never empty, and is repacked when
+//! a row does not fit its columns. The directory decides which block a key belongs to.
 
 use super::{
     bits::{self, Packer},
@@ -15,8 +15,8 @@ use super::{
 /// microsecond.
 pub(super) const BLOCK_LEN: usize = 256;
 
-/// Packed rows. Their first key is not in it but listed beside it, so that the many blocks of a
-/// volume, which every search touches at random, are half as large and fit into a cache.
+/// Packed rows. The first key is stored in the directory instead, which halves this struct, so that
+/// a volume's many randomly accessed blocks fit in the CPU cache.
 #[derive(Clone, Debug)]
 pub(super) struct Block {
     words: Box<[u64]>,
@@ -91,7 +91,7 @@ impl Block {
             let key = bits::read(words, bit, key);
             return (key, bits::read(words, units_bit, units), bits::read(words, size_bit, size));
         }
-        // At once: most rows are this short.
+        // One read suffices: most rows have at most 64 bits.
         let row = bits::read(words, bit, key + units + size);
         let rest = row.unbounded_shr(u32::from(key));
         let units_distance = rest & bits::highest(units);
@@ -147,8 +147,8 @@ impl Block {
         true
     }
 
-    /// Appends to `merged` the block's rows with `newer` among them. Both are in order of keys;
-    /// of equal keys the later in `newer` wins, and `replaced` hears of each change.
+    /// Appends the block's rows, merged with `newer`, to `merged`. Both are in key order. Of equal
+    /// keys the last in `newer` wins, and `replaced` is called for each change.
     pub(super) fn merge(
         &self,
         first_key: u64,

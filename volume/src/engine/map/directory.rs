@@ -1,8 +1,8 @@
-//! The packed blocks in key order, in leaves of up to 256 blocks.
+//! The packed blocks in key order, grouped into leaves of up to 256 blocks.
 //!
-//! Two levels of sorted first keys, each in an array of its own: a search walks two small arrays,
-//! and a block that becomes two moves one leaf's blocks, not those of the volume. Blocks do not
-//! overlap; neither a block nor a leaf is empty.
+//! There are two levels of sorted first keys, each in its own array. A search reads two small
+//! arrays, and a split of a block moves only one leaf's blocks. Blocks do not overlap, and no block
+//! or leaf is empty.
 
 use super::{
     block::{BLOCK_LEN, Block},
@@ -28,7 +28,7 @@ pub(super) struct Leaf {
     pub(super) blocks: Vec<Block>,
 }
 
-/// Which block of which leaf; void after the directory changed.
+/// The position of a block. Any change to the directory invalidates it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
     leaf: usize,
@@ -115,7 +115,7 @@ impl Directory {
         }
     }
 
-    /// The rows in key order, but for blocks that lie before that of `key`.
+    /// The rows in key order, from the block of `key` on.
     pub(super) fn rows_from(&self, key: u64) -> impl Iterator<Item = Row> + '_ {
         let (leaf, block) = self.place_of(key).map_or((0, 0), |place| (place.leaf, place.block));
         let (first, others) = match self.leaves.get(leaf..).unwrap_or_default() {
@@ -147,7 +147,7 @@ impl Leaf {
         blocks.flat_map(|(first_key, block)| block.rows(*first_key))
     }
 
-    /// Gives away the upper half, and the room that it took.
+    /// Splits off the upper half, and frees its capacity.
     fn split(&mut self) -> Self {
         let middle = self.blocks.len() / 2;
         let upper = Self {

@@ -1,4 +1,4 @@
-//! What the map says of a needle, and the same as the plain numbers that blocks pack.
+//! A needle's entry in the map, and its form as the plain numbers that blocks pack.
 
 use dulse_shared::id::NeedleKey;
 

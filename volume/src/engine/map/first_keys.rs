@@ -1,6 +1,6 @@
-//! The lowest keys of neighbouring parts (blocks or leaves), and which part a key belongs into.
+//! The sorted first keys of blocks or leaves, and the search for the one that holds a key.
 //!
-//! The slope of the keys is kept beside them, so that a search does not divide.
+//! The keys' slope is cached, so that a search needs no division.
 
 use std::ops::RangeInclusive;
 
@@ -49,7 +49,7 @@ impl FirstKeys {
         self.set_slope();
     }
 
-    /// Gives away the keys from number `middle` on, and the room that they took.
+    /// Splits off the keys from position `middle` on, and frees their capacity.
     pub(super) fn split_off(&mut self, middle: usize) -> Self {
         let mut upper = Self { keys: self.keys.split_off(middle), slope: Slope::default() };
         self.keys.shrink_to_fit();

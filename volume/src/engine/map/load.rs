@@ -1,9 +1,9 @@
-//! Building a map from the many rows of an index, in the order in which they were written.
+//! Bulk-loads a map from the rows of an index, in log order.
 //!
-//! Rows of rising keys go straight into the map. The others (keys that came late, overwrites,
-//! deletes) are gathered, sorted and merged, so that each block is packed once for many of them.
-//! The result, and what was replaced by what, is as if each row had been inserted by itself; only
-//! the rows of different keys are told in another order.
+//! Rows with rising keys go straight into the map. The others (late keys, overwrites and deletes)
+//! are buffered, sorted and merged, so that each block is repacked once for many of them. The map
+//! and the reported replacements are those of inserting each row singly; only rows of different
+//! keys are reported in another order.
 
 use dulse_shared::id::NeedleKey;
 
@@ -12,13 +12,13 @@ use super::{
     needle_map::NeedleMap,
 };
 
-/// Rows are gathered up to this part of the map's length: enough that a merge pays, and memory for
-/// a moment that is less than the map's own (3 bytes a needle).
+/// Late rows are buffered up to this fraction of the map's length: enough for a merge to pay, at a
+/// temporary 3 bytes per needle, which is less than the map uses.
 const LATE_PART: usize = 8;
 /// At least as many, so that a small map is not merged all the time (400 KB).
 const MIN_LATE: usize = 1 << 14;
 
-/// A map in the making.
+/// Builds a map from index rows.
 #[derive(Debug, Default)]
 pub struct Loader {
     map: NeedleMap,
@@ -27,8 +27,8 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// Sets where `key` is. `moved` hears of this key or of others, now or later: what was there
-    /// before, and what is there now.
+    /// Sets the entry of `key`. `moved` is called with the old and the new entry of each change,
+    /// now or during a later call.
     pub fn enter(
         &mut self,
         key: NeedleKey,
@@ -46,7 +46,7 @@ impl Loader {
         }
     }
 
-    /// The map of all rows. `moved` hears of those it did not yet hear of.
+    /// The complete map. `moved` is called for the changes that are still unreported.
     pub fn finish(mut self, moved: impl FnMut(NeedleKey, Option<Entry>, Entry)) -> NeedleMap {
         self.merge_late(moved);
         self.map

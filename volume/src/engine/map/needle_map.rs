@@ -1,9 +1,9 @@
-//! The map of a volume: packed blocks below, the highest keys as plain rows above.
+//! A volume's needle map: packed blocks, and the highest keys as plain rows.
 //!
-//! Keys mostly come in nearly rising order. They go into the *tail*, sorted rows that are not
-//! packed; once it is full its lower half becomes a block, so that a key that comes a little late
-//! still finds its neighbours unpacked. Any other new key packs one block anew. Every key of the
-//! tail is above every packed one. Deleted keys stay, as tombstones, until the volume is compacted.
+//! Keys mostly arrive in nearly rising order. They go into the *tail*, a sorted vector of unpacked
+//! rows. When it is full its lower half becomes a block, so a slightly late key still finds its
+//! neighbours unpacked. Any other new key repacks one block. Every key in the tail is above every
+//! packed one. Deleted keys stay as tombstones until the volume is compacted.
 
 use dulse_shared::id::NeedleKey;
 
@@ -26,7 +26,7 @@ pub struct NeedleMap {
     /// The highest keys, in order; empty only while the map is.
     pub(super) tail: Vec<Row>,
     pub(super) len: usize,
-    /// Rows on their way from one block to the next, kept for its room.
+    /// A scratch buffer for merges.
     merged: Vec<Row>,
 }
 
@@ -59,7 +59,7 @@ impl NeedleMap {
         row.map(Row::entry)
     }
 
-    /// Sets where `key` is; what was there before.
+    /// Sets the entry of `key`, and returns the previous one.
     pub fn insert(&mut self, key: NeedleKey, entry: Entry) -> Option<Entry> {
         let row = Row::new(key, entry);
         let before = match self.packed.place_of(row.key) {
@@ -88,8 +88,8 @@ impl NeedleMap {
         self.packed.is_empty() || self.tail.first().is_none_or(|first| key >= first.key)
     }
 
-    /// Sets rows that belong below the tail, in order of keys; of equal keys the later wins.
-    /// `replaced` hears of each.
+    /// Merges rows that belong below the tail, in key order. Of equal keys the last wins, and
+    /// `replaced` is called for each.
     pub(super) fn merge(&mut self, rows: &[Row], mut replaced: impl FnMut(Option<Row>, Row)) {
         let mut left = rows;
         while let Some(first) = left.first()

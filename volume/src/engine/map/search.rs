@@ -1,8 +1,8 @@
-//! Finding a key among sorted ones with few touches of memory.
+//! Interpolation search over sorted keys, with few memory accesses.
 //!
-//! Keys are handed out in sequence, so they are mostly spread evenly: the place of a key is guessed
-//! from its distance, looked for there, then in a window around, and only then among all. Whatever
-//! the keys, a search takes a few steps more than a binary one at most.
+//! Keys are assigned in sequence, so they are mostly spread evenly. The search tries the
+//! interpolated position, then a window around a second guess, and only then all keys. For any keys
+//! it takes at most a few steps more than a binary search.
 
 /// Members on either side of the second guess, which is off by little more than one.
 const REACH: usize = 4;
@@ -45,7 +45,7 @@ pub(super) fn last_at_most(
     let last = len.saturating_sub(1);
     let first = slope.guess(0, number(wanted), last);
     let found = at(first);
-    // Branches that are mostly foreseen: what follows does not wait for memory.
+    // These branches are usually predicted, so what follows does not wait for memory.
     if found <= wanted && is_below(first + 1) {
         return first;
     }

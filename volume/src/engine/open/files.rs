@@ -1,7 +1,7 @@
-//! The files of a volume as they are opened, before anything of them is believed.
+//! Opens a volume's files, without trusting their contents yet.
 //!
-//! What is decided here is only how they are to be read: the superblock's format, and the width of
-//! the index's offsets. What they say is for [`super::recover`].
+//! It determines only how to read them: the superblock's version, and the width of the index's
+//! offsets. Their contents are left to [`super::recover`].
 
 use std::{
     fmt::Display,
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-/// Why a volume cannot be opened, and what to do. The others of the server are not concerned.
+/// Why a volume cannot be opened, and what to do about it. Other volumes are unaffected.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {reason}")]
 pub struct OpenError {
@@ -31,32 +31,31 @@ pub struct OpenError {
 }
 
 impl OpenError {
-    /// What is wrong with `path`, or failed there.
+    /// Converts an error into one about `path`.
     pub fn at<E: Display>(path: &Path) -> impl FnOnce(E) -> Self {
         let path = path.to_owned();
         move |reason| Self { path, reason: reason.to_string() }
     }
 }
 
-/// The open files of a volume, before anything of them is believed.
+/// The open files of a volume, not yet verified.
 #[derive(Debug)]
 pub struct Files {
     pub name: VolumeName,
     pub dat: Arc<dyn VolumeFile>,
     pub dat_len: u64,
-    /// The index file, made if it was missing; [`NoFile`] if it is only read.
+    /// The index. If it is missing it is created, or is [`NoFile`] in read-only mode.
     pub idx: Arc<dyn VolumeFile>,
-    /// What the volume file says of itself.
     pub superblock: Superblock,
-    /// How wide the index keeps offsets.
+    /// The width of the index's offsets.
     pub width: OffsetWidth,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) dir: PathBuf,
 }
 
 impl Files {
-    /// Opens `.dat` and `.idx` and reads the superblock; changes nothing in them. `mode` is to write or to read:
-    /// to a reader a missing index is an empty one.
+    /// Opens `.dat` and `.idx` for reading or writing, and parses the superblock, without modifying
+    /// either. In read-only mode a missing index counts as empty.
     pub fn open(
         disk: &Arc<dyn Disk>,
         dir: &Path,
@@ -120,7 +119,7 @@ impl Files {
         })
     }
 
-    /// The width that `.vif` names, or the only one under which `.idx` makes sense.
+    /// The width that `.vif` names, or else the only one with which `.idx` is plausible.
     fn find_width(&self, default: OffsetWidth) -> Result<OffsetWidth, OpenError> {
         let vif_path = self.name.vif(&self.dir);
         let text = read_small_file(&*self.disk, &vif_path).map_err(OpenError::at(&vif_path))?;
@@ -143,9 +142,9 @@ impl Files {
         }
     }
 
-    /// Whether the index ends with the volume file: every row names a place, and the last record is
-    /// that of its row. Rows without a place, as other programs write them for needles that were
-    /// deleted while they vacuumed, say less than the records do.
+    /// Whether the index covers the volume file exactly: every row has an offset, and the file's
+    /// last record matches its row. Other programs write rows without an offset for needles that
+    /// were deleted during a vacuum, and those tell less than the records.
     pub(super) fn ends_with_its_index(&self) -> io::Result<bool> {
         let first = self.superblock.first_needle_offset().as_bytes();
         let extent = self.extent_of_rows(self.width)?;
@@ -165,15 +164,16 @@ impl Files {
         Ok(NeedleHeader::parse(&header).is_ok_and(|header| header.key == row.key))
     }
 
-    /// The same for a guess at the width, but zeros may follow: a server that died leaves them.
+    /// Whether the index, read with `width`, ends where the data ends. Zeros may follow: a crash
+    /// leaves its preallocation behind.
     fn is_plausible(&self, width: OffsetWidth) -> io::Result<bool> {
         let end = self.extent_of_rows(width)?.map(|extent| extent.end);
         let Some(end) = end.filter(|end| *end <= self.dat_len) else { return Ok(false) };
         Ok(end_of_data(&*self.dat, end, self.dat_len)? == end)
     }
 
-    /// Where the last record ends that the index names; 0 if it is not there: the index is another
-    /// file's.
+    /// The end of the last record that the index names. 0 if that record is absent, in which case
+    /// the index belongs to another file.
     pub(super) fn indexed_end(&self) -> io::Result<u64> {
         match self.extent_of_rows(self.width)? {
             Some(Extent { end, last: Some(last), .. })
@@ -185,7 +185,7 @@ impl Files {
         }
     }
 
-    /// What the index names; `None` if some row does not parse.
+    /// The range that the index covers, or `None` if a row does not parse.
     fn extent_of_rows(&self, width: OffsetWidth) -> io::Result<Option<Extent>> {
         let idx_len = self.idx.len()?;
         let first = self.superblock.first_needle_offset().as_bytes();
@@ -202,7 +202,7 @@ impl Files {
     }
 }
 
-/// From the lowest place that an index names to where the last of its records ends.
+/// The range from an index's lowest offset to the end of its last record.
 struct Extent {
     start: u64,
     end: u64,

@@ -1,38 +1,39 @@
-//! What lies in a directory of a volume that has no `.dat`.
+//! Classifies the files of a volume that has no `.dat`.
 //!
-//! A creation writes `.dat.new` first and renames it last, so where that lies no needle has ever been:
-//! such files are removed. Anything else without its `.dat` is a volume that went missing, and is
-//! reported, never tidied away.
+//! A creation writes `.dat.new` first and renames it last. So if that exists, the volume never held
+//! a needle, and its files are removed. Any other volume without its `.dat` has lost data. It is
+//! reported, and never cleaned up.
 
 use std::{collections::BTreeSet, io, path::Path};
 
 use crate::disk::{Disk, VolumeName};
 
-/// What is written beside a file before it takes its place; the marker without which the others mean
-/// nothing comes first.
+/// The suffixes of staged files, in the order of their removal. The swap marker is first, because
+/// the others mean nothing without it.
 const STAGED: [&str; 7] = ["cpc", "cpd", "cpx", "idx.new", "dulse.new", "vif.new", STAGED_DAT];
-/// The volume file of a volume that was never made.
+/// The volume file of an unfinished creation.
 const STAGED_DAT: &str = "dat.new";
-/// What speaks of needles. A `.vif` alone does not; other programs leave such.
+/// The files that imply that needles existed. A `.vif` alone does not: other programs leave those
+/// behind.
 const COMPANIONS: [&str; 2] = ["dulse", "idx"];
 /// What an erasure-coded volume has instead of a `.dat`.
 const ERASURE_CODED: &str = "ecx";
 
-/// What became of a volume without its `.dat`.
+/// Why a volume has no `.dat`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Leftovers {
-    /// Its creation was interrupted: these files hold nothing.
+    /// Its creation was interrupted, and these files hold no data.
     Unmade(Vec<String>),
-    /// Its `.dat` went missing: these files speak of one.
+    /// Its `.dat` is missing, as these files show.
     Lost(Vec<String>),
 }
 
-/// The names under which an interruption may have left something of a volume.
+/// The names of the staged files that an interruption may have left for a volume.
 pub fn stray_names(name: &VolumeName) -> impl Iterator<Item = String> {
     STAGED.iter().map(|suffix| name.with_suffix(suffix))
 }
 
-/// All of them among the `files` of a directory, in the order of their ids.
+/// Finds the volumes without a `.dat` among a directory's `files`, in id order.
 pub fn find_leftovers(files: &BTreeSet<&str>) -> Vec<(VolumeName, Leftovers)> {
     let parse = |file: &&str| {
         let mut suffixes = STAGED.iter().chain(&COMPANIONS).chain(&["vif"]);
@@ -65,8 +66,8 @@ fn leftovers_of(files: &BTreeSet<&str>, name: &VolumeName) -> Option<Leftovers> 
     }
 }
 
-/// Removes what an interrupted creation left, its `.dat.new` last and once the rest is gone for good:
-/// until then it says what this is.
+/// Removes the files of an interrupted creation. `.dat.new` goes last, after the other removals are
+/// durable, because it is what marks them as harmless.
 pub fn remove_leftovers(disk: &dyn Disk, dir: &Path, files: &[String]) -> io::Result<()> {
     let (last, others): (Vec<_>, Vec<_>) =
         files.iter().partition(|file| file.ends_with(STAGED_DAT));

@@ -1,9 +1,10 @@
-//! From files to a volume, whatever happened to them meanwhile.
+//! Crash recovery: opens a volume from whatever state its files are in.
 //!
-//! 1. `leftovers`: what an interrupted creation left is removed, what lost its volume file is told.
-//! 2. [`Opener::open`]: whose the files are, by the sidecar; an interrupted compaction is finished.
-//! 3. `files`: how they are to be read.
-//! 4. `recover`: map, counters and the end of the log, from the checkpoint and a `walk` over the records since.
+//! 1. `leftovers`: removes interrupted creations, and reports volumes that lost their `.dat`.
+//! 2. [`Opener::open`]: checks the sidecar's cluster, and completes an interrupted compaction.
+//! 3. `files`: determines the format of the files.
+//! 4. `recover`: restores the map, the counters and the end of the log, from the checkpoint and a
+//!    `walk` over the later records.
 
 mod files;
 mod leftovers;

@@ -1,4 +1,4 @@
-//! How a volume comes to be: opened again, or created.
+//! Opens an existing volume, creates a new one, or installs transferred files.
 
 use std::{
     collections::HashMap,
@@ -37,19 +37,19 @@ use crate::{
     replica::{LogExtent, Replica},
 };
 
-/// Where the log of a file begins that another program has written.
+/// The first log index of a file that another program wrote.
 pub(super) const AFTER_FOREIGN: LogIndex = LogIndex(1);
 
-/// What opening needs to know besides the files.
+/// Opens and creates the volumes of one server.
 #[derive(Clone, Debug)]
 pub struct Opener {
     pub shared: Arc<Shared>,
-    /// The offsets of new volumes.
+    /// The offset width of new volumes.
     pub default_width: OffsetWidth,
 }
 
 impl Opener {
-    /// Opens the volume `name`. One without a sidecar is foreign until the masters agree on it.
+    /// Opens the volume `name`. Without a sidecar it is foreign until the masters admit it.
     pub fn open(&self, dir: &Arc<DataDir>, name: &VolumeName) -> Result<Arc<Volume>, OpenError> {
         let sidecar = read_sidecar(&**dir.files(), dir.path(), name)?;
         let ours = dir.identity().cluster;
@@ -69,9 +69,10 @@ impl Opener {
         let facts = sidecar.as_ref().map(|sidecar| files.check_superblock(sidecar)).transpose()?;
         let recovered = files.recover(facts, &dir.trash(), self.shared.clock.wall_ns())?;
         let sidecar = sidecar.unwrap_or_else(|| {
-            // What stays behind the last record was not written by us either.
+            // Any bytes that remain after the last record are not ours either.
             let own_from = recovered.damage.as_ref().map_or(recovered.end, |_| files.dat_len);
-            // What lies before the log counts as its first record: no empty copy is equal to it.
+            // The foreign records count as log record 0, so an empty replica never looks equal to
+            // this one.
             let log = LogStart { offset: own_from, index: AFTER_FOREIGN };
             let facts = FileFacts { own_from, log, ..FileFacts::default() };
             let config = unclaimed(name, &files.superblock, dir);
@@ -88,8 +89,8 @@ impl Opener {
         Ok(volume)
     }
 
-    /// Makes the files of a new, empty volume. If that fails half way, what was made is removed, as
-    /// far as the disk lets it; the next start removes the rest.
+    /// Creates the files of an empty volume. After a failure it removes what it can, and the next
+    /// start removes the rest.
     pub fn create(
         &self,
         dir: &Arc<DataDir>,
@@ -112,7 +113,7 @@ impl Opener {
         self.open(dir, &name)
     }
 
-    /// Opens what was copied from another server and lies beside where it belongs: see [`staged_path`].
+    /// Installs and opens the files that were transferred to their [`staged_path`].
     pub fn adopt(
         &self,
         dir: &Arc<DataDir>,
@@ -137,7 +138,7 @@ impl Opener {
             .inspect_err(|_| remove_created(disk, path, &name))
     }
 
-    /// The volume file gets its name last: one that has it is whole.
+    /// The `.dat` is renamed into place last, so a volume that has one is complete.
     fn write_new_files(
         &self,
         disk: &dyn Disk,
@@ -155,7 +156,7 @@ impl Opener {
         };
         let (dat, first) = (name.dat(dir), superblock.first_needle_offset().as_bytes());
         write_file(disk, &staged_path(&dat), &superblock.encode())?;
-        // Before anything that would speak of needles.
+        // Before any file that would imply that needles existed.
         disk.sync_dir(dir)?;
         let checkpoint = Checkpoint { dat_len: first, ..Checkpoint::default() };
         let log = LogStart { offset: first, index: LogIndex::default() };
@@ -242,7 +243,8 @@ impl Opener {
     }
 }
 
-/// Removes the files of a volume that could not be made: no needle is in them alone.
+/// Removes the files of a failed creation or installation. They are not the only copy of any
+/// needle.
 fn remove_created(disk: &dyn Disk, dir: &Path, name: &VolumeName) {
     let created = ["dat", "dulse", "idx", "vif"].map(|suffix| name.with_suffix(suffix));
     let created: Vec<String> = created.into_iter().chain(stray_names(name)).collect();
@@ -278,7 +280,7 @@ fn note_damage(volume: &Volume, damage: Option<String>, bad: Vec<BadRecord>) {
     }
 }
 
-/// The configuration of a volume that the masters have not agreed on: nobody holds it.
+/// The placeholder configuration of a foreign volume: read-only, in epoch 0, without members.
 fn unclaimed(name: &VolumeName, superblock: &Superblock, dir: &DataDir) -> VolumeConfig {
     VolumeConfig {
         id: name.id,
@@ -296,8 +298,9 @@ fn unclaimed(name: &VolumeName, superblock: &Superblock, dir: &DataDir) -> Volum
 }
 
 impl Files {
-    /// What the sidecar says of this file. A superblock has no checksum of its own, and one wrong byte
-    /// of it would have new needles expire, or the whole file read as garbage.
+    /// Checks the superblock against the sidecar, and returns the sidecar's entry for this file.
+    /// The superblock has no checksum, and one wrong byte could expire new needles or make the
+    /// whole file unreadable.
     pub fn check_superblock(&self, sidecar: &Sidecar) -> Result<FileFacts, OpenError> {
         let contradiction = |what: String| {
             Err(OpenError::at(&self.name.dat(&self.dir))(format!(
@@ -335,7 +338,7 @@ impl Files {
     }
 }
 
-/// What a crash left beside the volume's files is of no use: what it was to replace is whole.
+/// Removes a staged file that a crash left. The file that it was to replace is intact.
 fn remove_stray(disk: &dyn Disk, path: &Path) {
     match disk.remove(path) {
         Ok(()) => tracing::info!("removed {}, left over from a crash", path.display()),
@@ -344,7 +347,7 @@ fn remove_stray(disk: &dyn Disk, path: &Path) {
     }
 }
 
-/// The sidecar of a volume, if it has one that can be read and is its own.
+/// The volume's sidecar, unless it is missing, invalid, or belongs to another volume.
 pub fn read_sidecar(
     disk: &dyn Disk,
     dir: &Path,

@@ -1,10 +1,12 @@
-//! A volume's memory from its files: from its checkpoint and the records since, or from nothing but
-//! `.dat`.
+//! Rebuilds a volume's in-memory state, from its checkpoint and the later records, or from `.dat`
+//! alone.
 //!
-//! The rule is that of databases. What a checkpoint covers or an index row names was durable once and
-//! is never cut: if such a record does not verify, its needle reads as an error until it is replaced.
-//! Otherwise the first bad record ends the log, and all from there on goes to the trash. Rows are synced
-//! by checkpoints only, so after a power cut that may be a record which was answered and has rotted. In a file that is not known to be ours only zeros are cut.
+//! The rules are those of a write-ahead log. A record that a checkpoint covers or an index row
+//! names was durable once, and is never truncated: if it is corrupt, its needle reads as an error
+//! until it is replaced. Any other invalid record ends the log, and the tail from there goes to the
+//! trash. Only checkpoints sync the index, so after a power loss that tail can begin with an
+//! acknowledged record that was corrupted later. In a file that dulse may not have written, only
+//! zeros are truncated.
 
 use std::{io, ops::Range};
 
@@ -28,23 +30,23 @@ use crate::{
     format::{IndexRow, Version},
 };
 
-/// Rows that are written at once: few system calls, little memory.
+/// Rows per write during a rebuild: few system calls, and little memory.
 const ROWS_PER_WRITE: usize = 1 << 14;
 
-/// A volume's memory, built from its files.
+/// A volume's recovered in-memory state.
 #[derive(Debug)]
 pub struct Recovered {
     pub map: NeedleMap,
     pub counters: Counters,
     /// Ready to append to.
     pub idx: IndexFile,
-    /// Where the next record goes, and its index.
+    /// The file offset and the log index of the next record.
     pub end: u64,
     pub next_index: LogIndex,
     pub last_ts: Ts,
-    /// Durable records that do not verify.
+    /// Records that were durable but are corrupt.
     pub bad: Vec<BadRecord>,
-    /// Why nothing may be appended, if so.
+    /// The reason, if the volume is too damaged to append to.
     pub damage: Option<String>,
 }
 
@@ -60,7 +62,8 @@ impl Files {
         }
     }
 
-    /// Builds the volume's memory and brings its files in order. `facts` are the sidecar's.
+    /// Recovers the in-memory state, repairs the index and truncates a torn tail. `facts` come from
+    /// the sidecar, if there is one.
     pub fn recover(
         &self,
         facts: Option<FileFacts>,
@@ -90,8 +93,8 @@ impl Files {
         Ok(Recovered { damage: Some(damage), ..self.as_indexed()? })
     }
 
-    /// What the rows in the first `len` bytes of the index say; how many bytes were rows, and their
-    /// CRC-32C.
+    /// Loads the rows in the first `len` bytes of the index. Also returns the length and the
+    /// CRC-32C of the valid rows.
     fn load_index(&self, len: u64) -> io::Result<(Walked, u64, u32)> {
         let (mut walked, version) = (Walked::default(), self.superblock.version);
         let enter = |row: IndexRow| walked.enter(&row, version);
@@ -100,7 +103,7 @@ impl Files {
         Ok((walked, len, crc))
     }
 
-    /// Takes the index at its word: nothing of the records is read.
+    /// Trusts the index, and reads no record.
     fn as_indexed(&self) -> Result<Recovered, OpenError> {
         let idx_path = self.name.idx(&self.dir);
         self.sync_and_evict(self.subject(None).first())
@@ -122,7 +125,7 @@ impl Files {
         })
     }
 
-    /// Reads the records behind the checkpoint and replaces their rows.
+    /// Replays the records after the checkpoint, and rewrites their index rows.
     fn replay(
         &self,
         subject: &Subject<'_>,
@@ -147,7 +150,8 @@ impl Files {
         let walked = walked.map_err(OpenError::at(&dat_path))?;
         let next_index = index.after(walked.log_records);
         let damage = self.truncate_tail(subject, &walked, trash, now_ns)?;
-        // Written over before it is cut: if this start fails half way, the next finds the same rows.
+        // Overwritten before it is trimmed, so that after an interruption the next start finds the
+        // same rows.
         let mut idx = IndexFile::over(self.idx.clone(), self.width, idx_len, idx_crc32c);
         let is_covered = rows.is_empty();
         let kept = match walked.has_lost_its_end {
@@ -161,7 +165,7 @@ impl Files {
         Ok(Recovered::new(walked, self.superblock.version, idx, next_index, damage))
     }
 
-    /// Reads all of `.dat` and puts a new index in the place of the old one.
+    /// Scans all of `.dat`, and replaces the index.
     pub(crate) fn rebuild(
         &self,
         subject: &Subject<'_>,
@@ -188,7 +192,8 @@ impl Files {
         let index_rows = IndexRows { from: 0, is_sure: is_transferred };
         let walked = walk(subject, Walked::default(), subject.first(), index_rows, &mut write);
         let walked = walked.map_err(OpenError::at(&dat_path))?;
-        // Where a file came from another program, its index may be all that knows what lies behind.
+        // For a foreign file, the old index may be the only record of what follows a corrupt
+        // record.
         let indexed_end = match subject.facts {
             Some(facts) => facts.checkpoint.dat_len,
             None => self.indexed_end().map_err(OpenError::at(&idx_path))?,
@@ -209,14 +214,14 @@ impl Files {
         let next_index = log_from.after(walked.log_records);
         let mut recovered =
             Recovered::new(walked, self.superblock.version, idx, next_index, damage);
-        // That of a record which a compaction dropped is in the file no more.
+        // The newest timestamp may be that of a record which a compaction dropped.
         recovered.last_ts = recovered.last_ts.max(subject.covered().max_ts);
         Ok(recovered)
     }
 
-    /// Makes durable what was written from `offset` on and then looks at the disk, not at the page
-    /// cache: a process that was killed leaves pages that no sync has seen, and a failed sync pages
-    /// that the disk does not have.
+    /// Syncs the file and evicts it from the page cache from `offset` on, so that recovery sees
+    /// what the disk has. A killed process leaves unsynced pages, and a failed sync leaves clean
+    /// pages that never reached the disk.
     fn sync_and_evict(&self, offset: u64) -> io::Result<()> {
         if offset >= self.dat_len {
             return Ok(());
@@ -226,8 +231,8 @@ impl Files {
         self.dat.forget_cached(start..self.dat_len)
     }
 
-    /// Cuts off what lies behind the last record: zeros, and in our own log what nothing says was
-    /// durable, once it is in the trash. Why nothing may be appended, if so.
+    /// Truncates the file after the last record. Zeros are dropped, and a torn tail in our own log
+    /// is first saved to the trash. Returns the reason if the volume cannot be appended to.
     fn truncate_tail(
         &self,
         subject: &Subject<'_>,

@@ -1,6 +1,6 @@
-//! The walk over a volume's records by which a start, a check and a repair learn what the file holds.
+//! Scans a volume's records, for recovery, checks and repairs.
 //!
-//! A record that does not verify ends the walk, unless a checkpoint or an index row shows that it was durable.
+//! An invalid record ends the scan, unless a checkpoint or an index row shows that it was durable.
 
 use std::{collections::HashSet, io};
 
@@ -23,39 +23,39 @@ use crate::{
     },
 };
 
-/// A record that was durable and does not verify.
+/// A record that was durable but is corrupt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct BadRecord {
-    /// What its index row, or its header, says of it.
+    /// Its key, offset and size, from its index row or its header.
     pub row: IndexRow,
     pub reason: DecodeError,
 }
 
-/// The files of a volume and what is believed of them.
+/// The files to scan, and what is known about them.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     pub dat: &'a dyn VolumeFile,
-    /// Up to where it counts.
+    /// The scan ends here.
     pub dat_len: u64,
     pub idx: &'a dyn VolumeFile,
     pub superblock: Superblock,
     pub width: OffsetWidth,
-    /// What the sidecar says; of a file without one nothing is known.
+    /// The sidecar's entry, if there is a sidecar.
     pub facts: Option<FileFacts>,
 }
 
-/// What a walk over the records found.
+/// The result of a scan.
 #[derive(Debug, Default)]
 pub struct Walked {
     loader: Loader,
     pub counters: Counters,
     /// Where the last record ends.
     pub end: u64,
-    /// Records from where the log begins on.
+    /// The number of records from the log's start on.
     pub log_records: u64,
     pub last_ts: Ts,
     pub bad: Vec<BadRecord>,
-    /// The index names a record at `end`, where the file has none any more.
+    /// The index names a record at `end`, but the file no longer has one there.
     pub has_lost_its_end: bool,
 }
 
@@ -69,7 +69,7 @@ impl Subject<'_> {
         self.superblock.first_needle_offset().as_bytes()
     }
 
-    /// What was verified and synced before.
+    /// The checkpoint, or an empty one without a sidecar.
     pub(super) fn covered(&self) -> Checkpoint {
         self.facts.map_or_else(Checkpoint::default, |facts| facts.checkpoint)
     }
@@ -79,16 +79,17 @@ impl Subject<'_> {
     }
 }
 
-/// Which rows of an index speak of the records that are walked.
+/// The index rows that describe the scanned records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IndexRows {
-    /// Where in the index they begin.
+    /// Their offset in the index.
     pub from: u64,
-    /// The index is that of this file: it matches the checkpoint, or came with the file.
+    /// Whether the index certainly belongs to this file: it matches the checkpoint, or was
+    /// transferred with the file.
     pub is_sure: bool,
 }
 
-/// Walks the records from `from` on; `visit` gets the row of each.
+/// Scans the records from offset `from` on, and passes each one's row to `visit`.
 pub fn walk(
     subject: &Subject<'_>,
     mut walked: Walked,
@@ -134,7 +135,7 @@ pub fn walk(
         walked.enter(&row, subject.version());
         visit(&row)?;
     }
-    // Their needles read as errors.
+    // Rows past the end of the data stay in the map, so that their needles read as errors.
     let is_known = subject.facts.is_some_and(|facts| facts.know_their_index());
     if index_rows.is_sure && is_known && rows.at(walked.end)?.is_some() {
         walked.has_lost_its_end = true;
@@ -146,8 +147,8 @@ pub fn walk(
     Ok(walked)
 }
 
-/// The record at `position`, which does not verify, if it was durable once: the index names it, or a
-/// checkpoint covers it and its header leads to the next one.
+/// The row of the invalid record at `position`, if it was durable once: the index names it, or a
+/// checkpoint covers it and its header leads to the next valid record.
 fn durable_record(
     subject: &Subject<'_>,
     rows: &mut RowsByOffset<'_>,
@@ -174,8 +175,8 @@ fn durable_record(
     Ok(leads_on.then_some(row))
 }
 
-/// Offsets of records without a body that the index calls live. Only it can tell an empty needle of
-/// another program's making from a tombstone.
+/// The offsets of records without a body that the index lists as live. Only the index can tell
+/// another program's empty needle from a tombstone.
 pub fn empty_needles(subject: &Subject<'_>) -> io::Result<HashSet<u64>> {
     let mut empties = HashSet::new();
     load_rows(subject.idx, subject.width, 0..subject.idx.len()?, |row| {
@@ -186,7 +187,7 @@ pub fn empty_needles(subject: &Subject<'_>) -> io::Result<HashSet<u64>> {
     Ok(empties)
 }
 
-/// The rows of an index by what they name, read when the first is asked for.
+/// Index rows by offset, loaded on first use.
 struct RowsByOffset<'a> {
     subject: &'a Subject<'a>,
     of: IndexRows,
@@ -209,7 +210,8 @@ impl RowsByOffset<'_> {
 }
 
 impl Walked {
-    /// Takes the records of a base from their rows, without reading a shard; where they end.
+    /// Enters the records of a base from the stub's rows, without reading a shard. Returns their
+    /// end offset.
     fn enter_base(
         &mut self,
         stub: &Stub,
@@ -229,7 +231,7 @@ impl Walked {
         self.loader.enter(row.key, entry, moved);
     }
 
-    /// The map of all records, the counters that go with it, and which live needles are bad.
+    /// The map, the counters, and the corrupt records that are still live.
     pub fn into_map(self, version: Version) -> (NeedleMap, Counters, Vec<BadRecord>) {
         let Self { loader, mut counters, mut bad, .. } = self;
         let map = loader.finish(|key, before, after| counters.moved(key, before, after, version));

@@ -1,9 +1,8 @@
-//! A volume's live needles in the order of the file, a bounded number at a time.
+//! Lists a volume's live needles in file order, a bounded number at a time.
 //!
-//! The map is in the order of keys, and a volume may have more needles than a second list of them has
-//! room for. So each pass over it picks those that come next in the file, while writes go on. What is
-//! written meanwhile lies behind the end of what is asked for, so that an entry below it can vanish
-//! during a pass but not appear.
+//! The map is in key order, and a sorted copy of it might not fit in memory. So each pass over the
+//! map picks the entries that come next in the file, while writes continue. New records lie past
+//! the requested range, so an entry in it can disappear during a pass but not appear.
 
 use std::ops::Range;
 
@@ -11,10 +10,10 @@ use dulse_shared::id::NeedleKey;
 
 use crate::{engine::volume::Volume, format::RowSize};
 
-/// Entries of one pass at most; twice that many are in memory at times, 24 bytes each.
+/// The most entries of one pass. At times twice as many are in memory, at 24 bytes each.
 const MAX_ENTRIES: usize = 1 << 18;
 
-/// A live needle, as the map says.
+/// A live needle according to the map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::engine) struct LiveEntry {
     pub(in crate::engine) offset: u64,
@@ -22,8 +21,8 @@ pub(in crate::engine) struct LiveEntry {
     pub(in crate::engine) size: u32,
 }
 
-/// The first live needles of a stretch, and where they end: all before that are listed. `None` if the
-/// volume has another file than that of `revision` by now.
+/// The first live needles in a range, and the offset up to which that list is complete. `None` if
+/// the file of `revision` has been replaced.
 pub(in crate::engine) fn live_entries(
     volume: &Volume,
     revision: u16,
@@ -46,7 +45,7 @@ pub(in crate::engine) fn live_entries(
     Some(picked.finish())
 }
 
-/// The first entries of a stretch, whatever the order in which they come.
+/// Selects the entries with the lowest offsets in a range, from entries in any order.
 struct Picked {
     entries: Vec<LiveEntry>,
     range: Range<u64>,

@@ -1,4 +1,4 @@
-//! Walking a volume file, and telling what its records are.
+//! Iterates over the records of a volume file.
 
 mod live;
 mod scan;

@@ -1,7 +1,7 @@
-//! Walking a volume file record by record, verifying each.
+//! Scans a volume file record by record, and verifies each.
 //!
-//! What is found is exactly what a read would accept: structure, checksum of the data and, for our
-//! own records, the sums in the padding. Memory is bounded whatever the sizes on disk say.
+//! It accepts exactly what a read would: the structure, the data checksum and, in dulse's own
+//! records, the checksums in the padding. Memory is bounded whatever sizes the file claims.
 
 use std::io;
 
@@ -13,13 +13,13 @@ use crate::{
     format::{DecodeError, HEAD_LEN, Head, NeedleHeader, Tail, Version},
 };
 
-/// Bytes that are read at once: with those asked for ahead, enough for a disk to stream.
+/// The read size. With the read-ahead, it is enough for a disk to stream.
 const WINDOW_BYTES: usize = 2 << 20;
 
-/// Windows that the disk reads while one is verified.
+/// The read-ahead, in windows.
 const WINDOWS_AHEAD: u64 = 4;
 
-/// The same for a walk in small steps: a fraction of a millisecond.
+/// The read size of a scan in small steps: a fraction of a millisecond.
 const SMALL_WINDOW_BYTES: usize = 256 << 10;
 
 /// A record that verifies.
@@ -30,18 +30,18 @@ pub struct Scanned {
     pub len: u64,
     pub key: NeedleKey,
     pub cookie: Cookie,
-    /// Length of its body; 0 is a tombstone (or an empty needle of another program's making).
+    /// The length of its body. 0 is a tombstone, or another program's empty needle.
     pub size: u32,
     pub ts: Ts,
-    /// When it is gone, in seconds since 1970.
+    /// When it expires, in seconds since 1970.
     pub expires_at_secs: Option<u64>,
-    /// CRC-32C of all its bytes, those of the data by their own CRC-32C: two records with the same
-    /// are the same.
+    /// A checksum of the whole record: the CRC-32C of its head, its tail and its data's CRC-32C.
+    /// Records with the same one count as identical.
     pub sum: u32,
 }
 
 impl Scanned {
-    /// The record at `offset` with these ends, verified; `tail_bytes` is what `tail` was read from.
+    /// A verified record. `tail_bytes` are the bytes that `tail` was parsed from.
     pub(super) fn new(
         offset: u64,
         head: &Head,
@@ -66,7 +66,7 @@ impl Scanned {
 
 const PAST_END: DecodeError = DecodeError("the record extends past the end of the volume file");
 
-/// Walks a volume file.
+/// A sequential reader of records.
 #[derive(Debug)]
 pub struct Scanner<'a> {
     file: &'a dyn VolumeFile,
@@ -77,14 +77,15 @@ pub struct Scanner<'a> {
     window: Vec<u8>,
     window_start: u64,
     window_bytes: usize,
-    /// From where on the page cache may keep what is read; `None` leaves that to it.
+    /// The offset up to which the page cache has been evicted; `None` if the scan does not evict.
     cached_from: Option<u64>,
-    /// A window that ends here was not given: before it what is asked for is read, and no more.
+    /// The read of a window that ends here failed. Before this offset only the requested bytes are
+    /// read.
     alone_to: u64,
 }
 
 impl<'a> Scanner<'a> {
-    /// A walk over `file` from `position` to `end`; records from `own_from` on are our own.
+    /// A scan of `file` from `position` to `end`. Records from `own_from` on were written by dulse.
     pub fn new(
         file: &'a dyn VolumeFile,
         version: Version,
@@ -106,14 +107,14 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// The same in smaller steps, for a walk that others shall hardly notice.
+    /// Uses smaller reads, for a background scan that must not delay clients.
     pub fn in_small_steps(self) -> Self {
         Self { window_bytes: SMALL_WINDOW_BYTES, ..self }
     }
 
-    /// The same, and the page cache forgets what lies behind: for a walk over a whole file that
-    /// nobody reads yet. Tens of gigabytes would drive out everything else, and where memory has to
-    /// be had from the host of a virtual machine it takes longer than using the same pages again.
+    /// Evicts scanned data from the page cache, for a scan of a whole file that is not served yet.
+    /// Tens of gigabytes would displace everything else, and in a virtual machine new pages from
+    /// the host cost more than reused ones.
     pub fn forgetting(self) -> Self {
         Self { cached_from: Some(self.position), ..self }
     }
@@ -123,7 +124,7 @@ impl<'a> Scanner<'a> {
         self.position
     }
 
-    /// Goes on at `position`.
+    /// Continues at `position`.
     pub fn seek(&mut self, position: u64) {
         self.position = position;
     }
@@ -140,7 +141,7 @@ impl<'a> Scanner<'a> {
         Ok(Some(found))
     }
 
-    /// The record at `offset`, if one is there that verifies.
+    /// Reads and verifies the record at `offset`.
     pub fn record_at(&mut self, offset: u64) -> io::Result<Result<Scanned, DecodeError>> {
         match self.head_at(offset)? {
             Ok(head) => self.record_of(offset, &head),
@@ -148,9 +149,9 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// What would be the head of a record at `offset`.
+    /// Parses the bytes at `offset` as the head of a record.
     pub fn head_at(&mut self, offset: u64) -> io::Result<Result<Head, DecodeError>> {
-        // A record without a body has no data length, but is longer than a head all the same.
+        // A record without a body has no data length, but is still longer than a head.
         if self.end.saturating_sub(offset) < HEAD_LEN as u64 {
             return Ok(Err(PAST_END));
         }
@@ -167,8 +168,8 @@ impl<'a> Scanner<'a> {
         self.verify(offset, head)
     }
 
-    /// Reads a record that a window has room for, but this one a part of only, in one go. Else its
-    /// tail, which comes first, would be read twice.
+    /// Loads a record that fits in a window but crosses the end of the current one. Otherwise its
+    /// tail, which is verified first, would be read twice.
     fn hold_whole(&mut self, offset: u64, len: u64) -> io::Result<()> {
         match usize::try_from(len) {
             Ok(len) if len <= self.window_bytes => self.bytes(offset, len).map(drop),
@@ -191,8 +192,8 @@ impl<'a> Scanner<'a> {
         Ok(Ok(Scanned::new(offset, head, &bytes, &tail, computed)))
     }
 
-    /// The tail of a record that a window has no room for lies far from the window, which stays where
-    /// it is: next come the data, or the offset after that of what is no record.
+    /// Reads a distant tail without moving the window, because the next read is the record's data,
+    /// or the next offset if this is no record.
     fn tail_bytes(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
         if self.holds(offset, len) {
             return Ok(Bytes::copy_from_slice(self.bytes(offset, len)?));
@@ -229,7 +230,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// `len` bytes at `offset`, at most a window; the caller knows that they lie before the end.
+    /// `len` bytes at `offset`. The caller ensures that they fit in a window and precede the end.
     fn bytes(&mut self, offset: u64, len: usize) -> io::Result<&[u8]> {
         if !self.holds(offset, len) {
             self.load(offset, len)?;
@@ -238,8 +239,8 @@ impl<'a> Scanner<'a> {
         Ok(&self.window[from..from + len])
     }
 
-    /// Reads the window that begins at `offset`. Where the disk does not give it, only the `len` bytes
-    /// that are asked for: a bad sector spoils the records that lie on it and not their neighbours.
+    /// Reads the window at `offset`, or after an error only the `len` requested bytes, so that a
+    /// bad sector affects only the records on it.
     fn load(&mut self, offset: u64, len: usize) -> io::Result<()> {
         if offset < self.alone_to {
             return self.fill(offset, len);
@@ -263,7 +264,7 @@ impl<'a> Scanner<'a> {
     fn fill(&mut self, offset: u64, len: usize) -> io::Result<()> {
         self.window.resize(len, 0);
         self.window_start = offset;
-        // What was not read must not be taken for bytes of the file.
+        // After an error the buffer must not pass for the file's bytes.
         read_exact_at(self.file, &mut self.window, offset).inspect_err(|_| self.window.clear())
     }
 }

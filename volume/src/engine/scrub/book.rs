@@ -1,10 +1,9 @@
-//! What scrubs found out about a volume, beside the volume: which needles are known to be bad, and
-//! what the last complete scrub said.
+//! The corrupt needles of a volume, and the result of its last complete scrub.
 //!
-//! Reads ask here before they trust the page cache, so an empty book must cost them nothing: one
-//! load of an atomic. A place leaves the book when the needle there is overwritten or deleted, and
-//! when it verifies again. The book's lock may be taken while what is published is locked, never the
-//! other way round.
+//! Every read checks here before it trusts the page cache, so an empty book costs only one atomic
+//! load. An entry is removed when its needle is overwritten or deleted, or verifies again.
+//!
+//! Lock order: `Published` first, then the book.
 
 use std::{
     collections::BTreeMap,
@@ -17,11 +16,11 @@ use parking_lot::Mutex;
 
 use crate::engine::{findings::Findings, verified::Place};
 
-/// What a scrub found, in the order of the file; before that, that it gave up, if it did.
+/// A scrub's findings, in file order. If it was aborted, a finding says so.
 pub type ScrubFindings = Findings<ScrubFinding>;
 
-/// Bad needles that are kept. Beyond that reads find out by themselves, as they always do. They are more
-/// than the findings that are kept to be shown: these are looked up, not read by people.
+/// The most bad needles that are tracked. Reads detect further ones by their checksums. It exceeds
+/// the limit on findings, which are for people to read.
 const MAX_BAD: usize = 10_000;
 
 /// Bad needles, and the last scrub.
@@ -39,10 +38,10 @@ struct State {
     last: ScrubSummary,
 }
 
-/// What became of scrubs so far.
+/// The history of a volume's scrubs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ScrubSummary {
-    /// Those that came to their end since the volume was opened.
+    /// The number of scrubs completed since the volume was opened.
     pub completed: u64,
     /// When the last one was complete, in seconds since 1970; 0 if none ever was.
     pub completed_at_secs: u64,
@@ -52,9 +51,9 @@ pub struct ScrubSummary {
 /// How a live needle is bad.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Badness {
-    /// The disk gives other bytes than were written.
+    /// The record does not verify.
     Corrupt(String),
-    /// The disk gives no bytes. It may give them at the next attempt, and then they are verified.
+    /// The read failed. The next attempt may succeed, and is then verified as usual.
     Unreadable(String),
 }
 
@@ -71,17 +70,17 @@ impl ScrubBook {
         self.bad_count.load(Ordering::Acquire) > 0
     }
 
-    /// The same, or more were found than the book holds and no scrub has listed them all since.
+    /// Also true if the book has overflowed, and no scrub has listed all bad needles since.
     pub(in crate::engine) fn may_have_bad_needles(&self) -> bool {
         self.has_bad_needles() || self.has_overflowed.load(Ordering::Acquire)
     }
 
-    /// A scrub has read every live needle, and found so many bad.
+    /// Records that a scrub has read every live needle, and found `bad` of them bad.
     pub(in crate::engine) fn note_all_read(&self, bad: u64) {
         self.has_overflowed.store(bad > MAX_BAD as u64, Ordering::Release);
     }
 
-    /// Why a read of the record at `place` must not be attempted, if so.
+    /// The reason to refuse a read of the record at `place`, if it is known to be corrupt.
     pub fn reason_to_refuse(&self, place: Place) -> Option<String> {
         if !self.has_bad_needles() {
             return None;
@@ -92,7 +91,7 @@ impl ScrubBook {
         }
     }
 
-    /// Whether the needle there is known to be bad, in whatever way.
+    /// Whether the needle at `place` is known to be corrupt or unreadable.
     pub fn has_bad_needle_at(&self, place: Place) -> bool {
         self.has_bad_needles() && self.state.lock().bad.contains_key(&place)
     }
@@ -102,32 +101,31 @@ impl ScrubBook {
         self.state.lock().bad.values().map(|(key, _)| *key).collect()
     }
 
-    /// What became of scrubs so far.
     pub fn summary(&self) -> ScrubSummary {
         self.state.lock().last.clone()
     }
 
-    /// When the last scrub was complete, in seconds since 1970, and how much it found.
+    /// When the last scrub completed, in seconds since 1970, and its number of findings.
     pub fn last(&self) -> (u64, u64) {
         let state = self.state.lock();
         (state.last.completed_at_secs, state.last.findings.len())
     }
 
-    /// Takes over what an earlier run of the server knew.
+    /// Restores the last scrub's result after a restart.
     pub fn restore(&self, completed_at_secs: u64, findings: Vec<ScrubFinding>, more: u64) {
         let mut state = self.state.lock();
         state.last.completed_at_secs = completed_at_secs;
         state.last.findings = ScrubFindings::from_kept(findings, more);
     }
 
-    /// A scrub has come to its end at `now_secs`.
+    /// Records a scrub that completed at `now_secs`.
     pub(super) fn complete(&self, findings: ScrubFindings, now_secs: u64) {
         let mut state = self.state.lock();
         let completed = state.last.completed + 1;
         state.last = ScrubSummary { completed, completed_at_secs: now_secs, findings };
     }
 
-    /// Forgets what was said of files before that of this revision.
+    /// Drops the entries of all other file revisions.
     pub(in crate::engine) fn keep_revision(&self, revision: u16) {
         if self.has_bad_needles() {
             let mut state = self.state.lock();
@@ -136,12 +134,11 @@ impl ScrubBook {
         }
     }
 
-    /// The disk has other bytes at `place` than were written.
     pub(in crate::engine) fn mark_corrupt(&self, place: Place, key: NeedleKey, reason: String) {
         self.mark_bad(place, key, Badness::Corrupt(reason));
     }
 
-    /// The needle at `place` is bad. The caller knows that it lives there.
+    /// The caller has checked that the needle at `place` is live.
     pub(super) fn mark_bad(&self, place: Place, key: NeedleKey, badness: Badness) {
         let mut state = self.state.lock();
         if state.bad.len() < MAX_BAD || state.bad.contains_key(&place) {
@@ -152,7 +149,7 @@ impl ScrubBook {
         self.count(&state);
     }
 
-    /// Nothing that lives at `place` is bad.
+    /// Removes the entry at `place`, whose needle is intact or no longer live.
     pub(in crate::engine) fn clear(&self, place: Place) {
         if self.has_bad_needles() {
             let mut state = self.state.lock();

@@ -1,10 +1,10 @@
-//! A volume file read past the page cache, block by block, at its reader's pace.
+//! Reads a volume file past the page cache, in paced blocks.
 //!
-//! A block is dropped from the cache before it is read, so that its bytes come from the disk. One
-//! that was not in the cache before is dropped again afterwards: a scrub neither evicts for long what
-//! others read nor fills the cache with what nobody does. Blocks lie at multiples of the largest piece that a
-//! file system caches as one, which would otherwise stay. A page that is being written just then
-//! stays in the cache and is read from there; it is the next scrub's.
+//! A block is evicted before it is read, so its bytes come from the disk. If it was not cached
+//! before, it is evicted again afterwards, so a scrub neither displaces hot data for long nor fills
+//! the cache with cold data. Blocks are aligned to the largest unit that a file system caches,
+//! because a partly covered unit is not evicted. A page that is being written stays cached, and is
+//! left to the next scrub.
 
 use std::{
     io,
@@ -18,10 +18,10 @@ use crate::disk::{CACHED_AS_ONE_BYTES, VolumeFile};
 /// Bytes that are read at once.
 const BLOCK_BYTES: u64 = CACHED_AS_ONE_BYTES;
 
-/// Hears how many bytes are about to be read, and waits as long as it likes; `false` stops.
+/// Called with the number of bytes about to be read. It may sleep, or return `false` to stop.
 pub type Pace<'a> = dyn Fn(u64) -> bool + Sync + 'a;
 
-/// The file as the disk has it, up to some end.
+/// A prefix of a file as the disk has it.
 pub(super) struct ColdFile<'a> {
     file: &'a dyn VolumeFile,
     end: u64,
@@ -36,13 +36,13 @@ impl std::fmt::Debug for ColdFile<'_> {
     }
 }
 
-/// The last two blocks: a record that lies on both is looked at in more than one order.
+/// The last two blocks, because a record that spans both is not read sequentially.
 #[derive(Default)]
 struct Held {
     block: Block,
     other: Block,
-    /// The block behind this one, and whether it was in the page cache before this one was read:
-    /// reading ahead puts a part of it there.
+    /// The next block, and whether it was cached before this one was read. Read-ahead caches part
+    /// of it afterwards.
     next: Option<(u64, bool)>,
 }
 
@@ -50,7 +50,7 @@ struct Held {
 struct Block {
     start: u64,
     bytes: Vec<u8>,
-    /// The disk gave no more of the block than these.
+    /// A read error ended the block after `bytes`.
     is_cut: bool,
 }
 
@@ -67,7 +67,7 @@ impl<'a> ColdFile<'a> {
         Self { file, end, pace, held, is_halted }
     }
 
-    /// Whether an error was none of the disk's, but the pace's.
+    /// Whether an error came from the pace callback, and not from the disk.
     pub(super) fn is_halted(&self) -> bool {
         self.is_halted.load(Ordering::Relaxed)
     }
@@ -85,7 +85,7 @@ impl<'a> ColdFile<'a> {
         let known = next.take().filter(|(next, _)| *next == start);
         let was_cached = known.map_or_else(|| self.is_cached(start), |(_, was_cached)| was_cached);
         *next = Some((range.end, self.is_cached(range.end)));
-        // All of the block: the kernel would keep the page in which a shorter range ends.
+        // The whole block: the kernel would keep the page in which a shorter range ends.
         let whole = start..start + BLOCK_BYTES;
         self.file.forget_cached(whole.clone())?;
         block.bytes.resize(usize::try_from(len).map_err(io::Error::other)?, 0);
@@ -93,9 +93,9 @@ impl<'a> ColdFile<'a> {
         if was_cached { Ok(()) } else { self.file.forget_cached(whole) }
     }
 
-    /// Whether a block is in the page cache, by one byte of it. A miss makes the kernel read that
-    /// page, so that asking more often would cost a hard disk its time. The byte lies in the middle,
-    /// where nothing that was read before makes the kernel read ahead.
+    /// Whether a block is cached, judged by one byte. A miss makes the kernel read that page, so
+    /// more probes would cost a hard disk seeks. The byte is in the middle, beyond the read-ahead
+    /// of earlier reads.
     fn is_cached(&self, start: u64) -> bool {
         let middle = start + (self.end.saturating_sub(start)).min(BLOCK_BYTES) / 2;
         middle < self.end && matches!(self.file.read_cached_at(&mut [0], middle), Ok(Some(1)))
@@ -142,7 +142,8 @@ impl VolumeFile for ColdFile<'_> {
         if !block.is_cut {
             return Ok(0);
         }
-        // Only what was asked for, so that one bad sector spoils no neighbouring record.
+        // Reads only the requested range, so that a bad sector does not affect neighbouring
+        // records.
         let left = self.end.min(start + BLOCK_BYTES) - offset;
         let len = usize::try_from(left).unwrap_or(usize::MAX).min(buffer.len());
         self.file.read_at(&mut buffer[..len], offset)

@@ -1,4 +1,4 @@
-//! Reading a volume again from its disk, while it is served and written to.
+//! Scrubbing: verifies a volume's needles from the disk while it is served and written.
 
 mod book;
 mod coded;

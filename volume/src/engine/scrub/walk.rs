@@ -1,8 +1,8 @@
-//! One scrub: every live needle of a volume file as it was when the scrub began, read from the disk as
-//! a read would. Garbage is not looked at: nobody misses it.
+//! One scrub: reads every needle that was live when it began from the disk, and verifies it as a
+//! read would. Garbage is skipped.
 //!
-//! Writes go on: they lie behind the end that was seen at the start. A compaction puts another file
-//! in the place of this one; the scrub notices and ends.
+//! Writes continue, past the end that the scrub noted at its start. If a compaction replaces the
+//! file, the scrub ends.
 
 use std::{io, sync::Arc};
 
@@ -28,24 +28,25 @@ use crate::{
     format::RowSize,
 };
 
-/// Findings of a scrub that are logged one by one. A dead disk has millions.
+/// How many findings of a scrub are logged individually. A dead disk has millions.
 const MAX_LOGGED: u64 = 20;
-/// Needles in a row of which the disk gives nothing before a scrub gives up: each may take it half a
+/// A scrub is aborted after this many consecutive read errors, each of which can take half a
 /// minute.
 const MAX_UNREADABLE: u32 = 100;
 
 /// How a scrub ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScrubEnd {
-    /// All was read; or the disk gives nothing any more, which is then the last finding.
+    /// Everything was read, or the scrub was aborted after read errors, which is then its last
+    /// finding.
     Complete(ScrubFindings),
-    /// Its pace said so.
+    /// The pace callback stopped it.
     Stopped,
-    /// A compaction put another file in place: it has to begin again.
+    /// A compaction replaced the file, so the scrub must start again.
     Replaced,
 }
 
-/// Why a scrub does not go on.
+/// Why a scrub ended early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Halt {
     Stopped,
@@ -54,10 +55,12 @@ enum Halt {
 }
 
 impl Volume {
-    /// Reads all live needles from the disk and says which do not verify. `pace` hears how many bytes
-    /// are about to be read, and waits as long as it likes; `false` stops. Nothing is locked while the
-    /// disk is read. Needles that are found to be bad answer reads with an error from then on, until
-    /// they are replaced or verify again.
+    /// Reads all live needles from the disk, and reports those that do not verify. No lock is held
+    /// during a read. A corrupt needle then reads as an error until it is replaced or verifies
+    /// again.
+    ///
+    /// `pace` is called with the number of bytes about to be read. It may sleep, or return `false`
+    /// to stop.
     pub fn scrub(&self, pace: &Pace<'_>) -> ScrubEnd {
         let subject = Subject::of(self);
         self.scrubbed.keep_revision(subject.revision);
@@ -75,7 +78,7 @@ impl Volume {
         ScrubEnd::Complete(findings)
     }
 
-    /// Reads some needles from the disk, and takes note of those that are bad.
+    /// Verifies the given needles from the disk, and records the bad ones.
     pub fn scrub_needles(&self, keys: &[NeedleKey], pace: &Pace<'_>) {
         let some = |walk: &mut Walk<'_>| keys.iter().try_for_each(|key| walk.needle(*key));
         let (_, findings) = Subject::of(self).walk(self, pace, some);
@@ -104,7 +107,7 @@ struct Walk<'a> {
     cold: &'a ColdFile<'a>,
     scanner: Scanner<'a>,
     findings: ScrubFindings,
-    /// Needles in a row of which the disk gave nothing.
+    /// The number of consecutive read errors.
     unreadable: u32,
 }
 
@@ -160,7 +163,7 @@ impl Walk<'_> {
         let entry = self.volume.published().map.lookup(key);
         let stub = self.subject.dat.stub();
         match entry {
-            // The holders verify and repair those.
+            // The holders of the shards verify and repair the base.
             Some(entry) if stub.is_some_and(|stub| stub.is_in_base(entry.offset.as_bytes())) => {
                 Ok(())
             }
@@ -171,7 +174,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Reads the record of a live needle, and takes note of what it is.
+    /// Verifies the record of a live needle, and records the result.
     fn verify(&mut self, entry: LiveEntry) -> Result<(), Halt> {
         let place = Place { revision: self.subject.revision, offset: entry.offset };
         let read = self.badness_of(entry);
@@ -207,7 +210,7 @@ impl Walk<'_> {
         Err(Halt::Unreadable)
     }
 
-    /// Why a needle is bad, if it is; an error if the disk does not say.
+    /// Why a needle is corrupt, if it is. Fails if the disk cannot be read.
     fn badness_of(&mut self, entry: LiveEntry) -> io::Result<Option<String>> {
         Ok(match self.scanner.record_at(entry.offset) {
             Ok(Ok(record)) if (record.key, record.size) == (entry.key, entry.size) => None,
@@ -223,7 +226,7 @@ impl Walk<'_> {
         })
     }
 
-    /// Whether the needle still lives there; it is then bad from now on.
+    /// Marks the needle as bad if it is still live at that location. Returns whether it was.
     fn mark_bad(&self, entry: LiveEntry, place: Place, badness: Badness) -> bool {
         let published = self.volume.published();
         let now = published.map.lookup(entry.key);

@@ -1,9 +1,11 @@
-//! The sums of a record: CRC-32C of the data, and what the padding holds of the rest.
+//! The checksums of a record: a CRC-32C of the data, and those in the padding, which cover the
+//! rest.
 //!
-//! The padding of our own records is the first byte CRC-8/AUTOSAR (polynomial 0x2F, initial value
-//! and final xor 0xFF), then up to four bytes CRC-32C, least significant first, then zeros; both
-//! sums are over the record without data and padding. The CRC-8 alone finds every single flipped
-//! bit there; each byte of the CRC-32C that fits makes other damage 256 times less likely to pass.
+//! In dulse's own records the padding is one byte of CRC-8/AUTOSAR (polynomial 0x2F, initial value
+//! and final xor 0xFF), then up to four bytes of CRC-32C, least significant first, then zeros. Both
+//! cover the record without its data and padding. The CRC-8 alone detects every single flipped bit
+//! there, and each byte of the CRC-32C that fits makes other corruption 256 times less likely to
+//! pass.
 
 /// The longest padding, in bytes.
 pub(super) const MAX_PADDING_LEN: usize = 8;
@@ -11,7 +13,7 @@ pub(super) const MAX_PADDING_LEN: usize = 8;
 const CRC8_POLYNOMIAL: u8 = 0x2f;
 const CRC8_TABLE: [u8; 256] = crc8_table();
 
-/// How long ago a rotation and this sum were added to checksums matters to nobody but old files.
+/// Old files store the checksum rotated, with this constant added.
 const LEGACY_SUM: u32 = 0xa282_ead8;
 const LEGACY_ROTATION: u32 = 15;
 

@@ -1,8 +1,8 @@
-//! Records to needles.
+//! Decodes and verifies records.
 //!
-//! [`Head`] and [`Tail`] are the two ends of a record, for needles too large to hold; a
-//! [`Needle`] is a whole one. A needle that decodes is structurally sound, its data has the
-//! checksum that was stored, and, when the record is our own, so has everything else.
+//! [`Head`] and [`Tail`] are the two ends of a record, for needles too large for memory. A
+//! [`Needle`] is a whole one: its structure is valid, its data matches the checksum, and in dulse's
+//! own records so does everything else.
 
 use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
@@ -11,7 +11,7 @@ use super::{
     HEAD_LEN, HEADER_LEN, MAX_TAIL_BYTES, NeedleHeader, NeedleMeta, Version, checksum, layout,
 };
 
-/// Why bytes are no sound record or superblock: nobody tells these apart but people.
+/// Why bytes are not a valid record or superblock. Only people distinguish the reasons.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct DecodeError(pub &'static str);
@@ -104,8 +104,8 @@ impl Head {
         self.header.size > 0 && self.version > Version::V1
     }
 
-    /// Reads what follows the data: [`Head::tail_len`] bytes. With `own` the sums in the padding
-    /// are checked. The fields share the memory of `tail`.
+    /// Parses what follows the data: [`Head::tail_len`] bytes. With `own`, the checksums in the
+    /// padding are verified. The fields share the memory of `tail`.
     pub fn parse_tail(&self, mut tail: Bytes, own: bool) -> Result<Tail, DecodeError> {
         if tail.len() as u64 != self.tail_len() {
             return Err(DecodeError("the record's length does not match its header"));
@@ -143,17 +143,17 @@ fn parse_trailer(trailer: &[u8]) -> Result<(u32, Ts), DecodeError> {
 pub struct Tail {
     /// Metadata; empty where the record has none.
     pub meta: NeedleMeta,
-    /// The checksum field as it lies there: raw, or in old files in another form.
+    /// The stored checksum field: raw, or in the legacy form of old files.
     pub stored_checksum: u32,
-    /// The stamp; 0 before version 3.
+    /// The timestamp; 0 before version 3.
     pub ts: Ts,
     own: bool,
     is_without_body: bool,
 }
 
 impl Tail {
-    /// Whether data with the CRC-32C `crc_of_data` is what was written. A record without body has
-    /// no data to sum, and foreign tombstones repeat the sum of what they delete.
+    /// Whether `crc_of_data` matches the stored checksum. A record without a body always matches,
+    /// because foreign tombstones repeat the checksum of the needle that they delete.
     pub fn checksum_matches(&self, crc_of_data: u32) -> bool {
         self.is_without_body
             || self.stored_checksum == crc_of_data
@@ -174,7 +174,7 @@ pub struct Needle {
     /// CRC-32C of `data`.
     pub checksum: u32,
     pub meta: NeedleMeta,
-    /// The stamp; 0 before version 3.
+    /// The timestamp; 0 before version 3.
     pub ts: Ts,
 }
 

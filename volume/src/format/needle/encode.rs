@@ -1,7 +1,7 @@
-//! Needles and tombstones to records. Records are always written in the current version.
+//! Encodes needles and tombstones as records, always in the current version.
 //!
 //! The data is never copied: a record is a head, the caller's data and a tail, for one vectored
-//! write. Everything that can be refused is refused before anything is built.
+//! write. All limits are checked before anything is built.
 
 use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts};
@@ -11,8 +11,7 @@ use super::{
     checksum, layout, record_len,
 };
 
-/// Data that a record is made around: nothing needs to be known of it but its length, so that it
-/// may lie anywhere.
+/// The data of a record. Encoding needs only its length, so it may be stored anywhere.
 pub trait DataLen {
     /// Length in bytes.
     fn data_len(&self) -> u64;
@@ -42,7 +41,7 @@ pub struct Record<D = Bytes> {
     /// Header and length of the data.
     pub head: [u8; HEAD_LEN],
     pub data: D,
-    /// Metadata, checksum, stamp and padding.
+    /// Metadata, checksum, timestamp and padding.
     pub tail: Vec<u8>,
 }
 
@@ -84,12 +83,12 @@ impl<D: DataLen + Clone> NewNeedle<D> {
         Ok(size as u32)
     }
 
-    /// Length of the record in bytes, known before the stamp is.
+    /// The record's length in bytes, which does not depend on the timestamp.
     pub fn record_len(&self) -> Result<u64, EncodeError> {
         Ok(record_len(self.body_size()?, CURRENT_VERSION))
     }
 
-    /// The record. `ts` becomes its stamp.
+    /// Encodes the record with the timestamp `ts`.
     pub fn encode(&self, ts: Ts) -> Result<Record<D>, EncodeError> {
         let header = NeedleHeader { cookie: self.cookie, key: self.key, size: self.body_size()? };
         let mut head = [0; HEAD_LEN];
@@ -115,8 +114,8 @@ pub fn encode_tombstone(key: NeedleKey, cookie: Cookie, ts: Ts) -> [u8; TOMBSTON
     encode_without_body(key, cookie, 0, ts)
 }
 
-/// A record of size 0. Its checksum sums nothing: other programs leave that of the needle they
-/// delete.
+/// A record of size 0. Its checksum covers nothing: other programs store that of the deleted
+/// needle.
 pub(in crate::format) fn encode_without_body(
     key: NeedleKey,
     cookie: Cookie,

@@ -1,8 +1,8 @@
 //! Lengths and positions within a needle record, and its header.
 //!
-//! A record is header, body, checksum, from version 3 on a stamp, and 1 to 8 bytes of padding
-//! that make its length a multiple of 8. Lengths are computed in 64 bits from 32-bit fields, so
-//! they cannot overflow.
+//! A record consists of header, body, checksum, a timestamp from version 3 on, and 1 to 8 bytes of
+//! padding that make its length a multiple of 8. Lengths are computed in 64 bits from 32-bit
+//! fields, so they cannot overflow.
 
 use dulse_shared::id::{Cookie, NeedleKey};
 
@@ -16,11 +16,11 @@ pub enum Version {
     V1 = 1,
     /// The body has metadata.
     V2 = 2,
-    /// A stamp follows the checksum.
+    /// A timestamp follows the checksum.
     V3 = 3,
 }
 
-/// The version of the volumes we make.
+/// The version of new volumes.
 pub const CURRENT_VERSION: Version = Version::V3;
 
 impl Version {
@@ -64,7 +64,7 @@ pub const MAX_MIME_LEN: usize = 255;
 pub const MAX_PAIRS_LEN: usize = 65_535;
 
 /// The longest tail of a record, which is all that follows its data: the fields at their longest,
-/// and some 40 bytes of flags, lengths, checksum, stamp and padding.
+/// and about 40 bytes of flags, lengths, checksum, timestamp and padding.
 pub const MAX_TAIL_BYTES: u64 = 66_144;
 
 const CHECKSUM_LEN: u64 = 4;

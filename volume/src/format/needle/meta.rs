@@ -1,8 +1,8 @@
-//! What a needle's body says beside the data: flags, and the fields they announce, in the order
-//! name, mime type, last modified, ttl, pairs.
+//! A needle's metadata: the flags, and the fields that they announce, in the order name, MIME type,
+//! last modified, TTL, pairs.
 //!
-//! What is written is read back the same, down to a field that is present and empty; what is read
-//! fills the body exactly. What the fields mean to a client is decided elsewhere.
+//! Encoding and decoding round-trip exactly, even for a field that is present but empty, and the
+//! decoded fields must fill the body exactly. `http` decides what they mean to a client.
 
 use bytes::{Buf, Bytes};
 use dulse_shared::id::{Ts, Ttl};
@@ -43,9 +43,9 @@ pub struct NeedleMeta {
 }
 
 impl NeedleMeta {
-    /// When a needle with the stamp `ts` is gone, in seconds since 1970. A ttl runs from when the
-    /// record was written, not from the time of modification, which uploaders choose; only the older
-    /// formats have nothing else.
+    /// When a needle with the timestamp `ts` expires, in seconds since 1970. A TTL runs from the
+    /// write, and not from the modification time, which uploaders choose. Only older formats, which
+    /// have no timestamp, use that.
     pub fn expires_at_secs(&self, ts: Ts) -> Option<u64> {
         let ttl = self.ttl.duration()?;
         let written_secs = match ts {

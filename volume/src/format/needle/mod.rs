@@ -1,7 +1,7 @@
-//! Needle records: one needle, or the tombstone of one, as it lies in the volume file.
+//! Needle records: a needle or a tombstone as it is stored in the volume file.
 //!
-//! `layout` has lengths and the header, `meta` what the body says beside the data,
-//! `checksum` the sums, `encode` and `decode` the two directions.
+//! `layout` has the lengths and the header, `meta` the metadata, and `checksum` the checksums.
+//! `encode` and `decode` convert.
 
 mod checksum;
 mod decode;

@@ -20,18 +20,19 @@ use crate::{disk::DataDir, io::collector::SPOOLED_ABOVE_BYTES};
 /// ones.
 const MEMORY_BYTES: u64 = 256 << 20;
 const MEMORY_RESERVE_BYTES: u64 = 16 * SPOOLED_ABOVE_BYTES;
-/// Bytes of large uploads in spool files at a time, unless a single needle may be larger. They lie in the
-/// page cache, which has to hold their copies as well.
+/// Bytes of large uploads in spool files at a time, unless a single needle may be larger. They
+/// occupy the page cache, as do their copies in the volume files.
 const SPOOL_BYTES: u64 = 2 << 30;
 /// Two of the largest needles, by default.
 const SPOOL_RESERVE_BYTES: u64 = 512 << 20;
-/// A large upload counts as this much at least: spooling holds about a megabyte of memory however
-/// short the upload is, so 256 at a time hold as much as all small uploads.
+/// The minimum charge for a large upload. Spooling holds about a megabyte of memory whatever the
+/// length, so 256 of them hold as much as all small uploads.
 const MIN_SPOOL_BYTES: u64 = 8 << 20;
-/// Uploads that outgrew memory and wait for room on a disk with their first megabyte still in it:
-/// half of the memory, so that small uploads keep the rest. One more is refused at once.
+/// Uploads that outgrew memory and wait for the spool budget, each still holding its first
+/// megabyte. They may take half of the memory, so that small uploads keep the rest. One more is
+/// refused at once.
 const MAX_OUTGROWN: usize = 128;
-/// How long an upload waits for room.
+/// How long an upload waits for its budget.
 const WAIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
@@ -62,7 +63,7 @@ impl UploadBudget {
         }
     }
 
-    /// Begins to count a body: of `len` bytes, or of a length that shows later. A large one will lie in
+    /// Starts accounting for a body of `len` bytes, or of unknown length. A large one is spooled in
     /// `dir`.
     pub(super) fn admit<'a>(
         &'a self,
@@ -95,12 +96,12 @@ fn check_disk(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
     Err(Problem::new(Code::VolumeFull, text))
 }
 
-/// Room taken by one upload, given back when dropped.
+/// One upload's share of the budget, which is returned on drop.
 #[derive(Debug)]
 pub(in crate::http) struct Reservation<'a> {
     budget: &'a UploadBudget,
     dir: &'a DataDir,
-    /// What the sender said of it.
+    /// The declared length.
     len: Option<u64>,
     account: Account<'a>,
     /// Whether the account is with the spool budget.
@@ -108,12 +109,12 @@ pub(in crate::http) struct Reservation<'a> {
 }
 
 impl Reservation<'_> {
-    /// The room alone, for whoever holds the bytes on.
+    /// Detaches the charge, for a holder of the bytes that outlives the request.
     pub(in crate::http) fn into_charge(self) -> Charge {
         self.account.into_charge()
     }
 
-    /// Waits for what the sender has to bring, unless others need the room that it holds.
+    /// Waits for the sender's next bytes, unless other uploads need the budget that it holds.
     pub(super) fn wait<T>(
         &mut self,
         next: impl Future<Output = Result<T, Problem>>,
@@ -121,8 +122,8 @@ impl Reservation<'_> {
         self.account.wait(next)
     }
 
-    /// Makes it room for `bytes` of data in all, if a needle may have so many. It is asked before
-    /// each chunk is kept.
+    /// Grows the reservation to `bytes` in total, unless that exceeds the needle size limit. It is
+    /// called before each chunk is kept.
     pub(super) async fn grow_to(&mut self, bytes: u64) -> Result<(), Problem> {
         let budget = self.budget;
         if bytes > budget.max_needle_bytes {
@@ -134,7 +135,7 @@ impl Reservation<'_> {
             return self.account.grow_to(bytes, max_bytes.min(SPOOLED_ABOVE_BYTES)).await;
         }
         if self.len.is_none() {
-            // What is in the spool file has its room; the volume's copy will need as much again.
+            // The spool file has its space already. The copy in the volume needs as much again.
             check_disk(self.dir, bytes)?;
         }
         let charged = bytes.max(MIN_SPOOL_BYTES);
@@ -145,12 +146,12 @@ impl Reservation<'_> {
         let mut account = budget.spool.account();
         account.note_received(bytes);
         account.grow_to(charged, max_bytes).await?;
-        // The room in memory is given back, which its bytes are about to leave.
+        // Returns the memory budget, since the bytes are about to move to a spool file.
         (self.account, self.is_large) = (account, true);
         Ok(())
     }
 
-    /// Gives back what is not needed: the whole of the data is here.
+    /// Returns the unused part, once all data has arrived.
     pub(super) fn shrink_to(&mut self, bytes: u64) {
         self.account.shrink_to(if self.is_large { bytes.max(MIN_SPOOL_BYTES) } else { bytes });
     }

@@ -1,4 +1,4 @@
-//! What a part of a form is: the file, a parameter, or a field of the client's own. Pure.
+//! Classifies the parts of a form: the file, a parameter, or a field of the client's own. Pure.
 //!
 //! Parameters decide where and how a file is stored before its form is read, so they belong in the
 //! query. A field that would set one is refused, unless the query says the same.

@@ -1,7 +1,7 @@
-//! What the headers of an upload, or of a form's part, say about the file. Pure.
+//! Reads a file's metadata from the headers of an upload, or of a form's part. Pure.
 //!
-//! A header is honoured, or refused with a message that names it. Whatever comes out fits the
-//! format's limits, except pairs, which are refused as a whole where the needle is encoded.
+//! A header is honoured, or refused with a message that names it. The result fits the format's
+//! limits, except for the pairs, which are checked as a whole when the needle is encoded.
 
 use std::collections::BTreeMap;
 

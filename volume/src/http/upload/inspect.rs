@@ -1,7 +1,6 @@
-//! What must be known of an upload before it is stored: that it is what the client sent, and how
-//! long it is without compression.
+//! Verifies an upload's MD5 and gzip encoding, and measures its uncompressed length.
 //!
-//! Nothing is stored that says it is gzip and is not. Long work happens off the runtime's threads.
+//! Data that is declared as gzip but is not is never stored. Long work runs on the blocking pool.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use std::io;
@@ -16,10 +15,11 @@ use crate::{
     io::gunzip::{self, Cores},
 };
 
-/// More than this is summed and decompressed on the blocking pool: it takes a millisecond.
+/// More than this is hashed and decompressed on the blocking pool, because it takes a millisecond.
 const INLINE_BYTES: u64 = 4 << 10;
 
-/// Apart from those of readers, which uploads that unpack to a gigabyte would hold up.
+/// Separate from the readers' permits, so that uploads which expand to a gigabyte cannot delay
+/// reads.
 static UPLOADS: Cores = Cores::new(gunzip::cores);
 
 impl Upload {

@@ -1,7 +1,8 @@
-//! Receiving an upload: bounded, summed as it arrives, from a multipart form or as a raw body.
+//! Receives an upload from a multipart form or a raw body, within a budget, and checksums it as it
+//! arrives.
 //!
-//! What leaves here was received whole and is no larger than a needle may be. Storing it, and
-//! which volume takes it, is decided by the caller.
+//! The result is complete, and within the needle size limit. The caller decides whether and where
+//! to store it.
 
 mod budget;
 mod disposition;

@@ -1,7 +1,7 @@
-//! A body that is the file.
+//! Receives a raw upload, whose body is the file.
 //!
-//! Its bytes are stored as they came, whatever type they are said to have. The bound on a needle's
-//! length holds from the first byte on, for bodies of unknown length too.
+//! Its bytes are stored unchanged, whatever their declared type. The needle size limit applies from
+//! the first byte, also to bodies of unknown length.
 
 use axum::http::HeaderMap;
 use dulse_shared::{

@@ -1,6 +1,6 @@
-//! What an upload is, whichever way it came, and the choice between the two ways.
+//! A received upload, and the choice between the form and the raw parser.
 //!
-//! A body that is refused is left where it was: whoever answers reads on.
+//! A refused body is left unread: the caller discards the rest.
 
 use axum::http::{Method, request::Parts};
 use dulse_shared::{net::incoming::Incoming, wire::Problem};
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{disk::DataDir, engine::needle_data::NeedleData};
 
-/// An upload that was received whole.
+/// A completely received upload.
 #[derive(Debug)]
 pub(in crate::http) struct Upload {
     /// The bytes to store.
