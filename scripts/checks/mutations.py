@@ -108,7 +108,7 @@ MUTATIONS = [
     ),
     Mutation(
         "cut a record that the index names",
-        ENGINE + "open/recover.rs",
+        ENGINE + "open/walk.rs",
         [("named.filter(is_sure)", "named.filter(is_sure).filter(|_| false)")],
         "recovery::a_bad_record_that_an_index_row_names_is_not_cut_and_can_be_replaced",
     ),
@@ -261,7 +261,30 @@ def attempt(mutation):
     return None
 
 
+def check_patterns():
+    """Checks, without compiling, that every edit matches exactly once and every test exists."""
+    problems = []
+    for mutation in MUTATIONS:
+        path = ROOT / mutation.file
+        text = path.read_text() if path.is_file() else ""
+        for old, new in mutation.edits:
+            if (count := text.count(old)) != 1:
+                problems.append(f"{mutation.name}: {old!r} occurs {count} times in {mutation.file}")
+            text = text.replace(old, new)
+        module, test = mutation.test.split("::")
+        tests = ROOT / "volume/tests/engine" / f"{module}.rs"
+        if not tests.is_file() or f"fn {test}(" not in tests.read_text():
+            problems.append(f"{mutation.name}: there is no test {mutation.test}")
+    for problem in problems:
+        print(f"{problem}: update scripts/checks/mutations.py", file=sys.stderr)
+    if not problems:
+        print(f"all {len(MUTATIONS)} mutations apply, and their tests exist")
+    return 1 if problems else 0
+
+
 def main(names):
+    if names == ["--patterns"]:
+        return check_patterns()
     known = {mutation.name for mutation in MUTATIONS}
     if unknown := set(names) - known:
         print(f"no such mutation: {', '.join(sorted(unknown))}", file=sys.stderr)
