@@ -1,7 +1,7 @@
-//! Whatever strangers send: parsers answer, with an error if they like, and never panic.
+//! Fuzzes the parsers of untrusted input, which may return errors but must never panic.
 //!
-//! `PROPTEST_CASES` says how many cases each gets; they begin as something sound and are spoilt a little.
-//! `scripts/fuzz.sh` runs them for long.
+//! Each case is a valid input with a few corruptions, and `PROPTEST_CASES` sets their number.
+//! `scripts/check parsers` runs them for long.
 
 use std::{str::FromStr, sync::LazyLock};
 
@@ -91,7 +91,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn paths(path in corrupted(PATHS)) {
+    fn fuzz_paths(path in corrupted(PATHS)) {
         let path = text(&path);
         if let Ok(path) = needle_path::decode(&path) {
             drop(NeedlePath::parse(&path));
@@ -99,7 +99,7 @@ proptest! {
     }
 
     #[test]
-    fn queries_and_ranges(query in corrupted(QUERIES), range in corrupted(RANGES), len in any::<u64>()) {
+    fn fuzz_queries_and_ranges(query in corrupted(QUERIES), range in corrupted(RANGES), len in any::<u64>()) {
         let query = text(&query);
         let query = Query::new(Some(&query));
         drop(query.parsed::<Ttl>("ttl"));
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn what_describes_a_file(
+    fn fuzz_what_describes_a_file(
         disposition in corrupted(DISPOSITIONS), pairs in corrupted(PAIRS), kind in corrupted(TYPES),
     ) {
         let meta = NeedleMeta {
@@ -129,7 +129,7 @@ proptest! {
     }
 
     #[test]
-    fn forms(form in corrupted(FORMS), piece in 1..200_usize) {
+    fn fuzz_forms(form in corrupted(FORMS), piece in 1..200_usize) {
         let kind = "multipart/form-data; boundary=XX";
         let request = Request::post("/").header(header::CONTENT_TYPE, kind).body(()).unwrap();
         let parts = request.into_parts().0;
@@ -146,7 +146,7 @@ proptest! {
     }
 
     #[test]
-    fn tokens(mut shown in corrupted(&["Bearer "]), edits in vec((any::<Index>(), any::<u8>()), 1..4)) {
+    fn fuzz_tokens(mut shown in corrupted(&["Bearer "]), edits in vec((any::<Index>(), any::<u8>()), 1..4)) {
         let (key, fid) = (TokenKeys::new(Some("secret"), None).write.unwrap(), Fid::from_str(FID).unwrap());
         let token = key.sign(fid, 1);
         let mut changed = token.clone().into_bytes();
@@ -162,7 +162,7 @@ proptest! {
     }
 
     #[test]
-    fn lists_of_chunks(list in corrupted(MANIFESTS)) {
+    fn fuzz_lists_of_chunks(list in corrupted(MANIFESTS)) {
         let meta = NeedleMeta { is_chunk_manifest: true, ..NeedleMeta::default() };
         if let Ok(manifest) = Manifest::parse(&meta, &Bytes::from(list)) {
             drop((manifest.len(), manifest.describe(&meta)));
