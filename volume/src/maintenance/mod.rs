@@ -3,9 +3,9 @@
 
 mod metrics;
 pub(crate) mod purge;
-mod schedule;
 mod scrub_file;
 mod scrub_job;
+mod scrub_schedule;
 mod server;
 mod vacuum_job;
 mod vacuum_schedule;

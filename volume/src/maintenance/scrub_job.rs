@@ -9,8 +9,8 @@ use dulse_shared::{
 };
 
 use super::{
-    schedule::{Candidate, due},
     scrub_file::{ScrubFile, ScrubRecord},
+    scrub_schedule::{Candidate, due},
     worker::{Job, Worker},
 };
 use crate::{
