@@ -23,7 +23,7 @@ use crate::{
         desired::{DesiredChange, DesiredState, Proposal, ReplicatedState},
     },
     raft::{Leadership, ProposeError},
-    volume_layout::{LayoutKey, Place},
+    volume_layout::{LayoutKey, ServerLocation},
 };
 
 /// The limit that tests run with.
@@ -89,8 +89,8 @@ impl ClusterLog for LoneLog {
         self.state.lock().desired.clone()
     }
 
-    fn show(&self, look: &mut dyn FnMut(&ClusterState)) {
-        look(&self.state.lock().cluster);
+    fn visit(&self, visitor: &mut dyn FnMut(&ClusterState)) {
+        visitor(&self.state.lock().cluster);
     }
 
     fn applied(&self) -> u64 {
@@ -125,8 +125,8 @@ pub(crate) fn volume(n: u32) -> VolumeId {
 }
 
 /// Where server `n` is reached.
-pub(crate) fn place(n: u128) -> Arc<Place> {
-    Arc::new(Place {
+pub(crate) fn place(n: u128) -> Arc<ServerLocation> {
+    Arc::new(ServerLocation {
         server: server(n),
         url: format!("127.0.0.1:{}", 8080 + n),
         public_url: format!("public-{n}:80"),

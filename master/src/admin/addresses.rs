@@ -22,12 +22,12 @@ pub(crate) fn find_server<'a>(
     topology: &'a Topology,
     address: &str,
 ) -> Result<&'a VolumeServer, Problem> {
-    servers_at(topology, address).max_by_key(|server| (server.is_alive, server.heard)).ok_or_else(
-        || {
+    servers_at(topology, address)
+        .max_by_key(|server| (server.is_alive, server.last_seen))
+        .ok_or_else(|| {
             let known: Vec<&str> = topology.alive().map(|server| &*server.url).collect();
             let message =
                 format!("unknown volume server {address}; connected servers: {}", known.join(", "));
             Problem::new(Code::BadRequest, message)
-        },
-    )
+        })
 }

@@ -13,7 +13,7 @@ use dulse_shared::{
 use crate::{
     cluster::Cluster,
     cluster_state::{Command, Outcome, Recoding, desired::DesiredChange},
-    coding::Picture,
+    coding::ClusterView,
 };
 
 /// The leader may begin other epochs of the volume meanwhile.
@@ -63,19 +63,19 @@ fn plan(
     id: VolumeId,
     change: ChangeCoding,
 ) -> Result<Result<Recoding, String>, Problem> {
-    cluster.look(|state, topology| {
+    cluster.read(|state, topology| {
         let config = state.volume(id).ok_or_else(|| {
             Problem::new(
                 Code::VolumeNotFound,
                 format!("volume {id} does not exist in this cluster"),
             )
         })?;
-        let (picture, policy) =
-            (Picture { state, topology }, cluster.coding.settings().policy(state));
+        let (cluster_view, policy) =
+            (ClusterView { state, topology }, cluster.coding.settings().policy(state));
         let planned = match (change, config.coding.as_deref()) {
-            (ChangeCoding::Encode { code, .. }, _) => encode(picture, config, code, policy),
-            (ChangeCoding::Decode { .. }, Some(coding)) => picture.decode(config, coding),
-            (ChangeCoding::Decode { .. }, None) => Ok(picture.recoding(config, None)),
+            (ChangeCoding::Encode { code, .. }, _) => encode(cluster_view, config, code, policy),
+            (ChangeCoding::Decode { .. }, Some(coding)) => cluster_view.decode(config, coding),
+            (ChangeCoding::Decode { .. }, None) => Ok(cluster_view.recoding(config, None)),
         };
         let stays_replicated = Some(matches!(change, ChangeCoding::Decode { .. }));
         Ok(planned.map(|recoding| Recoding { stays_replicated, ..recoding }))
@@ -83,24 +83,24 @@ fn plan(
 }
 
 fn encode(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
     code: Option<ErasureCode>,
     policy: ErasurePolicy,
 ) -> Result<Recoding, String> {
     let Some(coding) = config.coding.as_deref() else {
         let of_policy = if let ErasurePolicy::Code(code) = policy { Some(code) } else { None };
-        return picture.encode(config, code.or(of_policy));
+        return cluster_view.encode(config, code.or(of_policy));
     };
     let present = coding.generations.last().map(|generation| generation.code);
     match (coding.stage, code.is_none() || code == present) {
         // The shards are still there.
         (CodingStage::Decoding, true) => {
             let coding = Coding { stage: CodingStage::Switching, ..coding.clone() };
-            Ok(picture.recoding(config, Some(coding)))
+            Ok(cluster_view.recoding(config, Some(coding)))
         }
-        (_, true) => Ok(picture.recoding(config, Some(coding.clone()))),
-        (CodingStage::Coded, false) => picture.encode(config, code),
+        (_, true) => Ok(cluster_view.recoding(config, Some(coding.clone()))),
+        (CodingStage::Coded, false) => cluster_view.encode(config, code),
         (stage, false) => Err(format!("it is {}: wait until that has finished", stage.words())),
     }
 }

@@ -68,7 +68,7 @@ pub(crate) async fn departure(
     let began = cluster.clock.boot();
     loop {
         let departure = match find(cluster, peers, server).await {
-            Ok(colocation) => judge(cluster, colocation),
+            Ok(colocation) => departure_for(cluster, colocation),
             Err(silent) => Departure::Blocked(format!(
                 "master {silent} on the same machine did not say whether it shares the process or \
                  the disk: check that before you shut the server down"
@@ -93,16 +93,16 @@ async fn find(
     if let Some(colocation) = cluster.colocations.own.lock().get(&server) {
         return Ok(colocation.clone());
     }
-    let url = cluster.look(|_, topology| topology.name_of(server));
+    let url = cluster.read(|_, topology| topology.name_of(server));
     let others = cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
     let ask = async |master: ServerAddress| {
-        let answer =
+        let response =
             peers.fetch::<Colocations>(&master.cluster(), COLOCATIONS, REQUEST_LIMIT).await;
-        (master, answer)
+        (master, response)
     };
     let mut found = Ok(Colocation::Separate);
-    for (master, answer) in join_all(others.flat_map(|m| m.address.parse()).map(ask)).await {
-        match answer.map(|mut colocations| colocations.remove(&server)) {
+    for (master, response) in join_all(others.flat_map(|m| m.address.parse()).map(ask)).await {
+        match response.map(|mut colocations| colocations.remove(&server)) {
             Ok(Some(colocation)) => return Ok(colocation),
             Err(_) if host_of(&master.public()) == host_of(&url) => found = Err(master),
             _ => {}
@@ -111,7 +111,7 @@ async fn find(
     found
 }
 
-fn judge(cluster: &Cluster, colocation: Colocation) -> Departure {
+fn departure_for(cluster: &Cluster, colocation: Colocation) -> Departure {
     let masters = cluster.log.masters();
     let is_member = |address: &str| masters.iter().any(|master| master.address == address);
     let removal = |master: &str| match masters.len() {

@@ -6,8 +6,8 @@ use dulse_shared::{
 };
 
 use super::{
-    maintenance::wait_for, moves, removal, repair::go_on_with, replication::replicate,
-    response::said,
+    maintenance::set_maintenance, moves, removal, repair::keep_replica,
+    replication::raise_replication, response::completed,
 };
 use crate::cluster::Cluster;
 
@@ -15,18 +15,18 @@ use crate::cluster::Cluster;
 pub(crate) async fn change(
     cluster: &Cluster,
     peers: &PeerClient,
-    asked: &ChangeCopies,
+    request: &ChangeCopies,
 ) -> Result<CopiesChanged, Problem> {
-    let sentence = match asked {
+    let summary = match request {
         ChangeCopies::GoOnWith { volume, server, may_lose } => {
-            go_on_with(cluster, peers, *volume, server, *may_lose).await
+            keep_replica(cluster, peers, *volume, server, *may_lose).await
         }
-        ChangeCopies::WaitFor { server, secs } => wait_for(cluster, server, *secs).await,
+        ChangeCopies::WaitFor { server, secs } => set_maintenance(cluster, server, *secs).await,
         ChangeCopies::Replicate { collection, placement } => {
-            replicate(cluster, collection, *placement).await
+            raise_replication(cluster, collection, *placement).await
         }
         ChangeCopies::Move { volume, from, to } => {
-            return moves::move_copy(cluster, *volume, from.as_deref(), to).await;
+            return moves::move_replica(cluster, *volume, from.as_deref(), to).await;
         }
         ChangeCopies::Balance { is_dry_run } => {
             return moves::balance(cluster, *is_dry_run).await;
@@ -48,5 +48,5 @@ pub(crate) async fn change(
             return removal::delete(cluster, &what, is_meant, *is_sure).await;
         }
     };
-    sentence.map(said)
+    summary.map(completed)
 }

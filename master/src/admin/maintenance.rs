@@ -8,7 +8,7 @@ use crate::{cluster::Cluster, cluster_state::Command};
 /// Who is away for longer is lost.
 const LONGEST_WAIT_SECS: u64 = 24 * 3600;
 
-pub(super) async fn wait_for(
+pub(super) async fn set_maintenance(
     cluster: &Cluster,
     address: &str,
     secs: u64,
@@ -19,7 +19,7 @@ pub(super) async fn wait_for(
         return Err(Problem::new(Code::BadRequest, message));
     }
     let server =
-        cluster.look(|_, topology| find_server(topology, address).map(|found| found.id))?;
+        cluster.read(|_, topology| find_server(topology, address).map(|found| found.id))?;
     let until_secs = cluster.clock.wall_secs() + secs;
     cluster.log.propose(Command::AwaitServer { server, until_secs }).await?;
     Ok(match secs {

@@ -8,25 +8,25 @@ use dulse_shared::{
     wire::{Code, CopiesChanged, Problem, ShardId, VolumeState},
 };
 
-use super::{addresses::find_server, response::said};
+use super::{addresses::find_server, response::completed};
 use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, Move},
-    coding::{Picture, moves_under_way, plan_shard_moves},
-    control::replication::is_moved,
-    placement::{CopyRooms, Room},
+    coding::{ClusterView, moves_under_way, plan_shard_moves},
+    control::replication::is_move_complete,
+    placement::{ReplicaTarget, TargetFinder},
     plan::balance::plan_moves,
     topology::Topology,
 };
 
 /// Has one copy of a volume moved; asked again, how far that is.
-pub(crate) async fn move_copy(
+pub(crate) async fn move_replica(
     cluster: &Cluster,
     id: VolumeId,
     from: Option<&str>,
     to: &str,
 ) -> Result<CopiesChanged, Problem> {
-    let (moved, is_recalled) = cluster.look(|state, topology| {
+    let (moved, is_recalled) = cluster.read(|state, topology| {
         let moved = choose(state, topology, id, from, to)?;
         let target = find_server(topology, to)?.id;
         // One that goes back where it is does not leave.
@@ -37,11 +37,11 @@ pub(crate) async fn move_copy(
         begin(cluster, vec![(id, moved)]).await?;
     }
     if moved.is_none() {
-        return Ok(said(format!("{to} has a replica of volume {id}")));
+        return Ok(completed(format!("{to} has a replica of volume {id}")));
     }
-    let done =
+    let summary =
         format!("moving a replica of volume {id} to {to}; the volume is read-only during the move");
-    Ok(CopiesChanged { left: 1, ..said(done) })
+    Ok(CopiesChanged { left: 1, ..completed(summary) })
 }
 
 /// The copy that has to go; nothing if it went.
@@ -60,8 +60,8 @@ fn choose(
         ));
     };
     let target = find_server(topology, to)?.id;
-    let has_copy = |server| topology.live_report(server, id).is_some();
-    let is_under_way = |moved: &&Move| moved.to == target && has_copy(moved.from);
+    let has_replica = |server| topology.live_report(server, id).is_some();
+    let is_under_way = |moved: &&Move| moved.to == target && has_replica(moved.from);
     if let Some(under_way) = state.moves.get(&id).filter(is_under_way) {
         return Ok(Some(*under_way));
     }
@@ -81,7 +81,7 @@ fn choose(
             return refused(message);
         }
     };
-    if !config.has_member(from) || !has_copy(from) {
+    if !config.has_member(from) || !has_replica(from) {
         return refused(format!(
             "cannot move volume {id}: the source server has no usable replica"
         ));
@@ -92,7 +92,7 @@ fn choose(
         ));
     }
     let is_left_over =
-        |old: &&Move| !config.has_member(old.from) && !is_moved(old, config, topology);
+        |old: &&Move| !config.has_member(old.from) && !is_move_complete(old, config, topology);
     if let Some(old) = state.moves.get(&id).filter(is_left_over) {
         return refused(format!(
             "cannot move volume {id}: {} has not yet deleted its replica from an earlier move; \
@@ -101,8 +101,8 @@ fn choose(
         ));
     }
     let moved = Move { from, to: target };
-    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
-    if rooms.find(config, Some(&moved), |_| false) == Room::Nowhere {
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+    if finder.find(config, Some(&moved), |_| false) == ReplicaTarget::Nowhere {
         return refused(format!(
             "cannot move volume {id} to {to}: the server lacks free space, still has an old \
              replica, is draining, or would violate replica placement {}",
@@ -115,7 +115,7 @@ fn choose(
 /// Has copies moved until servers are evenly full; asked again, how far that is.
 pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
     let survey = cluster.coding.survey();
-    let (under_way, planned) = cluster.look(|state, topology| {
+    let (under_way, planned) = cluster.read(|state, topology| {
         // What is left behind by others is removed when its server returns.
         let counts = |(id, moved): &(&VolumeId, &Move)| state.has_member(**id, moved.from);
         let under_way = state.moves.iter().filter(counts).count();
@@ -129,16 +129,21 @@ pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<Copie
         )
     });
     if under_way > 0 {
-        let done =
+        let summary =
             format!("moving {under_way} replicas; each volume is read-only while it is copied");
-        return Ok(CopiesChanged { left: if is_dry_run { 0 } else { under_way }, ..said(done) });
+        return Ok(CopiesChanged {
+            left: if is_dry_run { 0 } else { under_way },
+            ..completed(summary)
+        });
     }
     if planned.is_empty() {
         let balanced =
             "the volume servers are balanced: no move would help, or their usage is within 5 %";
-        return Ok(balance_shards(cluster, is_dry_run).unwrap_or_else(|| said(balanced.to_owned())));
+        return Ok(
+            balance_shards(cluster, is_dry_run).unwrap_or_else(|| completed(balanced.to_owned()))
+        );
     }
-    let names = cluster.look(|_, topology| {
+    let names = cluster.read(|_, topology| {
         let url = |id| topology.server(id).map_or("?", |server| &*server.url).to_owned();
         let name = |(id, moved): &(VolumeId, Move)| {
             format!("volume {id} from {} to {}", url(moved.from), url(moved.to))
@@ -146,11 +151,11 @@ pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<Copie
         planned.iter().map(name).collect::<Vec<_>>().join("\n")
     });
     if is_dry_run {
-        return Ok(said(names));
+        return Ok(completed(names));
     }
     let left = planned.len();
     begin(cluster, planned.into_iter().map(|(id, moved)| (id, Some(moved))).collect()).await?;
-    Ok(CopiesChanged { left, ..said(names) })
+    Ok(CopiesChanged { left, ..completed(names) })
 }
 
 async fn begin(cluster: &Cluster, volumes: Vec<(VolumeId, Option<Move>)>) -> Result<(), Problem> {
@@ -170,10 +175,10 @@ fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> 
     let under_way = moves_under_way(&cluster.coding);
     if under_way > 0 {
         let left = if is_dry_run { 0 } else { under_way };
-        return Some(CopiesChanged { left, ..said(format!("moving {under_way} shards")) });
+        return Some(CopiesChanged { left, ..completed(format!("moving {under_way} shards")) });
     }
-    let (planned, lines) = cluster.look(|state, topology| {
-        let planned = plan_shard_moves(Picture { state, topology }, &survey);
+    let (planned, lines) = cluster.read(|state, topology| {
+        let planned = plan_shard_moves(ClusterView { state, topology }, &survey);
         let line = |(id, to): (&ShardId, &ServerId)| {
             format!("shard {} of volume {} to {}", id.number, id.volume, topology.name_of(*to))
         };
@@ -188,5 +193,5 @@ fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> 
         *cluster.coding.moves.lock() = planned;
         cluster.coding.wake.notify_one();
     }
-    Some(CopiesChanged { left, ..said(lines) })
+    Some(CopiesChanged { left, ..completed(lines) })
 }

@@ -18,7 +18,7 @@ use self::obstacle::obstacles;
 use super::{
     addresses::{find_server, servers_at},
     colocation::{Departure, departure},
-    response::said,
+    response::completed,
 };
 use crate::{
     cluster::Cluster,
@@ -40,23 +40,23 @@ const ATTEMPTS: usize = 5;
 const DELETED_AT_ONCE: usize = 8_192;
 
 /// Volumes to be deleted, and what they hold.
-struct Doomed {
+struct Deletions {
     volumes: Vec<Deletion>,
     needles: u64,
     /// Whether one is an S3 volume that is not known to be empty.
     may_hold_objects: bool,
 }
 
-impl Doomed {
+impl Deletions {
     fn of<'a>(configs: impl Iterator<Item = &'a VolumeConfig>, topology: &Topology) -> Self {
-        let mut doomed = Self { volumes: Vec::new(), needles: 0, may_hold_objects: false };
+        let mut deletions = Self { volumes: Vec::new(), needles: 0, may_hold_objects: false };
         for config in configs {
             let needles = topology.reports_of(config).map(|(_, report)| report.live_needles).max();
-            doomed.needles += needles.unwrap_or(0);
-            doomed.may_hold_objects |= config.collection.is_s3() && needles != Some(0);
-            doomed.volumes.push(Deletion { id: config.id, epoch: config.epoch });
+            deletions.needles += needles.unwrap_or(0);
+            deletions.may_hold_objects |= config.collection.is_s3() && needles != Some(0);
+            deletions.volumes.push(Deletion { id: config.id, epoch: config.epoch });
         }
-        doomed
+        deletions
     }
 
     fn names(&self) -> String {
@@ -71,7 +71,7 @@ pub(crate) async fn drain(
     address: &str,
     stays: bool,
 ) -> Result<CopiesChanged, Problem> {
-    let (server, is_leaving) = cluster.look(|state, topology| {
+    let (server, is_leaving) = cluster.read(|state, topology| {
         let server = find_server(topology, address)?.id;
         let is_leaving = state.leaving.contains(&server);
         if !stays && !is_leaving {
@@ -84,9 +84,9 @@ pub(crate) async fn drain(
         cluster.refresh();
     }
     if stays {
-        return Ok(said(format!("drain cancelled: {address} accepts new volumes again")));
+        return Ok(completed(format!("drain cancelled: {address} accepts new volumes again")));
     }
-    let (left, obstacles) = cluster.look(|state, topology| {
+    let (left, obstacles) = cluster.read(|state, topology| {
         let is_there =
             |config: &&VolumeConfig| config.has_member(server) || config.has_shard_on(server);
         (state.configs().filter(is_there).count(), obstacles(state, topology, server))
@@ -94,33 +94,33 @@ pub(crate) async fn drain(
     if left == 0 {
         return Ok(conclude(address, departure(cluster, peers, server).await?));
     }
-    let mut done = format!("draining {address}: {left} volume(s) remaining");
+    let mut summary = format!("draining {address}: {left} volume(s) remaining");
     for obstacle in obstacles {
-        done += &format!("; {obstacle}");
+        summary += &format!("; {obstacle}");
     }
     if is_narrowing(cluster, server) {
-        done += "; too few failure domains remain for the present erasure code, so volumes get a \
+        summary += "; too few failure domains remain for the present erasure code, so volumes get a \
                  narrower one or are decoded";
     }
-    Ok(CopiesChanged { left, ..said(done) })
+    Ok(CopiesChanged { left, ..completed(summary) })
 }
 
 /// The state of a drain that has moved all volumes.
 fn conclude(address: &str, departure: Departure) -> CopiesChanged {
     match departure {
-        Departure::Unaffected => said(format!("{address} is drained and can be shut down")),
+        Departure::Unaffected => completed(format!("{address} is drained and can be shut down")),
         Departure::Moving(master) => {
-            let done = format!("draining {address}: master {master} is moving to another disk");
-            CopiesChanged { left: 1, ..said(done) }
+            let summary = format!("draining {address}: master {master} is moving to another disk");
+            CopiesChanged { left: 1, ..completed(summary) }
         }
         Departure::Remains(why) | Departure::Blocked(why) => {
-            said(format!("{address} has no volumes left, but {why}"))
+            completed(format!("{address} has no volumes left, but {why}"))
         }
     }
 }
 
 fn is_narrowing(cluster: &Cluster, server: ServerId) -> bool {
-    cluster.look(|state, topology| {
+    cluster.read(|state, topology| {
         let mut coded = state.configs().filter(|config| config.has_shard_on(server));
         coded.any(|config| needs_narrower_code(state, topology, config, server))
     })
@@ -136,12 +136,12 @@ fn check_others(
     let held = state.configs().filter(|config| config.has_member(server));
     let is_other = |other: &&VolumeServer| other.id != server && takes_volumes(state, other);
     let others = topology.alive().filter(is_other).count();
-    let copies = held.map(|config| config.placement.copies()).max().unwrap_or(0);
-    if others >= copies {
+    let replicas = held.map(|config| config.placement.copies()).max().unwrap_or(0);
+    if others >= replicas {
         return Ok(());
     }
     let mut message = format!(
-        "cannot drain {address}: {copies} replicas need {copies} volume servers, but only {others} \
+        "cannot drain {address}: {replicas} replicas need {replicas} volume servers, but only {others} \
          would remain; add one first"
     );
     let unused = topology.servers().filter(|other| other.id != server && !is_other(other));
@@ -175,7 +175,7 @@ fn find_gone(
         return Ok((server, Incarnation::default()));
     }
     // Another one may have come up at its address.
-    let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.heard);
+    let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.last_seen);
     let by_id = || topology.server(named.parse().ok()?);
     let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
     if server.is_alive {
@@ -194,20 +194,21 @@ fn forget_unknown(
     address: &str,
     mut unknown: Problem,
 ) -> Result<CopiesChanged, Problem> {
-    let is_unheard = |id: &ServerId| topology.server(*id).is_none();
+    let is_unreported = |id: &ServerId| topology.server(*id).is_none();
     let holders = state.configs().flat_map(VolumeConfig::holders);
     let holders = holders.filter(|holder| !state.has_forgotten(holder.server, holder.run));
-    let mut holders: BTreeSet<_> = holders.map(|holder| holder.server).filter(is_unheard).collect();
+    let mut holders: BTreeSet<_> =
+        holders.map(|holder| holder.server).filter(is_unreported).collect();
     let has_shards = |id: &&ServerId| state.configs().any(|config| config.has_shard_on(**id));
-    holders.extend(state.leaving.iter().filter(|id| is_unheard(id)).filter(has_shards));
+    holders.extend(state.leaving.iter().filter(|id| is_unreported(id)).filter(has_shards));
     if !holders.is_empty() {
         let ids: Vec<String> = holders.iter().map(ToString::to_string).collect();
         unknown.message += &format!(
             "; name a server that stopped before this master started by its id: {}",
             ids.join(", ")
         );
-    } else if state.leaving.iter().any(is_unheard) {
-        return Ok(said(format!(
+    } else if state.leaving.iter().any(is_unreported) {
+        return Ok(completed(format!(
             "{address} is not in the cluster: the drained servers left it when they stopped, and no \
              volumes were lost"
         )));
@@ -219,7 +220,7 @@ fn forget_unknown(
 async fn await_exit(cluster: &Cluster, address: &str) {
     let began = cluster.clock.boot();
     let is_running = || {
-        let found = cluster.look(|state, topology| find_gone(state, topology, address));
+        let found = cluster.read(|state, topology| find_gone(state, topology, address));
         found.is_err_and(|problem| problem.code == Code::Conflict)
     };
     while is_running() && cluster.clock.since(began) < EXIT_NOTICED_WITHIN {
@@ -234,7 +235,7 @@ pub(crate) async fn forget(
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
     await_exit(cluster, address).await;
-    let unknown = cluster.look(|state, topology| {
+    let unknown = cluster.read(|state, topology| {
         let problem = find_gone(state, topology, address).err()?;
         (problem.code == Code::BadRequest)
             .then(|| forget_unknown(state, topology, address, problem))
@@ -242,7 +243,7 @@ pub(crate) async fn forget(
     if let Some(outcome) = unknown {
         return outcome;
     }
-    let (server, run, lost, has_shards) = cluster.look(|state, topology| {
+    let (server, run, lost, has_shards) = cluster.read(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
         let is_gone = |holder: Member| {
             holder.server == server || state.has_forgotten(holder.server, holder.run)
@@ -255,21 +256,21 @@ pub(crate) async fn forget(
             let is_holder = config.holders().any(|holder| holder.server == server);
             (is_holder && config.holders().all(is_gone)) || loses_shards(config)
         };
-        let lost = Doomed::of(state.configs().filter(is_only), topology);
+        let lost = Deletions::of(state.configs().filter(is_only), topology);
         let has_shards =
             |config| !loses_shards(config) && cluster.coding.survey().has_enough_shards(config);
         Ok::<_, Problem>((server, run, lost, state.configs().filter(is_only).any(has_shards)))
     })?;
     if !lost.volumes.is_empty() && !is_sure {
-        let mut done = format!(
+        let mut summary = format!(
             "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server loses this data",
             lost.names()
         );
         if has_shards {
-            done += "; its shards are still readable, and would go to the trash: save their files \
+            summary += "; its shards are still readable, and would go to the trash: save their files \
                      first with `dulse export --may-lose`";
         }
-        return Ok(CopiesChanged { is_asked: true, ..said(done) });
+        return Ok(CopiesChanged { is_asked: true, ..completed(summary) });
     }
     let given_up = match lost.volumes.len() {
         0 => "no volumes were lost".to_owned(),
@@ -278,19 +279,19 @@ pub(crate) async fn forget(
     delete_all(cluster, &lost).await?;
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     cluster.refresh();
-    let mut done = format!("removed {address} from the cluster; {given_up}");
+    let mut summary = format!("removed {address} from the cluster; {given_up}");
     let coded = coding_status(cluster).volumes.into_iter();
     let unreadable: Vec<_> = coded
         .filter(|volume| volume.tolerated_failures.is_none())
         .map(|volume| volume.id)
         .collect();
     if !unreadable.is_empty() {
-        done += &format!(
+        summary += &format!(
             "; erasure-coded {} can be read only if other unreachable servers return",
             named(unreadable)
         );
     }
-    Ok(said(done))
+    Ok(completed(summary))
 }
 
 /// Refuses to delete S3's collection, which would bypass its permissions and object locks.
@@ -334,7 +335,7 @@ pub(crate) async fn delete(
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
     tokio::time::sleep(REPORTED_WITHIN).await;
-    cluster.look(|state, topology| {
+    cluster.read(|state, topology| {
         let (survey, is_gone) =
             (cluster.coding.survey(), |server| is_forgotten(state, topology, server));
         let mut meant =
@@ -342,31 +343,31 @@ pub(crate) async fn delete(
         meant.try_for_each(|config| check_holds_no_objects(config, state, topology))
     })?;
     let look = || {
-        cluster.look(|state, topology| {
-            Doomed::of(state.configs().filter(|config| is_meant(config)), topology)
+        cluster.read(|state, topology| {
+            Deletions::of(state.configs().filter(|config| is_meant(config)), topology)
         })
     };
-    let doomed = look();
-    if doomed.volumes.is_empty() {
+    let deletions = look();
+    if deletions.volumes.is_empty() {
         return Err(Problem::new(
             Code::VolumeNotFound,
             format!("cannot delete {what}: it does not exist"),
         ));
     }
-    let files = if doomed.needles == 1 { "file" } else { "files" };
-    let holds = format!("{what} has {} {files} in {}", doomed.needles, doomed.names());
+    let files = if deletions.needles == 1 { "file" } else { "files" };
+    let holds = format!("{what} has {} {files} in {}", deletions.needles, deletions.names());
     if !is_sure {
-        return Ok(CopiesChanged { is_asked: true, ..said(holds) });
+        return Ok(CopiesChanged { is_asked: true, ..completed(holds) });
     }
     // One that begins a new epoch meanwhile is passed over, and looked at again.
-    let mut left = doomed;
+    let mut left = deletions;
     for _ in 0..ATTEMPTS {
         delete_all(cluster, &left).await?;
         left = look();
         if left.volumes.is_empty() {
             cluster.refresh();
-            let done = "deleted; the volume files stay in their servers' trash for one day";
-            return Ok(said(format!("{holds}: {done}")));
+            let summary = "deleted; the volume files stay in their servers' trash for one day";
+            return Ok(completed(format!("{holds}: {summary}")));
         }
     }
     let message =
@@ -374,11 +375,11 @@ pub(crate) async fn delete(
     Err(Problem::new(Code::Conflict, message))
 }
 
-async fn delete_all(cluster: &Cluster, doomed: &Doomed) -> Result<(), Problem> {
-    if doomed.may_hold_objects {
+async fn delete_all(cluster: &Cluster, deletions: &Deletions) -> Result<(), Problem> {
+    if deletions.may_hold_objects {
         record_data_loss(cluster).await?;
     }
-    for volumes in doomed.volumes.chunks(DELETED_AT_ONCE) {
+    for volumes in deletions.volumes.chunks(DELETED_AT_ONCE) {
         let ids = volumes.iter().map(|deletion| deletion.id).collect();
         tracing::info!("deleting {} at an operator's request", named(ids));
         cluster.log.propose(Command::DeleteVolumes { volumes: volumes.to_vec() }).await?;

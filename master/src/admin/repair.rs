@@ -16,8 +16,8 @@ use crate::{
     cluster::Cluster,
     cluster_state::{ClusterState, Command, NextEpoch, Outcome, VolumeChange},
     control::replication::neighbours,
-    topology::{Topology, VolumeServer, has_sound_copy},
-    volume_layout::Standing,
+    topology::{Topology, VolumeServer, has_healthy_replica},
+    volume_layout::VolumeStatus,
 };
 
 /// A volume is closed and its files are renamed.
@@ -36,7 +36,7 @@ struct Choice {
     may_be_read: bool,
 }
 
-pub(super) async fn go_on_with(
+pub(super) async fn keep_replica(
     cluster: &Cluster,
     peers: &PeerClient,
     id: VolumeId,
@@ -48,7 +48,7 @@ pub(super) async fn go_on_with(
     let own = cluster.cluster_id()?;
     let layouts = cluster.layouts();
     let volume = layouts.volumes.get(&id);
-    if volume.is_some_and(|volume| volume.is_whole && volume.standing != Standing::Diverged) {
+    if volume.is_some_and(|volume| volume.is_in_sync && volume.status != VolumeStatus::Diverged) {
         let message =
             format!("volume {id} needs no repair: all replicas are present and identical");
         return Err(Problem::new(Code::Conflict, message));
@@ -57,7 +57,7 @@ pub(super) async fn go_on_with(
     'attempts: for _ in 0..ATTEMPTS {
         tokio::time::sleep(PAUSE).await;
         let choice =
-            cluster.look(|state, topology| choose(state, topology, id, server, may_lose))?;
+            cluster.read(|state, topology| choose(state, topology, id, server, may_lose))?;
         if choice.may_be_read {
             tokio::time::sleep(LEASE).await;
         }
@@ -70,7 +70,7 @@ pub(super) async fn go_on_with(
             );
             return Err(Problem::new(Code::Conflict, message));
         }
-        if !has_copy(cluster, peers, own, id, good.server).await {
+        if !has_replica(cluster, peers, own, id, good.server).await {
             obstacle = format!("{server} did not confirm that it has a replica; try again");
             continue;
         }
@@ -80,10 +80,10 @@ pub(super) async fn go_on_with(
         if changed != (Outcome::Changed { ids: vec![id] }) {
             continue;
         }
-        let copy = Discard { cluster: own, volume: id, epoch: Epoch(epoch.0 + 1) };
+        let discard = Discard { cluster: own, volume: id, epoch: Epoch(epoch.0 + 1) };
         for (_, address) in &others {
-            let answer = peers.post(address, "/replica/discard", &copy, DISCARD_LIMIT).await;
-            if let Err::<(), _>(error) = answer {
+            let response = peers.post(address, "/replica/discard", &discard, DISCARD_LIMIT).await;
+            if let Err::<(), _>(error) = response {
                 obstacle = format!(
                     "the replica on {address} could not be discarded ({error}); stop that server, \
                      then try again"
@@ -93,7 +93,7 @@ pub(super) async fn go_on_with(
         }
         cluster.refresh();
         let is_back = |config: &VolumeConfig| others.iter().any(|(id, _)| config.has_member(*id));
-        if cluster.look(|state, _| state.volume(id).is_some_and(is_back)) {
+        if cluster.read(|state, _| state.volume(id).is_some_and(is_back)) {
             // The masters counted one in before it was gone.
             continue;
         }
@@ -106,14 +106,14 @@ pub(super) async fn go_on_with(
 }
 
 /// Whether a server still has its copy: what heartbeats said may be half a second old.
-async fn has_copy(
+async fn has_replica(
     cluster: &Cluster,
     peers: &PeerClient,
     own: ClusterId,
     id: VolumeId,
     server: ServerId,
 ) -> bool {
-    let request = cluster.look(|state, topology| {
+    let request = cluster.read(|state, topology| {
         let config = state.volume(id)?.clone();
         let servers = neighbours(&config, topology).collect();
         let address = topology.server(server)?.cluster_url.clone();
@@ -123,7 +123,7 @@ async fn has_copy(
     let epoch = request.volumes.first().map(|config| config.epoch);
     let reports: Result<Vec<CopyReport>, _> =
         peers.post(&address, "/replica/configure", &request, DISCARD_LIMIT).await;
-    let is_there = |copy: &CopyReport| copy.id == id && Some(copy.log.epoch) == epoch;
+    let is_there = |replica: &CopyReport| replica.id == id && Some(replica.log.epoch) == epoch;
     reports.is_ok_and(|reports| reports.iter().any(is_there))
 }
 
@@ -140,7 +140,7 @@ fn choose(
     let config = state.volume(id).ok_or_else(no_volume)?;
     let is_sound = |server: &VolumeServer| {
         let is_given = config.state == VolumeState::Repairing { target: server.id };
-        server.is_alive && !is_given && has_sound_copy(server, id)
+        server.is_alive && !is_given && has_healthy_replica(server, id)
     };
     let server = find_server(topology, address)?;
     if !is_sound(server) {

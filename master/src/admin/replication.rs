@@ -8,22 +8,24 @@ use dulse_shared::{
 use crate::{
     cluster::Cluster,
     cluster_state::{Command, Outcome},
-    placement::{LocationWish, check_copies, place_volumes, rooms},
+    placement::{LocationFilter, capacities, check_copies, place_volumes},
 };
 
-pub(super) async fn replicate(
+pub(super) async fn raise_replication(
     cluster: &Cluster,
     collection: &Collection,
     placement: ReplicaPlacement,
 ) -> Result<String, Problem> {
     check_copies(placement).map_err(|message| Problem::new(Code::BadRequest, message))?;
-    cluster.look(|state, topology| {
+    cluster.read(|state, topology| {
         let of_it = state.configs().find(|config| config.collection == *collection);
         let disk = of_it.map(|config| config.disk.clone()).unwrap_or_default();
-        let placed = rooms(topology, state, &disk).and_then(|mut rooms| {
+        let placed = capacities(topology, state, &disk).and_then(|mut capacities| {
             // Whether there is room shows when copies are made; a full server may have the others.
-            rooms.iter_mut().for_each(|room| room.free_slots = room.free_slots.max(1));
-            place_volumes(placement, &LocationWish::default(), rooms, 1, &mut rand::rng())
+            capacities
+                .iter_mut()
+                .for_each(|capacity| capacity.free_slots = capacity.free_slots.max(1));
+            place_volumes(placement, &LocationFilter::default(), capacities, 1, &mut rand::rng())
         });
         let placed =
             placed.map_err(|error| Problem::new(Code::NoWritableVolume, error.to_string()));

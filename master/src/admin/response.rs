@@ -2,6 +2,6 @@
 
 use dulse_shared::wire::CopiesChanged;
 
-pub(crate) fn said(done: String) -> CopiesChanged {
-    CopiesChanged { done, left: 0, is_asked: false }
+pub(crate) fn completed(summary: String) -> CopiesChanged {
+    CopiesChanged { done: summary, left: 0, is_asked: false }
 }

@@ -18,10 +18,12 @@ use crate::{
         Cluster,
         key_range::{KeyRange, MAX_GRANT},
     },
-    control::growth::{Executor, Progress},
-    placement::LocationWish,
+    control::growth::{Progress, Provisioner},
+    placement::LocationFilter,
     plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
-    volume_layout::{ExpectedBytes, LayoutKey, Place, RoomyVolume, Turn, VolumeLayout, Wanted},
+    volume_layout::{
+        ExpectedBytes, LayoutKey, ServerLocation, Turn, VolumeLayout, Wanted, WritableVolume,
+    },
 };
 
 /// Longest wait for a layout's first volumes.
@@ -40,15 +42,16 @@ pub(crate) struct AssignRequest {
     pub(crate) count: u64,
     pub(crate) key: LayoutKey,
     /// Where in the cluster.
-    pub(crate) wish: LocationWish,
+    #[serde(rename = "wish")]
+    pub(crate) location: LocationFilter,
     /// Bytes that each will have; 0 if nobody says.
     #[serde(default)]
     pub(crate) data_bytes: u64,
     /// How many volumes the layout gets if it has to grow; the layout knows best if nobody says.
     pub(crate) volumes_to_grow: Option<usize>,
     /// The volume server in the asking gateway's process, which it would like to be the primary.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) near: Option<String>,
+    #[serde(rename = "near", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) local_server: Option<String>,
 }
 
 /// What was handed out.
@@ -57,12 +60,12 @@ pub(crate) struct Assignment {
     pub(crate) fid: Fid,
     pub(crate) count: u64,
     /// A live member of the volume.
-    pub(crate) place: Arc<Place>,
+    pub(crate) place: Arc<ServerLocation>,
 }
 
 pub(crate) struct Assigner {
     cluster: Arc<Cluster>,
-    executor: Arc<Executor>,
+    provisioner: Arc<Provisioner>,
     pub(crate) keys: KeyRange,
     /// What was assigned lately.
     expected: ExpectedBytes,
@@ -70,9 +73,9 @@ pub(crate) struct Assigner {
 
 impl Assigner {
     /// Hands out fids in volumes of `cluster`, which `executor` grows.
-    pub(crate) fn new(cluster: Arc<Cluster>, executor: Arc<Executor>) -> Self {
+    pub(crate) fn new(cluster: Arc<Cluster>, provisioner: Arc<Provisioner>) -> Self {
         let keys = KeyRange::new(cluster.log.clone());
-        Self { cluster, executor, keys, expected: ExpectedBytes::default() }
+        Self { cluster, provisioner, keys, expected: ExpectedBytes::default() }
     }
 
     /// Hands out fids in a volume other than those in `avoid`, which just refused a write.
@@ -93,13 +96,13 @@ impl Assigner {
             self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
         }
         let (volume, place) =
-            match self.pick_near(request, avoid).or_else(|| self.pick(request, avoid)) {
+            match self.pick_local(request, avoid).or_else(|| self.pick(request, avoid)) {
                 Some(picked) => picked,
                 None => {
                     let anywhere = self.wait_for_writable(request, avoid).await;
                     let anywhere =
                         anywhere.inspect_err(|_| self.cluster.convergence.note_refusal())?;
-                    self.pick_near(request, avoid).unwrap_or(anywhere)
+                    self.pick_local(request, avoid).unwrap_or(anywhere)
                 }
             };
         let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
@@ -114,54 +117,59 @@ impl Assigner {
     }
 
     /// Who makes new volumes.
-    pub(crate) fn executor(&self) -> &Executor {
-        &self.executor
+    pub(crate) fn provisioner(&self) -> &Provisioner {
+        &self.provisioner
     }
 
     /// A volume whose primary is the server `near`. If the layout has none, one is created for later calls.
-    fn pick_near(
+    fn pick_local(
         &self,
         request: &AssignRequest,
         avoid: &[VolumeId],
-    ) -> Option<(VolumeId, Arc<Place>)> {
-        let (key, url) = (&request.key, request.near.as_ref()?);
-        if !self.cluster.look(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        let (key, url) = (&request.key, request.local_server.as_ref()?);
+        if !self.cluster.read(|state, topology| may_be_preferred(state, topology, &key.disk, url)) {
             return None;
         }
-        let wish = LocationWish { data_node: Some(url.clone()), ..request.wish.clone() };
+        let location = LocationFilter { data_node: Some(url.clone()), ..request.location.clone() };
         let layouts = self.cluster.layouts();
         let layout = layouts.layouts.get(key)?;
         // A layout without writable volumes grows anyway, and returning ones need no replacement.
-        if layout.writable.stock(&wish).volumes == 0
+        if layout.writable.counts(&location).volumes == 0
             && layout.returning == 0
             && !layout.writable.ids().is_empty()
         {
-            self.executor.grow_ahead(key, &wish, Some(1));
+            self.provisioner.grow_ahead(key, &location, Some(1));
         }
-        self.pick_at(request, &wish, avoid)
+        self.pick_at(request, &location, avoid)
     }
 
-    fn pick(&self, request: &AssignRequest, avoid: &[VolumeId]) -> Option<(VolumeId, Arc<Place>)> {
-        self.pick_at(request, &request.wish, avoid)
+    fn pick(
+        &self,
+        request: &AssignRequest,
+        avoid: &[VolumeId],
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
+        self.pick_at(request, &request.location, avoid)
     }
 
     /// `wish` may be narrower than the request's, which alone decides about growth.
     fn pick_at(
         &self,
         request: &AssignRequest,
-        wish: &LocationWish,
+        location: &LocationFilter,
         avoid: &[VolumeId],
-    ) -> Option<(VolumeId, Arc<Place>)> {
+    ) -> Option<(VolumeId, Arc<ServerLocation>)> {
         let layouts = self.cluster.layouts();
         let now = self.cluster.clock.boot();
         let layout = layouts.layouts.get(&request.key)?;
-        let stock = layout.writable.stock(&request.wish);
-        if need_of(stock) == Need::Soon {
+        let counts = layout.writable.counts(&request.location);
+        if need_of(counts) == Need::Soon {
             self.grow_ahead(request);
         }
         let wanted_bytes = request.data_bytes.saturating_mul(request.count);
         let expected_bytes = |volume| self.expected.of(volume, now).saturating_add(wanted_bytes);
-        let wanted = Wanted { avoid, wish, turn: Turn::at(now), expected_bytes: &expected_bytes };
+        let wanted =
+            Wanted { avoid, location, turn: Turn::at(now), expected_bytes: &expected_bytes };
         let (volume, place) = layout.writable.pick(&wanted, &mut rand::rng())?;
         self.expect(request, layout, volume, now);
         if rand::rng().random_ratio(1, SPREAD_EVERY) {
@@ -171,13 +179,13 @@ impl Assigner {
     }
 
     /// Gives a layout that is used a lot a volume on a server that has none of it.
-    fn spread(&self, AssignRequest { key, wish, .. }: &AssignRequest, layout: &VolumeLayout) {
-        let idle = self.cluster.look(|state, topology| {
-            let server = idle_server(state, topology, &layout.writable, &key.disk, wish)?;
-            Some(LocationWish { data_node: Some(server.url.clone()), ..wish.clone() })
+    fn spread(&self, AssignRequest { key, location, .. }: &AssignRequest, layout: &VolumeLayout) {
+        let idle = self.cluster.read(|state, topology| {
+            let server = idle_server(state, topology, &layout.writable, &key.disk, location)?;
+            Some(LocationFilter { data_node: Some(server.url.clone()), ..location.clone() })
         });
         if let Some(there) = idle {
-            self.executor.grow_ahead(key, &there, Some(1));
+            self.provisioner.grow_ahead(key, &there, Some(1));
         }
     }
 
@@ -187,31 +195,31 @@ impl Assigner {
         &self,
         request: &AssignRequest,
         layout: &VolumeLayout,
-        volume: RoomyVolume,
+        volume: WritableVolume,
         now: BootTime,
     ) {
         let each = if request.data_bytes > 0 { request.data_bytes } else { layout.needle_bytes };
         let bytes = each.saturating_mul(request.count);
         self.expected.add(volume.id, bytes, now);
         let expected_bytes = |volume| self.expected.of(volume, now);
-        if expected_bytes(volume.id) < volume.until_crowded_bytes {
+        if expected_bytes(volume.id) < volume.until_nearly_full_bytes {
             return;
         }
-        let stock = layout.writable.stock(&request.wish);
-        if expected_need_of(&layout.writable, stock, &expected_bytes) == Need::Soon {
+        let counts = layout.writable.counts(&request.location);
+        if expected_need_of(&layout.writable, counts, &expected_bytes) == Need::Soon {
             self.grow_ahead(request);
         }
     }
 
     fn grow_ahead(&self, request: &AssignRequest) {
-        self.executor.grow_ahead(&request.key, &request.wish, request.volumes_to_grow);
+        self.provisioner.grow_ahead(&request.key, &request.location, request.volumes_to_grow);
     }
 
     async fn wait_for_writable(
         &self,
         request: &AssignRequest,
         avoid: &[VolumeId],
-    ) -> Result<(VolumeId, Arc<Place>), Problem> {
+    ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
         let grown = tokio::time::timeout(GROWTH_LIMIT, self.grow_until_writable(request, avoid));
         grown.await.unwrap_or_else(|_| {
             let message = format!(
@@ -226,8 +234,8 @@ impl Assigner {
         &self,
         request: &AssignRequest,
         avoid: &[VolumeId],
-    ) -> Result<(VolumeId, Arc<Place>), Problem> {
-        let AssignRequest { key, wish, volumes_to_grow, .. } = request;
+    ) -> Result<(VolumeId, Arc<ServerLocation>), Problem> {
+        let AssignRequest { key, location, volumes_to_grow, .. } = request;
         let mut layouts = self.cluster.watch_layouts();
         let (mut has_grown, begun) = (false, self.cluster.clock.boot());
         loop {
@@ -245,7 +253,8 @@ impl Assigner {
             if has_grown {
                 return Err(all_refuse());
             }
-            let Some(mut progress) = self.executor.grow(&current, key, wish, *volumes_to_grow)
+            let Some(mut progress) =
+                self.provisioner.grow(&current, key, location, *volumes_to_grow)
             else {
                 continue;
             };

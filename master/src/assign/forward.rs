@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{AssignRequest, Assigner, Assignment};
 use crate::{
     cluster::{Cluster, forward::at_leader},
-    placement::LocationWish,
+    placement::LocationFilter,
     volume_layout::LayoutKey,
 };
 
@@ -38,7 +38,8 @@ pub(crate) struct AssignCall {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct GrowCall {
     pub(crate) key: LayoutKey,
-    pub(crate) wish: LocationWish,
+    #[serde(rename = "wish")]
+    pub(crate) location: LocationFilter,
     pub(crate) volumes: usize,
 }
 
@@ -62,8 +63,8 @@ pub(crate) async fn grow_anywhere(
 
 /// Makes volumes, if this master leads.
 pub(crate) async fn grow(assigner: &Assigner, call: &GrowCall) -> Result<Grown, Problem> {
-    let GrowCall { key, wish, volumes } = call;
-    let count = assigner.executor().grow_by(key, wish, *volumes).await?;
+    let GrowCall { key, location, volumes } = call;
+    let count = assigner.provisioner().grow_by(key, location, *volumes).await?;
     Ok(Grown { count })
 }
 

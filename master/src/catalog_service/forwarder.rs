@@ -21,7 +21,7 @@ use crate::{
     catalog::json_text_bytes,
     cluster::{
         Cluster,
-        forward::{ask_leader, not_answered, successor_leads},
+        forward::{ask_leader, forwarding_error, successor_leads},
     },
     raft::Leadership,
 };
@@ -138,7 +138,7 @@ impl Link {
         let (peers, address) = (&self.0.1, leader.cluster());
         let failed = |error| match protocol::may_be_applied(&error) {
             true => unknown_outcome(error),
-            false => not_answered(leader, error),
+            false => forwarding_error(leader, error),
         };
         // Until the upgrade is finalized, the leader may be of a release that lacks the route for several.
         if self.0.0.feature_level() < FeatureLevel::PROTECTED_S3 {

@@ -157,7 +157,7 @@ impl LineageKeeper {
         let is_outdated = (asked.term, asked.salvage_entry) != (term, salvage_entry);
         // A salvage is logged before it ends.
         self.raft.catalog.damage().is_none()
-            && self.cluster.look(|_, topology| {
+            && self.cluster.read(|_, topology| {
                 let mut runs = topology.alive().map(|server| (server.id, server.incarnation));
                 runs.any(|run| is_outdated || !asked.servers.contains(&run))
             })
@@ -169,7 +169,7 @@ impl LineageKeeper {
         let must_anchor = demanded > self.anchored.load(Ordering::SeqCst);
         // The first server to report may be one that missed the last epochs.
         while must_anchor
-            && self.cluster.look(|state, topology| self.cluster.awaits_members(state, topology))
+            && self.cluster.read(|state, topology| self.cluster.awaits_members(state, topology))
         {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -200,7 +200,7 @@ impl LineageKeeper {
     }
 
     fn has_s3_volumes(&self) -> bool {
-        self.cluster.look(|state, topology| {
+        self.cluster.read(|state, topology| {
             let mut reported = topology.servers().flat_map(|server| server.volumes.values());
             state.configs().any(|config| config.collection.is_s3())
                 || reported.any(|volume| volume.collection.is_s3())
@@ -250,7 +250,7 @@ struct LiveServers<'a> {
 
 impl<'a> LiveServers<'a> {
     fn of(keeper: &'a LineageKeeper) -> Self {
-        let by_id = keeper.cluster.look(|_, topology| {
+        let by_id = keeper.cluster.read(|_, topology| {
             let alive = topology.alive();
             alive
                 .map(|server| (server.id, (server.incarnation, server.cluster_url.clone())))

@@ -27,7 +27,7 @@ use crate::{
     catalog::is_corrupt,
     cluster::{
         Cluster,
-        forward::{at_leader, not_answered, route_to_leader},
+        forward::{at_leader, forwarding_error, route_to_leader},
         rollback,
     },
     raft::Raft,
@@ -80,7 +80,7 @@ impl CatalogService {
 
     async fn export_at(&self, leader: ServerAddress) -> Result<Body, Problem> {
         let body = self.0.peers.download(&leader.cluster(), EXPORT).await;
-        body.map_err(|error| not_answered(&leader, error))
+        body.map_err(|error| forwarding_error(&leader, error))
     }
 
     pub(super) fn raft(&self) -> &Raft {

@@ -32,7 +32,7 @@ struct SeenServer {
 
 impl Observer {
     /// What happened to the leadership.
-    pub(crate) fn look_at_leader(&mut self, leadership: &Leadership) -> Option<ClusterEvent> {
+    pub(crate) fn observe_leader(&mut self, leadership: &Leadership) -> Option<ClusterEvent> {
         let leader = leadership.leader.as_ref()?.public();
         if self.leader.as_ref() == Some(&leader) {
             return None;
@@ -43,7 +43,7 @@ impl Observer {
     }
 
     /// What happened to the volume servers since the last look.
-    pub(crate) fn look_at_servers(&mut self, topology: &Topology) -> Vec<ClusterEvent> {
+    pub(crate) fn observe_servers(&mut self, topology: &Topology) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
         self.servers.retain(|id, _| topology.server(*id).is_some());
         for server in topology.servers() {
@@ -126,7 +126,7 @@ mod tests {
         }
 
         fn look(&mut self) -> Vec<EventKind> {
-            let events = self.observer.look_at_servers(&self.topology);
+            let events = self.observer.observe_servers(&self.topology);
             events.into_iter().map(|event| event.kind).collect()
         }
     }

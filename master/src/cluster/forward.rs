@@ -23,7 +23,7 @@ use crate::raft::Leadership;
 /// less. A client with other masters to ask should not be kept from them for longer.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
 /// Between two looks at who leads.
-const LOOK_PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A leader that handed over still responds to the requests that it took before.
 const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
 
@@ -59,8 +59,8 @@ pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
 ) -> Result<A, Problem> {
     let address = leader.cluster();
     tokio::select! {
-        answer = peers.post(&address, path, body, limit) => {
-            answer.map_err(|error| not_answered(&leader, error))
+        response = peers.post(&address, path, body, limit) => {
+            response.map_err(|error| forwarding_error(&leader, error))
         }
         () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
     }
@@ -92,7 +92,7 @@ where
             return done;
         }
         let deadline = *deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if Instant::now() >= deadline {
             return done;
         }
@@ -102,7 +102,7 @@ where
 /// Resolves a little after a master other than `leader` is known to lead.
 pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
     while cluster.log.leadership().leader.is_none_or(|known| known == *leader) {
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     tokio::time::sleep(LAST_RESPONSE_WAIT).await;
 }
@@ -111,11 +111,11 @@ pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
 async fn another_leads(cluster: &Cluster) {
     let present = cluster.log.leadership().leader;
     while cluster.log.leadership().leader == present {
-        tokio::time::sleep(LOOK_PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-pub(crate) fn not_answered(leader: &ServerAddress, error: PeerError) -> Problem {
+pub(crate) fn forwarding_error(leader: &ServerAddress, error: PeerError) -> Problem {
     match error {
         // It stops, or found out that it leads no more.
         PeerError::Refused { code: Some(Code::NotReady), message, .. } => {

@@ -65,7 +65,7 @@ pub(crate) struct Cluster {
     topology: Mutex<Topology>,
     layouts: watch::Sender<Arc<Layouts>>,
     /// The last applied entry that the layouts show.
-    shown: watch::Sender<u64>,
+    layouts_index: watch::Sender<u64>,
     /// Something changed that the layouts do not show yet.
     is_stale: AtomicBool,
     budget: Mutex<RebuildBudget>,
@@ -95,13 +95,13 @@ impl Cluster {
             decisions: tokio::sync::Mutex::default(),
             topology: Mutex::default(),
             layouts: watch::Sender::new(Arc::default()),
-            shown: watch::Sender::new(0),
+            layouts_index: watch::Sender::new(0),
             is_stale: AtomicBool::new(false),
             budget: Mutex::default(),
             tenure: rollback::LatestTenure::default(),
         };
         cluster.rebuild(&cluster.topology.lock());
-        cluster.look_at_leader();
+        cluster.observe_leader();
         cluster
     }
 
@@ -130,9 +130,9 @@ impl Cluster {
     }
 
     /// Computes something from state and topology as of the same moment.
-    pub(crate) fn look<R>(&self, look: impl FnOnce(&ClusterState, &Topology) -> R) -> R {
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState, &Topology) -> R) -> R {
         let topology = self.topology.lock();
-        self.log.read(|state| look(state, &topology))
+        self.log.read(|state| read(state, &topology))
     }
 
     /// Changes the topology, and the layouts if that is called for.
@@ -151,12 +151,12 @@ impl Cluster {
     }
 
     /// Takes in the answer to a creation: the volume can be written to at once.
-    pub(crate) fn fold_creation(&self, member: Member, report: VolumeReport) {
-        self.update_topology(|topology, now| ((), topology.fold_creation(member, report, now)));
+    pub(crate) fn record_creation(&self, member: Member, report: VolumeReport) {
+        self.update_topology(|topology, now| ((), topology.record_creation(member, report, now)));
     }
 
     /// Brings the layouts up to date now, for somebody who waits for what just changed.
-    pub(crate) fn catch_up(&self) {
+    pub(crate) fn rebuild_if_stale(&self) {
         // Another thread may be rebuilding under this lock; then nothing is stale once we hold it.
         let topology = self.topology.lock();
         if self.is_stale.load(Ordering::Relaxed) {
@@ -166,13 +166,13 @@ impl Cluster {
 
     /// What is due as time passes: servers that fell silent, changes that came from elsewhere.
     pub(crate) fn tick(&self) {
-        self.look_at_leader();
+        self.observe_leader();
         let mut topology = self.topology.lock();
         let dead = topology.expire(self.clock.boot());
         let is_stale = self.is_stale.load(Ordering::Relaxed);
         if !dead.is_empty() {
             self.rebuild(&topology);
-        } else if is_stale || !self.shows_all() {
+        } else if is_stale || !self.are_layouts_current() {
             self.rebuild_within_budget(&topology);
         }
     }
@@ -180,22 +180,22 @@ impl Cluster {
     /// Brings the layouts up to date after a change of the agreed state, at the next tick at last.
     pub(crate) fn refresh(&self) {
         let topology = self.topology.lock();
-        if !self.shows_all() {
+        if !self.are_layouts_current() {
             self.rebuild_within_budget(&topology);
         }
     }
 
     /// The last applied entry that the layouts show, and word of every later one.
-    pub(crate) fn watch_shown(&self) -> watch::Receiver<u64> {
-        self.shown.subscribe()
+    pub(crate) fn watch_layouts_index(&self) -> watch::Receiver<u64> {
+        self.layouts_index.subscribe()
     }
 
-    fn shows_all(&self) -> bool {
-        *self.shown.borrow() == self.log.applied()
+    fn are_layouts_current(&self) -> bool {
+        *self.layouts_index.borrow() == self.log.applied()
     }
 
-    fn look_at_leader(&self) {
-        let happened = self.events.look_at_leader(&self.log.leadership());
+    fn observe_leader(&self) {
+        let happened = self.events.observe_leader(&self.log.leadership());
         self.events.record(happened, self.wall_ms());
     }
 
@@ -208,15 +208,15 @@ impl Cluster {
         if self.clock.since(self.started) >= JOIN_WINDOW {
             return false;
         }
-        let has_unheard = layouts.layouts.get(key).is_some_and(|l| l.unheard > 0);
-        has_unheard || self.topology.lock().alive().next().is_none()
+        let has_unreported = layouts.layouts.get(key).is_some_and(|l| l.unreported > 0);
+        has_unreported || self.topology.lock().alive().next().is_none()
     }
 
     /// Whether it is too early to say that nobody holds the volume, or that there is none.
     pub(crate) fn awaits_holder(&self, id: VolumeId) -> bool {
         let is_new = self.clock.since(self.started) < JOIN_WINDOW;
         let is_follower = !self.log.leads();
-        self.look(|state, topology| match state.volumes.get(&id) {
+        self.read(|state, topology| match state.volumes.get(&id) {
             Some(config) => {
                 let mut members = config.members.iter();
                 // A member serves an admitted replica before its next heartbeat reports that.
@@ -227,7 +227,7 @@ impl Cluster {
                 // The layouts may not show it yet, or its server not have reported it here.
                 (is_follower && state.unmade.contains(&id))
                     || config.members.iter().any(is_admitting)
-                    || (is_new && members.any(|member| !topology.has_heard(member.server)))
+                    || (is_new && members.any(|member| !topology.has_reported(member.server)))
             }
             // The leader may have handed out a fid of a volume that this one is about to hear of.
             None => is_new || (is_follower && !state.deleted.contains(id)),
@@ -238,7 +238,7 @@ impl Cluster {
     pub(crate) fn awaits_members(&self, state: &ClusterState, topology: &Topology) -> bool {
         let mut members = state.volumes.values().flat_map(|config| &config.members);
         self.clock.since(self.started) < JOIN_WINDOW
-            && members.any(|member| !topology.has_heard(member.server))
+            && members.any(|member| !topology.has_reported(member.server))
     }
 
     fn rebuild_within_budget(&self, topology: &Topology) {
@@ -259,7 +259,7 @@ impl Cluster {
         let limit_bytes =
             self.volume_size_limit_bytes.unwrap_or_else(|| volume_size_limit(topology));
         let layouts = self.log.read(|state| Layouts::build(state, topology, limit_bytes));
-        self.events.record(self.events.look_at_servers(topology), self.wall_ms());
+        self.events.record(self.events.observe_servers(topology), self.wall_ms());
         self.layouts.send_if_modified(|present| {
             let is_new = **present != layouts;
             if is_new {
@@ -267,7 +267,8 @@ impl Cluster {
             }
             is_new
         });
-        self.shown.send_if_modified(|shown| std::mem::replace(shown, applied) != applied);
+        self.layouts_index
+            .send_if_modified(|layouts_index| std::mem::replace(layouts_index, applied) != applied);
         let took = self.clock.since(began);
         self.budget.lock().spend(took);
     }

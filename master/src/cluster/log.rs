@@ -36,7 +36,7 @@ pub(crate) trait ClusterLog: Send + Sync {
     fn desired(&self) -> Arc<DesiredState>;
 
     /// Shows the applied state, under a short lock: `look` must not block.
-    fn show(&self, look: &mut dyn FnMut(&ClusterState));
+    fn visit(&self, visitor: &mut dyn FnMut(&ClusterState));
 
     /// A number that grows with every change of the state.
     fn applied(&self) -> u64;
@@ -124,8 +124,8 @@ impl ClusterLog for Raft {
         self.applied.desired()
     }
 
-    fn show(&self, look: &mut dyn FnMut(&ClusterState)) {
-        self.applied.read(look);
+    fn visit(&self, visitor: &mut dyn FnMut(&ClusterState)) {
+        self.applied.read(visitor);
     }
 
     fn applied(&self) -> u64 {
@@ -203,7 +203,7 @@ impl dyn ClusterLog {
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         let mut read = Some(read);
         let mut result = None;
-        self.show(&mut |state| result = read.take().map(|read| read(state)));
+        self.visit(&mut |state| result = read.take().map(|read| read(state)));
         #[expect(clippy::expect_used, reason = "show calls its argument exactly once")]
         result.expect("the state was shown")
     }

@@ -98,7 +98,7 @@ pub(crate) fn position_for(
     if has_lineage && !seen.is_some_and(|seen| tenure.has_lost(seen)) {
         return None;
     }
-    let (index, has_s3) = cluster.look(|state, topology| {
+    let (index, has_s3) = cluster.read(|state, topology| {
         let mut volumes = topology.server(server)?.volumes.values();
         Some((state.catalog, volumes.any(|volume| volume.collection.is_s3())))
     })?;
@@ -142,7 +142,7 @@ pub(crate) fn unknown_volumes(state: &ClusterState, topology: &Topology) -> BTre
 
 /// Keeps new volumes from taking the id of one that a server reports.
 pub(crate) async fn avoid_reported_ids(cluster: &Cluster) -> Result<(), Problem> {
-    let taken = cluster.look(|state, topology| {
+    let taken = cluster.read(|state, topology| {
         let highest = topology.servers().filter_map(|server| server.volumes.keys().max()).max()?;
         (1..=highest.as_u32()).contains(&state.next_volume_id).then_some(highest.as_u32())
     });

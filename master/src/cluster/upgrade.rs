@@ -134,14 +134,14 @@ async fn below(
     wanted: FeatureLevel,
     selected: fn(ServerLevels) -> FeatureLevel,
 ) -> Option<String> {
-    let answers = join_all(servers.iter().map(|Participant { name, address }| async move {
+    let responses = join_all(servers.iter().map(|Participant { name, address }| async move {
         let Some(address) = address else { return Some(format!("{name} is unreachable")) };
         match fetch_levels(peers, address).await.map(selected) {
             Ok(level) => (level < wanted).then(|| format!("{name} is still at level {level}")),
             Err(error) => Some(format!("{name} is unreachable ({error})")),
         }
     }));
-    let mut found: Vec<String> = answers.await.into_iter().flatten().collect();
+    let mut found: Vec<String> = responses.await.into_iter().flatten().collect();
     if found.len() > MAX_NAMED {
         let more = found.split_off(MAX_NAMED).len();
         found.push(format!("and {more} more"));
@@ -160,7 +160,7 @@ fn other_masters(cluster: &Cluster) -> Vec<Participant> {
 
 /// Those that hold a volume or have reported, except for the forgotten, and the drained that were stopped.
 fn volume_servers(cluster: &Cluster) -> Vec<Participant> {
-    cluster.look(|state, topology| {
+    cluster.read(|state, topology| {
         let holders = state.configs().flat_map(VolumeConfig::holders);
         let holders = holders.filter(|holder| !state.has_forgotten(holder.server, holder.run));
         let mut ids: BTreeSet<ServerId> = holders.map(|holder| holder.server).collect();

@@ -163,7 +163,7 @@ impl ClusterState {
                 self.awaited.insert(*server, *until_secs);
                 Ok(Outcome::Changed { ids: Vec::new() })
             }
-            Command::MoveCopies { volumes } => Ok(self.move_copies(volumes)),
+            Command::MoveCopies { volumes } => Ok(self.move_replicas(volumes)),
             Command::DrainServer { server, is_leaving } => {
                 match is_leaving {
                     true => self.leaving.insert(*server),
@@ -197,7 +197,7 @@ impl ClusterState {
         self.volume(volume).is_some_and(|config| config.has_member(server))
     }
 
-    fn move_copies(&mut self, volumes: &[(VolumeId, Option<Move>)]) -> Outcome {
+    fn move_replicas(&mut self, volumes: &[(VolumeId, Option<Move>)]) -> Outcome {
         for (id, moved) in volumes {
             match moved.filter(|moved| self.has_member(*id, moved.from)) {
                 Some(moved) => self.moves.insert(*id, moved),
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn an_admitted_volume_is_closed_and_read_only_while_copies_are_missing() {
+    fn an_admitted_volume_is_closed_and_read_only_while_replicas_are_missing() {
         let mut state = ClusterState::default();
         state.apply(&admit(1, "000"));
         state.apply(&admit(2, "001"));

@@ -65,10 +65,11 @@ fn names_each_once(members: &[Member]) -> bool {
 fn begin_epoch(config: &mut VolumeConfig, change: &VolumeChange) {
     config.epoch = Epoch(config.epoch.0.saturating_add(1));
     config.members.clone_from(&change.members);
-    let is_whole = config.members.len() >= config.log_copies();
-    let reason = if is_whole { ReadOnlyReason::Resolving } else { ReadOnlyReason::MissingCopies };
+    let has_all_replicas = config.members.len() >= config.log_copies();
+    let reason =
+        if has_all_replicas { ReadOnlyReason::Resolving } else { ReadOnlyReason::MissingCopies };
     config.state = match change.to {
-        NextEpoch::Open if is_whole => VolumeState::Writable,
+        NextEpoch::Open if has_all_replicas => VolumeState::Writable,
         NextEpoch::Open | NextEpoch::Seal => VolumeState::ReadOnly { reason },
         NextEpoch::Repair { target } => VolumeState::Repairing { target },
     };

@@ -10,7 +10,7 @@ use dulse_shared::{
 };
 
 use super::{
-    begin::Picture,
+    begin::ClusterView,
     repair::is_rebuilding,
     sites::{Sites, other_holders},
 };
@@ -63,7 +63,7 @@ fn movable_shard<'a>(
 /// The other servers that may have a shard, and have space for it. Only a drain may make the volume depend on a
 /// second machine.
 pub(crate) fn shard_targets(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
     shard: ShardId,
     bytes: u64,
@@ -73,37 +73,38 @@ pub(crate) fn shard_targets(
     let holder =
         generation.and_then(|generation| generation.holders.get(usize::from(shard.number)));
     let Some((generation, holder)) = generation.zip(holder) else { return Vec::new() };
-    let others = other_holders(picture.topology, generation, *holder);
-    let sites = Sites::of(picture.state, picture.topology, config);
-    let rooms = sites.candidates(&others, bytes).into_iter().filter(|room| {
-        let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
-        let is_harmless = picture.state.leaving.contains(holder)
-            || !sites.adds_dependency(room, &others, generation.code);
-        room.server != *holder && is_harmless && sites.survives_racks(generation.code, racks)
+    let others = other_holders(cluster_view.topology, generation, *holder);
+    let sites = Sites::of(cluster_view.state, cluster_view.topology, config);
+    let capacities = sites.candidates(&others, bytes).into_iter().filter(|capacity| {
+        let racks = others.iter().map(|(_, rack)| *rack).chain([&*capacity.rack]);
+        let is_harmless = cluster_view.state.leaving.contains(holder)
+            || !sites.adds_dependency(capacity, &others, generation.code);
+        capacity.server != *holder && is_harmless && sites.survives_racks(generation.code, racks)
     });
-    rooms.map(|room| room.server).collect()
+    capacities.map(|capacity| capacity.server).collect()
 }
 
 /// At most one shard of each volume, from its fullest holder to the emptiest server that may have it.
 pub(crate) fn plan_shard_moves(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     survey: &Survey,
 ) -> BTreeMap<ShardId, ServerId> {
-    let Picture { state, topology } = picture;
+    let ClusterView { state, topology } = cluster_view;
     let coded = || survey.volumes.keys().filter_map(|id| state.volume(*id));
     let disks: BTreeSet<&DiskType> = coded().map(|config| &config.disk).collect();
     let mut moves = BTreeMap::new();
     for disk in disks {
         let mut loads = loads(state, topology, disk, &survey.shard_bytes);
         let of_disk = coded().filter(|config| config.disk == *disk);
-        let planned = of_disk.filter_map(|config| move_one(picture, survey, config, &mut loads));
+        let planned =
+            of_disk.filter_map(|config| move_one(cluster_view, survey, config, &mut loads));
         moves.extend(planned.take(MAX_MOVES));
     }
     moves
 }
 
 fn move_one(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     survey: &Survey,
     config: &VolumeConfig,
     loads: &mut [Load],
@@ -111,7 +112,7 @@ fn move_one(
     loads.sort_by(|one, other| one.fullness().total_cmp(&other.fullness()));
     let from = loads.iter().rposition(|load| config.has_shard_on(load.server))?;
     let shard = movable_shard(survey, config, loads[from].server)?;
-    let targets = shard_targets(picture, config, shard.id, shard.size_bytes);
+    let targets = shard_targets(cluster_view, config, shard.id, shard.size_bytes);
     let to = loads.iter().position(|load| targets.contains(&load.server))?;
     let (source, target) = (&loads[from], &loads[to]);
     let helps = source.fullness() - target.fullness() >= TOLERANCE
@@ -187,7 +188,7 @@ mod tests {
             topology.receive(heartbeat(n, Vec::new()), BootTime::default()).unwrap();
         }
         let survey = Survey::new(&state, BTreeMap::new(), &Vec::from_iter((0..4).map(report)));
-        plan_shard_moves(Picture { state: &state, topology: &topology }, &survey)
+        plan_shard_moves(ClusterView { state: &state, topology: &topology }, &survey)
             .into_values()
             .collect()
     }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     cluster_state::{ClusterState, Recoding, TWO_REPLICAS},
-    placement::CopyRooms,
+    placement::TargetFinder,
     plan::coding::{begin_decoding, begin_encoding},
     topology::{Topology, VolumeServer, host_of},
 };
@@ -27,12 +27,12 @@ const STUB_BYTES_PER_NEEDLE: u64 = 128;
 
 /// The cluster as of one moment.
 #[derive(Clone, Copy)]
-pub(crate) struct Picture<'a> {
+pub(crate) struct ClusterView<'a> {
     pub(crate) state: &'a ClusterState,
     pub(crate) topology: &'a Topology,
 }
 
-impl Picture<'_> {
+impl ClusterView<'_> {
     /// Begins a new generation with this code, or with the automatic one.
     pub(crate) fn encode(
         self,
@@ -47,7 +47,7 @@ impl Picture<'_> {
             Some(code) => (code, sites.place(code, base_bytes)?),
             None => sites.choose(base_bytes)?,
         };
-        self.check_room_for_log(config, report, code, &sites)?;
+        self.check_space_for_log(config, report, code, &sites)?;
         let encoder = self.encoder(config).ok_or("the volume has no replica")?;
         let generation = Generation { id: GenerationId::random(), code, encoder, holders };
         let coding = begin_encoding(config, generation).ok_or("the volume is being converted")?;
@@ -127,9 +127,9 @@ impl Picture<'_> {
     fn check_members(&self, config: &VolumeConfig) -> Result<&VolumeReport, String> {
         let reports: Vec<&VolumeReport> =
             self.topology.reports_of(config).map(|(_, report)| report).collect();
-        let is_whole =
+        let has_all_replicas =
             config.state == VolumeState::Writable && reports.len() == config.members.len();
-        let (true, Some(first)) = (is_whole, reports.first()) else {
+        let (true, Some(first)) = (has_all_replicas, reports.first()) else {
             return Err("a replica is missing or being resynchronized: try again when `dulse status` is healthy".to_owned());
         };
         let is_lasting = |report: &&&VolumeReport| report.condition > Condition::Sealed;
@@ -140,7 +140,7 @@ impl Picture<'_> {
     }
 
     /// Without the replicas that its log needs, a coded volume would refuse deletes.
-    fn check_room_for_log(
+    fn check_space_for_log(
         self,
         config: &VolumeConfig,
         report: &VolumeReport,
@@ -148,7 +148,8 @@ impl Picture<'_> {
         sites: &Sites,
     ) -> Result<(), String> {
         let stub_bytes = report.live_needles * STUB_BYTES_PER_NEEDLE;
-        let with_space = sites.rooms.iter().filter(|room| room.reclaim_bytes > stub_bytes);
+        let with_space =
+            sites.capacities.iter().filter(|capacity| capacity.reclaim_bytes > stub_bytes);
         if with_space.count() <= code.parity_shards() {
             return Err(format!(
                 "code {code} needs space for a stub on {} servers: free disk space or add a volume server",
@@ -156,8 +157,8 @@ impl Picture<'_> {
             ));
         }
         let doubled = VolumeConfig { placement: TWO_REPLICAS, ..config.clone() };
-        let mut rooms = CopyRooms::new(self.state, self.topology, std::iter::empty());
-        if config.placement.copies() == 1 && !rooms.has_target(&doubled) {
+        let mut finder = TargetFinder::new(self.state, self.topology, std::iter::empty());
+        if config.placement.copies() == 1 && !finder.has_target(&doubled) {
             return Err("the volume needs a second replica first, and no server of its rack has space for one: \
                  see `dulse collection replication`".to_owned());
         }

@@ -28,9 +28,9 @@ const LONG_JOB_BYTES: u64 = 64 << 20;
 const LONG_JOB_PAUSE: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Turns between two polls of a cluster without shards. One may turn up with a returning server.
-const TURNS_PER_IDLE_POLL: u32 = 30;
+const ROUNDS_PER_IDLE_POLL: u32 = 30;
 /// Turns that stay fast after the last change. What waits longer waits for something slow.
-const BUSY_TURNS: u32 = 300;
+const BUSY_ROUNDS: u32 = 300;
 /// An order only starts a job, and a discard renames a few files.
 const LIMIT: Duration = Duration::from_secs(5);
 
@@ -39,47 +39,47 @@ pub(crate) struct Coordinator {
     peers: PeerClient,
     poller: Poller,
     planner: CodingPlanner,
-    turns_since_poll: u32,
-    turns_since_change: u32,
+    rounds_since_poll: u32,
+    rounds_since_change: u32,
 }
 
 impl Coordinator {
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient) -> Self {
         let (poller, planner) = Default::default();
-        Self { cluster, peers, poller, planner, turns_since_poll: 0, turns_since_change: 0 }
+        Self { cluster, peers, poller, planner, rounds_since_poll: 0, rounds_since_change: 0 }
     }
 
     pub(crate) async fn run(mut self, tasks: Tasks) {
         while !tasks.is_stopping() {
             let pause = tokio::select! {
-                pause = self.turn() => pause,
+                pause = self.round() => pause,
                 () = tasks.stopped() => return,
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = self.cluster.coding.wake.notified() => self.turns_since_change = 0,
+                () = self.cluster.coding.wake.notified() => self.rounds_since_change = 0,
                 () = tasks.stopped() => {}
             }
         }
     }
 
     /// Returns the pause before the next turn.
-    async fn turn(&mut self) -> Duration {
+    async fn round(&mut self) -> Duration {
         let cluster = self.cluster.clone();
         let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
         // A server that has not reported since this master started is not lost.
-        let is_early = cluster.look(|state, topology| cluster.awaits_members(state, topology));
+        let is_early = cluster.read(|state, topology| cluster.awaits_members(state, topology));
         let Some(id) = cluster.cluster_id().ok().filter(|_| is_enabled && !is_early) else {
             return PAUSE;
         };
-        self.turns_since_poll += 1;
+        self.rounds_since_poll += 1;
         let is_coded =
             cluster.log.read(|state| state.configs().any(|config| config.coding.is_some()));
         let has_shards = is_coded || !cluster.coding.survey().volumes.is_empty();
-        if has_shards || self.turns_since_poll >= TURNS_PER_IDLE_POLL {
+        if has_shards || self.rounds_since_poll >= ROUNDS_PER_IDLE_POLL {
             let survey = self.poller.poll(&cluster, &self.peers, id, has_shards).await;
             cluster.coding.publish(Arc::new(survey));
-            self.turns_since_poll = 0;
+            self.rounds_since_poll = 0;
         }
         if !cluster.log.leads() {
             self.planner = CodingPlanner::default();
@@ -90,11 +90,11 @@ impl Coordinator {
         let survey = cluster.coding.survey();
         let work = self.planner.plan(&cluster, id);
         let has_changed = !work.recodings.is_empty() || !work.orders.is_empty();
-        self.turns_since_change =
-            if has_changed { 0 } else { self.turns_since_change.saturating_add(1) };
+        self.rounds_since_change =
+            if has_changed { 0 } else { self.rounds_since_change.saturating_add(1) };
         self.perform(work, id).await;
         let is_busy =
-            has_changed || (self.turns_since_change < BUSY_TURNS && self.is_busy(&survey));
+            has_changed || (self.rounds_since_change < BUSY_ROUNDS && self.is_busy(&survey));
         match least_left_bytes(&survey) {
             _ if !is_busy => PAUSE,
             Some(LONG_JOB_BYTES..) if !has_changed => LONG_JOB_PAUSE,
@@ -148,7 +148,7 @@ impl Coordinator {
     /// The next turn repeats a request that fails.
     async fn post(&self, server: ServerId, route: &str, request: &(impl serde::Serialize + Sync)) {
         let address =
-            self.cluster.look(|_, topology| Some(topology.server(server)?.cluster_url.clone()));
+            self.cluster.read(|_, topology| Some(topology.server(server)?.cluster_url.clone()));
         let Some(address) = address else { return };
         if let Err::<(), _>(error) = self.peers.post(&address, route, request, LIMIT).await {
             tracing::debug!("an erasure coding request failed, will retry: {error}");

@@ -23,7 +23,7 @@ mod tolerance;
 pub(crate) use balance::{
     has_shard_work, movable_shards, moves_under_way, plan_shard_moves, shard_targets,
 };
-pub(crate) use begin::Picture;
+pub(crate) use begin::ClusterView;
 pub(crate) use coordinator::Coordinator;
 pub(crate) use metrics::register_metrics;
 #[cfg(test)]

@@ -11,7 +11,7 @@ use dulse_shared::{
 };
 
 use super::{
-    begin::Picture,
+    begin::ClusterView,
     recycle::is_empty,
     repair::{Repair, Repairs},
     schedule::{Schedule, deserved_code, is_strong_enough},
@@ -48,10 +48,11 @@ pub(crate) struct Work {
 impl CodingPlanner {
     pub(crate) fn plan(&mut self, cluster: &Cluster, id: ClusterId) -> Work {
         let (survey, desired) = (cluster.coding.survey(), cluster.log.desired());
-        cluster.look(|state, topology| {
-            let (picture, board) = (Picture { state, topology }, &cluster.coding);
-            let mut work = continue_conversions(cluster, picture, &survey, id);
-            for (volume, repair) in self.repairs.plan(picture, &survey, board, &cluster.clock) {
+        cluster.read(|state, topology| {
+            let (cluster_view, board) = (ClusterView { state, topology }, &cluster.coding);
+            let mut work = continue_conversions(cluster, cluster_view, &survey, id);
+            for (volume, repair) in self.repairs.plan(cluster_view, &survey, board, &cluster.clock)
+            {
                 match (repair, state.volume(volume)) {
                     (Repair::Recode(recoding), _) => work.recode(recoding),
                     (Repair::Rebuild { server, generation, task }, Some(config)) => {
@@ -62,13 +63,18 @@ impl CodingPlanner {
             }
             let (wanted, limit_bytes) =
                 (&desired.wanted_codes, cluster.layouts().volume_size_limit_bytes);
-            if let Some(recoding) =
-                self.schedule.next(picture, &survey, board, wanted, limit_bytes, &cluster.clock)
-            {
+            if let Some(recoding) = self.schedule.next(
+                cluster_view,
+                &survey,
+                board,
+                wanted,
+                limit_bytes,
+                &cluster.clock,
+            ) {
                 work.recode(recoding);
             }
             if state.feature_level >= FeatureLevel::CONVERGENCE {
-                work.note_wanted_codes(picture, board.settings().policy(state), wanted);
+                work.note_wanted_codes(cluster_view, board.settings().policy(state), wanted);
             }
             work
         })
@@ -78,11 +84,11 @@ impl CodingPlanner {
 /// The next steps of the conversions that have begun, and the shards that are no longer needed.
 fn continue_conversions(
     cluster: &Cluster,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     survey: &Survey,
     id: ClusterId,
 ) -> Work {
-    let (state, board) = (picture.state, &cluster.coding);
+    let (state, board) = (cluster_view.state, &cluster.coding);
     let (mut work, now) = (Work::default(), cluster.clock.boot());
     board.failures.lock().retain(|volume, failure| {
         state.volumes.contains_key(volume) && now.since(failure.at) < FAILURES_SHOWN_FOR
@@ -97,7 +103,7 @@ fn continue_conversions(
         for (server, shard) in plan_discards(&view) {
             work.discard(*server, shard.id, config.epoch);
         }
-        if let Some(stalled) = StalledDecoding::of(picture, survey, config) {
+        if let Some(stalled) = StalledDecoding::of(cluster_view, survey, config) {
             board.note_obstacle(*volume, stalled.to_string(), now);
         }
         match plan_coding(&view).filter(|_| !awaits_holder(config, survey)) {
@@ -109,11 +115,11 @@ fn continue_conversions(
             }
             Some(CodingStep::Advance(coding)) => {
                 board.failures.lock().remove(volume);
-                work.recode(picture.recoding(config, coding));
+                work.recode(cluster_view.recoding(config, coding));
             }
             Some(CodingStep::Abandon { coding, reason }) => {
                 board.note_failure(*volume, reason, now);
-                work.recode(picture.recoding(config, coding));
+                work.recode(cluster_view.recoding(config, coding));
             }
             None => {}
         }
@@ -137,7 +143,7 @@ impl Work {
     /// Records the codes that this turn gives up, and forgets those that are reached again.
     fn note_wanted_codes(
         &mut self,
-        picture: Picture<'_>,
+        cluster_view: ClusterView<'_>,
         policy: ErasurePolicy,
         wanted: &BTreeMap<VolumeId, ErasureCode>,
     ) {
@@ -145,14 +151,14 @@ impl Work {
             let is_widest = |code: &ErasureCode| {
                 wanted.get(volume).is_none_or(|known| known.total_shards() < code.total_shards())
             };
-            if let Some(code) = given_up_code(picture, policy, recoding).filter(is_widest) {
+            if let Some(code) = given_up_code(cluster_view, policy, recoding).filter(is_widest) {
                 self.wanted_codes
                     .push(DesiredChange::WantCode { volume: *volume, code: Some(code) });
             }
         }
         for (volume, code) in wanted.iter().filter(|(id, _)| !self.recodings.contains_key(id)) {
-            if picture.state.volume(*volume).is_none_or(|config| {
-                !is_short_of(config, *code) || needs_no_code(picture, policy, config)
+            if cluster_view.state.volume(*volume).is_none_or(|config| {
+                !is_short_of(config, *code) || needs_no_code(cluster_view, policy, config)
             }) {
                 self.wanted_codes.push(DesiredChange::WantCode { volume: *volume, code: None });
             }
@@ -162,28 +168,32 @@ impl Work {
 
 /// The code that a volume has or deserves, if this step begins a narrower one or replicas.
 fn given_up_code(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     policy: ErasurePolicy,
     recoding: &Recoding,
 ) -> Option<ErasureCode> {
-    let (config, next) = (picture.state.volume(recoding.id)?, recoding.coding.as_ref()?);
+    let (config, next) = (cluster_view.state.volume(recoding.id)?, recoding.coding.as_ref()?);
     let present = config.coding.as_deref();
     let begins = matches!(next.stage, CodingStage::Encoding | CodingStage::Decoding)
         && present.is_none_or(|present| present.stage != next.stage);
     let code = match present {
         _ if !begins => return None,
         Some(present) => present.active()?.code,
-        None => deserved_code(picture, policy, config)?,
+        None => deserved_code(cluster_view, policy, config)?,
     };
     let next_shards = next.pending().map_or(0, |generation| generation.code.total_shards());
     let is_given_up = next_shards < code.total_shards() && is_strong_enough(config, code);
-    (is_given_up && !needs_no_code(picture, policy, config)).then_some(code)
+    (is_given_up && !needs_no_code(cluster_view, policy, config)).then_some(code)
 }
 
 /// Whether a volume is empty, or is replicated and either takes uploads again or is not to be coded.
-fn needs_no_code(picture: Picture<'_>, policy: ErasurePolicy, config: &VolumeConfig) -> bool {
-    let mut reports = picture.topology.reports_of(config);
-    is_empty(picture, config)
+fn needs_no_code(
+    cluster_view: ClusterView<'_>,
+    policy: ErasurePolicy,
+    config: &VolumeConfig,
+) -> bool {
+    let mut reports = cluster_view.topology.reports_of(config);
+    is_empty(cluster_view, config)
         || (config.coding.is_none()
             && (policy == ErasurePolicy::Off
                 || reports.any(|(_, report)| report.condition == Condition::Writable)))

@@ -33,7 +33,7 @@ impl Poller {
         with_replicas: bool,
     ) -> Survey {
         let (servers, runs): (Vec<Neighbour>, BTreeMap<ServerId, Incarnation>) =
-            cluster.look(|_, topology| {
+            cluster.read(|_, topology| {
                 let alive = topology.alive().map(|server| {
                     let (url, cluster_url) = (server.url.clone(), server.cluster_url.clone());
                     (
@@ -61,7 +61,7 @@ impl Poller {
         let reports = join_all(self.servers.iter().map(ask)).await;
         let reports: Vec<CodingReport> = reports.into_iter().flatten().collect();
         self.told.extend(reports.iter().map(|report| (report.server, report.run)));
-        cluster.look(|state, topology| {
+        cluster.read(|state, topology| {
             let mut survey = Survey::new(state, runs, &reports);
             let troubled =
                 topology.alive().filter(|at| at.dirs.iter().any(|dir| dir.trouble.is_some()));

@@ -7,22 +7,22 @@ use std::collections::HashMap;
 
 use dulse_shared::wire::{CodingStage, Condition, FeatureLevel, VolumeConfig};
 
-use super::{begin::Picture, sites::Sites};
+use super::{begin::ClusterView, sites::Sites};
 use crate::{
     cluster::boards::Survey,
     cluster_state::Recoding,
-    placement::{ServerRoom, can_place},
+    placement::{ServerCapacity, can_place},
 };
 
 /// Uploads fill a collection's volumes evenly. With more than these, none would become full and be coded for long.
 const MAX_OPEN_VOLUMES: usize = 8;
 
 /// The decoding of one emptied volume, if its collection can use it.
-pub(super) fn recycle(picture: Picture<'_>, survey: &Survey) -> Option<Recoding> {
-    let Picture { state, topology } = picture;
+pub(super) fn recycle(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Recoding> {
+    let ClusterView { state, topology } = cluster_view;
     let coded = survey.volumes.keys().filter_map(|id| state.volume(*id));
     let mut emptied = coded
-        .filter(|config| is_empty(picture, config) && survey.view(config).is_settled())
+        .filter(|config| is_empty(cluster_view, config) && survey.view(config).is_settled())
         .peekable();
     emptied.peek().filter(|_| state.feature_level >= FeatureLevel::CONVERGENCE)?;
 
@@ -44,24 +44,26 @@ pub(super) fn recycle(picture: Picture<'_>, survey: &Survey) -> Option<Recoding>
             open.get(&(&config.collection, &config.disk))
                 .is_none_or(|count| *count < MAX_OPEN_VOLUMES)
         })
-        .find_map(|config| decode_for_uploads(picture, config))
+        .find_map(|config| decode_for_uploads(cluster_view, config))
 }
 
-pub(super) fn is_empty(picture: Picture<'_>, config: &VolumeConfig) -> bool {
-    picture
+pub(super) fn is_empty(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> bool {
+    cluster_view
         .topology
         .last_report_of(config)
         .is_some_and(|report| report.live_needles == 0 && !report.was_never_written())
 }
 
 /// Only if the members that stay are servers on which a new volume could be created.
-fn decode_for_uploads(picture: Picture<'_>, config: &VolumeConfig) -> Option<Recoding> {
+fn decode_for_uploads(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> Option<Recoding> {
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
-    let (recoding, sites) =
-        (picture.decode(config, coding).ok()?, Sites::of(picture.state, picture.topology, config));
-    let stays = |room: &&ServerRoom| {
-        config.has_member(room.server) && !recoding.dismissed.contains(&room.server)
+    let (recoding, sites) = (
+        cluster_view.decode(config, coding).ok()?,
+        Sites::of(cluster_view.state, cluster_view.topology, config),
+    );
+    let stays = |capacity: &&ServerCapacity| {
+        config.has_member(capacity.server) && !recoding.dismissed.contains(&capacity.server)
     };
-    let rooms: Vec<ServerRoom> = sites.rooms.iter().filter(stays).cloned().collect();
-    can_place(config.placement, &rooms).then_some(recoding)
+    let capacities: Vec<ServerCapacity> = sites.capacities.iter().filter(stays).cloned().collect();
+    can_place(config.placement, &capacities).then_some(recoding)
 }

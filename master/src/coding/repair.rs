@@ -18,7 +18,7 @@ use dulse_shared::{
 
 use super::{
     balance::shard_targets,
-    begin::Picture,
+    begin::ClusterView,
     schedule::{has_capacity, is_complete},
     sites::{Sites, other_holders},
     stalled_decoding::StalledDecoding,
@@ -26,7 +26,7 @@ use super::{
 use crate::{
     cluster::boards::{CodingBoard, Survey, spare_shards},
     cluster_state::Recoding,
-    placement::{ServerRoom, is_forgotten},
+    placement::{ServerCapacity, is_forgotten},
     plan::coding::{CodingView, adopt_shard},
 };
 
@@ -62,7 +62,7 @@ pub(super) struct Repairs {
 
 /// One turn's planning.
 struct Planner<'a> {
-    picture: Picture<'a>,
+    cluster_view: ClusterView<'a>,
     survey: &'a Survey,
     board: &'a CodingBoard,
     clock: &'a Clock,
@@ -76,7 +76,7 @@ impl Repairs {
     /// The next step for each volume that needs one, those with the fewest spare shards first.
     pub(super) fn plan(
         &mut self,
-        picture: Picture<'_>,
+        cluster_view: ClusterView<'_>,
         survey: &Survey,
         board: &CodingBoard,
         clock: &Clock,
@@ -88,7 +88,7 @@ impl Repairs {
         for (server, job) in survey.volumes.values().flat_map(|facts| &facts.jobs) {
             *rebuilding.entry(*server).or_default() += usize::from(is_rebuilding(job));
         }
-        let configs = survey.volumes.keys().filter_map(|id| picture.state.volume(*id));
+        let configs = survey.volumes.keys().filter_map(|id| cluster_view.state.volume(*id));
         let mut generations: Vec<(usize, &VolumeConfig, &Generation)> = configs
             .filter_map(|config| {
                 let generation = config.coding.as_deref()?.active()?;
@@ -97,9 +97,9 @@ impl Repairs {
             .collect();
         generations.sort_by_key(|(spare, ..)| *spare);
         let may_narrow =
-            has_capacity(picture, survey) && is_complete(picture, board.settings(), now);
+            has_capacity(cluster_view, survey) && is_complete(cluster_view, board.settings(), now);
         let mut planner =
-            Planner { picture, survey, board, clock, memory: self, rebuilding, may_narrow };
+            Planner { cluster_view, survey, board, clock, memory: self, rebuilding, may_narrow };
         let planned = generations.into_iter().filter_map(|(_, config, generation)| {
             Some((config.id, planner.next_step(&survey.view(config), generation)?))
         });
@@ -109,23 +109,23 @@ impl Repairs {
 
 /// Why a draining server's shard can neither move nor be given up for a narrower code.
 pub(crate) fn drain_obstacle(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     survey: &Survey,
     config: &VolumeConfig,
     server: ServerId,
 ) -> Option<String> {
-    if let Some(stalled) = StalledDecoding::of(picture, survey, config) {
+    if let Some(stalled) = StalledDecoding::of(cluster_view, survey, config) {
         return Some(stalled.to_string());
     }
     let coding = config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Coded)?;
     let (generation, sites) =
-        (coding.active()?, Sites::of(picture.state, picture.topology, config));
+        (coding.active()?, Sites::of(cluster_view.state, cluster_view.topology, config));
     if sites.domain_count() < generation.code.total_shards() {
-        return picture.narrow(config, coding, &sites).err();
+        return cluster_view.narrow(config, coding, &sites).err();
     }
     let number = generation.holders.iter().position(|holder| *holder == server)?;
     let shard = survey.view(config).shard(generation, number)?;
-    let targets = shard_targets(picture, config, shard.id, shard.size_bytes);
+    let targets = shard_targets(cluster_view, config, shard.id, shard.size_bytes);
     targets.is_empty().then(|| "no failure domain without a shard has space for one".to_owned())
 }
 
@@ -136,7 +136,7 @@ pub(super) fn is_rebuilding(job: &CodingJob) -> bool {
 impl Planner<'_> {
     fn next_step(&mut self, view: &CodingView<'_>, generation: &Generation) -> Option<Repair> {
         if let Some(coding) = adoption(view, generation) {
-            return Some(Repair::Recode(self.picture.recoding(view.config, Some(coding))));
+            return Some(Repair::Recode(self.cluster_view.recoding(view.config, Some(coding))));
         }
         let shard = |number| ShardId { volume: view.config.id, generation: generation.id, number };
         let shards = (0..generation.code.total_shards() as u8).map(shard);
@@ -146,7 +146,7 @@ impl Planner<'_> {
             return None;
         }
         needs.sort_unstable();
-        let sites = Sites::of(self.picture.state, self.picture.topology, view.config);
+        let sites = Sites::of(self.cluster_view.state, self.cluster_view.topology, view.config);
         let placed = needs.iter().find_map(|(need, shard)| {
             Some((*shard, self.target(view, generation, &sites, *need, *shard)?))
         });
@@ -180,7 +180,7 @@ impl Planner<'_> {
         if moves.get(&id) == Some(&holder) {
             moves.remove(&id);
         }
-        if self.picture.state.leaving.contains(&holder) {
+        if self.cluster_view.state.leaving.contains(&holder) {
             Some(Need::Draining)
         } else if shard.is_corrupt
             || (shard.lost_pages > 0 && !self.memory.ordered_at.contains_key(&id))
@@ -199,7 +199,7 @@ impl Planner<'_> {
     /// Whether the shards of a server that does not respond are rebuilt. That costs k times their size in traffic,
     /// so a server that may be restarting is waited for.
     fn is_given_up(&mut self, server: ServerId) -> bool {
-        let Picture { state, topology } = self.picture;
+        let ClusterView { state, topology } = self.cluster_view;
         let is_replaced = topology.server(server).is_some_and(|gone| {
             topology.alive().any(|other| other.id != server && other.url == gone.url)
         });
@@ -220,7 +220,7 @@ impl Planner<'_> {
         id: ShardId,
     ) -> Option<ServerId> {
         let holder = *generation.holders.get(usize::from(id.number))?;
-        let others = other_holders(self.picture.topology, generation, holder);
+        let others = other_holders(self.cluster_view.topology, generation, holder);
         let sizes =
             view.facts.shards.iter().filter(|(_, shard)| shard.id.generation == generation.id);
         let shard_bytes = sizes.map(|(_, shard)| shard.size_bytes).max()?;
@@ -233,39 +233,40 @@ impl Planner<'_> {
                 )
             })
         };
-        let mut rooms = sites.ranked(&others);
-        let usable_bytes = |room: &ServerRoom| match need {
+        let mut capacities = sites.ranked(&others);
+        let usable_bytes = |capacity: &ServerCapacity| match need {
             // The new file replaces the corrupt one.
-            Need::Corrupt if room.server == holder => room.reclaim_bytes,
-            Need::Lost => room.repair_bytes,
-            _ => room.copy_bytes,
+            Need::Corrupt if capacity.server == holder => capacity.reclaim_bytes,
+            Need::Lost => capacity.repair_bytes,
+            _ => capacity.new_replica_bytes,
         };
 
-        rooms.retain(|room| shard_bytes <= usable_bytes(room));
-        rooms.retain(|room| {
-            let racks = others.iter().map(|(_, rack)| *rack).chain([&*room.rack]);
+        capacities.retain(|capacity| shard_bytes <= usable_bytes(capacity));
+        capacities.retain(|capacity| {
+            let racks = others.iter().map(|(_, rack)| *rack).chain([&*capacity.rack]);
             // A shard in the wrong rack is better than none.
             let keeps_racks = need <= Need::Corrupt || sites.survives_racks(generation.code, racks);
             let is_meant =
-                !matches!(need, Need::Balancing(to) if to != room.server || has_failed(to));
-            let is_free = room.server == holder || !generation.holders.contains(&room.server);
-            keeps_racks && is_meant && is_free && self.survey.responded.contains(&room.server)
+                !matches!(need, Need::Balancing(to) if to != capacity.server || has_failed(to));
+            let is_free =
+                capacity.server == holder || !generation.holders.contains(&capacity.server);
+            keeps_racks && is_meant && is_free && self.survey.responded.contains(&capacity.server)
         });
         let has_file =
             |server| view.facts.shards.iter().any(|(at, shard)| (*at, shard.id) == (server, id));
-        rooms.sort_by_key(|room| {
-            let adds_dependency = sites.adds_dependency(room, &others, generation.code);
+        capacities.sort_by_key(|capacity| {
+            let adds_dependency = sites.adds_dependency(capacity, &others, generation.code);
             (
-                has_failed(room.server),
-                room.server != holder,
+                has_failed(capacity.server),
+                capacity.server != holder,
                 adds_dependency,
-                !has_file(room.server),
+                !has_file(capacity.server),
             )
         });
-        if rooms.is_empty() {
+        if capacities.is_empty() {
             self.board.moves.lock().remove(&id);
         }
-        rooms.first().map(|room| room.server)
+        capacities.first().map(|capacity| capacity.server)
     }
 
     /// A narrower code, or replicas, for a volume that has lost a domain for good.
@@ -276,7 +277,7 @@ impl Planner<'_> {
         sites: &Sites,
         needs: &[(Need, ShardId)],
     ) -> Option<Recoding> {
-        let (Picture { state, topology }, config) = (self.picture, view.config);
+        let (ClusterView { state, topology }, config) = (self.cluster_view, view.config);
         let may_change =
             |coding: &&Coding| matches!(coding.stage, CodingStage::Coded | CodingStage::Switching);
         let coding = config.coding.as_deref().filter(may_change).filter(|_| self.may_narrow)?;
@@ -297,7 +298,7 @@ impl Planner<'_> {
         if config.state != VolumeState::Writable && domains >= config.log_copies() {
             return None;
         }
-        let planned = self.picture.narrow(config, coding, sites);
+        let planned = self.cluster_view.narrow(config, coding, sites);
         self.may_narrow = planned.is_err();
         planned.map_err(|error| self.board.note_obstacle(config.id, error, now)).ok()
     }

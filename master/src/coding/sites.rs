@@ -16,7 +16,7 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::ClusterState,
-    placement::{ServerRoom, is_forgotten, rooms},
+    placement::{ServerCapacity, capacities, is_forgotten},
     topology::{Topology, host_of},
 };
 
@@ -112,7 +112,7 @@ impl Occupied {
 pub(super) struct Sites {
     pub(super) domains: Domains,
     placement: ReplicaPlacement,
-    pub(super) rooms: Vec<ServerRoom>,
+    pub(super) capacities: Vec<ServerCapacity>,
     occupied: Occupied,
     /// A volume whose shards share a machine keeps servers as its domains, so that adding a machine stops neither
     /// its vacuum nor its repair. This is the machine that it depends on.
@@ -123,16 +123,18 @@ impl Sites {
     /// Those with the volume's disk type in its data center.
     pub(super) fn of(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> Self {
         let member = config.members.iter().find_map(|member| topology.server(member.server));
-        let mut rooms = rooms(topology, state, &config.disk).unwrap_or_default();
-        rooms.retain(|room| member.is_some_and(|member| member.data_center == room.data_center));
+        let mut capacities = capacities(topology, state, &config.disk).unwrap_or_default();
+        capacities.retain(|capacity| {
+            member.is_some_and(|member| member.data_center == capacity.data_center)
+        });
         let (home, occupied) = (home_machine(topology, config), Occupied::by(topology, config));
         let domains =
             Domains { are_machines: home.is_none() && Domains::of(state, topology).are_machines };
-        Self { domains, placement: config.placement, rooms, occupied, home }
+        Self { domains, placement: config.placement, capacities, occupied, home }
     }
 
     pub(super) fn domain_count(&self) -> usize {
-        self.domains.count(self.rooms.iter().map(|room| &*room.url))
+        self.domains.count(self.capacities.iter().map(|capacity| &*capacity.url))
     }
 
     /// The automatic code if space were no concern.
@@ -180,75 +182,80 @@ impl Sites {
             ));
         }
         let shard_bytes = base_bytes.div_ceil(code.data_shards() as u64);
-        let mut chosen: Vec<&ServerRoom> = Vec::new();
+        let mut chosen: Vec<&ServerCapacity> = Vec::new();
         while chosen.len() < total {
             let others: Vec<(&str, &str)> =
-                chosen.iter().map(|room| (&*room.url, &*room.rack)).collect();
-            let fits = |room: &&ServerRoom| {
-                self.has_space_for_generation(room, shard_bytes)
-                    && !self.adds_dependency(room, &others, code)
+                chosen.iter().map(|capacity| (&*capacity.url, &*capacity.rack)).collect();
+            let fits = |capacity: &&ServerCapacity| {
+                self.has_space_for_generation(capacity, shard_bytes)
+                    && !self.adds_dependency(capacity, &others, code)
             };
-            let Some(room) = self.ranked(&others).into_iter().find(fits) else {
+            let Some(capacity) = self.ranked(&others).into_iter().find(fits) else {
                 return Err(format!(
                     "fewer than {total} failure domains have space for a shard of {}: free disk space, add a volume server, or run `dulse cluster balance`",
                     ByteSize(shard_bytes)
                 ));
             };
-            chosen.push(room);
+            chosen.push(capacity);
         }
-        if !self.survives_racks(code, chosen.iter().map(|room| &*room.rack)) {
+        if !self.survives_racks(code, chosen.iter().map(|capacity| &*capacity.rack)) {
             return Err(format!(
                 "code {code} would not survive the rack losses that replication {placement} \
                  survives: add racks"
             ));
         }
-        Ok(chosen.into_iter().map(|room| room.server).collect())
+        Ok(chosen.into_iter().map(|capacity| capacity.server).collect())
     }
 
     /// A server that gets back at least what it takes may borrow from its reserve. A full cluster could
     /// otherwise neither vacuum nor encode.
-    fn has_space_for_generation(&self, room: &ServerRoom, shard_bytes: u64) -> bool {
+    fn has_space_for_generation(&self, capacity: &ServerCapacity, shard_bytes: u64) -> bool {
         let Occupied { servers, bytes_each, .. } = &self.occupied;
-        let may_borrow = servers.contains(&room.server) && shard_bytes <= *bytes_each;
-        shard_bytes <= if may_borrow { room.reclaim_bytes } else { room.copy_bytes }
+        let may_borrow = servers.contains(&capacity.server) && shard_bytes <= *bytes_each;
+        shard_bytes <= if may_borrow { capacity.reclaim_bytes } else { capacity.new_replica_bytes }
     }
 
     /// Whether one more shard on `room` would make the volume depend on a second machine: that one would then have
     /// more shards than the code can lose.
     pub(super) fn adds_dependency(
         &self,
-        room: &ServerRoom,
+        capacity: &ServerCapacity,
         others: &[(&str, &str)],
         code: ErasureCode,
     ) -> bool {
-        let on_machine = others.iter().filter(|(url, _)| host_of(url) == room.host()).count();
-        self.home.as_deref().is_some_and(|home| home != room.host())
-            && !self.occupied.servers.contains(&room.server)
+        let on_machine = others.iter().filter(|(url, _)| host_of(url) == capacity.host()).count();
+        self.home.as_deref().is_some_and(|home| home != capacity.host())
+            && !self.occupied.servers.contains(&capacity.server)
             && on_machine >= code.parity_shards()
     }
 
     /// The servers with space for one more shard, best first, beside the holders with these addresses and racks.
-    pub(super) fn candidates(&self, others: &[(&str, &str)], shard_bytes: u64) -> Vec<&ServerRoom> {
-        let mut rooms = self.ranked(others);
-        rooms.retain(|room| room.copy_bytes >= shard_bytes);
-        rooms
+    pub(super) fn candidates(
+        &self,
+        others: &[(&str, &str)],
+        shard_bytes: u64,
+    ) -> Vec<&ServerCapacity> {
+        let mut capacities = self.ranked(others);
+        capacities.retain(|capacity| capacity.new_replica_bytes >= shard_bytes);
+        capacities
     }
 
     /// The servers in domains without one of `others`, best first.
-    pub(super) fn ranked(&self, others: &[(&str, &str)]) -> Vec<&ServerRoom> {
-        let is_free = |room: &&ServerRoom| {
-            let domain = self.domains.name(&room.url);
+    pub(super) fn ranked(&self, others: &[(&str, &str)]) -> Vec<&ServerCapacity> {
+        let is_free = |capacity: &&ServerCapacity| {
+            let domain = self.domains.name(&capacity.url);
             others.iter().all(|(url, _)| self.domains.name(url) != domain)
         };
-        let mut rooms: Vec<&ServerRoom> = self.rooms.iter().filter(is_free).collect();
-        rooms.sort_by_cached_key(|room| {
-            let in_rack = others.iter().filter(|(_, rack)| *rack == room.rack).count();
-            let on_machine = others.iter().filter(|(url, _)| host_of(url) == room.host()).count();
+        let mut capacities: Vec<&ServerCapacity> = self.capacities.iter().filter(is_free).collect();
+        capacities.sort_by_cached_key(|capacity| {
+            let in_rack = others.iter().filter(|(_, rack)| *rack == capacity.rack).count();
+            let on_machine =
+                others.iter().filter(|(url, _)| host_of(url) == capacity.host()).count();
             let has_shard =
-                self.occupied.are_shards && self.occupied.servers.contains(&room.server);
-            (in_rack, !has_shard, on_machine, Reverse(room.copy_bytes))
+                self.occupied.are_shards && self.occupied.servers.contains(&capacity.server);
+            (in_rack, !has_shard, on_machine, Reverse(capacity.new_replica_bytes))
         });
-        rooms
+        capacities
     }
 
     /// Whether shards in these racks survive the loss of as many racks as the replicas would.
@@ -288,7 +295,7 @@ pub(crate) fn needs_narrower_code(
         return false;
     };
     let mut sites = Sites::of(state, topology, config);
-    sites.rooms.retain(|room| room.server != server);
+    sites.capacities.retain(|capacity| capacity.server != server);
     sites.domain_count() < generation.code.total_shards()
 }
 
@@ -301,7 +308,7 @@ mod tests {
 
     /// Servers as (machine, rack), each with 100 free bytes.
     fn sites(placement: &str, servers: impl IntoIterator<Item = (u32, u32)>) -> Sites {
-        let room = |(n, (machine, rack)): (u128, (u32, u32))| ServerRoom {
+        let capacity = |(n, (machine, rack)): (u128, (u32, u32))| ServerCapacity {
             server: server(n),
             incarnation: Incarnation(1),
             url: format!("m{machine}:{n}"),
@@ -310,17 +317,18 @@ mod tests {
             rack_machines: 0,
             free_slots: 1,
             free_bytes: 100,
-            copy_bytes: 100,
+            new_replica_bytes: 100,
             repair_bytes: 100,
             repair_slots: 1,
             reclaim_bytes: 150,
         };
-        let rooms: Vec<ServerRoom> = (1..).zip(servers).map(room).collect();
-        let are_machines = rooms.iter().any(|room| room.host() != rooms[0].host());
+        let capacities: Vec<ServerCapacity> = (1..).zip(servers).map(capacity).collect();
+        let are_machines =
+            capacities.iter().any(|capacity| capacity.host() != capacities[0].host());
         Sites {
             domains: Domains { are_machines },
             placement: placement.parse().unwrap(),
-            rooms,
+            capacities,
             occupied: Occupied::default(),
             home: None,
         }
@@ -363,7 +371,7 @@ mod tests {
     #[test]
     fn a_full_server_narrows_the_code_and_does_not_stop_coding() {
         let mut sites = sites("001", (0..6).map(|n| (n, 0)));
-        sites.rooms[0].copy_bytes = 10;
+        sites.capacities[0].new_replica_bytes = 10;
         assert_eq!(sites.choose(40).unwrap().1.len(), 6);
         let (code, holders) = sites.choose(44).unwrap();
         assert_eq!(code.to_string(), "3+2");
@@ -383,12 +391,12 @@ mod tests {
     #[test]
     fn holders_borrow_from_the_reserve_only_what_they_get_back() {
         let mut sites = sites("001", (0..7).map(|n| (n, 0)));
-        sites.rooms[..6].iter_mut().for_each(|room| room.copy_bytes = 0);
+        sites.capacities[..6].iter_mut().for_each(|capacity| capacity.new_replica_bytes = 0);
         let (holders, code) = ((1..=6).map(server).collect::<Vec<_>>(), "4+2".parse().unwrap());
         sites.occupied = Occupied { servers: holders.clone(), bytes_each: 50, are_shards: true };
         assert_eq!(sites.place(code, 200).unwrap(), holders);
         assert!(sites.place(code, 204).is_err());
-        sites.rooms[..2].iter_mut().for_each(|room| room.reclaim_bytes = 49);
+        sites.capacities[..2].iter_mut().for_each(|capacity| capacity.reclaim_bytes = 49);
         assert!(sites.place(code, 200).is_err());
     }
 }

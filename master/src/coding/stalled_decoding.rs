@@ -8,11 +8,11 @@ use dulse_shared::{
     wire::{CodingJobState, CodingStage, CodingTask, VolumeConfig, VolumeReport, VolumeState},
 };
 
-use super::begin::Picture;
+use super::begin::ClusterView;
 use crate::{
     cluster::boards::Survey,
     cluster_state::Move,
-    placement::{ServerRoom, place_copy, rooms},
+    placement::{ServerCapacity, capacities, place_replica},
     topology::{VolumeServer, with_index},
 };
 
@@ -25,13 +25,13 @@ pub(crate) struct StalledDecoding<'a> {
 
 impl<'a> StalledDecoding<'a> {
     pub(crate) fn of(
-        picture: Picture<'a>,
+        cluster_view: ClusterView<'a>,
         survey: &Survey,
         config: &'a VolumeConfig,
     ) -> Option<Self> {
         config.coding.as_deref().filter(|coding| coding.stage == CodingStage::Decoding)?;
         let facts = survey.view(config).facts;
-        picture.topology.reports_of(config).find_map(|(member, report)| {
+        cluster_view.topology.reports_of(config).find_map(|(member, report)| {
             let is_stub = facts.replicas.get(&member.id)?.base.is_some();
             // The file that it is writing takes the space.
             let is_decoding = facts.jobs.iter().any(|(server, job)| {
@@ -56,20 +56,29 @@ impl<'a> StalledDecoding<'a> {
     }
 
     /// Moves the stub to a server that has the space.
-    pub(crate) fn relief(&self, picture: Picture<'_>, config: &VolumeConfig) -> Option<Move> {
-        let Picture { state, topology } = picture;
+    pub(crate) fn relief(
+        &self,
+        cluster_view: ClusterView<'_>,
+        config: &VolumeConfig,
+    ) -> Option<Move> {
+        let ClusterView { state, topology } = cluster_view;
         let from = self.member.id;
         let members = topology.reports_of(config).map(|(server, _)| server);
         let others: Vec<&VolumeServer> = members.filter(|server| server.id != from).collect();
         if config.state != VolumeState::Writable || others.len() + 1 != config.placement.copies() {
             return None;
         }
-        let has_no_replica = |room: &ServerRoom| {
-            topology.server(room.server).is_some_and(|at| !at.volumes.contains_key(&config.id))
+        let has_no_replica = |capacity: &ServerCapacity| {
+            topology.server(capacity.server).is_some_and(|at| !at.volumes.contains_key(&config.id))
         };
-        let mut rooms = rooms(topology, state, &config.disk).ok()?;
-        let to =
-            place_copy(config.placement, &others, &mut rooms, self.replica_bytes, has_no_replica)?;
+        let mut capacities = capacities(topology, state, &config.disk).ok()?;
+        let to = place_replica(
+            config.placement,
+            &others,
+            &mut capacities,
+            self.replica_bytes,
+            has_no_replica,
+        )?;
         Some(Move { from, to })
     }
 }

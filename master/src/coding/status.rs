@@ -25,7 +25,7 @@ const MAX_QUOTED: usize = 3;
 /// The status as of this master's latest poll. The assessment adds what the masters tolerate.
 pub(crate) fn coding_status(cluster: &Cluster) -> CodingStatus {
     let survey = cluster.coding.survey();
-    let mut status = cluster.look(|state, topology| {
+    let mut status = cluster.read(|state, topology| {
         let scope = if Domains::of(state, topology).are_machines() {
             Scope::Machine
         } else {

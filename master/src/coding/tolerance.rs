@@ -13,7 +13,7 @@ use dulse_shared::{
 use crate::{
     cluster::boards::Survey,
     cluster_state::ClusterState,
-    topology::{Topology, VolumeServer, has_sound_copy, host_of},
+    topology::{Topology, VolumeServer, has_healthy_replica, host_of},
 };
 
 /// What fails as one.
@@ -121,7 +121,7 @@ impl Holdings {
         let members = topology.reports_of(config).map(|(server, report)| {
             let is_replaced = config.state == VolumeState::Repairing { target: server.id };
             let is_intact =
-                has_sound_copy(server, config.id) && !report.has_bad_needles && !is_replaced;
+                has_healthy_replica(server, config.id) && !report.has_bad_needles && !is_replaced;
             Holder { server: server.id, is_intact }
         });
         let members: Vec<Holder> = members.collect();

@@ -28,9 +28,9 @@ use super::replication::neighbours;
 use crate::{
     cluster::{Cluster, rollback},
     cluster_state::{Command, Outcome},
-    placement::LocationWish,
+    placement::LocationFilter,
     plan::{
-        creation::{Creation, creations_of, plan_abandonment, plan_creations, plan_notes},
+        creation::{Creation, creations_of, fully_created, plan_abandonment, plan_creations},
         expiry::plan_deletions,
         growth::volumes_to_grow,
         new_volumes::Growth,
@@ -70,7 +70,7 @@ pub(crate) enum Progress {
 }
 
 /// Grows layouts and completes creations.
-pub(crate) struct Executor {
+pub(crate) struct Provisioner {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     tasks: Tasks,
@@ -80,14 +80,14 @@ pub(crate) struct Executor {
 }
 
 /// A layout, and where in the cluster it grows.
-type Where = (LayoutKey, LocationWish);
+type GrowthKey = (LayoutKey, LocationFilter);
 
 #[derive(Default)]
 struct Work {
     /// Layouts that are growing: at most one growth each in one place.
-    growing: HashMap<Where, watch::Receiver<Progress>>,
+    growing: HashMap<GrowthKey, watch::Receiver<Progress>>,
     /// When growing a layout ahead of need last failed, and how many slots were free then.
-    failed_ahead: HashMap<Where, (BootTime, u64)>,
+    failed_ahead: HashMap<GrowthKey, (BootTime, u64)>,
     /// Creations under way.
     creating: HashSet<(VolumeId, Member)>,
     /// Creations that failed, and when. A server that is restarted may make what it could not.
@@ -95,18 +95,18 @@ struct Work {
 }
 
 /// A creation under way; whoever waits for it may give it up at any time.
-struct UnderWay<'a> {
+struct CreationGuard<'a> {
     work: &'a Mutex<Work>,
     what: (VolumeId, Member),
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for CreationGuard<'_> {
     fn drop(&mut self) {
         self.work.lock().creating.remove(&self.what);
     }
 }
 
-impl Executor {
+impl Provisioner {
     /// An executor with nothing to do.
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) -> Self {
         Self {
@@ -121,18 +121,18 @@ impl Executor {
     fn join_or_begin_growth(
         self: &Arc<Self>,
         mut work: MutexGuard<'_, Work>,
-        place: Where,
-        asked: Option<usize>,
+        growth: GrowthKey,
+        requested: Option<usize>,
     ) -> watch::Receiver<Progress> {
-        if let Some(progress) = work.growing.get(&place) {
+        if let Some(progress) = work.growing.get(&growth) {
             return progress.clone();
         }
         let (report, progress) = watch::channel(Progress::Running);
-        work.growing.insert(place.clone(), progress.clone());
-        let executor = self.clone();
+        work.growing.insert(growth.clone(), progress.clone());
+        let provisioner = self.clone();
         self.tasks.spawn_in_background(async move {
-            let result = executor.grow_layout(&place, asked).await;
-            executor.note_growth(place, &result);
+            let result = provisioner.grow_layout(&growth, requested).await;
+            provisioner.note_growth(growth, &result);
             report.send_replace(Progress::Ended(result));
         });
         progress
@@ -144,30 +144,30 @@ impl Executor {
         self: &Arc<Self>,
         seen: &Arc<Layouts>,
         key: &LayoutKey,
-        wish: &LocationWish,
-        asked: Option<usize>,
+        location: &LocationFilter,
+        requested: Option<usize>,
     ) -> Option<watch::Receiver<Progress>> {
         let work = self.work.lock();
-        let place = (key.clone(), wish.clone());
-        (work.growing.contains_key(&place) || Arc::ptr_eq(seen, &self.cluster.layouts()))
-            .then(|| self.join_or_begin_growth(work, place, asked))
+        let growth = (key.clone(), location.clone());
+        (work.growing.contains_key(&growth) || Arc::ptr_eq(seen, &self.cluster.layouts()))
+            .then(|| self.join_or_begin_growth(work, growth, requested))
     }
 
     /// Grows the layout in the background, unless that failed a moment ago and no room came since.
     pub(crate) fn grow_ahead(
         self: &Arc<Self>,
         key: &LayoutKey,
-        wish: &LocationWish,
-        asked: Option<usize>,
+        location: &LocationFilter,
+        requested: Option<usize>,
     ) {
         let now = self.cluster.clock.boot();
-        let failed = self.work.lock().failed_ahead.get(&(key.clone(), wish.clone())).copied();
+        let failed = self.work.lock().failed_ahead.get(&(key.clone(), location.clone())).copied();
         let is_due = failed.is_none_or(|(failed, free_slots)| {
             now.since(failed) >= GROW_AHEAD_PAUSE
                 || self.cluster.layouts().capacity.free_slots > free_slots
         });
         if is_due {
-            self.join_or_begin_growth(self.work.lock(), (key.clone(), wish.clone()), asked);
+            self.join_or_begin_growth(self.work.lock(), (key.clone(), location.clone()), requested);
         }
     }
 
@@ -175,11 +175,11 @@ impl Executor {
     pub(crate) async fn grow_by(
         &self,
         key: &LayoutKey,
-        wish: &LocationWish,
+        location: &LocationFilter,
         count: usize,
     ) -> Result<usize, Problem> {
         let planning = self.planning.lock().await;
-        let command = self.plan_growth(key, wish, |_| count)?;
+        let command = self.plan_growth(key, location, |_| count)?;
         let planned = match &command {
             Command::CreateVolumes { members, .. } => members.len(),
             _ => 0,
@@ -193,26 +193,30 @@ impl Executor {
         }
         let creations = self.commit_growth(key, command).await?;
         drop(planning);
-        let copies = creations.len();
-        self.create_first_then_rest(creations).await.map(|()| copies)
+        let replicas = creations.len();
+        self.create_first_then_rest(creations).await.map(|()| replicas)
     }
 
-    fn note_growth(&self, place: Where, result: &Result<(), Problem>) {
+    fn note_growth(&self, growth: GrowthKey, result: &Result<(), Problem>) {
         let now = self.cluster.clock.boot();
         let free_slots = self.cluster.layouts().capacity.free_slots;
         let mut work = self.work.lock();
-        work.growing.remove(&place);
+        work.growing.remove(&growth);
         work.failed_ahead.retain(|_, (failed, _)| now.since(*failed) < GROW_AHEAD_PAUSE);
         if result.is_err() {
-            work.failed_ahead.insert(place, (now, free_slots));
+            work.failed_ahead.insert(growth, (now, free_slots));
         }
     }
 
-    async fn grow_layout(&self, (key, wish): &Where, asked: Option<usize>) -> Result<(), Problem> {
+    async fn grow_layout(
+        &self,
+        (key, location): &GrowthKey,
+        requested: Option<usize>,
+    ) -> Result<(), Problem> {
         self.check_unused(key)?;
-        let count = |servers| volumes_to_grow(key.placement, servers, asked);
+        let count = |servers| volumes_to_grow(key.placement, servers, requested);
         let planning = self.planning.lock().await;
-        let command = self.plan_growth(key, wish, count)?;
+        let command = self.plan_growth(key, location, count)?;
         let creations = self.commit_growth(key, command).await?;
         drop(planning);
         self.create_first_then_rest(creations).await
@@ -247,7 +251,7 @@ impl Executor {
             key.ttl.to_string(),
             key.disk.0
         );
-        Ok(self.cluster.look(|state, topology| {
+        Ok(self.cluster.read(|state, topology| {
             let of_each = configs.iter().map(|c| creations_of(state, c, topology));
             of_each.flatten().collect()
         }))
@@ -256,13 +260,13 @@ impl Executor {
     fn plan_growth(
         &self,
         key: &LayoutKey,
-        wish: &LocationWish,
+        location: &LocationFilter,
         count: impl Fn(usize) -> usize,
     ) -> Result<Command, Problem> {
-        let growth = Growth { key, wish, failing: &self.failing_servers() };
+        let growth = Growth { key, location, failing: &self.failing_servers() };
         Ok(self
             .cluster
-            .look(|state, topology| growth.plan(state, topology, count, &mut rand::rng()))?)
+            .read(|state, topology| growth.plan(state, topology, count, &mut rand::rng()))?)
     }
 
     /// The servers that recently failed to create a volume.
@@ -304,7 +308,7 @@ impl Executor {
         }
         self.create_all(cluster, rest).await;
         // Whoever needs the layout finds its volumes before it may grow again.
-        self.cluster.catch_up();
+        self.cluster.rebuild_if_stale();
         match last_error {
             None => Ok(()),
             Some(PeerError::Refused { code: Some(Code::VolumeFull), .. }) => Err(Problem::new(
@@ -330,7 +334,7 @@ impl Executor {
         if !self.work.lock().creating.insert(what) {
             return Ok(());
         }
-        let _under_way = UnderWay { work: &self.work, what };
+        let _guard = CreationGuard { work: &self.work, what };
         let result = self.ask_to_create(cluster, creation).await;
         let is_full =
             matches!(result, Err(PeerError::Refused { code: Some(Code::VolumeFull), .. }));
@@ -340,7 +344,7 @@ impl Executor {
         match result {
             Ok(report) => {
                 self.work.lock().failed.remove(&what);
-                self.cluster.fold_creation(creation.member, report);
+                self.cluster.record_creation(creation.member, report);
                 Ok(())
             }
             Err(error) => {
@@ -361,7 +365,7 @@ impl Executor {
     async fn abandon(&self, creation: &Creation) -> bool {
         let id = creation.config.id;
         let Some(deletion) =
-            self.cluster.look(|state, topology| plan_abandonment(state, topology, id))
+            self.cluster.read(|state, topology| plan_abandonment(state, topology, id))
         else {
             return self.cluster.log.read(|state| state.deleted.contains(id));
         };
@@ -381,18 +385,18 @@ impl Executor {
         creation: &Creation,
     ) -> Result<VolumeReport, PeerError> {
         let config = creation.config.clone();
-        let servers = self.cluster.look(|_, topology| neighbours(&config, topology).collect());
+        let servers = self.cluster.read(|_, topology| neighbours(&config, topology).collect());
         let body = CreateVolume { cluster, config, servers };
         let (address, path) = (&creation.cluster_url, "/admin/volume/create");
         let mut left = JOIN_ATTEMPTS;
         loop {
-            let answer = self.peers.post(address, path, &body, CREATE_LIMIT).await;
-            let Err(PeerError::Refused { code: Some(Code::NotReady), .. }) = answer else {
-                return answer;
+            let response = self.peers.post(address, path, &body, CREATE_LIMIT).await;
+            let Err(PeerError::Refused { code: Some(Code::NotReady), .. }) = response else {
+                return response;
             };
             left -= 1;
             if left == 0 || self.tasks.is_stopping() {
-                return answer;
+                return response;
             }
             tokio::time::sleep(JOIN_PAUSE).await;
         }
@@ -406,14 +410,14 @@ impl Executor {
         let Ok(cluster) = self.cluster.cluster_id() else {
             return;
         };
-        let volumes = self.cluster.look(plan_notes);
+        let volumes = self.cluster.read(fully_created);
         if !volumes.is_empty()
             && let Err(error) = self.cluster.log.propose(Command::NoteMade { volumes }).await
         {
             tracing::warn!("cannot record the creation of new volumes, will retry: {error}");
         }
-        let due = self.cluster.look(|state, topology| {
-            plan_creations(state, topology, |c| self.is_open(c), MAX_COMPLETED_AT_ONCE)
+        let due = self.cluster.read(|state, topology| {
+            plan_creations(state, topology, |c| self.is_ready(c), MAX_COMPLETED_AT_ONCE)
         });
         self.create_all(cluster, due).await;
     }
@@ -423,7 +427,7 @@ impl Executor {
         if !self.cluster.log.leadership().is_leader {
             return;
         }
-        let volumes = self.cluster.look(plan_deletions);
+        let volumes = self.cluster.read(plan_deletions);
         if volumes.is_empty() {
             return;
         }
@@ -444,7 +448,7 @@ impl Executor {
 
     /// Whether nobody is at it, or was in vain a moment ago. While a layout grows, everything is
     /// left to the growth: its first volume is waited for.
-    fn is_open(&self, creation: &Creation) -> bool {
+    fn is_ready(&self, creation: &Creation) -> bool {
         let what = (creation.config.id, creation.member);
         let now = self.cluster.clock.boot();
         let work = self.work.lock();

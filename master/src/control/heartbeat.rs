@@ -18,7 +18,7 @@ use crate::{
     topology::{
         Change, Received, Rejection, Topology, VolumeServer,
         contradiction::{is_same_kind, may_be_former_replica},
-        has_sound_copy,
+        has_healthy_replica,
     },
 };
 
@@ -54,7 +54,7 @@ pub(crate) async fn receive(
         Ok(_admissions) if is_leader => admit_foreign(cluster, server).await,
         _ => Admitted::default(),
     };
-    Ok(answer(cluster, cluster_id, server, is_leader, received, foreign))
+    Ok(build_response(cluster, cluster_id, server, is_leader, received, foreign))
 }
 
 /// The cluster's id, unless the server belongs to another one.
@@ -69,14 +69,14 @@ pub(crate) fn check_cluster(
     })?;
     match heartbeat.cluster {
         Some(other) if other != cluster_id => {
-            let is_empty = cluster.look(|state, _| state.volumes.is_empty());
+            let is_empty = cluster.read(|state, _| state.volumes.is_empty());
             Err(other_cluster(heartbeat, other, cluster_id, is_empty))
         }
         _ => Ok(cluster_id),
     }
 }
 
-fn answer(
+fn build_response(
     cluster: &Cluster,
     cluster_id: ClusterId,
     server: ServerId,
@@ -85,13 +85,13 @@ fn answer(
     foreign: Admitted,
 ) -> HeartbeatAnswer {
     let (mut configs, mut deleted, mut surplus) = (foreign.configs, Vec::new(), Vec::new());
-    cluster.look(|state, topology| {
+    cluster.read(|state, topology| {
         if let Some(server) = topology.server(server) {
             configs.extend(newer_configs(state, server));
             // A follower may only not have heard yet of what was agreed on.
             if is_leader {
                 deleted.extend(deleted_volumes(state, server));
-                surplus = surplus_copies(state, topology, server);
+                surplus = surplus_replicas(state, topology, server);
                 let survey = cluster.coding.survey();
                 let may_go =
                     |id| state.volume(id).is_some_and(|c| survey.may_drop_replica(c, server.id));
@@ -127,14 +127,14 @@ fn answer(
 fn grant_lease(cluster: &Cluster, server: ServerId) -> bool {
     let now = cluster.clock.boot();
     cluster.log.may_grant_leases()
-        && cluster.look(|state, topology| {
+        && cluster.read(|state, topology| {
             topology.server(server).is_some_and(|server| cluster.leases.grant(state, server, now))
         })
 }
 
 /// Has a server that was started again go on with the volumes that it holds alone.
 async fn renew_epochs(cluster: &Cluster, server: ServerId) {
-    let command = cluster.look(|state, topology| {
+    let command = cluster.read(|state, topology| {
         let known = topology.server(server)?;
         let run = known.incarnation;
         let is_due = |(id, report): &(&VolumeId, &VolumeReport)| {
@@ -161,7 +161,7 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
 /// Decides on all foreign volumes of a server and commits the admissions.
 async fn admit_foreign(cluster: &Cluster, server: ServerId) -> Admitted {
     let mut admitted = Admitted::default();
-    let commands = cluster.look(|state, topology| {
+    let commands = cluster.read(|state, topology| {
         let Some(server) = topology.server(server) else {
             return Vec::new();
         };
@@ -260,7 +260,7 @@ pub(crate) fn deleted_volumes(state: &ClusterState, server: &VolumeServer) -> Ve
 
 /// Copies that are of no use: all that are needed are elsewhere, or it lost its sidecar while another one is
 /// there to be copied.
-fn surplus_copies(
+fn surplus_replicas(
     state: &ClusterState,
     topology: &Topology,
     server: &VolumeServer,
@@ -277,10 +277,10 @@ fn surplus_copies(
                     // What one of them cannot read may be intact here. A report from an earlier epoch may
                     // predate the transfer that brought the corruption.
                     let member = topology.live_report(member, report.id);
-                    member.is_some_and(|(server, copy)| {
-                        copy.epoch >= config.epoch
-                            && !copy.has_bad_needles
-                            && has_sound_copy(server, copy.id)
+                    member.is_some_and(|(server, replica)| {
+                        replica.epoch >= config.epoch
+                            && !replica.has_bad_needles
+                            && has_healthy_replica(server, replica.id)
                     })
                 })
         })
@@ -292,8 +292,10 @@ fn surplus_copies(
                 config.holders().any(|holder| holder.server == server.id)
                     && (&config.collection, config.ttl) == (&foreign.collection, foreign.ttl)
                     && members.any(|member| {
-                        let copy = topology.live_report(member, foreign.id);
-                        copy.is_some_and(|(server, copy)| has_sound_copy(server, copy.id))
+                        let replica = topology.live_report(member, foreign.id);
+                        replica.is_some_and(|(server, replica)| {
+                            has_healthy_replica(server, replica.id)
+                        })
                     })
             })
     };
@@ -334,7 +336,7 @@ mod tests {
             let cluster = Cluster::new(log.clone(), Some(LIMIT), Clock::manual(1));
             for n in 1..=3 {
                 let mut report =
-                    cluster.look(|state, _| report_of(state.volume(volume(1)).unwrap()));
+                    cluster.read(|state, _| report_of(state.volume(volume(1)).unwrap()));
                 if n == 2 {
                     second(&mut report);
                 }
@@ -343,8 +345,8 @@ mod tests {
                     ((), topology.receive(beat, now).unwrap().change)
                 });
             }
-            cluster.look(|state, topology| {
-                surplus_copies(state, topology, topology.server(server(3)).unwrap())
+            cluster.read(|state, topology| {
+                surplus_replicas(state, topology, topology.server(server(3)).unwrap())
             })
         };
         assert_eq!(surplus(|_| {}), [(volume(1), Epoch(1))]);

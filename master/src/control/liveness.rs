@@ -36,20 +36,20 @@ pub(crate) struct Watches {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     tasks: Tasks,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// Lives as long as a request is held; dropped before its answer it has the server probed.
-struct Held {
+struct WatchGuard {
     watches: Watches,
     server: ServerId,
     incarnation: Incarnation,
-    is_answered: bool,
+    has_responded: bool,
 }
 
 /// What a probe says of a run of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Verdict {
+enum Liveness {
     Alive,
     Dead,
     Unclear,
@@ -58,12 +58,12 @@ enum Verdict {
 impl Watches {
     /// None yet.
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) -> Self {
-        Self { cluster, peers, tasks, places: Arc::new(Semaphore::new(MAX_WATCHES)) }
+        Self { cluster, peers, tasks, permits: Arc::new(Semaphore::new(MAX_WATCHES)) }
     }
 
     /// Answers once something concerns the server, after [`HOLD`], or when this master stops.
     pub(crate) async fn hold(&self, watch: Watch) -> Result<WatchAnswer, Problem> {
-        let _place = self.places.try_acquire().map_err(|_| {
+        let _permit = self.permits.try_acquire().map_err(|_| {
             let message = format!(
                 "cannot accept the volume server's watch connection: the limit of {MAX_WATCHES} \
                  is reached"
@@ -71,32 +71,35 @@ impl Watches {
             Problem::new(Code::Overloaded, message)
         })?;
         let Watch { server, incarnation, since } = watch;
-        let mut held = Held { watches: self.clone(), server, incarnation, is_answered: false };
+        let mut guard =
+            WatchGuard { watches: self.clone(), server, incarnation, has_responded: false };
         tokio::select! {
-            () = self.concerned(server, since) => {}
+            () = self.await_update(server, since) => {}
             () = tokio::time::sleep(HOLD) => {}
             () = self.tasks.stopped() => {}
         }
-        held.is_answered = true;
-        let version = *self.cluster.watch_shown().borrow();
+        guard.has_responded = true;
+        let version = *self.cluster.watch_layouts_index().borrow();
         Ok(WatchAnswer { version })
     }
 
     /// Waits until something was agreed on after `since` that the server's next heartbeat is
     /// answered with.
-    async fn concerned(&self, server: ServerId, since: Option<u64>) {
+    async fn await_update(&self, server: ServerId, since: Option<u64>) {
         let Some(since) = since else { return };
-        let mut shown = self.cluster.watch_shown();
+        let mut layouts_index = self.cluster.watch_layouts_index();
         loop {
-            let version = *shown.borrow_and_update();
-            if (version != since && self.has_news(server)) || shown.changed().await.is_err() {
+            let version = *layouts_index.borrow_and_update();
+            if (version != since && self.has_update(server))
+                || layouts_index.changed().await.is_err()
+            {
                 return;
             }
         }
     }
 
-    fn has_news(&self, server: ServerId) -> bool {
-        self.cluster.look(|state, topology| {
+    fn has_update(&self, server: ServerId) -> bool {
+        self.cluster.read(|state, topology| {
             topology.server(server).is_some_and(|server| {
                 !newer_configs(state, server).is_empty()
                     || !deleted_volumes(state, server).is_empty()
@@ -105,44 +108,45 @@ impl Watches {
     }
 
     async fn probe(self, server: ServerId, incarnation: Incarnation) {
-        let address = self.cluster.look(|_, topology| {
+        let address = self.cluster.read(|_, topology| {
             let known = topology.server(server)?;
             let is_watched = known.is_alive && known.incarnation == incarnation;
             is_watched.then(|| known.cluster_url.clone())
         });
         let Some(address) = address else { return };
-        let verdict = self.ask_until_clear(&address, ServerIdentity { server, incarnation }).await;
-        tracing::debug!("lost the watch connection of volume server {server}: {verdict:?}");
-        if verdict == Verdict::Dead {
+        let liveness =
+            self.probe_until_conclusive(&address, ServerIdentity { server, incarnation }).await;
+        tracing::debug!("lost the watch connection of volume server {server}: {liveness:?}");
+        if liveness == Liveness::Dead {
             self.cluster.update_topology(|topology, _| {
                 let change = topology.declare_dead(server, incarnation);
                 ((), change)
             });
             // However dear that is: nothing more may be sent there.
-            self.cluster.catch_up();
+            self.cluster.rebuild_if_stale();
         }
     }
 
-    async fn ask_until_clear(&self, address: &str, watched: ServerIdentity) -> Verdict {
+    async fn probe_until_conclusive(&self, address: &str, watched: ServerIdentity) -> Liveness {
         let until = Instant::now() + PROBE_LIMIT;
         loop {
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Verdict::Unclear;
+                return Liveness::Unclear;
             }
             let found = self.peers.fetch(address, "/admin/identity", left).await;
-            let verdict = judge(&found, watched);
-            if verdict != Verdict::Unclear {
-                return verdict;
+            let liveness = classify(&found, watched);
+            if liveness != Liveness::Unclear {
+                return liveness;
             }
             tokio::time::sleep(PROBE_PAUSE).await;
         }
     }
 }
 
-impl Drop for Held {
+impl Drop for WatchGuard {
     fn drop(&mut self) {
-        if self.is_answered || self.watches.tasks.is_stopping() {
+        if self.has_responded || self.watches.tasks.is_stopping() {
             return;
         }
         let probe = self.watches.clone().probe(self.server, self.incarnation);
@@ -150,12 +154,12 @@ impl Drop for Held {
     }
 }
 
-fn judge(found: &Result<ServerIdentity, PeerError>, watched: ServerIdentity) -> Verdict {
+fn classify(found: &Result<ServerIdentity, PeerError>, watched: ServerIdentity) -> Liveness {
     match found {
-        Ok(found) if *found == watched => Verdict::Alive,
-        Ok(_) => Verdict::Dead,
-        Err(error) if error.is_refused_connection() => Verdict::Dead,
-        Err(_) => Verdict::Unclear,
+        Ok(found) if *found == watched => Liveness::Alive,
+        Ok(_) => Liveness::Dead,
+        Err(error) if error.is_refused_connection() => Liveness::Dead,
+        Err(_) => Liveness::Unclear,
     }
 }
 
@@ -195,8 +199,8 @@ mod tests {
 
     fn is_held(watches: &Watches, since: Option<u64>) -> bool {
         let watch = Watch { server: server(1), incarnation: RUN, since };
-        let mut held = Box::pin(watches.hold(watch));
-        futures_util::FutureExt::now_or_never(held.as_mut()).is_none()
+        let mut guard = Box::pin(watches.hold(watch));
+        futures_util::FutureExt::now_or_never(guard.as_mut()).is_none()
     }
 
     async fn delete(watches: &Watches, id: u32) {
@@ -213,7 +217,7 @@ mod tests {
         beat.cluster_url = "127.0.0.1:9".to_owned();
         receive(&watches.cluster, beat).await.unwrap();
         assert!(!is_held(&watches, None), "at first");
-        let since = Some(*watches.cluster.watch_shown().borrow());
+        let since = Some(*watches.cluster.watch_layouts_index().borrow());
         assert!(is_held(&watches, since));
         delete(&watches, 2).await;
         assert!(is_held(&watches, since), "of another server");
@@ -225,15 +229,15 @@ mod tests {
     fn a_probe_tells_the_dead_from_the_living_and_from_the_slow() {
         let watched = ServerIdentity { server: server(1), incarnation: RUN };
         let next = ServerIdentity { incarnation: Incarnation(2), ..watched };
-        assert_eq!(judge(&Ok(watched), watched), Verdict::Alive);
-        assert_eq!(judge(&Ok(next), watched), Verdict::Dead);
+        assert_eq!(classify(&Ok(watched), watched), Liveness::Alive);
+        assert_eq!(classify(&Ok(next), watched), Liveness::Dead);
         let unclear = PeerError::Refused {
             url: String::new(),
             status: 503,
             code: Some(Code::NotReady),
             message: String::new(),
         };
-        assert_eq!(judge(&Err(unclear), watched), Verdict::Unclear);
+        assert_eq!(classify(&Err(unclear), watched), Liveness::Unclear);
     }
 
     #[tokio::test]
@@ -245,7 +249,7 @@ mod tests {
         drop(nobody);
         receive(&watches.cluster, beat).await.unwrap();
         let is_alive =
-            || watches.cluster.look(|_, topology| topology.server(server(1)).unwrap().is_alive);
+            || watches.cluster.read(|_, topology| topology.server(server(1)).unwrap().is_alive);
         assert!(is_alive());
         assert!(is_held(&watches, Some(0)), "and dropped");
         for _ in 0..500 {

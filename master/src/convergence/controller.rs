@@ -7,7 +7,7 @@ use dulse_shared::net::{peer::PeerClient, tasks::Tasks};
 use super::{
     defaults::record_default,
     planner::{ConvergencePlanner, Step},
-    space::Cargo,
+    space::Movable,
 };
 use crate::{
     cluster::Cluster,
@@ -17,16 +17,16 @@ use crate::{
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// Turns between two comparisons of the masters' flags, once the default replication is recorded.
-const TURNS_PER_COMPARISON: u32 = 10;
+const ROUNDS_PER_COMPARISON: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {
     let mut planner = ConvergencePlanner::default();
-    let turns = async {
-        for turn in (0..TURNS_PER_COMPARISON).cycle() {
+    let rounds = async {
+        for round in (0..ROUNDS_PER_COMPARISON).cycle() {
             let recorded =
                 cluster.log.desired().default_replication.map(|default| default.placement);
             let own = cluster.convergence.settings().default_replication.placement;
-            if turn == 0 || recorded != Some(own) {
+            if round == 0 || recorded != Some(own) {
                 record_default(&cluster, &peers).await;
             }
             if let Some(step) = planner.plan(&cluster)
@@ -39,7 +39,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) 
         }
     };
     tokio::select! {
-        () = turns => {}
+        () = rounds => {}
         () = tasks.stopped() => {}
     }
 }
@@ -50,16 +50,16 @@ async fn commit(cluster: &Cluster, step: Step) -> Result<(), ProposeError> {
             tracing::info!("raising the replication of volume {volume} to the default");
             cluster.log.propose_desired(DesiredChange::RaiseReplication { volume }).await?;
         }
-        Step::Move(cargo, moved) => {
+        Step::Move(item, moved) => {
             let (from, to) = cluster
-                .look(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
+                .read(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
             tracing::info!(
                 "moving data of volume {} from {from} to {to}, because {from} lacks capacity",
-                cargo.volume()
+                item.volume()
             );
-            match cargo {
-                Cargo::Shard(shard) => cluster.coding.move_shard(shard, moved.to),
-                Cargo::Replica(id) => {
+            match item {
+                Movable::Shard(shard) => cluster.coding.move_shard(shard, moved.to),
+                Movable::Replica(id) => {
                     cluster
                         .log
                         .propose(Command::MoveCopies { volumes: vec![(id, Some(moved))] })

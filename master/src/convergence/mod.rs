@@ -21,5 +21,5 @@ pub(crate) use planner::{ConvergencePlanner, Step};
 pub(crate) use raise::{next_raise, pending_raises};
 pub(crate) use served::{ServedLayout, served_layouts};
 #[cfg(test)]
-pub(crate) use space::Cargo;
+pub(crate) use space::Movable;
 pub(crate) use space::plan_space;

@@ -13,14 +13,14 @@ use dulse_shared::{
 use super::{
     raise::{next_raise, pending_raises},
     served::{ServedLayout, served_layouts},
-    space::{Cargo, plan_space},
+    space::{Movable, plan_space},
 };
 use crate::{
     cluster::{Cluster, boards::Survey},
     cluster_state::Move,
-    coding::{Picture, StalledDecoding, has_shard_work, is_complete},
-    control::replication::is_being_made,
-    placement::{CopyRooms, can_place, rooms},
+    coding::{ClusterView, StalledDecoding, has_shard_work, is_complete},
+    control::replication::is_being_created,
+    placement::{TargetFinder, can_place, capacities},
     volume_layout::Layouts,
 };
 
@@ -32,14 +32,14 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     Raise(VolumeId),
-    Move(Cargo, Move),
+    Move(Movable, Move),
 }
 
 /// What the leader remembers between two turns.
 #[derive(Debug, Default)]
 pub(crate) struct ConvergencePlanner {
     /// The last move, and when it was last seen under way.
-    last_move: Option<(Cargo, Move, BootTime)>,
+    last_move: Option<(Movable, Move, BootTime)>,
     resumes_at: BootTime,
 }
 
@@ -52,10 +52,10 @@ impl ConvergencePlanner {
         let (desired, served) = (cluster.log.desired(), served_layouts(cluster));
         let (layouts, survey, now) =
             (cluster.layouts(), cluster.coding.survey(), cluster.clock.boot());
-        let step = cluster.look(|state, topology| {
-            let picture = Picture { state, topology };
+        let step = cluster.read(|state, topology| {
+            let cluster_view = ClusterView { state, topology };
             if cluster.awaits_members(state, topology)
-                || is_copying(picture, &layouts)
+                || is_copying(cluster_view, &layouts)
                 || has_shard_work(&cluster.coding)
             {
                 if let Some((.., seen_at)) = &mut self.last_move {
@@ -63,38 +63,43 @@ impl ConvergencePlanner {
                 }
                 return None;
             }
-            self.await_last_move(picture, &survey, now);
+            self.await_last_move(cluster_view, &survey, now);
             let is_paused = self.last_move.is_some() || now < self.resumes_at;
-            if is_paused || !is_complete(picture, cluster.coding.settings(), now) {
+            if is_paused || !is_complete(cluster_view, cluster.coding.settings(), now) {
                 return None;
             }
             let raise = desired.default_replication.and_then(|default| {
-                next_raise(picture, &pending_raises(picture, &desired, default), default.placement)
-                    .ok()?
+                next_raise(
+                    cluster_view,
+                    &pending_raises(cluster_view, &desired, default),
+                    default.placement,
+                )
+                .ok()?
             });
-            let next_move =
-                || served.iter().find_map(|layout| next_move(picture, &survey, &layouts, layout));
+            let next_move = || {
+                served.iter().find_map(|layout| next_move(cluster_view, &survey, &layouts, layout))
+            };
             raise
                 .map(Step::Raise)
                 .or_else(next_move)
-                .or_else(|| move_for_decoding(picture, &survey))
+                .or_else(|| move_for_decoding(cluster_view, &survey))
         });
-        if let Some(Step::Move(cargo, moved)) = step {
-            self.last_move = Some((cargo, moved, now));
+        if let Some(Step::Move(item, moved)) = step {
+            self.last_move = Some((item, moved, now));
         }
         step
     }
 
     /// A plan made before the source has freed its space would move one volume too many.
-    fn await_last_move(&mut self, picture: Picture<'_>, survey: &Survey, now: BootTime) {
-        let Some((cargo, Move { from, .. }, seen_at)) = self.last_move else { return };
-        let config = picture.state.volume(cargo.volume());
-        let (has_failed, has_files) = match cargo {
-            Cargo::Replica(id) => (
+    fn await_last_move(&mut self, cluster_view: ClusterView<'_>, survey: &Survey, now: BootTime) {
+        let Some((item, Move { from, .. }, seen_at)) = self.last_move else { return };
+        let config = cluster_view.state.volume(item.volume());
+        let (has_failed, has_files) = match item {
+            Movable::Replica(id) => (
                 config.is_some_and(|config| config.has_member(from)),
-                picture.topology.live_report(from, id).is_some(),
+                cluster_view.topology.live_report(from, id).is_some(),
             ),
-            Cargo::Shard(shard) => (
+            Movable::Shard(shard) => (
                 config.is_some_and(|config| config.has_shard_on(from)),
                 survey.has_shard(from, shard),
             ),
@@ -107,47 +112,48 @@ impl ConvergencePlanner {
 }
 
 /// Whether a replica is being moved or repaired, or is about to be.
-fn is_copying(picture: Picture<'_>, layouts: &Layouts) -> bool {
-    let Picture { state, topology } = picture;
-    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+fn is_copying(cluster_view: ClusterView<'_>, layouts: &Layouts) -> bool {
+    let ClusterView { state, topology } = cluster_view;
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let is_repairable = |config: &VolumeConfig| {
         let lacks_replicas = topology.reports_of(config).count() < config.log_copies();
         matches!(config.state, VolumeState::Repairing { .. })
-            || (lacks_replicas && rooms.has_target(config))
+            || (lacks_replicas && finder.has_target(config))
     };
     let is_doubtful = |config: &&VolumeConfig| {
-        let is_whole = layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_whole);
-        (!is_whole || config.members.len() < config.log_copies())
-            && topology.has_copy(config)
-            && !is_being_made(state, topology, config)
+        let is_in_sync = layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_in_sync);
+        (!is_in_sync || config.members.len() < config.log_copies())
+            && topology.has_replica(config)
+            && !is_being_created(state, topology, config)
     };
     state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
         || state.configs().filter(is_doubtful).any(is_repairable)
 }
 
 /// A stub leaves a server on which it cannot become a full replica.
-fn move_for_decoding(picture: Picture<'_>, survey: &Survey) -> Option<Step> {
-    picture.state.configs().find_map(|config| {
-        let moved = StalledDecoding::of(picture, survey, config)?.relief(picture, config)?;
-        Some(Step::Move(Cargo::Replica(config.id), moved))
+fn move_for_decoding(cluster_view: ClusterView<'_>, survey: &Survey) -> Option<Step> {
+    cluster_view.state.configs().find_map(|config| {
+        let moved =
+            StalledDecoding::of(cluster_view, survey, config)?.relief(cluster_view, config)?;
+        Some(Step::Move(Movable::Replica(config.id), moved))
     })
 }
 
 /// A layout gets space when it refuses uploads. One that is in use gets it while its last volume still fills, so
 /// that uploads need not wait for the move.
 fn next_move(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     survey: &Survey,
     layouts: &Layouts,
     served: &ServedLayout,
 ) -> Option<Step> {
     let (layout, limit_bytes) = (layouts.layouts.get(&served.key), layouts.volume_size_limit_bytes);
     let is_blocked = layout.is_none_or(|layout| layout.writable.ids().is_empty());
-    let is_nearly_full = layout.is_none_or(|layout| layout.room_bytes < limit_bytes);
-    let plan = |bytes| plan_space(picture, survey, &served.key, bytes);
+    let is_nearly_full = layout.is_none_or(|layout| layout.remaining_bytes < limit_bytes);
+    let plan = |bytes| plan_space(cluster_view, survey, &served.key, bytes);
     let can_grow = || {
-        let rooms = rooms(picture.topology, picture.state, &served.key.disk);
-        rooms.is_ok_and(|rooms| can_place(served.key.placement, &rooms))
+        let capacities = capacities(cluster_view.topology, cluster_view.state, &served.key.disk);
+        capacities.is_ok_and(|capacities| can_place(served.key.placement, &capacities))
     };
     let is_due = (served.is_in_use && is_nearly_full) || (is_blocked && !can_grow());
     if !is_due {
@@ -155,6 +161,6 @@ fn next_move(
     }
     // Space for a whole volume if possible, so that uploads do not wait again at once.
     let goals = [Some(limit_bytes), Some(limit_bytes / 4), is_blocked.then_some(0)];
-    let (cargo, moved) = *goals.into_iter().flatten().find_map(plan)?.first()?;
-    Some(Step::Move(cargo, moved))
+    let (item, moved) = *goals.into_iter().flatten().find_map(plan)?.first()?;
+    Some(Step::Move(item, moved))
 }

@@ -11,42 +11,42 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::desired::{DefaultReplication, DesiredState},
-    coding::Picture,
-    placement::CopyRooms,
+    coding::ClusterView,
+    placement::TargetFinder,
     topology::replica_bytes,
 };
 
 /// The volumes that are still to be raised. Those of an older file format cannot be replicated.
 pub(crate) fn pending_raises<'a>(
-    picture: Picture<'a>,
+    cluster_view: ClusterView<'a>,
     desired: &'a DesiredState,
     default: DefaultReplication,
 ) -> Vec<&'a VolumeConfig> {
     let is_old = |config: &VolumeConfig| {
-        picture
+        cluster_view
             .topology
             .reports_of(config)
             .any(|(_, report)| report.condition == Condition::OldFormat)
     };
-    desired.outgrown(picture.state, default).filter(|config| !is_old(config)).collect()
+    desired.outgrown(cluster_view.state, default).filter(|config| !is_old(config)).collect()
 }
 
 /// The next of the `pending` volumes, or `None` if each is busy or unreachable. An error says why they do not fit.
 pub(crate) fn next_raise(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     pending: &[&VolumeConfig],
     placement: ReplicaPlacement,
 ) -> Result<Option<VolumeId>, String> {
-    let Picture { state, topology } = picture;
-    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+    let ClusterView { state, topology } = cluster_view;
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let (mut next, mut missing_bytes, mut fit) = (None, 0, true);
-    for config in pending.iter().filter(|config| topology.has_copy(config)) {
+    for config in pending.iter().filter(|config| topology.has_replica(config)) {
         let size_bytes = topology.last_report_of(config).map_or(0, replica_bytes);
         // A tenth is to spare, for the writes that arrive meanwhile.
         let bytes = size_bytes + size_bytes / 10;
         missing_bytes += bytes * (placement.copies() - config.placement.copies()) as u64;
-        fit &= rooms.reserve_for(config, placement, bytes);
-        if next.is_none() && is_idle(picture, config) {
+        fit &= finder.reserve_for(config, placement, bytes);
+        if next.is_none() && is_idle(cluster_view, config) {
             next = Some(config.id);
         }
     }
@@ -60,8 +60,8 @@ pub(crate) fn next_raise(
     Ok(next)
 }
 
-fn is_idle(picture: Picture<'_>, config: &VolumeConfig) -> bool {
-    let reports = picture.topology.reports_of(config);
+fn is_idle(cluster_view: ClusterView<'_>, config: &VolumeConfig) -> bool {
+    let reports = cluster_view.topology.reports_of(config);
     let ready = reports
         .filter(|(_, report)| report.epoch == config.epoch && report.condition.takes_deletes());
     config.state == VolumeState::Writable && ready.count() == config.members.len()

@@ -22,7 +22,7 @@ pub(crate) struct ServedLayout {
     pub(crate) is_in_use: bool,
 }
 
-/// The default layout, S3's if there is a gateway, and those in use. Do not call it inside [`Cluster::look`].
+/// The default layout, S3's if there is a gateway, and those in use. Do not call it inside [`Cluster::read`].
 pub(crate) fn served_layouts(cluster: &Cluster) -> Vec<ServedLayout> {
     let Settings { default_replication, s3_only } = cluster.convergence.settings();
     let (layouts, now) = (cluster.layouts(), cluster.clock.boot());

@@ -14,9 +14,11 @@ use dulse_shared::{
 use crate::{
     cluster::boards::Survey,
     cluster_state::Move,
-    coding::{Picture, movable_shards, shard_targets},
-    placement::{CopyRooms, MIN_VOLUME_SPACE_BYTES, Room, ServerRoom, can_place, rooms},
-    topology::{VolumeServer, has_sound_copy},
+    coding::{ClusterView, movable_shards, shard_targets},
+    placement::{
+        MIN_VOLUME_SPACE_BYTES, ReplicaTarget, ServerCapacity, TargetFinder, can_place, capacities,
+    },
+    topology::{VolumeServer, has_healthy_replica},
     volume_layout::LayoutKey,
 };
 
@@ -28,12 +30,12 @@ const MAX_CANDIDATES: usize = 64;
 
 /// What a move carries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Cargo {
+pub(crate) enum Movable {
     Replica(VolumeId),
     Shard(ShardId),
 }
 
-impl Cargo {
+impl Movable {
     pub(super) const fn volume(self) -> VolumeId {
         match self {
             Self::Replica(id) | Self::Shard(ShardId { volume: id, .. }) => id,
@@ -49,11 +51,11 @@ struct Balance {
 }
 
 struct Search<'a> {
-    picture: Picture<'a>,
+    cluster_view: ClusterView<'a>,
     survey: &'a Survey,
     key: &'a LayoutKey,
     wanted_bytes: i64,
-    rooms: Vec<ServerRoom>,
+    capacities: Vec<ServerCapacity>,
     /// By the index in `rooms`.
     balances: Vec<Balance>,
 }
@@ -61,21 +63,22 @@ struct Search<'a> {
 /// The moves after which a volume of the layout can be created and take `wanted_bytes`. It is empty if that is
 /// possible already, and `None` if no plan is found.
 pub(crate) fn plan_space(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     survey: &Survey,
     key: &LayoutKey,
     wanted_bytes: u64,
-) -> Option<Vec<(Cargo, Move)>> {
-    let rooms = rooms(picture.topology, picture.state, &key.disk).ok()?;
-    let balance =
-        |room: &ServerRoom| Some(Balance::of(picture.topology.server(room.server)?, room, key));
-    let balances = rooms.iter().map(balance).collect::<Option<_>>()?;
+) -> Option<Vec<(Movable, Move)>> {
+    let capacities = capacities(cluster_view.topology, cluster_view.state, &key.disk).ok()?;
+    let balance = |capacity: &ServerCapacity| {
+        Some(Balance::of(cluster_view.topology.server(capacity.server)?, capacity, key))
+    };
+    let balances = capacities.iter().map(balance).collect::<Option<_>>()?;
     let wanted_bytes = wanted_bytes.max(MIN_VOLUME_SPACE_BYTES).cast_signed();
-    Search { picture, survey, key, wanted_bytes, rooms, balances }.run()
+    Search { cluster_view, survey, key, wanted_bytes, capacities, balances }.run()
 }
 
 impl Balance {
-    fn of(server: &VolumeServer, room: &ServerRoom, key: &LayoutKey) -> Self {
+    fn of(server: &VolumeServer, capacity: &ServerCapacity, key: &LayoutKey) -> Self {
         let dirs =
             || server.dirs.iter().filter(|dir| dir.disk == key.disk && dir.trouble.is_none());
         let bytes =
@@ -83,8 +86,8 @@ impl Balance {
         let bytes = bytes.max().unwrap_or(i64::MIN / 2);
         let slots: i64 =
             dirs().map(|dir| i64::from(dir.max_volumes) - i64::from(dir.volumes)).sum();
-        let slots = match room.copy_bytes >= MIN_VOLUME_SPACE_BYTES {
-            true if room.free_slots > 0 => room.free_slots.cast_signed(),
+        let slots = match capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES {
+            true if capacity.free_slots > 0 => capacity.free_slots.cast_signed(),
             true => slots.min(0),
             // Without `--max-volumes`, slots return with the space.
             false if slots == 0 => 1,
@@ -94,22 +97,22 @@ impl Balance {
     }
 
     /// After it has taken `cargo`, or given it up if `sign` is negative.
-    fn after(self, cargo: Cargo, bytes: i64, sign: i64) -> Self {
-        let slots = i64::from(matches!(cargo, Cargo::Replica(_)));
+    fn after(self, item: Movable, bytes: i64, sign: i64) -> Self {
+        let slots = i64::from(matches!(item, Movable::Replica(_)));
         Self { bytes: self.bytes - sign * bytes, slots: self.slots - sign * slots }
     }
 }
 
 impl Search<'_> {
-    fn run(mut self) -> Option<Vec<(Cargo, Move)>> {
-        let mut freed: Vec<(usize, Vec<(Cargo, Move)>)> = Vec::new();
+    fn run(mut self) -> Option<Vec<(Movable, Move)>> {
+        let mut freed: Vec<(usize, Vec<(Movable, Move)>)> = Vec::new();
         for source in self.sources() {
             if self.can_grow(None) {
                 break;
             }
             let (before, planned) =
                 (self.balances.clone(), freed.iter().flat_map(|(_, moves)| moves));
-            match self.free_up(source, planned.map(|(cargo, _)| cargo.volume()).collect()) {
+            match self.free_up(source, planned.map(|(item, _)| item.volume()).collect()) {
                 Some(moves) => freed.push((source, moves)),
                 None => self.balances = before,
             }
@@ -137,16 +140,19 @@ impl Search<'_> {
 
     /// Whether the servers with enough capacity satisfy the replication, if `also` had enough too.
     fn can_grow(&self, also: Option<usize>) -> bool {
-        let room = |(index, room): (usize, &ServerRoom)| {
+        let capacity = |(index, capacity): (usize, &ServerCapacity)| {
             let has_capacity = also == Some(index) || self.is_enough(self.balances[index]);
-            ServerRoom { free_slots: has_capacity.into(), ..room.clone() }
+            ServerCapacity { free_slots: has_capacity.into(), ..capacity.clone() }
         };
-        can_place(self.key.placement, &self.rooms.iter().enumerate().map(room).collect::<Vec<_>>())
+        can_place(
+            self.key.placement,
+            &self.capacities.iter().enumerate().map(capacity).collect::<Vec<_>>(),
+        )
     }
 
     fn targets(&self) -> Vec<usize> {
         let mut targets: Vec<usize> =
-            (0..self.rooms.len()).filter(|at| self.is_enough(self.balances[*at])).collect();
+            (0..self.capacities.len()).filter(|at| self.is_enough(self.balances[*at])).collect();
         targets.sort_by_key(|at| Reverse(self.balances[*at].bytes));
         targets
     }
@@ -157,7 +163,7 @@ impl Search<'_> {
             return Vec::new();
         }
         let mut sources: Vec<usize> =
-            (0..self.rooms.len()).filter(|at| !self.is_enough(self.balances[*at])).collect();
+            (0..self.capacities.len()).filter(|at| !self.is_enough(self.balances[*at])).collect();
         sources.sort_by_cached_key(|at| {
             (!self.can_grow(Some(*at)), Reverse(self.balances[*at].bytes))
         });
@@ -170,39 +176,42 @@ impl Search<'_> {
         &mut self,
         source: usize,
         mut moved: BTreeSet<VolumeId>,
-    ) -> Option<Vec<(Cargo, Move)>> {
-        let Picture { state, topology } = self.picture;
-        let mut copy_rooms = CopyRooms::new(state, topology, std::iter::empty());
-        let from = topology.server(self.rooms[source].server)?;
+    ) -> Option<Vec<(Movable, Move)>> {
+        let ClusterView { state, topology } = self.cluster_view;
+        let mut finder = TargetFinder::new(state, topology, std::iter::empty());
+        let from = topology.server(self.capacities[source].server)?;
         let mut moves = Vec::new();
-        for (cargo, size_bytes) in self.candidates(from, self.balances[source]) {
-            let (config, bytes) = (state.volume(cargo.volume())?, size_bytes.cast_signed());
+        for (item, size_bytes) in self.candidates(from, self.balances[source]) {
+            let (config, bytes) = (state.volume(item.volume())?, size_bytes.cast_signed());
             let lacks_only_slot = self.balances[source].bytes >= self.wanted_bytes;
-            if moved.contains(&config.id) || (lacks_only_slot && matches!(cargo, Cargo::Shard(_))) {
+            if moved.contains(&config.id) || (lacks_only_slot && matches!(item, Movable::Shard(_)))
+            {
                 continue;
             }
-            let allowed = match cargo {
-                Cargo::Shard(shard) => Some(shard_targets(self.picture, config, shard, size_bytes)),
-                Cargo::Replica(_) => None,
+            let allowed = match item {
+                Movable::Shard(shard) => {
+                    Some(shard_targets(self.cluster_view, config, shard, size_bytes))
+                }
+                Movable::Replica(_) => None,
             };
             let target = self.targets().into_iter().find(|at| {
-                let to = self.rooms[*at].server;
+                let to = self.capacities[*at].server;
                 let frees_nothing = topology.server(to).is_some_and(|to| to.shares_disk_with(from));
                 (lacks_only_slot || !frees_nothing)
-                    && self.is_enough(self.balances[*at].after(cargo, bytes, 1))
+                    && self.is_enough(self.balances[*at].after(item, bytes, 1))
                     && allowed.as_ref().map_or_else(
                         || {
-                            copy_rooms.find(config, Some(&Move { from: from.id, to }), |_| false)
-                                != Room::Nowhere
+                            finder.find(config, Some(&Move { from: from.id, to }), |_| false)
+                                != ReplicaTarget::Nowhere
                         },
                         |allowed| allowed.contains(&to),
                     )
             });
             let Some(target) = target else { continue };
-            self.balances[target] = self.balances[target].after(cargo, bytes, 1);
-            self.balances[source] = self.balances[source].after(cargo, bytes, -1);
+            self.balances[target] = self.balances[target].after(item, bytes, 1);
+            self.balances[source] = self.balances[source].after(item, bytes, -1);
             moved.insert(config.id);
-            moves.push((cargo, Move { from: from.id, to: self.rooms[target].server }));
+            moves.push((item, Move { from: from.id, to: self.capacities[target].server }));
             if self.is_enough(self.balances[source]) {
                 return Some(moves);
             }
@@ -214,10 +223,10 @@ impl Search<'_> {
     }
 
     /// What can leave a server: the largest first if it lacks space, and the smallest if it lacks only a slot.
-    fn candidates(&self, from: &VolumeServer, balance: Balance) -> Vec<(Cargo, u64)> {
-        let Picture { state, topology } = self.picture;
+    fn candidates(&self, from: &VolumeServer, balance: Balance) -> Vec<(Movable, u64)> {
+        let ClusterView { state, topology } = self.cluster_view;
         let targets: Vec<ServerId> =
-            self.targets().into_iter().map(|at| self.rooms[at].server).collect();
+            self.targets().into_iter().map(|at| self.capacities[at].server).collect();
         let can_move = |config: &VolumeConfig| {
             config.disk == self.key.disk
                 && config.state == VolumeState::Writable
@@ -231,7 +240,7 @@ impl Search<'_> {
                     // The only replica of a volume moves when an operator says so.
                     && config.members.len() > 1
                     && config.has_member(from.id)
-                    && has_sound_copy(from, config.id)
+                    && has_healthy_replica(from, config.id)
                     && report.condition.takes_deletes()
                     && targets.iter().any(|to| !config.has_member(*to))
             })
@@ -239,10 +248,11 @@ impl Search<'_> {
         let shards = movable_shards(state, self.survey, from.id).filter(|(config, _)| {
             can_move(config) && targets.iter().any(|to| !config.has_shard_on(*to))
         });
-        let mut candidates: Vec<(Cargo, u64)> =
-            replicas.map(|report| (Cargo::Replica(report.id), report.size_bytes)).collect();
+        let mut candidates: Vec<(Movable, u64)> =
+            replicas.map(|report| (Movable::Replica(report.id), report.size_bytes)).collect();
         if balance.bytes < self.wanted_bytes {
-            candidates.extend(shards.map(|(_, shard)| (Cargo::Shard(shard.id), shard.size_bytes)));
+            candidates
+                .extend(shards.map(|(_, shard)| (Movable::Shard(shard.id), shard.size_bytes)));
             candidates.sort_by_key(|(_, bytes)| Reverse(*bytes));
         } else {
             candidates.sort_by_key(|(_, bytes)| *bytes);

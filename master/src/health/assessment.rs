@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, upgrade},
-    coding::{self, Picture},
+    coding::{self, ClusterView},
     convergence::served_layouts,
     finding::{Finding, Verdict},
 };
@@ -52,7 +52,7 @@ pub(crate) enum Vantage<'a> {
 
 pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     // A server that just died must not look healthy for a moment.
-    cluster.catch_up();
+    cluster.rebuild_if_stale();
     let (layouts, masters, desired) =
         (cluster.layouts(), cluster.log.masters(), cluster.log.desired());
     let (s3, served, survey) =
@@ -63,10 +63,11 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let mut report = Report::default();
     let with_full_disks = cluster.log.masters_with_full_disks();
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
-    let (counts, tolerance) = cluster.look(|state, topology| {
-        let picture = Picture { state, topology };
-        servers::examine(&mut report, picture, &layouts);
-        let counts = volumes::examine(&mut report, picture, &layouts, &erasure_coding, has_leader);
+    let (counts, tolerance) = cluster.read(|state, topology| {
+        let cluster_view = ClusterView { state, topology };
+        servers::examine(&mut report, cluster_view, &layouts);
+        let counts =
+            volumes::examine(&mut report, cluster_view, &layouts, &erasure_coding, has_leader);
         let is_read =
             |id| layouts.volumes.get(&id).is_some_and(|volume| !volume.holders.is_empty());
         report.findings.extend(disks::findings(topology, is_read));
@@ -75,12 +76,13 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
                 Vantage::Leader { failing } => *failing,
                 _ => &HashSet::new(),
             };
-            let takes_uploads = uploads::examine(&mut report, cluster, picture, &served, failing);
+            let takes_uploads =
+                uploads::examine(&mut report, cluster, cluster_view, &served, failing);
             servers::examine_space(&mut report, topology, &layouts, takes_uploads);
-            progress::examine(&mut report, cluster, picture, &desired);
+            progress::examine(&mut report, cluster, cluster_view, &desired);
         }
         report.notices.extend(upgrade::notice(state));
-        (counts, Tolerance::of(picture, &survey, &masters, tolerated_masters))
+        (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
     });
     report.findings.extend(cluster.log.findings());
     report.findings.extend(s3_status::findings(cluster, s3.as_ref()));

@@ -14,7 +14,7 @@ use dulse_shared::{
 use parking_lot::Mutex;
 
 use super::assessment::{Assessment, Vantage, assess};
-use crate::{cluster::Cluster, control::growth::Executor};
+use crate::{cluster::Cluster, control::growth::Provisioner};
 
 /// `POST` with a `null` body to the leader's cluster port, answered by its [`Assessment`].
 pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";
@@ -31,7 +31,7 @@ const REUSE_FACTOR: u32 = 10;
 
 pub(crate) struct Assessor {
     cluster: Arc<Cluster>,
-    executor: Arc<Executor>,
+    provisioner: Arc<Provisioner>,
     peers: PeerClient,
     /// The last one that this master computed as leader, and until when it is reused.
     computed: Mutex<Option<(Arc<Assessment>, BootTime)>>,
@@ -40,8 +40,12 @@ pub(crate) struct Assessor {
 }
 
 impl Assessor {
-    pub(crate) fn new(cluster: Arc<Cluster>, executor: Arc<Executor>, peers: PeerClient) -> Self {
-        Self { cluster, executor, peers, computed: Mutex::default(), relayed: Mutex::default() }
+    pub(crate) fn new(
+        cluster: Arc<Cluster>,
+        provisioner: Arc<Provisioner>,
+        peers: PeerClient,
+    ) -> Self {
+        Self { cluster, provisioner, peers, computed: Mutex::default(), relayed: Mutex::default() }
     }
 
     pub(crate) async fn current(&self) -> Arc<Assessment> {
@@ -79,7 +83,7 @@ impl Assessor {
         if let Some((assessment, _)) = computed.as_ref().filter(|(_, until)| began < *until) {
             return Ok(assessment.clone());
         }
-        let failing = self.executor.failing_servers();
+        let failing = self.provisioner.failing_servers();
         let assessment = Arc::new(assess(&self.cluster, &Vantage::Leader { failing: &failing }));
         let took = self.cluster.clock.since(began);
         let is_large = self.cluster.layouts().volumes.len() > MANY_VOLUMES;

@@ -26,5 +26,5 @@ pub(crate) use assessment::Assessment;
 pub(crate) use assessment::{Vantage, assess};
 pub(crate) use assessor::{ASSESSMENT_ROUTE, Assessor};
 use report::Report;
-pub(crate) use report::{Health, gravity};
+pub(crate) use report::{Health, severity};
 pub(crate) use tolerance::Tolerance;

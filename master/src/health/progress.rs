@@ -13,10 +13,10 @@ use super::Report;
 use crate::{
     cluster::Cluster,
     cluster_state::desired::DesiredState,
-    coding::{Picture, drain_obstacle, is_complete, is_short_of},
+    coding::{ClusterView, drain_obstacle, is_complete, is_short_of},
     convergence::{next_raise, pending_raises},
     finding::{Verdict, named},
-    placement::CopyRooms,
+    placement::TargetFinder,
     plan::new_volumes::listed,
 };
 
@@ -26,13 +26,13 @@ const MAX_COMMANDS: usize = 3;
 pub(super) fn examine(
     report: &mut Report,
     cluster: &Cluster,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     desired: &DesiredState,
 ) {
-    examine_replication(report, cluster, picture, desired);
-    examine_drains(report, cluster, picture);
+    examine_replication(report, cluster, cluster_view, desired);
+    examine_drains(report, cluster, cluster_view);
     let narrowed = desired.wanted_codes.iter().filter(|(id, code)| {
-        picture.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
+        cluster_view.state.volume(**id).is_some_and(|config| is_short_of(config, **code))
     });
     let (ids, codes): (Vec<VolumeId>, BTreeSet<String>) =
         narrowed.map(|(id, code)| (*id, code.to_string())).unzip();
@@ -50,7 +50,7 @@ pub(super) fn examine(
 fn examine_replication(
     report: &mut Report,
     cluster: &Cluster,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     desired: &DesiredState,
 ) {
     let default = cluster.convergence.settings().default_replication;
@@ -63,10 +63,10 @@ fn examine_replication(
             listed(dissenters)
         )
     });
-    let pending = pending_raises(picture, desired, default);
+    let pending = pending_raises(cluster_view, desired, default);
     if !pending.is_empty() {
-        let next = dissent.clone().or_else(|| next_raise(picture, &pending, placement).err()).unwrap_or_else(|| {
-            match is_complete(picture, cluster.coding.settings(), cluster.clock.boot()) {
+        let next = dissent.clone().or_else(|| next_raise(cluster_view, &pending, placement).err()).unwrap_or_else(|| {
+            match is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot()) {
                 true => "they are copied automatically, one at a time, while all masters are up",
                 false => "they are copied once every stopped or unreachable server is restarted or forgotten",
             }
@@ -84,9 +84,9 @@ fn examine_replication(
     }
 
     let pending: BTreeSet<VolumeId> = pending.iter().map(|config| config.id).collect();
-    let below = picture.state.configs().filter(|config| {
+    let below = cluster_view.state.configs().filter(|config| {
         config.placement.copies() < placement.copies()
-            && !picture.state.placements.contains_key(&config.collection)
+            && !cluster_view.state.placements.contains_key(&config.collection)
             && !pending.contains(&config.id)
     });
     let (ids, collections): (Vec<VolumeId>, BTreeSet<&Collection>) =
@@ -105,11 +105,11 @@ fn examine_replication(
     }
 }
 
-fn examine_drains(report: &mut Report, cluster: &Cluster, picture: Picture<'_>) {
-    let Picture { state, topology } = picture;
+fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterView<'_>) {
+    let ClusterView { state, topology } = cluster_view;
     let survey = cluster.coding.survey();
     for server in topology.alive().filter(|server| state.leaving.contains(&server.id)) {
-        let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+        let mut finder = TargetFinder::new(state, topology, std::iter::empty());
         let held = state
             .configs()
             .filter(|config| config.has_member(server.id) || config.has_shard_on(server.id));
@@ -119,8 +119,8 @@ fn examine_drains(report: &mut Report, cluster: &Cluster, picture: Picture<'_>) 
             .filter(|config| config.state == VolumeState::Writable)
             .filter_map(|config| {
                 let obstacle = match config.has_shard_on(server.id) {
-                    true => drain_obstacle(picture, &survey, config, server.id),
-                    false => (!rooms.has_target(config))
+                    true => drain_obstacle(cluster_view, &survey, config, server.id),
+                    false => (!finder.has_target(config))
                         .then(|| "no other server can take a replica".to_owned()),
                 };
                 Some((config.id, obstacle?))

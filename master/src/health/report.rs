@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     finding::{Finding, Verdict},
-    volume_layout::Standing,
+    volume_layout::VolumeStatus,
 };
 
 /// The verdict and why.
@@ -60,21 +60,24 @@ impl Report {
 }
 
 /// Standings that are part of a volume's ordinary life are no findings.
-pub(crate) const fn gravity(standing: Standing) -> Option<(Verdict, &'static str)> {
-    match standing {
-        Standing::Writable | Standing::Closed | Standing::Creating | Standing::Stopping => None,
-        Standing::Behind => Some((Verdict::AtRisk, "VOLUME_BEHIND")),
-        Standing::MissingCopies => Some((Verdict::AtRisk, "VOLUME_UNDER_REPLICATED")),
-        Standing::OnServer(condition) => match condition {
+pub(crate) const fn severity(status: VolumeStatus) -> Option<(Verdict, &'static str)> {
+    match status {
+        VolumeStatus::Writable
+        | VolumeStatus::Closed
+        | VolumeStatus::Creating
+        | VolumeStatus::Stopping => None,
+        VolumeStatus::Behind => Some((Verdict::AtRisk, "VOLUME_BEHIND")),
+        VolumeStatus::MissingCopies => Some((Verdict::AtRisk, "VOLUME_UNDER_REPLICATED")),
+        VolumeStatus::OnServer(condition) => match condition {
             Condition::LowSpace | Condition::NoRoom => Some((Verdict::AtRisk, "LOW_SPACE")),
             Condition::Corrupt => Some((Verdict::AtRisk, "VOLUME_CORRUPT")),
             Condition::Damaged => Some((Verdict::AtRisk, "VOLUME_DAMAGED")),
             Condition::Failed => Some((Verdict::AtRisk, "VOLUME_FAILED")),
             _ => None,
         },
-        Standing::Diverged => Some((Verdict::AtRisk, "VOLUME_DIVERGED")),
-        Standing::OtherKind => Some((Verdict::Unavailable, "VOLUME_OTHER_KIND")),
-        Standing::NotThere => Some((Verdict::Unavailable, "VOLUME_MISSING")),
-        Standing::ServerGone => Some((Verdict::Unavailable, "VOLUME_UNAVAILABLE")),
+        VolumeStatus::Diverged => Some((Verdict::AtRisk, "VOLUME_DIVERGED")),
+        VolumeStatus::OtherKind => Some((Verdict::Unavailable, "VOLUME_OTHER_KIND")),
+        VolumeStatus::NotThere => Some((Verdict::Unavailable, "VOLUME_MISSING")),
+        VolumeStatus::ServerGone => Some((Verdict::Unavailable, "VOLUME_UNAVAILABLE")),
     }
 }

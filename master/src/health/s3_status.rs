@@ -14,7 +14,7 @@ const MAX_FINDINGS: usize = 32;
 const FAULT_LIFETIME_MS: u64 = 30_000;
 
 /// From this master's own copy of the catalog; `None` until a gateway has published one. Do not call it
-/// inside [`Cluster::look`].
+/// inside [`Cluster::read`].
 pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
     let row = cluster.log.catalog_row(S3Status::KEY)?;
     let mut status = serde_json::from_str(&row.value).unwrap_or_else(|error| {
@@ -32,7 +32,7 @@ pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
 }
 
 /// The findings of `status` and of the catalog's placement, which are all at risk. Do not call it inside
-/// [`Cluster::look`].
+/// [`Cluster::read`].
 pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Finding> {
     let published = status.iter().flat_map(|status| &status.findings);
     let published =
@@ -49,10 +49,10 @@ fn data_loss(cluster: &Cluster) -> Option<Finding> {
 
 fn migration(cluster: &Cluster) -> Option<Finding> {
     let row = cluster.log.catalog_row(PLACEMENT_KEY)?;
-    let placement: Placement = serde_json::from_str(&row.value).ok()?;
+    let back_end: Placement = serde_json::from_str(&row.value).ok()?;
     let message = "S3 writes are paused while the catalog is migrated: if `dulse s3 catalog migrate` is not \
                    running, run it again, or cancel it with --abort";
-    matches!(placement.state, State::Frozen | State::Receiving)
+    matches!(back_end.state, State::Frozen | State::Receiving)
         .then(|| Finding::new(Verdict::AtRisk, "S3_CATALOG_MIGRATING", message))
 }
 

@@ -4,7 +4,7 @@ use dulse_shared::{capacity::Work, size::ByteSize, wire::DirReport};
 
 use super::Report;
 use crate::{
-    coding::Picture,
+    coding::ClusterView,
     finding::Verdict,
     plan::new_volumes::listed,
     topology::{Topology, usable_bytes},
@@ -14,8 +14,8 @@ use crate::{
 /// Contradictions quoted in their finding; the status page lists the rest.
 const MAX_CONTRADICTIONS: usize = 3;
 
-pub(super) fn examine(report: &mut Report, picture: Picture<'_>, layouts: &Layouts) {
-    let Picture { state, topology } = picture;
+pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layouts: &Layouts) {
+    let ClusterView { state, topology } = cluster_view;
     if topology.alive().next().is_none() {
         let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
                         --master HOST:PORT`, using this master's address";

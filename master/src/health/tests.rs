@@ -42,11 +42,13 @@ fn cluster(
     clock.advance(Duration::from_secs(10));
     for (n, dir) in (1..).zip(dirs) {
         let volumes = (n <= members).then(|| VolumeReport { placement, ..of_volume.clone() });
-        let heard = dulse_shared::wire::Heartbeat {
+        let last_seen = dulse_shared::wire::Heartbeat {
             dirs: vec![dir.clone()],
             ..heartbeat(n, volumes.into_iter().collect())
         };
-        cluster.update_topology(|topology, now| ((), topology.receive(heard, now).unwrap().change));
+        cluster.update_topology(|topology, now| {
+            ((), topology.receive(last_seen, now).unwrap().change)
+        });
     }
     cluster
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cluster::boards::Survey,
-    coding::{DomainMap, Holdings, Picture, Scope, may_hold_data},
+    coding::{ClusterView, DomainMap, Holdings, Scope, may_hold_data},
 };
 
 /// The further simultaneous losses after which every volume is still readable. Each is `None` without volumes, or
@@ -31,12 +31,12 @@ pub(crate) struct Totals {
 
 impl Tolerance {
     pub(super) fn of(
-        picture: Picture<'_>,
+        cluster_view: ClusterView<'_>,
         survey: &Survey,
         masters: &[MasterReport],
         tolerated_masters: usize,
     ) -> Self {
-        let Picture { state, topology } = picture;
+        let ClusterView { state, topology } = cluster_view;
         let scopes = [Scope::Server, Scope::Disk, Scope::Machine]
             .map(|scope| DomainMap::new(topology, scope));
         let mut least = [None; 3];

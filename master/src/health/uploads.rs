@@ -7,12 +7,12 @@ use dulse_shared::wire::{DiskType, FeatureLevel, Member};
 use super::Report;
 use crate::{
     cluster::Cluster,
-    coding::{Picture, is_complete},
+    coding::{ClusterView, is_complete},
     convergence::{ServedLayout, plan_space},
     finding::Verdict,
-    placement::{LocationWish, rooms},
+    placement::{LocationFilter, capacities},
     plan::new_volumes::{Growth, GrowthError},
-    volume_layout::{LayoutKey, Layouts, Standing, Turn, Wanted},
+    volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
 };
 
 /// Layouts named in one finding.
@@ -22,23 +22,24 @@ const MAX_NAMED: usize = 5;
 pub(super) fn examine(
     report: &mut Report,
     cluster: &Cluster,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     served: &[ServedLayout],
     failing: &HashSet<Member>,
 ) -> bool {
-    if picture.topology.alive().next().is_none() {
+    if cluster_view.topology.alive().next().is_none() {
         return false;
     }
-    let (layouts, wish) = (cluster.layouts(), &LocationWish::default());
+    let (layouts, location) = (cluster.layouts(), &LocationFilter::default());
     let mut blocked: Vec<(GrowthError, Vec<&LayoutKey>)> = Vec::new();
     let mut limited = None;
     for ServedLayout { key, .. } in served {
-        let growth = Growth { key, wish, failing };
-        let Err(error) = growth.plan(picture.state, picture.topology, |_| 1, &mut rand::rng())
+        let growth = Growth { key, location, failing };
+        let Err(error) =
+            growth.plan(cluster_view.state, cluster_view.topology, |_| 1, &mut rand::rng())
         else {
             continue;
         };
-        if has_volume(picture, &layouts, key, failing) {
+        if has_volume(cluster_view, &layouts, key, failing) {
             limited.get_or_insert((key, error));
         } else if let Some((_, keys)) = blocked.iter_mut().find(|(known, _)| *known == error) {
             keys.push(key);
@@ -51,7 +52,7 @@ pub(super) fn examine(
             GrowthError::NoServers(_) => ("TOO_FEW_SERVERS", cause(error)),
             GrowthError::CreationFails { .. } => ("VOLUME_CREATION_FAILED", cause(error)),
             GrowthError::NoSpace(_) | GrowthError::NoSlots(_) => {
-                ("FULL", when_full(cluster, picture, keys[0], error))
+                ("FULL", when_full(cluster, cluster_view, keys[0], error))
             }
         };
         report.find(
@@ -73,14 +74,14 @@ pub(super) fn examine(
 
 /// Whether an assignment finds a volume now, or as soon as the servers have created it.
 fn has_volume(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     layouts: &Layouts,
     key: &LayoutKey,
     failing: &HashSet<Member>,
 ) -> bool {
     let wanted = Wanted {
         avoid: &[],
-        wish: &LocationWish::default(),
+        location: &LocationFilter::default(),
         turn: Turn(0),
         expected_bytes: &|_| 0,
     };
@@ -88,14 +89,15 @@ fn has_volume(
         .layouts
         .get(key)
         .is_some_and(|layout| layout.writable.pick(&wanted, &mut rand::rng()).is_some());
-    let mut unmade = picture.state.unmade.iter().filter_map(|id| picture.state.volume(*id));
+    let mut unmade =
+        cluster_view.state.unmade.iter().filter_map(|id| cluster_view.state.volume(*id));
     picks
         || unmade.any(|config| {
             key.is_of(config)
                 && layouts
                     .volumes
                     .get(&config.id)
-                    .is_none_or(|volume| volume.standing == Standing::Creating)
+                    .is_none_or(|volume| volume.status == VolumeStatus::Creating)
                 && !config.members.iter().any(|member| failing.contains(member))
         })
 }
@@ -108,15 +110,15 @@ fn cause(error: &GrowthError) -> String {
 /// The cause of a full cluster, and whether moves will end it.
 fn when_full(
     cluster: &Cluster,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     key: &LayoutKey,
     error: &GrowthError,
 ) -> String {
-    let Picture { state, topology } = picture;
-    if plan_space(picture, &cluster.coding.survey(), key, 0).is_some() {
+    let ClusterView { state, topology } = cluster_view;
+    if plan_space(cluster_view, &cluster.coding.survey(), key, 0).is_some() {
         let next = if state.feature_level < FeatureLevel::CONVERGENCE {
             "run `dulse cluster finalize-upgrade`, after which data moves to them automatically"
-        } else if is_complete(picture, cluster.coding.settings(), cluster.clock.boot()) {
+        } else if is_complete(cluster_view, cluster.coding.settings(), cluster.clock.boot()) {
             "data is being moved to them, and uploads then resume by themselves"
         } else {
             "data moves to them once every stopped or unreachable server is restarted or forgotten"
@@ -126,16 +128,17 @@ fn when_full(
     if matches!(error, GrowthError::NoSlots(_)) {
         return cause(error);
     }
-    let rooms = rooms(topology, state, &key.disk).unwrap_or_default();
+    let capacities = capacities(topology, state, &key.disk).unwrap_or_default();
     let limit_bytes = cluster.layouts().volume_size_limit_bytes;
     let has_s3 = state.configs().any(|config| config.collection.is_s3());
-    let with_space = rooms.iter().filter(|room| room.free_slots > 0).count();
-    let is_uneven =
-        rooms.iter().any(|room| room.free_slots > 1 && room.copy_bytes / 2 > limit_bytes);
+    let with_space = capacities.iter().filter(|capacity| capacity.free_slots > 0).count();
+    let is_uneven = capacities
+        .iter()
+        .any(|capacity| capacity.free_slots > 1 && capacity.new_replica_bytes / 2 > limit_bytes);
     format!(
         "the cluster is full: {with_space} of {} volume servers have capacity, and replication {} needs {} in the \
          right places; delete files{}, or add a volume server{}",
-        rooms.len(),
+        capacities.len(),
         key.placement,
         key.placement.copies(),
         if is_uneven { ", run `dulse cluster balance`" } else { "" },

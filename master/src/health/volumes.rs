@@ -11,15 +11,15 @@ use dulse_shared::{
     wire::{CodingStatus, Condition, VolumeConfig, VolumeState},
 };
 
-use super::{Report, gravity};
+use super::{Report, severity};
 use crate::{
-    coding::Picture,
-    control::replication::is_being_made,
+    coding::ClusterView,
+    control::replication::is_being_created,
     finding::{Verdict, named},
-    placement::CopyRooms,
+    placement::TargetFinder,
     plan::new_volumes::listed,
-    topology::has_sound_copy,
-    volume_layout::{Layouts, PlacedVolume, Repairs, Standing},
+    topology::has_healthy_replica,
+    volume_layout::{Layouts, PlacedVolume, Repairs, VolumeStatus},
 };
 
 #[derive(Clone, Copy, Default)]
@@ -33,7 +33,7 @@ pub(super) struct Counts {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Trouble {
     /// No running server has it.
-    Unreadable(Standing),
+    Unreadable(VolumeStatus),
     /// A replica cannot tell that it is current without the leader or all other replicas.
     NeedsLeader,
     UnderReplicated {
@@ -44,23 +44,23 @@ enum Trouble {
     Resuming,
     OldFormat,
     /// A condition of its files.
-    Reported(Standing),
+    Reported(VolumeStatus),
 }
 
 pub(super) fn examine(
     report: &mut Report,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     layouts: &Layouts,
     coding: &CodingStatus,
     has_leader: bool,
 ) -> Counts {
-    let Picture { state, topology } = picture;
-    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+    let ClusterView { state, topology } = cluster_view;
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let (mut groups, mut counts) = (BTreeMap::<Trouble, Vec<VolumeId>>::new(), Counts::default());
     for config in state.configs() {
         let Some(placed) = layouts.volumes.get(&config.id) else { continue };
-        let availability = availability(picture, config, placed, &mut rooms, has_leader);
-        for trouble in availability.into_iter().chain(condition(picture, config, placed)) {
+        let availability = availability(cluster_view, config, placed, &mut finder, has_leader);
+        for trouble in availability.into_iter().chain(condition(cluster_view, config, placed)) {
             groups.entry(trouble).or_default().push(config.id);
         }
         let lacks_shards = || {
@@ -76,25 +76,25 @@ pub(super) fn examine(
         counts.with_one_replica += usize::from(config.placement.copies() == 1);
     }
     for (trouble, ids) in groups {
-        describe(report, picture, trouble, ids, layouts.repairs);
+        describe(report, cluster_view, trouble, ids, layouts.repairs);
     }
     counts
 }
 
 fn availability(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
     placed: &PlacedVolume,
-    rooms: &mut CopyRooms<'_>,
+    finder: &mut TargetFinder<'_>,
     has_leader: bool,
 ) -> Option<Trouble> {
-    let Picture { state, topology } = picture;
-    let is_missing = matches!(placed.standing, Standing::NotThere | Standing::OtherKind);
-    if is_being_made(state, topology, config) && !is_missing {
+    let ClusterView { state, topology } = cluster_view;
+    let is_missing = matches!(placed.status, VolumeStatus::NotThere | VolumeStatus::OtherKind);
+    if is_being_created(state, topology, config) && !is_missing {
         return None;
     }
     if placed.holders.is_empty() {
-        return Some(Trouble::Unreadable(placed.standing));
+        return Some(Trouble::Unreadable(placed.status));
     }
     let is_running = |server| {
         topology
@@ -108,11 +108,11 @@ fn availability(
         return Some(Trouble::NeedsLeader);
     }
     let sound = placed.holders.iter().filter(|place| {
-        topology.server(place.server).is_some_and(|server| has_sound_copy(server, config.id))
+        topology.server(place.server).is_some_and(|server| has_healthy_replica(server, config.id))
     });
     let is_copied = matches!(config.state, VolumeState::Repairing { .. });
     if config.log_copies() > 1 && sound.count() < config.log_copies() {
-        let has_target = is_copied || rooms.has_target(config);
+        let has_target = is_copied || finder.has_target(config);
         return Some(Trouble::UnderReplicated { has_target });
     }
     if is_copied {
@@ -135,39 +135,39 @@ fn availability(
 }
 
 fn condition(
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     config: &VolumeConfig,
     placed: &PlacedVolume,
 ) -> Option<Trouble> {
-    match placed.standing {
-        Standing::Diverged | Standing::OnServer(Condition::Damaged | Condition::Failed) => {
-            Some(Trouble::Reported(placed.standing))
+    match placed.status {
+        VolumeStatus::Diverged | VolumeStatus::OnServer(Condition::Damaged | Condition::Failed) => {
+            Some(Trouble::Reported(placed.status))
         }
-        Standing::OnServer(Condition::OldFormat) => Some(Trouble::OldFormat),
+        VolumeStatus::OnServer(Condition::OldFormat) => Some(Trouble::OldFormat),
         _ => {
-            let mut reports = picture.topology.reports_of(config);
+            let mut reports = cluster_view.topology.reports_of(config);
             let is_corrupt = reports.any(|(_, report)| {
                 report.has_bad_needles || report.condition == Condition::Corrupt
             });
-            is_corrupt.then_some(Trouble::Reported(Standing::OnServer(Condition::Corrupt)))
+            is_corrupt.then_some(Trouble::Reported(VolumeStatus::OnServer(Condition::Corrupt)))
         }
     }
 }
 
 fn describe(
     report: &mut Report,
-    picture: Picture<'_>,
+    cluster_view: ClusterView<'_>,
     trouble: Trouble,
     ids: Vec<VolumeId>,
     repairs: Repairs,
 ) {
     let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
     let (verdict, code, predicate) = match trouble {
-        Trouble::Unreadable(standing) | Trouble::Reported(standing) => {
-            let Some((verdict, code)) = gravity(standing) else { return };
-            let mut predicate = standing.sentence().trim_start_matches("is ").to_owned();
+        Trouble::Unreadable(status) | Trouble::Reported(status) => {
+            let Some((verdict, code)) = severity(status) else { return };
+            let mut predicate = status.sentence().trim_start_matches("is ").to_owned();
             if matches!(trouble, Trouble::Unreadable(_)) {
-                predicate += &format!("; last held by {}", last_holders(picture, &ids));
+                predicate += &format!("; last held by {}", last_holders(cluster_view, &ids));
             }
             (verdict, code, predicate)
         }
@@ -206,18 +206,20 @@ fn describe(
 }
 
 /// By address, or by id if the server has sent this master no heartbeat since its start.
-fn last_holders(picture: Picture<'_>, ids: &[VolumeId]) -> String {
-    let members =
-        ids.iter().filter_map(|id| picture.state.volume(*id)).flat_map(|config| &config.members);
+fn last_holders(cluster_view: ClusterView<'_>, ids: &[VolumeId]) -> String {
+    let members = ids
+        .iter()
+        .filter_map(|id| cluster_view.state.volume(*id))
+        .flat_map(|config| &config.members);
     let servers: BTreeSet<ServerId> = members.map(|member| member.server).collect();
-    listed(servers.into_iter().map(|server| picture.topology.name_of(server)).collect())
+    listed(servers.into_iter().map(|server| cluster_view.topology.name_of(server)).collect())
 }
 
-fn progress(Repairs { copies, done_bytes, total_bytes }: Repairs) -> String {
-    match copies {
+fn progress(Repairs { copies: replicas, done_bytes, total_bytes }: Repairs) -> String {
+    match replicas {
         0 => String::new(),
         _ => format!(
-            "; {copies} being copied, {} of {} done",
+            "; {replicas} being copied, {} of {} done",
             ByteSize(done_bytes),
             ByteSize(total_bytes)
         ),

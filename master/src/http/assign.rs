@@ -13,7 +13,9 @@ use dulse_shared::{
     wire::{AssignResponse, Problem},
 };
 
-use super::{location_filter::require_known_place, params::Params, render::json, state::HttpState};
+use super::{
+    location_filter::require_known_location, params::Params, render::json, state::HttpState,
+};
 use crate::assign::Assignment;
 
 /// Answers `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,
@@ -29,20 +31,20 @@ pub(super) async fn assign(
     let may_list = params.flag("cm")?;
     let mut wanted = params.assign_request(&state)?;
     if caller == Caller::Gateway {
-        wanted.near = params.value("near").map(str::to_owned);
+        wanted.local_server = params.value("near").map(str::to_owned);
     }
-    require_known_place(&state, &wanted.wish)?;
+    require_known_location(&state, &wanted.location)?;
     let assignment = state.assign(caller, &wanted, &[]).await?;
     let now_secs = state.cluster.clock.wall_secs();
     let claim = Claim { fid: assignment.fid, may_list, more: assignment.count.saturating_sub(1) };
     let auth = state.tokens.write.as_ref().map(|key| key.sign(claim, now_secs)).unwrap_or_default();
     let shown = bearer(&auth);
-    let mut response = json(StatusCode::OK, &params, &answer(assignment, auth))?;
+    let mut response = json(StatusCode::OK, &params, &response_body(assignment, auth))?;
     response.headers_mut().extend(shown);
     Ok(response)
 }
 
-fn answer(assignment: Assignment, auth: String) -> AssignResponse {
+fn response_body(assignment: Assignment, auth: String) -> AssignResponse {
     AssignResponse {
         fid: assignment.fid,
         url: assignment.place.url.clone(),

@@ -29,7 +29,7 @@ pub(super) fn routes() -> Router<HttpState> {
 async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Problem> {
     http.cluster.log.require_leadership()?;
     let cluster = http.cluster.cluster_id()?;
-    Ok(Json(http.cluster.look(|state, topology| {
+    Ok(Json(http.cluster.read(|state, topology| {
         let settings = ClusterSettings {
             feature_level: state.feature_level,
             next_ids: NextIds { needle_key: state.next_key, volume_id: state.next_volume_id },
@@ -37,7 +37,7 @@ async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Pro
         };
         let created = state
             .configs()
-            .filter(|config| !state.unmade.contains(&config.id) || topology.has_copy(config));
+            .filter(|config| !state.unmade.contains(&config.id) || topology.has_replica(config));
         let unknown = unknown_volumes(state, topology).into_iter().collect();
         Inventory { cluster, settings, volumes: created.map(Into::into).collect(), unknown }
     })))
@@ -64,7 +64,7 @@ async fn restore_volume(
     cluster.log.require_leadership()?;
     let _alone = cluster.decisions.lock().await;
     let wall_ms = cluster.clock.wall_ns() / 1_000_000;
-    let plan = cluster.look(|state, topology| {
+    let plan = cluster.read(|state, topology| {
         // An older master could not apply the command.
         if state.feature_level < FeatureLevel::PROTECTED_S3 {
             let message = "the cluster's feature level is too low to restore a volume: run `dulse \
@@ -92,7 +92,7 @@ async fn assign(cluster: &Cluster, restored: RestoredVolume) -> Result<RestoreTa
             format!("volume {id} changed while the restore was being prepared: try again"),
         )
     };
-    let addresses = cluster.look(|_, topology| {
+    let addresses = cluster.read(|_, topology| {
         topology.server(server).map(|server| (server.url.clone(), server.cluster_url.clone()))
     });
     let (url, cluster_url) = addresses.ok_or_else(changed)?;

@@ -61,7 +61,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(DEFAULT_REPLICATION_ROUTE, get(default_replication))
         .route("/admin/recover", post(recover))
         .route("/admin/masters", get(masters).post(change_masters))
-        .route("/admin/copies", post(change_copies))
+        .route("/admin/copies", post(change_replicas))
         .route(ChangeCoding::ROUTE, post(change_coding))
         .route(ServerLevels::ROUTE, get(levels))
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
@@ -139,32 +139,32 @@ async fn change_masters(
     State(state): State<HttpState>,
     body: Result<Json<ChangeMasters>, JsonRejection>,
 ) -> Result<Json<Masters>, Problem> {
-    let asked = parsed(body, "membership change")?;
-    state.cluster.log.change_masters(asked).await?;
+    let request = parsed(body, "membership change")?;
+    state.cluster.log.change_masters(request).await?;
     Ok(masters(State(state)).await)
 }
 
-async fn change_copies(
+async fn change_replicas(
     State(state): State<HttpState>,
     body: Result<Json<ChangeCopies>, JsonRejection>,
 ) -> Result<Json<CopiesChanged>, Problem> {
-    let asked = parsed(body, "replica change")?;
-    if let ChangeCopies::Forget { server, is_sure } = &asked
+    let request = parsed(body, "replica change")?;
+    if let ChangeCopies::Forget { server, is_sure } = &request
         && state.cluster.log.is_recovering()
     {
         return continuation::forget(&state.cluster, server, *is_sure).await.map(Json);
     }
     state.cluster.log.require_leadership()?;
-    dispatch::change(&state.cluster, &state.peers, &asked).await.map(Json)
+    dispatch::change(&state.cluster, &state.peers, &request).await.map(Json)
 }
 
 async fn change_coding(
     State(state): State<HttpState>,
     body: Result<Json<Option<ChangeCoding>>, JsonRejection>,
 ) -> Result<Json<CodingStatus>, Problem> {
-    let asked = parsed(body, "erasure coding")?;
+    let request = parsed(body, "erasure coding")?;
     state.cluster.log.require_leadership()?;
-    if let Some(change) = asked {
+    if let Some(change) = request {
         coding::change_coding(&state.cluster, change).await?;
     }
     Ok(Json(state.coding_status().await))
@@ -174,9 +174,9 @@ async fn recover(
     State(state): State<HttpState>,
     body: Result<Json<StartRecovery>, JsonRejection>,
 ) -> Result<Json<RecoveryOutcome>, Problem> {
-    let asked = parsed(body, "recovery")?;
+    let request = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
-    takeover::recover(cluster, assigner, peers, &asked).await.map(Json)
+    takeover::recover(cluster, assigner, peers, &request).await.map(Json)
 }
 
 /// The device numbers of a volume server's directories, separated by commas. Earlier releases send none.
@@ -250,7 +250,7 @@ async fn watch(
 
 /// What a body says, if it is a `what`.
 pub(super) fn parsed<T>(body: Result<Json<T>, JsonRejection>, what: &str) -> Result<T, Problem> {
-    body.map(|Json(said)| said).map_err(|error| {
+    body.map(|Json(request)| request).map_err(|error| {
         let message = format!("invalid {what} request: {error}");
         Problem::new(Code::BadRequest, message)
     })

@@ -60,12 +60,12 @@ pub(super) async fn info(
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let collection = named(&params)?;
     let limit_bytes = state.cluster.layouts().volume_size_limit_bytes;
-    let info = state.cluster.look(|agreed, topology| {
-        let (mut volumes, mut copies, mut files, mut used_bytes) = (0, 0, 0, 0);
-        for config in agreed.configs().filter(|config| config.collection == collection) {
+    let info = state.cluster.read(|replicated, topology| {
+        let (mut volumes, mut replicas, mut files, mut used_bytes) = (0, 0, 0, 0);
+        for config in replicated.configs().filter(|config| config.collection == collection) {
             let reports: Vec<_> = topology.reports_of(config).map(|(_, report)| report).collect();
             volumes += 1;
-            copies += config.members.len() as u64;
+            replicas += config.members.len() as u64;
             files += reports.iter().map(|report| report.live_needles).max().unwrap_or(0);
             used_bytes += reports.iter().map(|report| report.size_bytes).sum::<u64>();
             used_bytes += state.cluster.coding.survey().shard_bytes_of(config.id);
@@ -73,7 +73,7 @@ pub(super) async fn info(
         json!({
             "Version": VERSION,
             "Collection": collection,
-            "TotalSize": copies * limit_bytes,
+            "TotalSize": replicas * limit_bytes,
             "FileCount": files,
             "UsedSize": used_bytes,
             "VolumeCount": volumes,

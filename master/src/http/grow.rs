@@ -8,14 +8,14 @@ use axum::{
 use dulse_shared::wire::Problem;
 
 use super::{
-    location_filter::require_known_place,
+    location_filter::require_known_location,
     params::{Params, bad_request},
     render::json,
     state::HttpState,
 };
 use crate::{
     assign::forward::{GrowCall, grow_anywhere},
-    plan::growth::MAX_ASKED,
+    plan::growth::MAX_REQUESTED,
 };
 
 /// Makes `count` volumes of a layout, all of them or none.
@@ -27,20 +27,21 @@ pub(super) async fn grow(
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let key =
         params.layout_key(|collection| state.placement_of(collection), state.default_disk())?;
-    let wish = params.location_wish();
+    let location = params.location_filter();
     let volumes = volume_count(&params)?;
-    require_known_place(&state, &wish)?;
-    let call = GrowCall { key, wish, volumes };
+    require_known_location(&state, &location)?;
+    let call = GrowCall { key, location, volumes };
     let grown = grow_anywhere(&state.cluster, &state.assigner, &state.peers, &call).await?;
     json(StatusCode::OK, &params, &grown)
 }
 
 fn volume_count(params: &Params) -> Result<usize, Problem> {
     let asked = params.value("count").unwrap_or_default();
-    let count: Option<usize> = asked.parse().ok().filter(|count| (1..=MAX_ASKED).contains(count));
+    let count: Option<usize> =
+        asked.parse().ok().filter(|count| (1..=MAX_REQUESTED).contains(count));
     count.ok_or_else(|| {
         let message = format!(
-            "invalid count {asked:?}: expected a number of volumes from 1 to {MAX_ASKED}, for \
+            "invalid count {asked:?}: expected a number of volumes from 1 to {MAX_REQUESTED}, for \
              example /vol/grow?count=4"
         );
         bad_request(message)

@@ -9,35 +9,38 @@ use super::{
     params::{Params, bad_request},
     state::HttpState,
 };
-use crate::placement::LocationWish;
+use crate::placement::LocationFilter;
 
 impl Params {
     /// The place that is wished for; with none of the parameters any.
-    pub(super) fn location_wish(&self) -> LocationWish {
-        let wish = |name| self.value(name).map(str::to_owned);
-        LocationWish {
-            data_center: wish("dataCenter"),
-            rack: wish("rack"),
-            data_node: wish("dataNode"),
+    pub(super) fn location_filter(&self) -> LocationFilter {
+        let location = |name| self.value(name).map(str::to_owned);
+        LocationFilter {
+            data_center: location("dataCenter"),
+            rack: location("rack"),
+            data_node: location("dataNode"),
         }
     }
 }
 
 /// Refuses a place where no volume server is or was. Before any is there nothing can be said.
-pub(super) fn require_known_place(state: &HttpState, wish: &LocationWish) -> Result<(), Problem> {
-    if wish.is_none() {
+pub(super) fn require_known_location(
+    state: &HttpState,
+    location: &LocationFilter,
+) -> Result<(), Problem> {
+    if location.is_none() {
         return Ok(());
     }
-    let is_known = state.cluster.look(|agreed, topology| {
+    let is_known = state.cluster.read(|replicated, topology| {
         let mut known = topology.servers().filter(|server| !server.url.is_empty());
         topology.alive().next().is_none()
-            || state.cluster.awaits_members(agreed, topology)
-            || known.any(|s| wish.is_fulfilled_by(&s.data_center, &s.rack, &s.url))
+            || state.cluster.awaits_members(replicated, topology)
+            || known.any(|s| location.matches(&s.data_center, &s.rack, &s.url))
     });
     if is_known {
         return Ok(());
     }
     Err(bad_request(format!(
-        "no volume server matches {wish}: see `dulse status` for valid names, or omit the parameter"
+        "no volume server matches {location}: see `dulse status` for valid names, or omit the parameter"
     )))
 }

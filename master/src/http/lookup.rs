@@ -23,7 +23,7 @@ use serde::Serialize;
 use super::{params::Params, render::json, state::HttpState};
 use crate::{
     cluster::Cluster,
-    volume_layout::{Layouts, Place, PlacedVolume},
+    volume_layout::{Layouts, PlacedVolume, ServerLocation},
 };
 
 /// A lookup on a master that has just started waits this long for the volume's server: servers
@@ -62,7 +62,7 @@ pub(super) async fn lookup(
     let id = volume_of(asked)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let volume = available(&state.cluster, &layouts, id)?;
-    let mut holders: Vec<&Place> = volume.holders.iter().map(AsRef::as_ref).collect();
+    let mut holders: Vec<&ServerLocation> = volume.holders.iter().map(AsRef::as_ref).collect();
     holders.shuffle(&mut rand::rng());
     let TokenKeys { write, read } = &state.tokens;
     let key = if params.flag("read")? { read } else { write };
@@ -73,11 +73,11 @@ pub(super) async fn lookup(
     if params.flag("verbose")? {
         return json(StatusCode::OK, &params, &verbose(id, volume, &holders, auth));
     }
-    let answer = LookupResponse {
+    let payload = LookupResponse {
         volume_id: id.to_string(),
         locations: holders.into_iter().map(location).collect(),
     };
-    let mut response = json(StatusCode::OK, &params, &answer)?;
+    let mut response = json(StatusCode::OK, &params, &payload)?;
     response.headers_mut().extend(bearer(&auth));
     Ok(response)
 }
@@ -90,8 +90,8 @@ pub(super) async fn lookup_for_peer(
     let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let holders = &available(&state.cluster, &layouts, id)?.holders;
-    let mut locations: Vec<PeerLocation> = state.cluster.look(|_, topology| {
-        let peer = |place: &Arc<Place>| PeerLocation {
+    let mut locations: Vec<PeerLocation> = state.cluster.read(|_, topology| {
+        let peer = |place: &Arc<ServerLocation>| PeerLocation {
             public: location(place),
             cluster_url: topology.server(place.server).map(|server| server.cluster_url.clone()),
         };
@@ -103,7 +103,7 @@ pub(super) async fn lookup_for_peer(
 
 /// All volume servers, dead ones included. They search each other for a volume while no master answers.
 pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<Neighbour>> {
-    Json(state.cluster.look(|_, topology| {
+    Json(state.cluster.read(|_, topology| {
         let servers = topology.servers().map(|server| Neighbour {
             server: server.id,
             url: server.url.clone(),
@@ -210,21 +210,21 @@ fn available<'a>(
 /// Whether a follower lacks a volume that a server has. A client would take a 404 for a completed delete.
 fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
     !cluster.log.leads()
-        && cluster.look(|state, topology| {
+        && cluster.read(|state, topology| {
             !state.deleted.contains(id)
                 && topology.alive().any(|server| server.volumes.contains_key(&id))
         })
 }
 
 fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
-    let said = cluster.look(|_, topology| {
+    let cause = cluster.read(|_, topology| {
         topology.alive().find_map(|server| {
             let reason = server.unserved_reason(id)?;
             Some(format!("server {} has a replica but cannot serve it: {reason}", server.url))
         })
     });
-    let message = match said {
-        Some(said) => format!("volume {id} is unavailable: {said}"),
+    let message = match cause {
+        Some(cause) => format!("volume {id} is unavailable: {cause}"),
         None => format!(
             "volume {id} is unavailable: no server with a replica is connected; restart the \
              servers that `dulse status` lists as unreachable"
@@ -233,12 +233,17 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     Problem::new(Code::VolumeUnavailable, message)
 }
 
-fn location(place: &Place) -> Location {
+fn location(place: &ServerLocation) -> Location {
     Location { url: place.url.clone(), public_url: place.public_url.clone() }
 }
 
-fn verbose(id: VolumeId, volume: &PlacedVolume, holders: &[&Place], auth: String) -> VerboseLookup {
-    let verbose_location = |place: &&Place| VerboseLocation {
+fn verbose(
+    id: VolumeId,
+    volume: &PlacedVolume,
+    holders: &[&ServerLocation],
+    auth: String,
+) -> VerboseLookup {
+    let verbose_location = |place: &&ServerLocation| VerboseLocation {
         location: location(place),
         data_center: place.data_center.clone(),
         rack: place.rack.clone(),

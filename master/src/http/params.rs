@@ -139,10 +139,10 @@ impl Params {
             count: self.count()?,
             key: self
                 .layout_key(|collection| state.placement_of(collection), state.default_disk())?,
-            wish: self.location_wish(),
+            location: self.location_filter(),
             data_bytes: state.max_needle_bytes.min(data_bytes),
             volumes_to_grow,
-            near: None,
+            local_server: None,
         })
     }
 

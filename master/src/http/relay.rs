@@ -24,7 +24,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::client_body::{ClientBody, Passage};
-use crate::volume_layout::Place;
+use crate::volume_layout::ServerLocation;
 
 /// Bodies up to this are kept while they are sent: most files of most stores.
 const MAX_KEPT_BYTES: u64 = 1 << 20;
@@ -107,8 +107,8 @@ impl Relay {
             request = request.header(header::CONTENT_LENGTH, length);
         }
         tokio::select! {
-            answer = self.http.call(&place.url, request.body(body), Duration::MAX) => {
-                answer.map_err(|error| passage.fault().unwrap_or_else(|| failure(&place.url, error)))
+            response = self.http.call(&place.url, request.body(body), Duration::MAX) => {
+                response.map_err(|error| passage.fault().unwrap_or_else(|| failure(&place.url, error)))
             }
             () = passage.stalled(self.stall_limit) => Err(stalled(&place.url, self.stall_limit)),
         }
@@ -117,7 +117,7 @@ impl Relay {
 
 /// Where an upload goes and what goes with it.
 pub(super) struct Target<'a> {
-    pub(super) place: &'a Place,
+    pub(super) place: &'a ServerLocation,
     pub(super) fid: Fid,
     /// Its modification time, in seconds since 1970, as the client wrote it.
     pub(super) stamp: Option<&'a str>,
@@ -218,7 +218,7 @@ mod tests {
         let routes = Router::new().route("/{fid}", post(take));
         Tasks::new().spawn_contained(async move { axum::serve(listener, routes).await.unwrap() });
         let relay = Relay { stall_limit: LIMIT, ..Relay::new(None) };
-        let place = Place {
+        let place = ServerLocation {
             server: dulse_shared::id::ServerId::from(1),
             public_url: url.clone(),
             url,

@@ -44,13 +44,13 @@ pub(super) async fn cluster_status(
 ) -> Result<Response, Problem> {
     let leadership = state.cluster.log.leadership();
     let highest = state.cluster.log.read(|state| state.volumes.keys().next_back().copied());
-    let answer = ClusterStatus {
+    let payload = ClusterStatus {
         is_leader: leadership.is_leader,
         leader: leadership.leader.map(|a| a.public()).unwrap_or_default(),
         peers: other_masters(&state),
         max_volume_id: highest.map_or(0, VolumeId::as_u32),
     };
-    render::json(StatusCode::OK, &Params::from_query(uri.query()), &answer)
+    render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
 }
 
 /// The public addresses of all masters but this one.
@@ -72,11 +72,12 @@ pub(super) async fn dir_status(
     uri: Uri,
 ) -> Result<Response, Problem> {
     let layouts = state.cluster.layouts();
-    let answer = state.cluster.look(|agreed, topology| dir_status_of(agreed, topology, &layouts));
-    render::json(StatusCode::OK, &Params::from_query(uri.query()), &answer)
+    let payload =
+        state.cluster.read(|replicated, topology| dir_status_of(replicated, topology, &layouts));
+    render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
 }
 
-fn dir_status_of(agreed: &ClusterState, topology: &Topology, layouts: &Layouts) -> Value {
+fn dir_status_of(replicated: &ClusterState, topology: &Topology, layouts: &Layouts) -> Value {
     let servers = topology.by_place(|server| server.is_alive);
     let in_centers = servers.chunk_by(|a, b| a.data_center == b.data_center);
     let centers = in_centers.map(|servers| {
@@ -104,7 +105,7 @@ fn dir_status_of(agreed: &ClusterState, topology: &Topology, layouts: &Layouts) 
             "Layouts": layout_list,
             "layouts": layout_list,
         },
-        "TopologyId": agreed.cluster.map(|id| id.to_string()).unwrap_or_default(),
+        "TopologyId": replicated.cluster.map(|id| id.to_string()).unwrap_or_default(),
         "Version": VERSION,
         "contradictions": contradictions,
     })
@@ -115,7 +116,7 @@ pub(super) async fn volume_status(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let answer = state.cluster.look(|_, topology| {
+    let payload = state.cluster.read(|_, topology| {
         let (mut centers, servers) = (json!({}), topology.by_place(|server| server.is_alive));
         for server in &servers {
             let volumes: Vec<Value> = server.volumes.values().map(volume_info).collect();
@@ -126,7 +127,7 @@ pub(super) async fn volume_status(
         let volumes = json!({ "Max": max, "Free": free, "DataCenters": centers });
         json!({ "Version": VERSION, "Volumes": volumes })
     });
-    render::json(StatusCode::OK, &Params::from_query(uri.query()), &answer)
+    render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
 }
 
 /// The part of what a volume server's `/status` says that its heartbeats say too.

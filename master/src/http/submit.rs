@@ -16,7 +16,7 @@ use dulse_shared::{
 
 use super::{
     client_body::{ClientBody, Passage},
-    location_filter::require_known_place,
+    location_filter::require_known_location,
     params::{Params, bad_request},
     relay::{Target, Upload},
     render::json,
@@ -38,11 +38,11 @@ pub(super) async fn submit(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let body = ClientBody::new(Incoming::new(&head.headers, body));
-    let answer = assign_and_send(&state, &head, &body).await;
-    if answer.is_err() {
+    let result = assign_and_send(&state, &head, &body).await;
+    if result.is_err() {
         body.discard().await;
     }
-    answer
+    result
 }
 
 async fn assign_and_send(
@@ -61,7 +61,7 @@ async fn assign_and_send(
         ));
     }
     let wanted = params.assign_request(state)?;
-    require_known_place(state, &wanted.wish)?;
+    require_known_location(state, &wanted.location)?;
     let max_needle_bytes = state.max_needle_bytes;
     let upload = state.relay.receive(&head.headers, body, max_needle_bytes).await?;
     let stamp = params.value("ts");
@@ -81,7 +81,7 @@ async fn assign_and_send(
             (assignment, stored)
         }
     };
-    json(StatusCode::CREATED, &params, &answer(&assignment, stored))
+    json(StatusCode::CREATED, &params, &response_body(&assignment, stored))
 }
 
 /// Tries one volume after another while they refuse.
@@ -136,7 +136,7 @@ fn target<'a>(
     Target { place: &assignment.place, fid, stamp, query, headers: &head.headers, token }
 }
 
-fn answer(assignment: &Assignment, stored: UploadResponse) -> SubmitResponse {
+fn response_body(assignment: &Assignment, stored: UploadResponse) -> SubmitResponse {
     SubmitResponse {
         etag: stored.etag,
         fid: assignment.fid.to_string(),

@@ -34,7 +34,7 @@ use crate::{
     assign::Assigner,
     cluster::Cluster,
     cluster_state::Command,
-    control::{growth::Executor, liveness::Watches},
+    control::{growth::Provisioner, liveness::Watches},
     health::Assessor,
     testing::{
         LIMIT, LoneLog, cluster, dir, foreign, heartbeat, plain_layout, report, report_of, server,
@@ -141,13 +141,13 @@ async fn upload(State(fake): State<Arc<FakeVolumeServer>>, request: Request<Body
         let body = json!({"error": "volume is read-only", "code": "volume_read_only"});
         return (StatusCode::SERVICE_UNAVAILABLE, Json(body)).into_response();
     }
-    let answer = UploadResponse {
+    let response = UploadResponse {
         name: "a.txt".to_owned(),
         size,
         etag: "deadbeef".to_owned(),
         ..UploadResponse::default()
     };
-    (StatusCode::CREATED, Json(answer)).into_response()
+    (StatusCode::CREATED, Json(response)).into_response()
 }
 
 /// A master and one volume server that may have reported.
@@ -156,7 +156,7 @@ struct Rig {
     cluster_port: Router,
     log: Arc<LoneLog>,
     cluster: Arc<Cluster>,
-    executor: Arc<Executor>,
+    provisioner: Arc<Provisioner>,
     fake: Arc<FakeVolumeServer>,
     address: String,
     clock: Clock,
@@ -182,14 +182,14 @@ impl Rig {
         let log = Arc::new(LoneLog::founded(is_leader));
         let cluster = Arc::new(Cluster::new(log.clone(), Some(LIMIT), clock.clone()));
         let peers = PeerClient::new(None);
-        let executor = Executor::new(cluster.clone(), peers.clone(), tasks.clone());
-        let executor = Arc::new(executor);
-        let assigner = Arc::new(Assigner::new(cluster.clone(), executor.clone()));
+        let provisioner = Provisioner::new(cluster.clone(), peers.clone(), tasks.clone());
+        let provisioner = Arc::new(provisioner);
+        let assigner = Arc::new(Assigner::new(cluster.clone(), provisioner.clone()));
         let state = Arc::new(Serving {
             s3_only: false,
             cluster: cluster.clone(),
             assigner,
-            assessor: Arc::new(Assessor::new(cluster.clone(), executor.clone(), peers.clone())),
+            assessor: Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone())),
             relay: Relay::new(None),
             watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
             peers,
@@ -209,7 +209,7 @@ impl Rig {
             cluster_port: cluster_routes(state),
             log,
             cluster,
-            executor,
+            provisioner,
             fake,
             address,
             clock,
@@ -252,8 +252,8 @@ impl Rig {
     }
 
     async fn assign(&self, query: &str) -> Result<AssignResponse, Problem> {
-        let answer = self.fetch(&format!("/dir/assign{query}")).await?;
-        Ok(serde_json::from_value(answer).unwrap())
+        let response = self.fetch(&format!("/dir/assign{query}")).await?;
+        Ok(serde_json::from_value(response).unwrap())
     }
 
     async fn submit(&self, body: impl Into<Body>) -> Result<SubmitResponse, Problem> {
@@ -277,7 +277,7 @@ impl Rig {
 
     /// Waits until no growth is under way, on however slow a machine; how many volumes there are.
     async fn at_rest(&self) -> usize {
-        while self.executor.is_growing() {
+        while self.provisioner.is_growing() {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
         self.cluster.log.read(|state| state.volumes.len())
@@ -305,7 +305,7 @@ async fn read(mut response: Response) -> Result<(StatusCode, HeaderMap, Bytes), 
 }
 
 #[tokio::test]
-async fn the_first_assign_grows_and_answers_and_the_rest_follows() {
+async fn the_first_assign_grows_and_responds_and_the_rest_follows() {
     let rig = Rig::new().await;
     rig.join(20).await;
     let assigned = rig.assign("?count=3&writableVolumeCount=7").await.unwrap();
@@ -327,7 +327,7 @@ async fn a_caller_that_missed_the_end_of_a_growth_begins_no_other() {
     let seen = rig.cluster.layouts();
     rig.assign("").await.unwrap();
     assert_eq!(rig.at_rest().await, 1);
-    assert!(rig.executor.grow(&seen, &plain_layout(), &Default::default(), None).is_none());
+    assert!(rig.provisioner.grow(&seen, &plain_layout(), &Default::default(), None).is_none());
     assert_eq!(rig.at_rest().await, 1);
 }
 
@@ -357,7 +357,7 @@ async fn everybody_who_asks_while_the_first_volumes_grow_gets_a_fid_of_one_growt
     rig.clock.advance(std::time::Duration::from_secs(6));
     rig.beat(&rig.heartbeat(2, 20)).await.unwrap();
     for _ in 0..500 {
-        rig.executor.complete_creations().await;
+        rig.provisioner.complete_creations().await;
         if rig.fake.created.lock().len() == 7 {
             return;
         }
@@ -367,7 +367,7 @@ async fn everybody_who_asks_while_the_first_volumes_grow_gets_a_fid_of_one_growt
 }
 
 #[tokio::test]
-async fn without_room_the_error_says_what_to_do_and_a_new_server_is_all_it_takes() {
+async fn without_space_the_error_says_what_to_do_and_a_new_server_is_all_it_takes() {
     let rig = Rig::new().await;
     let problem = rig.assign("").await.unwrap_err();
     assert_eq!(problem.code, Code::NoWritableVolume);
@@ -435,7 +435,7 @@ fn elsewhere(rig: &Rig, n: u128, (data_center, rack): (&str, &str), slots: u32) 
 }
 
 #[tokio::test]
-async fn a_place_that_is_wished_for_gets_the_volumes_and_the_fids() {
+async fn a_place_that_is_asked_for_gets_the_volumes_and_the_fids() {
     let rig = Rig::new().await;
     assert_eq!(rig.assign("?rack=r1").await.unwrap_err().code, Code::NoWritableVolume);
     rig.beat(&elsewhere(&rig, 2, ("dc1", "r1"), 20)).await.unwrap();
@@ -542,7 +542,7 @@ async fn nobody_waits_when_all_volumes_become_nearly_full_at_once() {
 }
 
 #[tokio::test]
-async fn growth_ahead_of_need_that_found_no_room_uses_what_a_heartbeat_brings() {
+async fn growth_ahead_of_need_that_found_no_space_uses_what_a_heartbeat_brings() {
     let rig = Rig::new().await;
     rig.join(1).await;
     rig.assign("").await.unwrap();
@@ -595,13 +595,13 @@ async fn a_follower_that_lags_does_not_call_a_reported_volume_absent() {
 }
 
 #[tokio::test]
-async fn a_file_whose_size_is_told_goes_where_it_has_room() {
+async fn a_file_whose_size_is_told_goes_where_it_has_space() {
     let rig = Rig::new().await;
     rig.join(2).await;
     rig.assign("?writableVolumeCount=2").await.unwrap();
     rig.grown(2).await;
-    for (report, room) in rig.fake.created.lock().iter_mut().zip([100_000, 300_000]) {
-        report.size_bytes = LIMIT - room;
+    for (report, capacity) in rig.fake.created.lock().iter_mut().zip([100_000, 300_000]) {
+        report.size_bytes = LIMIT - capacity;
     }
     rig.beat(&rig.heartbeat(2, 2)).await.unwrap();
     rig.cluster.tick();
@@ -644,7 +644,7 @@ async fn volumes_whose_client_hung_up_are_made_all_the_same() {
         grown = rig.fetch("/vol/grow?count=1") => panic!("{grown:?}"),
         () = is_asked => rig.fake.joining.store(0, Ordering::SeqCst),
     }
-    rig.executor.complete_creations().await;
+    rig.provisioner.complete_creations().await;
     rig.grown(1).await;
 }
 
@@ -675,8 +675,8 @@ async fn a_follower_waits_for_a_volume_that_it_has_only_just_heard_of() {
     rig.join(20).await;
     rig.log.apply(&creation(""));
     let reported = Heartbeat { volumes: vec![report(1)], ..rig.heartbeat(2, 20) };
-    let (found, heard) = tokio::join!(rig.fetch("/dir/lookup?volumeId=1"), rig.beat(&reported));
-    heard.unwrap();
+    let (found, last_seen) = tokio::join!(rig.fetch("/dir/lookup?volumeId=1"), rig.beat(&reported));
+    last_seen.unwrap();
     assert_eq!(found.unwrap()["volumeId"], "1");
 }
 
@@ -688,8 +688,8 @@ async fn a_lookup_waits_for_a_member_that_is_readmitting_its_replica() {
     let own = dulse_shared::wire::ForeignVolume { is_own: true, ..foreign(1, "000") };
     rig.beat(&Heartbeat { foreign: vec![own], ..rig.heartbeat(2, 20) }).await.unwrap();
     let reported = Heartbeat { volumes: vec![report(1)], ..rig.heartbeat(3, 20) };
-    let (found, heard) = tokio::join!(rig.fetch("/dir/lookup?volumeId=1"), rig.beat(&reported));
-    heard.unwrap();
+    let (found, last_seen) = tokio::join!(rig.fetch("/dir/lookup?volumeId=1"), rig.beat(&reported));
+    last_seen.unwrap();
     assert_eq!(found.unwrap()["volumeId"], "1");
 }
 
@@ -702,8 +702,8 @@ async fn lookup_says_exactly_what_strict_clients_accept() {
     let location = json!({"url": rig.address, "publicUrl": "files.example:80"});
     let expected = json!({"volumeId": id, "locations": [location]});
     for query in [format!("volumeId={id}"), format!("volumeId={fid}"), format!("fileId={fid}")] {
-        let answer = rig.fetch(&format!("/dir/lookup?{query}")).await.unwrap();
-        assert_eq!(answer, expected, "{query}");
+        let response = rig.fetch(&format!("/dir/lookup?{query}")).await.unwrap();
+        assert_eq!(response, expected, "{query}");
     }
     let verbose = rig.fetch(&format!("/dir/lookup?volumeId={id}&verbose=true")).await.unwrap();
     assert_eq!(verbose["locations"][0]["dataCenter"], "DefaultDataCenter");
@@ -745,7 +745,7 @@ async fn a_fid_is_redirected_whatever_the_method_and_the_query_is_kept() {
 }
 
 #[tokio::test]
-async fn submit_passes_the_body_on_as_it_is_and_answers_where_it_went() {
+async fn submit_passes_the_body_on_as_it_is_and_responds_where_it_went() {
     let rig = Rig::new().await;
     rig.join(20).await;
     let body = "--b\r\nContent-Disposition: form-data; name=\"x\"; filename=\"a\"\r\n\r\nhello\r\n--b--\r\n";
@@ -842,29 +842,29 @@ async fn a_volume_server_of_another_cluster_is_refused_with_both_names() {
         assert!(problem.message.contains(&part), "{part} in {problem}");
     }
     let ours = Heartbeat { cluster: Some(cluster()), ..rig.heartbeat(1, 8) };
-    let answer = rig.beat(&ours).await.unwrap();
-    assert_eq!((answer.cluster, answer.acknowledged), (cluster(), 1));
-    assert_eq!(answer.volume_size_limit_bytes, LIMIT);
+    let response = rig.beat(&ours).await.unwrap();
+    assert_eq!((response.cluster, response.acknowledged), (cluster(), 1));
+    assert_eq!(response.volume_size_limit_bytes, LIMIT);
 }
 
 #[tokio::test]
-async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_copy_waits() {
+async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_replica_waits() {
     let rig = Rig::new().await;
     let with_foreign = |n, foreign| Heartbeat { foreign, ..heartbeat(n, vec![]) };
     let both = || vec![foreign(3, "001"), foreign(5, "000")];
-    let answer = rig.beat(&with_foreign(1, both())).await.unwrap();
-    let ids: Vec<u32> = answer.configs.iter().map(|config| config.id.as_u32()).collect();
+    let response = rig.beat(&with_foreign(1, both())).await.unwrap();
+    let ids: Vec<u32> = response.configs.iter().map(|config| config.id.as_u32()).collect();
     assert_eq!(ids, [3, 5]);
-    assert!(answer.configs.iter().all(|config| config.closed) && answer.refused.is_empty());
+    assert!(response.configs.iter().all(|config| config.closed) && response.refused.is_empty());
     let again = Heartbeat { seq: 2, since: 1, ..with_foreign(1, both()) };
     let again = rig.beat(&again).await.unwrap();
-    assert_eq!(again.configs, answer.configs, "told again until it reports them");
+    assert_eq!(again.configs, response.configs, "told again until it reports them");
     let mut other_kind = foreign(5, "000");
     other_kind.collection = "pics".parse().unwrap();
     let second = vec![foreign(3, "001"), other_kind];
-    let answer = rig.beat(&with_foreign(2, second)).await.unwrap();
-    assert!(answer.configs.is_empty());
-    let [copy, clash] = answer.refused.as_slice() else { panic!("{answer:?}") };
+    let response = rig.beat(&with_foreign(2, second)).await.unwrap();
+    assert!(response.configs.is_empty());
+    let [copy, clash] = response.refused.as_slice() else { panic!("{response:?}") };
     assert!(copy.reason.contains("`dulse export`"), "{}", copy.reason);
     for part in ["volume ID 5 is in use", "127.0.0.1:8081", "127.0.0.1:8082", "pics"] {
         assert!(clash.reason.contains(part), "{part} in {}", clash.reason);
@@ -873,8 +873,8 @@ async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_copy_wait
     assert_eq!(page["refused"].as_array().unwrap().len(), 2);
     // The server that was told to take it in has yet another one.
     let served = Heartbeat { foreign: vec![foreign(5, "000")], ..heartbeat(1, vec![report(5)]) };
-    let answer = rig.beat(&Heartbeat { seq: 3, ..served }).await.unwrap();
-    let [twin] = answer.refused.as_slice() else { panic!("{answer:?}") };
+    let response = rig.beat(&Heartbeat { seq: 3, ..served }).await.unwrap();
+    let [twin] = response.refused.as_slice() else { panic!("{response:?}") };
     assert!(twin.reason.contains("volume ID 5 is in use"), "{}", twin.reason);
     let ids = rig.cluster.log.read(|state| state.next_volume_id);
     assert_eq!(ids, 6, "new volumes go on above the admitted ones");
@@ -889,11 +889,11 @@ async fn a_newer_configuration_is_told_until_it_is_reported() {
     let mut behind = rig.heartbeat(2, 20);
     behind.volumes[0].epoch = dulse_shared::wire::Epoch(0);
     let id = behind.volumes[0].id;
-    let answer = rig.beat(&behind).await.unwrap();
-    let told: Vec<_> = answer.configs.iter().map(|config| config.id).collect();
+    let response = rig.beat(&behind).await.unwrap();
+    let told: Vec<_> = response.configs.iter().map(|config| config.id).collect();
     assert_eq!(told, [id]);
-    let answer = rig.beat(&rig.heartbeat(3, 20)).await.unwrap();
-    assert!(answer.configs.is_empty());
+    let response = rig.beat(&rig.heartbeat(3, 20)).await.unwrap();
+    assert!(response.configs.is_empty());
 }
 
 #[tokio::test]
@@ -959,7 +959,7 @@ async fn a_vacuum_is_asked_of_every_server_and_waited_for() {
 }
 
 #[tokio::test]
-async fn of_a_server_that_stops_answering_no_vacuum_is_claimed_to_be_done() {
+async fn of_a_server_that_stops_responding_no_vacuum_is_claimed_to_be_done() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.fake.looks.store(1, Ordering::SeqCst);
@@ -1051,7 +1051,7 @@ async fn the_page_escapes_what_servers_say_and_loads_nothing_from_elsewhere() {
 }
 
 #[tokio::test]
-async fn health_says_in_one_answer_who_leads_who_is_there_and_what_is_wrong() {
+async fn health_says_in_one_response_who_leads_who_is_there_and_what_is_wrong() {
     let rig = Rig::new().await;
     let health = rig.fetch("/cluster/health").await.unwrap();
     assert_eq!(health["verdict"], "unavailable");
@@ -1096,7 +1096,7 @@ async fn a_heartbeat_names_one_file_system_per_directory_or_none() {
         read(rig.cluster_port.clone().oneshot(request.unwrap()).await.unwrap()).await.unwrap();
         let stored = rig
             .cluster
-            .look(|_, topology| topology.server(server(1)).unwrap().file_systems.clone());
+            .read(|_, topology| topology.server(server(1)).unwrap().file_systems.clone());
         assert_eq!(stored, expected, "{query}");
     }
 }

@@ -36,7 +36,7 @@ pub(super) async fn vacuum(
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
     let garbage_threshold = threshold(&params)?;
     let request = StartVacuum { volume: None, garbage_threshold };
-    let servers: Vec<(String, String)> = state.cluster.look(|_, topology| {
+    let servers: Vec<(String, String)> = state.cluster.read(|_, topology| {
         topology.alive().map(|server| (server.url.clone(), server.cluster_url.clone())).collect()
     });
     let vacuums =

@@ -17,11 +17,11 @@ use super::{state::HttpState, status};
 use crate::{
     cluster::boards::NumberedEvent,
     cluster_state::ClusterState,
-    health::{Assessment, Health, Tolerance, disks, gravity},
+    health::{Assessment, Health, Tolerance, disks, severity},
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
     topology::{Topology, VolumeServer},
-    volume_layout::{Capacity, Layouts, Repairs, Standing},
+    volume_layout::{Capacity, Layouts, Repairs, VolumeStatus},
 };
 
 /// Events on the first page; another one has more.
@@ -166,11 +166,11 @@ pub(super) struct VolumeView {
 pub(super) async fn status_view(state: &HttpState) -> StatusView {
     let assessment = state.assessor.current().await;
     let (leadership, layouts) = (state.cluster.log.leadership(), state.cluster.layouts());
-    state.cluster.look(|agreed, topology| StatusView {
+    state.cluster.read(|replicated, topology| StatusView {
         version: status::VERSION,
-        cluster: agreed.cluster.map(|id| id.to_string()),
+        cluster: replicated.cluster.map(|id| id.to_string()),
         health: assessment.health.clone(),
-        information: Information::of(&assessment, agreed),
+        information: Information::of(&assessment, replicated),
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
@@ -178,10 +178,10 @@ pub(super) async fn status_view(state: &HttpState) -> StatusView {
         dir: state.dir.display().to_string(),
         volume_size_limit_bytes: layouts.volume_size_limit_bytes,
         default_replication: state.default_replication().to_string(),
-        capacity: sums(state, agreed, topology, &layouts, &assessment),
-        servers: server_views(agreed, topology, &state.cluster.clock),
+        capacity: sums(state, replicated, topology, &layouts, &assessment),
+        servers: server_views(replicated, topology, &state.cluster.clock),
         volumes: Vec::new(),
-        refused: refused(agreed, topology),
+        refused: refused(replicated, topology),
         contradictions: layouts.contradictions.iter().map(ToString::to_string).collect(),
         events: event_views(state, EVENTS_SHOWN),
     })
@@ -201,29 +201,29 @@ pub(super) fn event_views(state: &HttpState, most: usize) -> Vec<EventView> {
 /// The same without volumes, for frequent polling.
 pub(super) async fn health_view(state: &HttpState) -> HealthView {
     let assessment = state.assessor.current().await;
-    state.cluster.catch_up();
+    state.cluster.rebuild_if_stale();
     let leadership = state.cluster.log.leadership();
     let mut volumes = BTreeMap::new();
     for volume in state.cluster.layouts().volumes.values() {
-        *volumes.entry(volume.standing.word()).or_default() += 1;
+        *volumes.entry(volume.status.word()).or_default() += 1;
     }
-    state.cluster.look(|agreed, topology| HealthView {
+    state.cluster.read(|replicated, topology| HealthView {
         health: assessment.health.clone(),
-        information: Information::of(&assessment, agreed),
-        cluster: agreed.cluster,
+        information: Information::of(&assessment, replicated),
+        cluster: replicated.cluster,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
         masters: assessment.masters.clone(),
-        servers: server_views(agreed, topology, &state.cluster.clock),
+        servers: server_views(replicated, topology, &state.cluster.clock),
         volumes,
     })
 }
 
 impl Information {
-    fn of(assessment: &Assessment, agreed: &ClusterState) -> Self {
+    fn of(assessment: &Assessment, replicated: &ClusterState) -> Self {
         Self {
-            feature_level: agreed.feature_level,
+            feature_level: replicated.feature_level,
             notices: assessment.notices.clone(),
             s3: assessment.s3.clone(),
             erasure_coding: assessment.erasure_coding.clone(),
@@ -239,19 +239,19 @@ fn leader_address(leadership: &Leadership) -> String {
 
 fn sums(
     state: &HttpState,
-    agreed: &ClusterState,
+    replicated: &ClusterState,
     topology: &Topology,
     layouts: &Layouts,
     assessment: &Assessment,
 ) -> Sums {
     let reports: Vec<&VolumeReport> =
-        agreed.configs().filter_map(|config| topology.last_report_of(config)).collect();
+        replicated.configs().filter_map(|config| topology.last_report_of(config)).collect();
     let sum = |of: fn(&VolumeReport) -> u64| reports.iter().copied().map(of).sum();
     Sums {
         servers: topology.alive().count(),
         volumes: layouts.volumes.len(),
         left: layouts.capacity,
-        usable_bytes: Capacity::usable_bytes(agreed, topology, state.default_replication()),
+        usable_bytes: Capacity::usable_bytes(replicated, topology, state.default_replication()),
         live_needles: sum(|report| report.live_needles),
         live_bytes: sum(|report| report.live_bytes),
         garbage_bytes: sum(|report| report.garbage_bytes),
@@ -262,23 +262,23 @@ fn sums(
 }
 
 /// A server follows within a heartbeat, so it is seldom more than none.
-fn volumes_behind(server: &VolumeServer, agreed: &ClusterState) -> usize {
+fn volumes_behind(server: &VolumeServer, replicated: &ClusterState) -> usize {
     let is_behind = |report: &&VolumeReport| {
-        agreed.volumes.get(&report.id).is_some_and(|config| config.epoch > report.epoch)
+        replicated.volumes.get(&report.id).is_some_and(|config| config.epoch > report.epoch)
     };
     server.volumes.values().filter(is_behind).count()
 }
 
-fn plan_for(agreed: &ClusterState, server: ServerId, now_secs: u64) -> String {
-    let until_secs = agreed.awaited.get(&server).copied().unwrap_or(0);
+fn plan_for(replicated: &ClusterState, server: ServerId, now_secs: u64) -> String {
+    let until_secs = replicated.awaited.get(&server).copied().unwrap_or(0);
     match until_secs.saturating_sub(now_secs) {
-        _ if agreed.leaving.contains(&server) => "draining".to_owned(),
+        _ if replicated.leaving.contains(&server) => "draining".to_owned(),
         0 => String::new(),
         secs => format!("in maintenance for another {secs} s"),
     }
 }
 
-fn server_views(agreed: &ClusterState, topology: &Topology, clock: &Clock) -> Vec<ServerView> {
+fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -> Vec<ServerView> {
     let (now, now_secs) = (clock.boot(), clock.wall_secs());
     let view = |server: &VolumeServer| ServerView {
         id: server.id.to_string(),
@@ -296,16 +296,16 @@ fn server_views(agreed: &ClusterState, topology: &Topology, clock: &Clock) -> Ve
             (false, true) => "stopped",
             (false, false) => "gone",
         },
-        plan: plan_for(agreed, server.id, now_secs),
-        heard_secs_ago: now.since(server.heard).as_secs_f64(),
+        plan: plan_for(replicated, server.id, now_secs),
+        heard_secs_ago: now.since(server.last_seen).as_secs_f64(),
         volumes: server.volumes.len(),
         max_volumes: server.max_volumes(),
         free_slots: server.empty_slots(None),
-        volumes_behind: volumes_behind(server, agreed),
+        volumes_behind: volumes_behind(server, replicated),
         dirs: server.dirs.clone(),
     };
     let servers = topology.by_place(|server| {
-        let is_over = !server.is_alive && agreed.has_forgotten(server.id, server.incarnation);
+        let is_over = !server.is_alive && replicated.has_forgotten(server.id, server.incarnation);
         !server.url.is_empty() && !is_over
     });
     servers.into_iter().map(view).collect()
@@ -314,22 +314,29 @@ fn server_views(agreed: &ClusterState, topology: &Topology, clock: &Clock) -> Ve
 /// All volumes as of now.
 pub(super) fn all_volumes(state: &HttpState) -> Vec<VolumeView> {
     let layouts = state.cluster.layouts();
-    state.cluster.look(|agreed, topology| volume_views(agreed, topology, &layouts))
+    state.cluster.read(|replicated, topology| volume_views(replicated, topology, &layouts))
 }
 
-fn volume_views(agreed: &ClusterState, topology: &Topology, layouts: &Layouts) -> Vec<VolumeView> {
+fn volume_views(
+    replicated: &ClusterState,
+    topology: &Topology,
+    layouts: &Layouts,
+) -> Vec<VolumeView> {
     let view = |config: &VolumeConfig| volume_view(config, topology, layouts);
-    agreed.configs().map(view).collect()
+    replicated.configs().map(view).collect()
 }
 
 fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) -> VolumeView {
     // A volume committed since the layouts were built stands as one that nobody has reported yet.
-    let standing =
-        layouts.volumes.get(&config.id).map_or(Standing::NotThere, |volume| volume.standing);
+    let status =
+        layouts.volumes.get(&config.id).map_or(VolumeStatus::NotThere, |volume| volume.status);
     // A missing member makes a volume unavailable only if it is the last one.
-    let is_missed = matches!(standing, Standing::ServerGone | Standing::NotThere);
-    let effect =
-        if is_missed && topology.has_copy(config) { Standing::MissingCopies } else { standing };
+    let is_missed = matches!(status, VolumeStatus::ServerGone | VolumeStatus::NotThere);
+    let effect = if is_missed && topology.has_replica(config) {
+        VolumeStatus::MissingCopies
+    } else {
+        status
+    };
     let report = topology.last_report_of(config);
     VolumeView {
         id: config.id.as_u32(),
@@ -340,11 +347,11 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
         }),
         ttl: config.ttl.to_string(),
         disk: config.disk.0.clone(),
-        state: standing.word(),
+        state: status.word(),
         reason: reason_in_words(effect, config, topology),
-        shade: match gravity(effect) {
+        shade: match severity(effect) {
             Some((verdict, _)) => verdict.shade(),
-            None if standing == Standing::Writable => "good",
+            None if status == VolumeStatus::Writable => "good",
             None => "",
         },
         copies: topology.reports_of(config).count(),
@@ -359,19 +366,19 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
 }
 
 /// What the standing means, and what a member says about it.
-fn reason_in_words(standing: Standing, config: &VolumeConfig, topology: &Topology) -> String {
+fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
     match disks::reason_of(config, topology) {
-        Some(reason) => format!("{}; {reason}", standing.sentence()),
-        None => standing.sentence().to_owned(),
+        Some(reason) => format!("{}; {reason}", status.sentence()),
+        None => status.sentence().to_owned(),
     }
 }
 
-fn refused(agreed: &ClusterState, topology: &Topology) -> Vec<String> {
+fn refused(replicated: &ClusterState, topology: &Topology) -> Vec<String> {
     let foreign = topology
         .alive()
         .flat_map(|server| server.foreign.iter().map(move |foreign| (server, foreign)));
     let refused = foreign.filter_map(|(server, foreign)| {
-        match plan_admission(agreed, topology, server, foreign) {
+        match plan_admission(replicated, topology, server, foreign) {
             Admission::Refused(refused) => Some(refused.reason),
             Admission::Admit(_) | Admission::Admitted(_) => None,
         }

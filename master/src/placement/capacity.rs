@@ -11,7 +11,7 @@ use dulse_shared::{
     wire::{DirReport, DiskType, Incarnation},
 };
 
-use super::{LocationWish, PlacementError, pending::reserves_slot};
+use super::{LocationFilter, PlacementError, pending::reserves_slot};
 use crate::{
     cluster_state::ClusterState,
     topology::{Topology, VolumeServer, host_of},
@@ -22,7 +22,7 @@ pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
 
 /// A server that takes writes and has a disk of the kind that is asked for.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct ServerRoom {
+pub(crate) struct ServerCapacity {
     pub(crate) server: ServerId,
     pub(crate) incarnation: Incarnation,
     /// `host:port` of its public listener.
@@ -36,7 +36,7 @@ pub(crate) struct ServerRoom {
     /// Free bytes where they would go.
     pub(crate) free_bytes: u64,
     /// Bytes that one copy may have.
-    pub(crate) copy_bytes: u64,
+    pub(crate) new_replica_bytes: u64,
     /// The same for a lost replica or shard. Uploads have filled its old disk that far, so a new disk of the same
     /// size could otherwise not replace it.
     pub(crate) repair_bytes: u64,
@@ -46,7 +46,7 @@ pub(crate) struct ServerRoom {
     pub(crate) reclaim_bytes: u64,
 }
 
-impl ServerRoom {
+impl ServerCapacity {
     /// The machine it runs on: the host part of its address.
     pub(crate) fn host(&self) -> &str {
         host_of(&self.url)
@@ -59,14 +59,14 @@ impl ServerRoom {
     }
 
     /// Whether the first copy may go there.
-    pub(crate) fn fulfils(&self, wish: &LocationWish) -> bool {
-        wish.is_fulfilled_by(&self.data_center, &self.rack, &self.url)
+    pub(crate) fn matches(&self, location: &LocationFilter) -> bool {
+        location.matches(&self.data_center, &self.rack, &self.url)
     }
 
     /// Promises a slot and so many bytes.
     pub(crate) fn take_slot(&mut self, bytes: u64) {
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
-        self.copy_bytes = self.copy_bytes.saturating_sub(bytes);
+        self.new_replica_bytes = self.new_replica_bytes.saturating_sub(bytes);
         self.repair_bytes = self.repair_bytes.saturating_sub(bytes);
         self.repair_slots = self.repair_slots.saturating_sub(1);
         self.reclaim_bytes = self.reclaim_bytes.saturating_sub(bytes);
@@ -116,11 +116,11 @@ pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskTyp
 }
 
 /// The room of all servers with disks of this type; never an empty list.
-pub(crate) fn rooms(
+pub(crate) fn capacities(
     topology: &Topology,
     state: &ClusterState,
     disk: &DiskType,
-) -> Result<Vec<ServerRoom>, PlacementError> {
+) -> Result<Vec<ServerCapacity>, PlacementError> {
     let servers: Vec<_> = topology.alive().filter(|s| takes_volumes(state, s)).collect();
     if servers.is_empty() {
         return Err(PlacementError::NoServer);
@@ -129,10 +129,10 @@ pub(crate) fn rooms(
     let suited = servers.into_iter().filter(|server| has_disk(&server.dirs));
     let reserved = reserved_slots(topology, state, disk);
     let machines = machines_by_rack(topology, state, disk);
-    let room = |server: &VolumeServer| {
+    let capacity = |server: &VolumeServer| {
         let rack = (&*server.data_center, &*server.rack);
         let reserved = reserved.get(&server.id).copied().unwrap_or(0);
-        ServerRoom {
+        ServerCapacity {
             server: server.id,
             incarnation: server.incarnation,
             url: server.url.clone(),
@@ -141,17 +141,17 @@ pub(crate) fn rooms(
             rack_machines: machines.get(&rack).map_or(0, BTreeSet::len),
             free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
             free_bytes: server.free_bytes(disk),
-            copy_bytes: server.usable_bytes(disk, Work::Placement),
+            new_replica_bytes: server.usable_bytes(disk, Work::Placement),
             repair_bytes: server.usable_bytes(disk, Work::Upload),
             repair_slots: server.repair_slots(disk).saturating_sub(reserved),
             reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
         }
     };
-    let rooms: Vec<ServerRoom> = suited.map(room).collect();
-    if rooms.is_empty() {
+    let capacities: Vec<ServerCapacity> = suited.map(capacity).collect();
+    if capacities.is_empty() {
         return Err(PlacementError::NoSuchDisk(disk.0.clone()));
     }
-    Ok(rooms)
+    Ok(capacities)
 }
 
 /// The hosts of the servers with disks of this type that were neither drained nor forgotten.

@@ -15,7 +15,7 @@ use dulse_shared::{
 };
 use rand::{Rng, RngExt};
 
-use super::{LocationWish, PlacementError, ServerRoom};
+use super::{LocationFilter, PlacementError, ServerCapacity};
 use crate::topology::{VolumeServer, host_of};
 
 /// The servers of one volume, the one of the first copy first.
@@ -26,12 +26,12 @@ type RackName<'a> = (&'a str, &'a str);
 
 /// The servers with room, by where they stand, as places in the list of rooms.
 struct Sites<'a> {
-    rooms: &'a [ServerRoom],
+    capacities: &'a [ServerCapacity],
     racks: BTreeMap<RackName<'a>, Vec<usize>>,
 }
 
 /// Copies of a volume: each write waits for the slowest of them.
-const MAX_COPIES: usize = 5;
+const MAX_REPLICAS: usize = 5;
 /// Sets of servers that are drawn for a volume, of which the one that shares least with the others is
 /// taken: when a server is lost, volumes of others have to be left.
 const DRAWS: usize = 32;
@@ -39,9 +39,9 @@ const DRAWS: usize = 32;
 /// Refuses a replica placement with more copies than are kept.
 pub fn check_copies(placement: ReplicaPlacement) -> Result<(), String> {
     match placement.copies() {
-        ..=MAX_COPIES => Ok(()),
-        copies => Err(format!(
-            "replication {placement} requires {copies} replicas, but at most {MAX_COPIES} are \
+        ..=MAX_REPLICAS => Ok(()),
+        replicas => Err(format!(
+            "replication {placement} requires {replicas} replicas, but at most {MAX_REPLICAS} are \
              supported"
         )),
     }
@@ -51,15 +51,15 @@ pub fn check_copies(placement: ReplicaPlacement) -> Result<(), String> {
 /// runs out, at least one.
 pub(crate) fn place_volumes(
     placement: ReplicaPlacement,
-    wish: &LocationWish,
-    mut rooms: Vec<ServerRoom>,
+    location: &LocationFilter,
+    mut capacities: Vec<ServerCapacity>,
     count: usize,
     rng: &mut impl Rng,
 ) -> Result<Vec<Members>, PlacementError> {
     let mut placed = Vec::new();
     let mut sets: Vec<Vec<usize>> = Vec::new();
     while placed.len() < count.max(1) {
-        let drawn = (0..DRAWS).filter_map(|_| place_one(placement, wish, &rooms, rng));
+        let drawn = (0..DRAWS).filter_map(|_| place_one(placement, location, &capacities, rng));
         // Servers without which nothing could be written, then sets that are there already.
         let how_bad = |chosen: &Vec<usize>| {
             let has = |set: &&Vec<usize>, server: &usize| set.contains(server);
@@ -72,50 +72,55 @@ pub(crate) fn place_volumes(
         };
         sets.push(chosen.clone());
         let mut members = Members::with_capacity(chosen.len());
-        for room in chosen.into_iter().filter_map(|index| rooms.get_mut(index).map(take_slot)) {
-            members.push(room);
+        for capacity in
+            chosen.into_iter().filter_map(|index| capacities.get_mut(index).map(take_slot))
+        {
+            members.push(capacity);
         }
         placed.push(members);
     }
-    if placed.is_empty() { Err(obstacle(placement, wish, rooms, rng)) } else { Ok(placed) }
+    if placed.is_empty() { Err(obstacle(placement, location, capacities, rng)) } else { Ok(placed) }
 }
 
 /// Whether [`place_volumes`] would place a volume anywhere.
-pub(crate) fn can_place(placement: ReplicaPlacement, rooms: &[ServerRoom]) -> bool {
-    let sites = Sites::of(rooms);
+pub(crate) fn can_place(placement: ReplicaPlacement, capacities: &[ServerCapacity]) -> bool {
+    let sites = Sites::of(capacities);
     sites.racks.keys().any(|rack| sites.suffice(placement, *rack))
 }
 
 /// Why no volume can be placed.
 fn obstacle(
     placement: ReplicaPlacement,
-    wish: &LocationWish,
-    mut rooms: Vec<ServerRoom>,
+    location: &LocationFilter,
+    mut capacities: Vec<ServerCapacity>,
     rng: &mut impl Rng,
 ) -> PlacementError {
-    rooms.iter_mut().for_each(|room| room.rack_machines = 0);
-    match rooms.iter().any(|room| room.free_slots > 0 && room.fulfils(wish)) {
-        true if place_one(placement, wish, &rooms, rng).is_some() => {
+    capacities.iter_mut().for_each(|capacity| capacity.rack_machines = 0);
+    match capacities.iter().any(|capacity| capacity.free_slots > 0 && capacity.matches(location)) {
+        true if place_one(placement, location, &capacities, rng).is_some() => {
             PlacementError::TooFewMachines(placement)
         }
         true => PlacementError::TooClose(placement),
-        false if wish.is_none() => PlacementError::Full,
-        false => PlacementError::FullThere(wish.clone()),
+        false if location.is_none() => PlacementError::Full,
+        false => PlacementError::FullThere(location.clone()),
     }
 }
 
 /// The server for one more replica of this size, beside `others`. Its slot and its space are taken.
-pub(crate) fn place_copy(
+pub(crate) fn place_replica(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
-    rooms: &mut [ServerRoom],
+    capacities: &mut [ServerCapacity],
     bytes: u64,
-    can_take: impl Fn(&ServerRoom) -> bool,
+    can_take: impl Fn(&ServerCapacity) -> bool,
 ) -> Option<ServerId> {
-    let has_space = |room: &ServerRoom| room.free_slots > 0 && room.copy_bytes > bytes;
-    let room = choose_server(placement, others, rooms, |room| has_space(room) && can_take(room))?;
-    room.take_slot(bytes);
-    Some(room.server)
+    let has_space =
+        |capacity: &ServerCapacity| capacity.free_slots > 0 && capacity.new_replica_bytes > bytes;
+    let capacity = choose_server(placement, others, capacities, |capacity| {
+        has_space(capacity) && can_take(capacity)
+    })?;
+    capacity.take_slot(bytes);
+    Some(capacity.server)
 }
 
 /// Of the servers that the placement allows beside `others`, the one with the most free space. A machine
@@ -123,27 +128,27 @@ pub(crate) fn place_copy(
 pub(crate) fn choose_server<'a>(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
-    rooms: &'a mut [ServerRoom],
-    can_take: impl Fn(&ServerRoom) -> bool,
-) -> Option<&'a mut ServerRoom> {
+    capacities: &'a mut [ServerCapacity],
+    can_take: impl Fn(&ServerCapacity) -> bool,
+) -> Option<&'a mut ServerCapacity> {
     let racks: Vec<RackName<'_>> =
         others.iter().map(|server| (&*server.data_center, &*server.rack)).collect();
-    let fits = |room: &ServerRoom| {
+    let fits = |capacity: &ServerCapacity| {
         let mut racks = racks.clone();
-        racks.push((&room.data_center, &room.rack));
+        racks.push((&capacity.data_center, &capacity.rack));
         let shares_machine = others.iter().any(|other| {
             (&other.data_center, &other.rack, host_of(&other.url))
-                == (&room.data_center, &room.rack, room.host())
+                == (&capacity.data_center, &capacity.rack, capacity.host())
         });
-        !(shares_machine && room.separates_machines(placement))
+        !(shares_machine && capacity.separates_machines(placement))
             && racks.iter().any(|main| is_allowed(placement, *main, &racks))
     };
-    let is_alone = |room: &ServerRoom| {
+    let is_alone = |capacity: &ServerCapacity| {
         let mut machines = others.iter().map(|server| host_of(&server.url));
-        machines.all(|machine| machine != room.host())
+        machines.all(|machine| machine != capacity.host())
     };
-    let rooms = rooms.iter_mut().filter(|room| can_take(room) && fits(room));
-    rooms.max_by_key(|room| (is_alone(room), room.free_bytes))
+    let capacities = capacities.iter_mut().filter(|capacity| can_take(capacity) && fits(capacity));
+    capacities.max_by_key(|capacity| (is_alone(capacity), capacity.free_bytes))
 }
 
 /// Whether copies in these racks break no rule of the placement, if most belong in `main`.
@@ -165,28 +170,28 @@ fn is_allowed(placement: ReplicaPlacement, main: RackName<'_>, racks: &[RackName
 }
 
 /// How much a new volume will take nobody knows: it counts so that the next one goes elsewhere.
-fn take_slot(room: &mut ServerRoom) -> (ServerId, Incarnation) {
-    room.take_slot(room.free_bytes / 8);
-    (room.server, room.incarnation)
+fn take_slot(capacity: &mut ServerCapacity) -> (ServerId, Incarnation) {
+    capacity.take_slot(capacity.free_bytes / 8);
+    (capacity.server, capacity.incarnation)
 }
 
 /// The places in `rooms` of one volume's servers.
 fn place_one(
     placement: ReplicaPlacement,
-    wish: &LocationWish,
-    rooms: &[ServerRoom],
+    location: &LocationFilter,
+    capacities: &[ServerCapacity],
     rng: &mut impl Rng,
 ) -> Option<Vec<usize>> {
-    let sites = Sites::of(rooms);
-    let mut choice = Choice { rooms, chosen: Vec::with_capacity(placement.copies()), rng };
-    let first = choice.draw(&main_candidates(placement, wish, rooms, &sites))?;
-    let main = rooms.get(first)?;
+    let sites = Sites::of(capacities);
+    let mut choice = Choice { capacities, chosen: Vec::with_capacity(placement.copies()), rng };
+    let first = choice.draw(&main_candidates(placement, location, capacities, &sites))?;
+    let main = capacities.get(first)?;
     let everywhere: Vec<usize> = sites.racks.values().flatten().copied().collect();
-    let of = |is_of: &dyn Fn(&ServerRoom) -> bool| -> Vec<usize> {
-        everywhere.iter().copied().filter(|i| rooms.get(*i).is_some_and(is_of)).collect()
+    let of = |is_of: &dyn Fn(&ServerCapacity) -> bool| -> Vec<usize> {
+        everywhere.iter().copied().filter(|i| capacities.get(*i).is_some_and(is_of)).collect()
     };
-    let is_here = |room: &ServerRoom| room.data_center == main.data_center;
-    let fail_together = |a: &ServerRoom, b: &ServerRoom| {
+    let is_here = |capacity: &ServerCapacity| capacity.data_center == main.data_center;
+    let fail_together = |a: &ServerCapacity, b: &ServerCapacity| {
         failure_domain(placement, a) == failure_domain(placement, b)
     };
     let beside = of(&|r| is_here(r) && r.rack == main.rack && !fail_together(r, main));
@@ -194,50 +199,56 @@ fn place_one(
     let other_racks = of(&|r| is_here(r) && r.rack != main.rack);
     choice.draw_apart(other_racks, placement.other_racks(), |a, b| a.rack == b.rack)?;
     let other_centers = of(&|r| !is_here(r));
-    let is_same_center = |a: &ServerRoom, b: &ServerRoom| a.data_center == b.data_center;
+    let is_same_center = |a: &ServerCapacity, b: &ServerCapacity| a.data_center == b.data_center;
     choice.draw_apart(other_centers, placement.other_data_centers(), is_same_center)?;
     Some(choice.chosen)
 }
 
 /// What two copies in one rack must not share: the machine, or else the server.
-fn failure_domain(placement: ReplicaPlacement, room: &ServerRoom) -> (&str, Option<ServerId>) {
-    (room.host(), (!room.separates_machines(placement)).then_some(room.server))
+fn failure_domain(
+    placement: ReplicaPlacement,
+    capacity: &ServerCapacity,
+) -> (&str, Option<ServerId>) {
+    (capacity.host(), (!capacity.separates_machines(placement)).then_some(capacity.server))
 }
 
 /// Where the first copy may go. Racks in which all copies can be on machines of their own are
 /// preferred, or else those with most machines.
 fn main_candidates(
     placement: ReplicaPlacement,
-    wish: &LocationWish,
-    rooms: &[ServerRoom],
+    location: &LocationFilter,
+    capacities: &[ServerCapacity],
     sites: &Sites<'_>,
 ) -> Vec<usize> {
     let mut best = (0, Vec::new());
     let suited = sites.racks.iter().filter(|(rack, _)| sites.suffice(placement, **rack));
     for (_, servers) in suited {
         let hosts: BTreeSet<&str> =
-            servers.iter().filter_map(|i| Some(rooms.get(*i)?.host())).collect();
+            servers.iter().filter_map(|i| Some(capacities.get(*i)?.host())).collect();
         let machines = hosts.len().min(usize::from(placement.same_rack()) + 1);
-        let wished = servers.iter().filter(|i| rooms.get(**i).is_some_and(|r| r.fulfils(wish)));
-        let wished: Vec<usize> = wished.copied().collect();
-        if wished.is_empty() || machines < best.0 {
+        let matching =
+            servers.iter().filter(|i| capacities.get(**i).is_some_and(|r| r.matches(location)));
+        let matching: Vec<usize> = matching.copied().collect();
+        if matching.is_empty() || machines < best.0 {
             continue;
         }
         if machines > best.0 {
             best = (machines, Vec::new());
         }
-        best.1.extend(wished);
+        best.1.extend(matching);
     }
     best.1
 }
 
 impl<'a> Sites<'a> {
-    fn of(rooms: &'a [ServerRoom]) -> Self {
+    fn of(capacities: &'a [ServerCapacity]) -> Self {
         let mut racks: BTreeMap<RackName<'a>, Vec<usize>> = BTreeMap::new();
-        for (index, room) in rooms.iter().enumerate().filter(|(_, room)| room.free_slots > 0) {
-            racks.entry((&room.data_center, &room.rack)).or_default().push(index);
+        for (index, capacity) in
+            capacities.iter().enumerate().filter(|(_, capacity)| capacity.free_slots > 0)
+        {
+            racks.entry((&capacity.data_center, &capacity.rack)).or_default().push(index);
         }
-        Self { rooms, racks }
+        Self { capacities, racks }
     }
 
     /// Whether every rule of the placement can be kept if the first copy is in this rack.
@@ -245,8 +256,9 @@ impl<'a> Sites<'a> {
         let centers: BTreeSet<&str> = self.racks.keys().map(|(center, _)| *center).collect();
         let racks = self.racks.keys().filter(|(center, _)| *center == rack.0).count();
         let servers = self.racks.get(&rack).into_iter().flatten();
-        let servers = servers.filter_map(|index| self.rooms.get(*index));
-        let domains: BTreeSet<_> = servers.map(|room| failure_domain(placement, room)).collect();
+        let servers = servers.filter_map(|index| self.capacities.get(*index));
+        let domains: BTreeSet<_> =
+            servers.map(|capacity| failure_domain(placement, capacity)).collect();
         centers.len() > usize::from(placement.other_data_centers())
             && racks > usize::from(placement.other_racks())
             && domains.len() > usize::from(placement.same_rack())
@@ -255,7 +267,7 @@ impl<'a> Sites<'a> {
 
 /// What was drawn so far for one volume.
 struct Choice<'a, R> {
-    rooms: &'a [ServerRoom],
+    capacities: &'a [ServerCapacity],
     chosen: Vec<usize>,
     rng: &'a mut R,
 }
@@ -266,13 +278,13 @@ impl<R: Rng> Choice<'_, R> {
         &mut self,
         mut pool: Vec<usize>,
         count: u8,
-        is_same_place: impl Fn(&ServerRoom, &ServerRoom) -> bool,
+        is_same_place: impl Fn(&ServerCapacity, &ServerCapacity) -> bool,
     ) -> Option<()> {
         for _ in 0..count {
             let drawn = self.draw(&pool)?;
-            let taken = self.rooms.get(drawn)?;
+            let taken = self.capacities.get(drawn)?;
             pool.retain(|index| {
-                self.rooms.get(*index).is_some_and(|room| !is_same_place(room, taken))
+                self.capacities.get(*index).is_some_and(|capacity| !is_same_place(capacity, taken))
             });
         }
         Some(())
@@ -280,7 +292,7 @@ impl<R: Rng> Choice<'_, R> {
 
     /// Draws one server: of machines without a copy if there are any.
     fn draw(&mut self, pool: &[usize]) -> Option<usize> {
-        let host = |index: usize| self.rooms.get(index).map(ServerRoom::host);
+        let host = |index: usize| self.capacities.get(index).map(ServerCapacity::host);
         let is_used = |index: usize| self.chosen.iter().any(|used| host(*used) == host(index));
         let fresh: Vec<usize> = pool.iter().copied().filter(|index| !is_used(*index)).collect();
         let pool = if fresh.is_empty() { pool } else { &fresh };
@@ -291,7 +303,8 @@ impl<R: Rng> Choice<'_, R> {
 
     /// Every one can be drawn, even one that claims to have no bytes.
     fn draw_by_free_bytes(&mut self, pool: &[usize]) -> Option<usize> {
-        let bytes = |index: &usize| self.rooms.get(*index).map_or(0, |room| room.free_bytes);
+        let bytes =
+            |index: &usize| self.capacities.get(*index).map_or(0, |capacity| capacity.free_bytes);
         let weight = |index: &usize| u128::from(bytes(index)).saturating_add(1);
         let total: u128 = pool.iter().map(weight).sum();
         if total == 0 {

@@ -2,7 +2,7 @@
 
 use dulse_shared::id::ReplicaPlacement;
 
-use super::LocationWish;
+use super::LocationFilter;
 
 /// Why no volume can be placed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -25,7 +25,7 @@ pub(crate) enum PlacementError {
         "no writable volumes: every volume server with {0} is full; add one there, free disk \
          space, or request a different location"
     )]
-    FullThere(LocationWish),
+    FullThere(LocationFilter),
     /// There is room, but not apart enough.
     #[error(
         "no writable volumes: replication {0} needs {need}, all with free capacity; add servers, \

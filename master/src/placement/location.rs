@@ -9,31 +9,31 @@ use serde::{Deserialize, Serialize};
 /// Names that have to match; what is not named may be anything.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct LocationWish {
+pub(crate) struct LocationFilter {
     pub(crate) data_center: Option<String>,
     pub(crate) rack: Option<String>,
     /// The volume server, as `host:port` of its public listener.
     pub(crate) data_node: Option<String>,
 }
 
-impl LocationWish {
+impl LocationFilter {
     /// Whether any place will do.
     pub(crate) fn is_none(&self) -> bool {
         *self == Self::default()
     }
 
     /// Whether a server that stands there is as wished.
-    pub(crate) fn is_fulfilled_by(&self, data_center: &str, rack: &str, url: &str) -> bool {
-        let fulfils =
+    pub(crate) fn matches(&self, data_center: &str, rack: &str, url: &str) -> bool {
+        let matches =
             |wanted: &Option<String>, place: &str| wanted.as_deref().is_none_or(|w| w == place);
-        fulfils(&self.data_center, data_center)
-            && fulfils(&self.rack, rack)
-            && fulfils(&self.data_node, url)
+        matches(&self.data_center, data_center)
+            && matches(&self.rack, rack)
+            && matches(&self.data_node, url)
     }
 }
 
 /// As the parameters that say so: `dataCenter=dc1 and rack=r1`.
-impl fmt::Display for LocationWish {
+impl fmt::Display for LocationFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = [
             ("dataCenter", &self.data_center),

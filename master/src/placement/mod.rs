@@ -11,17 +11,17 @@ mod pending;
 mod targets;
 
 pub(crate) use capacity::{
-    MIN_VOLUME_SPACE_BYTES, ServerRoom, default_disk, is_forgotten, rooms, takes_volumes,
+    MIN_VOLUME_SPACE_BYTES, ServerCapacity, capacities, default_disk, is_forgotten, takes_volumes,
 };
 pub use choice::check_copies;
-pub(crate) use choice::{can_place, choose_server, place_copy, place_volumes};
+pub(crate) use choice::{can_place, choose_server, place_replica, place_volumes};
 pub(crate) use error::PlacementError;
-pub(crate) use location::LocationWish;
+pub(crate) use location::LocationFilter;
 pub(crate) use pending::is_to_be_created;
 #[cfg(test)]
 pub(crate) use pending::reserves_slot;
-pub(crate) use targets::CopyRooms;
-pub use targets::Room;
+pub use targets::ReplicaTarget;
+pub(crate) use targets::TargetFinder;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -7,20 +7,20 @@ use dulse_shared::{
     wire::{DiskType, VolumeConfig, VolumeState},
 };
 
-use super::{ServerRoom, choose_server, place_copy, rooms};
+use super::{ServerCapacity, capacities, choose_server, place_replica};
 use crate::{
     cluster_state::{ClusterState, Move},
     topology::{Topology, VolumeServer, replica_bytes},
 };
 
 /// Copies that a server is given at a time: the first are whole soon, the others wait for their turn.
-const COPIES_AT_ONCE: usize = 2;
+const TRANSFERS_AT_ONCE: usize = 2;
 /// Allows five replicas in one rack, or in as many racks of one data center.
 const ANY_RACKS: ReplicaPlacement = ReplicaPlacement::from_byte(44);
 
 /// Where a copy can be made instead of one that is missing.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Room {
+pub enum ReplicaTarget {
     /// It is not time yet: who is missing may come back.
     Later,
     /// Not for now: those with room are given other copies first, or an operator said that who is missing
@@ -33,31 +33,31 @@ pub enum Room {
 }
 
 /// The room that is left; what is found is taken.
-pub(crate) struct CopyRooms<'a> {
+pub(crate) struct TargetFinder<'a> {
     state: &'a ClusterState,
     topology: &'a Topology,
-    by_disk: HashMap<DiskType, Vec<ServerRoom>>,
+    by_disk: HashMap<DiskType, Vec<ServerCapacity>>,
     /// Copies that each server is being given.
-    taking: HashMap<ServerId, usize>,
+    transfers: HashMap<ServerId, usize>,
 }
 
-impl<'a> CopyRooms<'a> {
+impl<'a> TargetFinder<'a> {
     /// What is left beside the copies that volumes among `broken` are being given.
     pub(crate) fn new(
         state: &'a ClusterState,
         topology: &'a Topology,
-        broken: impl Iterator<Item = &'a VolumeConfig>,
+        degraded: impl Iterator<Item = &'a VolumeConfig>,
     ) -> Self {
-        let mut taking = HashMap::new();
-        for config in broken {
+        let mut transfers = HashMap::new();
+        for config in degraded {
             if let VolumeState::Repairing { target } = config.state
-                && topology.has_copy(config)
+                && topology.has_replica(config)
                 && !config.has_stubs()
             {
-                *taking.entry(target).or_default() += 1;
+                *transfers.entry(target).or_default() += 1;
             }
         }
-        Self { state, topology, by_disk: HashMap::new(), taking }
+        Self { state, topology, by_disk: HashMap::new(), transfers }
     }
 
     /// Takes the space for all the replicas that a volume would lack under `placement`. Whether they fit.
@@ -68,14 +68,15 @@ impl<'a> CopyRooms<'a> {
         bytes: u64,
     ) -> bool {
         let Self { state, topology, by_disk, .. } = self;
-        let find = || rooms(topology, state, &config.disk).unwrap_or_default();
-        let rooms = by_disk.entry(config.disk.clone()).or_insert_with(find);
+        let find = || capacities(topology, state, &config.disk).unwrap_or_default();
+        let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
         let members = config.members.iter().filter_map(|member| topology.server(member.server));
         let mut servers: Vec<&VolumeServer> = members.collect();
         while servers.len() < placement.copies() {
-            let is_other =
-                |room: &ServerRoom| servers.iter().all(|server| server.id != room.server);
-            let placed = place_copy(placement, &servers, rooms, bytes, is_other);
+            let is_other = |capacity: &ServerCapacity| {
+                servers.iter().all(|server| server.id != capacity.server)
+            };
+            let placed = place_replica(placement, &servers, capacities, bytes, is_other);
             let Some(server) = placed.and_then(|id| topology.server(id)) else { return false };
             servers.push(server);
         }
@@ -84,7 +85,7 @@ impl<'a> CopyRooms<'a> {
 
     /// Whether any server could take another replica of a volume, now or after its present copies.
     pub(crate) fn has_target(&mut self, config: &VolumeConfig) -> bool {
-        self.find(config, None, |_| false) != Room::Nowhere
+        self.find(config, None, |_| false) != ReplicaTarget::Nowhere
     }
 
     /// A server for another copy of a volume, of those that did not refuse it lately: the one that a copy is
@@ -94,22 +95,25 @@ impl<'a> CopyRooms<'a> {
         config: &VolumeConfig,
         moved: Option<&Move>,
         has_refused: impl Fn(ServerId) -> bool,
-    ) -> Room {
-        let Self { state, topology, by_disk, taking } = self;
-        let find = || rooms(topology, state, &config.disk).unwrap_or_default();
-        let rooms = by_disk.entry(config.disk.clone()).or_insert_with(find);
+    ) -> ReplicaTarget {
+        let Self { state, topology, by_disk, transfers } = self;
+        let find = || capacities(topology, state, &config.disk).unwrap_or_default();
+        let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
         let holders: Vec<ServerId> = config.holders().map(|member| member.server).collect();
-        let can_take = |room: &ServerRoom| {
+        let can_take = |capacity: &ServerCapacity| {
             // Files that are there already may be all that is left of something.
             let has_files = || {
-                topology.server(room.server).is_none_or(|server| {
+                topology.server(capacity.server).is_none_or(|server| {
                     server.volumes.contains_key(&config.id) || server.has_unusable_files(config.id)
                 })
             };
             // The source of a move that has not ended yet could never join.
-            let is_meant = moved.is_none_or(|moved| moved.to == room.server)
-                && !state.is_leaving(config.id, room.server);
-            is_meant && !holders.contains(&room.server) && !has_refused(room.server) && !has_files()
+            let is_meant = moved.is_none_or(|moved| moved.to == capacity.server)
+                && !state.is_leaving(config.id, capacity.server);
+            is_meant
+                && !holders.contains(&capacity.server)
+                && !has_refused(capacity.server)
+                && !has_files()
         };
         let reports = topology.reports_of(config);
         let (mut servers, sizes): (Vec<&VolumeServer>, Vec<u64>) =
@@ -120,28 +124,29 @@ impl<'a> CopyRooms<'a> {
         });
         let bytes = sizes.into_iter().max().unwrap_or(0);
         if config.has_stubs() {
-            let stub = place_stub(config, &servers, rooms, bytes, &can_take);
-            return stub.map_or(Room::Nowhere, Room::On);
+            let stub = place_stub(config, &servers, capacities, bytes, &can_take);
+            return stub.map_or(ReplicaTarget::Nowhere, ReplicaTarget::On);
         }
-        let is_free =
-            |room: &ServerRoom| taking.get(&room.server).is_none_or(|n| *n < COPIES_AT_ONCE);
-        let is_lost = topology.reports_of(config).count() < config.log_copies();
-        let mut place = |may_take: &dyn Fn(&ServerRoom) -> bool| {
-            if !is_lost {
-                return place_copy(config.placement, &servers, rooms, bytes, may_take);
-            }
-            let fits = |room: &ServerRoom| {
-                room.repair_slots > 0 && room.repair_bytes > bytes && may_take(room)
-            };
-            let room = choose_server(config.placement, &servers, rooms, fits)?;
-            room.take_slot(bytes);
-            Some(room.server)
+        let is_free = |capacity: &ServerCapacity| {
+            transfers.get(&capacity.server).is_none_or(|n| *n < TRANSFERS_AT_ONCE)
         };
-        if let Some(server) = place(&|room| can_take(room) && is_free(room)) {
-            *taking.entry(server).or_default() += 1;
-            return Room::On(server);
+        let is_lost = topology.reports_of(config).count() < config.log_copies();
+        let mut place = |may_take: &dyn Fn(&ServerCapacity) -> bool| {
+            if !is_lost {
+                return place_replica(config.placement, &servers, capacities, bytes, may_take);
+            }
+            let fits = |capacity: &ServerCapacity| {
+                capacity.repair_slots > 0 && capacity.repair_bytes > bytes && may_take(capacity)
+            };
+            let capacity = choose_server(config.placement, &servers, capacities, fits)?;
+            capacity.take_slot(bytes);
+            Some(capacity.server)
+        };
+        if let Some(server) = place(&|capacity| can_take(capacity) && is_free(capacity)) {
+            *transfers.entry(server).or_default() += 1;
+            return ReplicaTarget::On(server);
         }
-        if place(&can_take).is_some() { Room::Busy } else { Room::Nowhere }
+        if place(&can_take).is_some() { ReplicaTarget::Busy } else { ReplicaTarget::Nowhere }
     }
 }
 
@@ -151,15 +156,18 @@ impl<'a> CopyRooms<'a> {
 fn place_stub(
     config: &VolumeConfig,
     others: &[&VolumeServer],
-    rooms: &mut [ServerRoom],
+    capacities: &mut [ServerCapacity],
     bytes: u64,
-    can_take: &dyn Fn(&ServerRoom) -> bool,
+    can_take: &dyn Fn(&ServerCapacity) -> bool,
 ) -> Option<ServerId> {
     let racks: BTreeSet<&str> = others.iter().map(|server| &*server.rack).collect();
     let needs_rack = racks.len() <= config.placement.other_racks().into();
-    let fits = |room: &ServerRoom| can_take(room) && !(needs_rack && racks.contains(&*room.rack));
-    let room =
-        choose_server(ANY_RACKS, others, rooms, |room| room.reclaim_bytes > bytes && fits(room))?;
-    room.take_slot(bytes);
-    Some(room.server)
+    let fits = |capacity: &ServerCapacity| {
+        can_take(capacity) && !(needs_rack && racks.contains(&*capacity.rack))
+    };
+    let capacity = choose_server(ANY_RACKS, others, capacities, |capacity| {
+        capacity.reclaim_bytes > bytes && fits(capacity)
+    })?;
+    capacity.take_slot(bytes);
+    Some(capacity.server)
 }

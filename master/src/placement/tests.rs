@@ -18,19 +18,20 @@ use crate::{
 
 /// Whether these servers keep the rules of a replica placement, read off its definition. The first
 /// one counts as the main copy; the others may come in any order.
-pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerRoom]) -> bool {
+pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
     let Some((main, others)) = members.split_first() else {
         return false;
     };
-    let servers: BTreeSet<ServerId> = members.iter().map(|room| room.server).collect();
-    let is_here = |room: &&&ServerRoom| room.data_center == main.data_center;
-    let (here, away): (Vec<&&ServerRoom>, Vec<_>) = others.iter().partition(is_here);
-    let is_beside = |room: &&&ServerRoom| room.rack == main.rack;
-    let (beside, apart): (Vec<&&ServerRoom>, Vec<_>) = here.into_iter().partition(is_beside);
-    let racks: BTreeSet<&str> = apart.iter().map(|room| room.rack.as_str()).collect();
-    let centers: BTreeSet<&str> = away.iter().map(|room| room.data_center.as_str()).collect();
+    let servers: BTreeSet<ServerId> = members.iter().map(|capacity| capacity.server).collect();
+    let is_here = |capacity: &&&ServerCapacity| capacity.data_center == main.data_center;
+    let (here, away): (Vec<&&ServerCapacity>, Vec<_>) = others.iter().partition(is_here);
+    let is_beside = |capacity: &&&ServerCapacity| capacity.rack == main.rack;
+    let (beside, apart): (Vec<&&ServerCapacity>, Vec<_>) = here.into_iter().partition(is_beside);
+    let racks: BTreeSet<&str> = apart.iter().map(|capacity| capacity.rack.as_str()).collect();
+    let centers: BTreeSet<&str> =
+        away.iter().map(|capacity| capacity.data_center.as_str()).collect();
     let hosts: BTreeSet<&str> =
-        beside.iter().map(|room| room.host()).chain([main.host()]).collect();
+        beside.iter().map(|capacity| capacity.host()).chain([main.host()]).collect();
     servers.len() == placement.copies()
         && (hosts.len() > beside.len() || main.rack_machines <= beside.len())
         && members.len() == placement.copies()
@@ -42,12 +43,13 @@ pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerRoom]) 
 }
 
 /// Every way to pick `count` of the rooms with free slots, the main one first.
-fn every_choice(rooms: &[ServerRoom], count: usize) -> Vec<Vec<&ServerRoom>> {
-    let roomy: Vec<&ServerRoom> = rooms.iter().filter(|room| room.free_slots > 0).collect();
+fn every_choice(capacities: &[ServerCapacity], count: usize) -> Vec<Vec<&ServerCapacity>> {
+    let with_space: Vec<&ServerCapacity> =
+        capacities.iter().filter(|capacity| capacity.free_slots > 0).collect();
     let mut choices = Vec::new();
-    for main in &roomy {
-        let others: Vec<&ServerRoom> =
-            roomy.iter().copied().filter(|room| room.server != main.server).collect();
+    for main in &with_space {
+        let others: Vec<&ServerCapacity> =
+            with_space.iter().copied().filter(|capacity| capacity.server != main.server).collect();
         for mask in 0_u32..1 << others.len() {
             if mask.count_ones() as usize + 1 == count {
                 let picked = (0..others.len()).filter(|bit| mask >> bit & 1 == 1);
@@ -58,12 +60,12 @@ fn every_choice(rooms: &[ServerRoom], count: usize) -> Vec<Vec<&ServerRoom>> {
     choices
 }
 
-fn machines(members: &[&ServerRoom]) -> usize {
-    members.iter().map(|room| room.host()).collect::<BTreeSet<_>>().len()
+fn machines(members: &[&ServerCapacity]) -> usize {
+    members.iter().map(|capacity| capacity.host()).collect::<BTreeSet<_>>().len()
 }
 
-pub(crate) fn room(server: u128, place: (&str, &str), free_slots: u64) -> ServerRoom {
-    ServerRoom {
+pub(crate) fn capacity(server: u128, place: (&str, &str), free_slots: u64) -> ServerCapacity {
+    ServerCapacity {
         server: ServerId::from(server),
         incarnation: Incarnation(1),
         url: format!("host{server}:8080"),
@@ -72,7 +74,7 @@ pub(crate) fn room(server: u128, place: (&str, &str), free_slots: u64) -> Server
         rack_machines: 1,
         free_slots,
         free_bytes: free_slots << 30,
-        copy_bytes: free_slots << 30,
+        new_replica_bytes: free_slots << 30,
         repair_bytes: free_slots << 30,
         repair_slots: free_slots,
         reclaim_bytes: free_slots << 30,
@@ -80,22 +82,23 @@ pub(crate) fn room(server: u128, place: (&str, &str), free_slots: u64) -> Server
 }
 
 /// Up to nine servers; a machine stands in one rack and may run several of them.
-fn drawn_rooms(rng: &mut SmallRng) -> Vec<ServerRoom> {
+fn drawn_capacities(rng: &mut SmallRng) -> Vec<ServerCapacity> {
     let (centers, racks) = (rng.random_range(1..4), rng.random_range(1..4));
     let servers = rng.random_range(1..10);
-    let rooms = (1..=servers).map(|n| {
+    let capacities = (1..=servers).map(|n| {
         let host: u32 = rng.random_range(0..8);
         let (center, rack) = (format!("dc{}", host % centers), format!("r{}", host / 2 % racks));
         let url = format!("host{host}:{n}");
-        ServerRoom { url, ..room(n, (&center, &rack), rng.random_range(0..3)) }
+        ServerCapacity { url, ..capacity(n, (&center, &rack), rng.random_range(0..3)) }
     });
-    let rooms: Vec<ServerRoom> = rooms.collect();
-    let counted = |room: &ServerRoom| {
-        let is_beside = |r: &&ServerRoom| r.data_center == room.data_center && r.rack == room.rack;
-        let rack: Vec<&ServerRoom> = rooms.iter().filter(is_beside).collect();
-        ServerRoom { rack_machines: machines(&rack), ..room.clone() }
+    let capacities: Vec<ServerCapacity> = capacities.collect();
+    let counted = |capacity: &ServerCapacity| {
+        let is_beside =
+            |r: &&ServerCapacity| r.data_center == capacity.data_center && r.rack == capacity.rack;
+        let rack: Vec<&ServerCapacity> = capacities.iter().filter(is_beside).collect();
+        ServerCapacity { rack_machines: machines(&rack), ..capacity.clone() }
     };
-    rooms.iter().map(counted).collect()
+    capacities.iter().map(counted).collect()
 }
 
 fn drawn_placement(rng: &mut SmallRng) -> ReplicaPlacement {
@@ -103,23 +106,28 @@ fn drawn_placement(rng: &mut SmallRng) -> ReplicaPlacement {
     ReplicaPlacement::from_byte(digit(rng) * 100 + digit(rng) * 10 + digit(rng))
 }
 
-fn drawn_wish(rooms: &[ServerRoom], rng: &mut SmallRng) -> LocationWish {
-    let wished = &rooms[rng.random_range(0..rooms.len())];
+fn drawn_location(capacities: &[ServerCapacity], rng: &mut SmallRng) -> LocationFilter {
+    let matching = &capacities[rng.random_range(0..capacities.len())];
     let mut some = |name: &str| rng.random_bool(0.2).then(|| name.to_owned());
-    LocationWish {
-        data_center: some(&wished.data_center),
-        rack: some(&wished.rack),
-        data_node: some(&wished.url),
+    LocationFilter {
+        data_center: some(&matching.data_center),
+        rack: some(&matching.rack),
+        data_node: some(&matching.url),
     }
 }
 
 /// Whether an error says what is missing: room, room where it is wished, or distance.
-pub(crate) fn is_right(error: &PlacementError, rooms: &[ServerRoom], wish: &LocationWish) -> bool {
-    let has_room = rooms.iter().any(|room| room.free_slots > 0 && room.fulfils(wish));
+pub(crate) fn is_right(
+    error: &PlacementError,
+    capacities: &[ServerCapacity],
+    location: &LocationFilter,
+) -> bool {
+    let has_capacity =
+        capacities.iter().any(|capacity| capacity.free_slots > 0 && capacity.matches(location));
     match error {
-        PlacementError::TooClose(_) | PlacementError::TooFewMachines(_) => has_room,
-        PlacementError::Full => !has_room && wish.is_none(),
-        PlacementError::FullThere(there) => !has_room && there == wish,
+        PlacementError::TooClose(_) | PlacementError::TooFewMachines(_) => has_capacity,
+        PlacementError::Full => !has_capacity && location.is_none(),
+        PlacementError::FullThere(there) => !has_capacity && there == location,
         _ => false,
     }
 }
@@ -129,29 +137,33 @@ fn a_placement_is_found_exactly_when_one_exists() {
     let (mut found, mut short) = (0, 0);
     for seed in 0..4000 {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let rooms = drawn_rooms(&mut rng);
-        let (placement, wish) = (drawn_placement(&mut rng), drawn_wish(&rooms, &mut rng));
-        let choices = every_choice(&rooms, placement.copies());
-        let is_right = |members: &Vec<&ServerRoom>| {
-            keeps_rules(placement, members) && members[0].fulfils(&wish)
+        let capacities = drawn_capacities(&mut rng);
+        let (placement, location) =
+            (drawn_placement(&mut rng), drawn_location(&capacities, &mut rng));
+        let choices = every_choice(&capacities, placement.copies());
+        let is_right = |members: &Vec<&ServerCapacity>| {
+            keeps_rules(placement, members) && members[0].matches(&location)
         };
         let most_machines = choices.iter().filter(|c| is_right(c)).map(|c| machines(c)).max();
-        let context = format!("seed {seed}, {placement} with {wish:?} in {rooms:#?}");
-        match place_volumes(placement, &wish, rooms.clone(), 1, &mut rng) {
+        let context = format!("seed {seed}, {placement} with {location:?} in {capacities:#?}");
+        match place_volumes(placement, &location, capacities.clone(), 1, &mut rng) {
             Ok(placed) => {
                 found += 1;
                 let of = |(server, _): &(ServerId, _)| {
-                    rooms.iter().find(|room| room.server == *server).unwrap()
+                    capacities.iter().find(|capacity| capacity.server == *server).unwrap()
                 };
-                let members: Vec<&ServerRoom> = placed[0].iter().map(of).collect();
+                let members: Vec<&ServerCapacity> = placed[0].iter().map(of).collect();
                 assert!(is_right(&members), "{context}");
-                assert!(members.iter().all(|room| room.free_slots > 0), "{context}");
+                assert!(members.iter().all(|capacity| capacity.free_slots > 0), "{context}");
                 assert_eq!(Some(machines(&members)), most_machines, "{context}");
             }
             Err(error) => {
                 short += 1;
                 assert_eq!(most_machines, None, "{context}");
-                assert!(super::tests::is_right(&error, &rooms, &wish), "{error}; {context}");
+                assert!(
+                    super::tests::is_right(&error, &capacities, &location),
+                    "{error}; {context}"
+                );
             }
         }
     }
@@ -160,18 +172,20 @@ fn a_placement_is_found_exactly_when_one_exists() {
 
 #[test]
 fn several_volumes_take_their_slots_until_none_is_left() {
-    let nowhere = LocationWish::default();
+    let nowhere = LocationFilter::default();
     for seed in 0..200 {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let rooms = drawn_rooms(&mut rng);
+        let capacities = drawn_capacities(&mut rng);
         let placement = drawn_placement(&mut rng);
-        let Ok(placed) = place_volumes(placement, &nowhere, rooms.clone(), 50, &mut rng) else {
+        let Ok(placed) = place_volumes(placement, &nowhere, capacities.clone(), 50, &mut rng)
+        else {
             continue;
         };
-        let mut left = rooms;
+        let mut left = capacities;
         for member in placed.iter().flatten() {
-            let room = left.iter_mut().find(|room| room.server == member.0).unwrap();
-            room.free_slots = room.free_slots.checked_sub(1).expect("no slot is given twice");
+            let capacity = left.iter_mut().find(|capacity| capacity.server == member.0).unwrap();
+            capacity.free_slots =
+                capacity.free_slots.checked_sub(1).expect("no slot is given twice");
         }
         assert!(place_volumes(placement, &nowhere, left, 1, &mut rng).is_err(), "seed {seed}");
     }
@@ -179,11 +193,12 @@ fn several_volumes_take_their_slots_until_none_is_left() {
 
 #[test]
 fn servers_are_drawn_in_proportion_to_their_free_bytes() {
-    let rooms = [room(1, ("dc", "r"), 3), room(2, ("dc", "r"), 1)];
+    let capacities = [capacity(1, ("dc", "r"), 3), capacity(2, ("dc", "r"), 1)];
     let firsts = (0..4000).filter(|seed| {
         let mut rng = SmallRng::seed_from_u64(*seed);
-        let wish = LocationWish::default();
-        let placed = place_volumes("000".parse().unwrap(), &wish, rooms.to_vec(), 1, &mut rng);
+        let location = LocationFilter::default();
+        let placed =
+            place_volumes("000".parse().unwrap(), &location, capacities.to_vec(), 1, &mut rng);
         placed.unwrap()[0][0].0 == ServerId::from(1)
     });
     let share = firsts.count();
@@ -192,10 +207,10 @@ fn servers_are_drawn_in_proportion_to_their_free_bytes() {
 
 #[test]
 fn an_error_says_what_the_replication_needs() {
-    let rooms = [room(1, ("dc1", "r1"), 1), room(2, ("dc1", "r1"), 2)];
+    let capacities = [capacity(1, ("dc1", "r1"), 1), capacity(2, ("dc1", "r1"), 2)];
     let mut rng = SmallRng::seed_from_u64(1);
-    let wish = LocationWish::default();
-    let placed = place_volumes("102".parse().unwrap(), &wish, rooms.to_vec(), 1, &mut rng);
+    let location = LocationFilter::default();
+    let placed = place_volumes("102".parse().unwrap(), &location, capacities.to_vec(), 1, &mut rng);
     assert_eq!(
         placed.unwrap_err().to_string(),
         "no writable volumes: replication 102 needs 3 volume servers in one rack, one in each of \
@@ -215,11 +230,16 @@ fn replicas_share_no_machine_while_the_other_one_is_down_unless_it_is_forgotten(
     topology.declare_dead(server(3), run);
     let placement = "001".parse().unwrap();
     let place = |state: &ClusterState| {
-        let mut rooms = rooms(&topology, state, &DiskType::default()).unwrap();
-        let (wish, mut rng) = (LocationWish::default(), SmallRng::seed_from_u64(1));
-        let new = place_volumes(placement, &wish, rooms.clone(), 1, &mut rng).map(drop);
+        let mut capacities = capacities(&topology, state, &DiskType::default()).unwrap();
+        let (location, mut rng) = (LocationFilter::default(), SmallRng::seed_from_u64(1));
+        let new = place_volumes(placement, &location, capacities.clone(), 1, &mut rng).map(drop);
         let first = [topology.server(server(1)).unwrap()];
-        (new, place_copy(placement, &first, &mut rooms, 0, |room| room.server != server(1)))
+        (
+            new,
+            place_replica(placement, &first, &mut capacities, 0, |capacity| {
+                capacity.server != server(1)
+            }),
+        )
     };
     assert_eq!(place(&state), (Err(PlacementError::TooFewMachines(placement)), None));
     state.apply(&Command::ForgetServer { server: server(3), run });
@@ -228,12 +248,16 @@ fn replicas_share_no_machine_while_the_other_one_is_down_unless_it_is_forgotten(
 
 #[test]
 fn another_machine_comes_before_another_process_of_the_same() {
-    let on = |host: &str, n| ServerRoom { url: format!("{host}:{n}"), ..room(n, ("dc", "r"), 1) };
-    let rooms = [on("a", 1), on("a", 2), on("b", 3)];
+    let on = |host: &str, n| ServerCapacity {
+        url: format!("{host}:{n}"),
+        ..capacity(n, ("dc", "r"), 1)
+    };
+    let capacities = [on("a", 1), on("a", 2), on("b", 3)];
     for seed in 0..100 {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let wish = LocationWish::default();
-        let placed = place_volumes("001".parse().unwrap(), &wish, rooms.to_vec(), 1, &mut rng);
+        let location = LocationFilter::default();
+        let placed =
+            place_volumes("001".parse().unwrap(), &location, capacities.to_vec(), 1, &mut rng);
         assert!(placed.unwrap()[0].contains(&(ServerId::from(3), Incarnation(1))), "seed {seed}");
     }
 }

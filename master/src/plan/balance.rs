@@ -9,8 +9,8 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::{ClusterState, Move},
-    placement::{CopyRooms, Room, takes_volumes},
-    topology::{Topology, has_sound_copy},
+    placement::{ReplicaTarget, TargetFinder, takes_volumes},
+    topology::{Topology, has_healthy_replica},
 };
 
 /// Servers are evenly full when they differ by less than this part of their disks.
@@ -24,7 +24,7 @@ pub(crate) struct Load {
     pub(crate) used_bytes: u64,
     total_bytes: u64,
     /// The copies there that can go, and their bytes, the largest first.
-    copies: Vec<(VolumeId, u64)>,
+    replicas: Vec<(VolumeId, u64)>,
 }
 
 impl Load {
@@ -46,12 +46,12 @@ pub(crate) fn plan_moves(
 ) -> Vec<(VolumeId, Move)> {
     let disks = topology.alive().flat_map(|server| &server.dirs).map(|dir| &dir.disk);
     let disks: BTreeSet<&DiskType> = disks.collect();
-    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let mut moves = Vec::new();
     for disk in disks {
         let mut loads = loads(state, topology, disk, shard_bytes);
         while moves.len() < MAX_MOVES
-            && let Some(next) = next_move(state, &mut rooms, &mut loads)
+            && let Some(next) = next_move(state, &mut finder, &mut loads)
         {
             moves.push(next);
         }
@@ -78,18 +78,18 @@ pub(crate) fn loads(
             };
             state.volume(id).is_some_and(is_here)
                 && !state.moves.contains_key(&id)
-                && has_sound_copy(server, id)
+                && has_healthy_replica(server, id)
         };
         let replica_bytes: u64 = reports.clone().map(|report| report.size_bytes).sum();
         let used_bytes = replica_bytes + shard_bytes.get(&server.id).unwrap_or(&0);
-        let mut copies: Vec<(VolumeId, u64)> = reports
+        let mut replicas: Vec<(VolumeId, u64)> = reports
             .filter(|report| can_go(report.id))
             .map(|report| (report.id, report.size_bytes))
             .collect();
-        copies.sort_unstable_by_key(|(id, bytes)| (std::cmp::Reverse(*bytes), *id));
+        replicas.sort_unstable_by_key(|(id, bytes)| (std::cmp::Reverse(*bytes), *id));
         let dirs = server.dirs.iter().filter(|dir| dir.disk == *disk);
         let total_bytes = dirs.map(|dir| dir.total_bytes).sum();
-        Load { server: server.id, used_bytes, total_bytes, copies }
+        Load { server: server.id, used_bytes, total_bytes, replicas }
     });
     load.collect()
 }
@@ -98,13 +98,13 @@ pub(crate) fn loads(
 /// fullest if there is none.
 fn next_move(
     state: &ClusterState,
-    rooms: &mut CopyRooms<'_>,
+    finder: &mut TargetFinder<'_>,
     loads: &mut [Load],
 ) -> Option<(VolumeId, Move)> {
     loads.sort_by(|one, other| one.fullness().total_cmp(&other.fullness()));
     let mut left = loads;
     while let Some((fullest, others)) = left.split_last_mut() {
-        if let Some(next) = others.iter_mut().find_map(|to| move_one(state, rooms, fullest, to)) {
+        if let Some(next) = others.iter_mut().find_map(|to| move_one(state, finder, fullest, to)) {
             return Some(next);
         }
         left = others;
@@ -114,7 +114,7 @@ fn next_move(
 
 fn move_one(
     state: &ClusterState,
-    rooms: &mut CopyRooms<'_>,
+    finder: &mut TargetFinder<'_>,
     from: &mut Load,
     to: &mut Load,
 ) -> Option<(VolumeId, Move)> {
@@ -126,10 +126,12 @@ fn move_one(
         let is_fuller =
             to.part(to.used_bytes + bytes) > from.part(from.used_bytes.saturating_sub(*bytes));
         let config = state.volume(*id).filter(|_| !is_fuller && *bytes > 0);
-        config.is_some_and(|config| rooms.find(config, Some(&moved), |_| false) != Room::Nowhere)
+        config.is_some_and(|config| {
+            finder.find(config, Some(&moved), |_| false) != ReplicaTarget::Nowhere
+        })
     };
-    let at = from.copies.iter().position(fits)?;
-    let (id, bytes) = from.copies.remove(at);
+    let at = from.replicas.iter().position(fits)?;
+    let (id, bytes) = from.replicas.remove(at);
     from.used_bytes -= bytes;
     to.used_bytes += bytes;
     Some((id, moved))
@@ -168,12 +170,12 @@ mod tests {
             let reports = (first..)
                 .zip(*volumes)
                 .map(|(id, gb)| VolumeReport { size_bytes: gb * GB, ..report(id) });
-            let mut heard = heartbeat(n, reports.collect());
+            let mut last_seen = heartbeat(n, reports.collect());
             let used: u64 = volumes.iter().sum();
-            heard.dirs = vec![dir(100, 0)];
-            heard.dirs[0].free_bytes = (100 - used) * GB;
-            heard.dirs[0].total_bytes = 100 * GB;
-            topology.receive(heard, BootTime::default()).unwrap();
+            last_seen.dirs = vec![dir(100, 0)];
+            last_seen.dirs[0].free_bytes = (100 - used) * GB;
+            last_seen.dirs[0].total_bytes = 100 * GB;
+            topology.receive(last_seen, BootTime::default()).unwrap();
             sizes.extend(*volumes);
         }
         let large = (1..).zip(&sizes).filter(|(_, gb)| **gb == 70);

@@ -25,7 +25,7 @@ pub(crate) struct Creation {
 }
 
 /// Volumes that every member has made, and of which that is not noted.
-pub(crate) fn plan_notes(state: &ClusterState, topology: &Topology) -> Vec<VolumeId> {
+pub(crate) fn fully_created(state: &ClusterState, topology: &Topology) -> Vec<VolumeId> {
     let unmade = state.unmade.iter().filter_map(|id| state.volume(*id));
     let made = unmade.filter(|c| topology.reports_of(c).count() == c.members.len());
     made.map(|config| config.id).collect()
@@ -73,7 +73,7 @@ pub(crate) fn creations_of(
 pub(crate) fn plan_creations(
     state: &ClusterState,
     topology: &Topology,
-    is_open: impl Fn(&Creation) -> bool,
+    is_ready: impl Fn(&Creation) -> bool,
     limit: usize,
 ) -> Vec<Creation> {
     let has_all_dirs = |creation: &Creation| {
@@ -82,7 +82,7 @@ pub(crate) fn plan_creations(
     };
     let unmade = state.unmade.iter().filter_map(|id| state.volume(*id));
     let creations = unmade.flat_map(|config| creations_of(state, config, topology));
-    creations.filter(has_all_dirs).filter(is_open).take(limit).collect()
+    creations.filter(has_all_dirs).filter(is_ready).take(limit).collect()
 }
 
 #[cfg(test)]
@@ -99,7 +99,7 @@ mod tests {
         testing::{heartbeat, plain_layout, report, server, volume},
     };
 
-    fn agreed_and_heard(heartbeats: &[Heartbeat]) -> (ClusterState, Topology) {
+    fn state_and_topology(heartbeats: &[Heartbeat]) -> (ClusterState, Topology) {
         let key = plain_layout();
         let mut state = ClusterState::default();
         state.apply(&Command::CreateVolumes {
@@ -117,12 +117,12 @@ mod tests {
     }
 
     fn planned(heartbeats: &[Heartbeat]) -> usize {
-        let (state, topology) = agreed_and_heard(heartbeats);
+        let (state, topology) = state_and_topology(heartbeats);
         plan_creations(&state, &topology, |_| true, 9).len()
     }
 
     fn reserved(heartbeat: Heartbeat) -> bool {
-        let (state, topology) = agreed_and_heard(&[heartbeat]);
+        let (state, topology) = state_and_topology(&[heartbeat]);
         reserves_slot(&state, &state.volumes[&volume(1)], topology.server(server(1)).unwrap())
     }
 
@@ -146,14 +146,14 @@ mod tests {
         for interrupted in [&without, &restarted] {
             assert_eq!(planned(std::slice::from_ref(interrupted)), 1, "it was never made");
         }
-        let (mut state, topology) = agreed_and_heard(&[heartbeat(1, vec![report(1)])]);
-        let volumes = plan_notes(&state, &topology);
+        let (mut state, topology) = state_and_topology(&[heartbeat(1, vec![report(1)])]);
+        let volumes = fully_created(&state, &topology);
         assert_eq!(
             (&volumes[..], plan_creations(&state, &topology, |_| true, 9).len()),
             (&[volume(1)][..], 0)
         );
         state.apply(&Command::NoteMade { volumes });
-        let (_, topology) = agreed_and_heard(std::slice::from_ref(&restarted));
+        let (_, topology) = state_and_topology(std::slice::from_ref(&restarted));
         assert_eq!(plan_creations(&state, &topology, |_| true, 9).len(), 0, "it was made once");
 
         let mut dirs = restarted.dirs.clone();

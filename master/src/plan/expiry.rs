@@ -56,7 +56,7 @@ mod tests {
     };
 
     /// Volume 1 with the ttl of an hour on servers 1 and 2.
-    fn two_copies() -> ClusterState {
+    fn two_replicas() -> ClusterState {
         let mut state = ClusterState::default();
         state.apply(&Command::CreateVolumes {
             collection: Collection::default(),
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_volume_is_deleted_when_every_member_says_that_it_has_expired() {
-        let state = two_copies();
+        let state = two_replicas();
         let planned = plan_deletions(&state, &topology(&[expired(), expired()]));
         assert_eq!(planned, [Deletion { id: volume(1), epoch: Epoch(1) }]);
         for condition in [Condition::Writable, Condition::Failed, Condition::Damaged] {
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_volume_of_which_nobody_speaks_is_not_deleted() {
-        let mut state = two_copies();
+        let mut state = two_replicas();
         for config in state.volumes.values_mut() {
             Arc::make_mut(config).members.clear();
         }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn a_volume_without_a_ttl_is_deleted_only_if_it_was_never_written() {
-        let mut state = two_copies();
+        let mut state = two_replicas();
         for config in state.volumes.values_mut() {
             Arc::make_mut(config).ttl = Ttl::NONE;
         }

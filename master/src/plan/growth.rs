@@ -13,18 +13,18 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::ClusterState,
-    placement::{LocationWish, takes_volumes},
+    placement::{LocationFilter, takes_volumes},
     topology::{Topology, VolumeServer},
-    volume_layout::{Stock, Writable},
+    volume_layout::{VolumeCounts, Writable},
 };
 
 /// A layout of which some volumes are nearly full has so many others at least.
-const FEW_ROOMY: usize = 2;
+const MIN_WITH_SPACE: usize = 2;
 /// A layout with more volumes that are not nearly full grows no further for fids that nobody has
 /// used yet: twice what the first growth makes.
-const ENOUGH_ROOMY: usize = 14;
+const ENOUGH_WITH_SPACE: usize = 14;
 /// Volumes made at a time when somebody says how many.
-pub(crate) const MAX_ASKED: usize = 1_000;
+pub(crate) const MAX_REQUESTED: usize = 1_000;
 
 /// How urgently a layout needs volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,10 +37,10 @@ pub(crate) enum Need {
 }
 
 /// Whether a layout with these writable volumes needs more.
-pub(crate) fn need_of(stock: Stock) -> Need {
-    match (stock.volumes, stock.volumes.saturating_sub(stock.crowded)) {
+pub(crate) fn need_of(counts: VolumeCounts) -> Need {
+    match (counts.volumes, counts.volumes.saturating_sub(counts.nearly_full)) {
         (0, _) => Need::Now,
-        (all, roomy) if roomy < all && roomy < FEW_ROOMY => Need::Soon,
+        (all, with_space) if with_space < all && with_space < MIN_WITH_SPACE => Need::Soon,
         _ => Need::None,
     }
 }
@@ -48,15 +48,15 @@ pub(crate) fn need_of(stock: Stock) -> Need {
 /// The same, counting what was assigned and is not reported yet.
 pub(crate) fn expected_need_of(
     writable: &Writable,
-    stock: Stock,
+    counts: VolumeCounts,
     expected_bytes: &dyn Fn(VolumeId) -> u64,
 ) -> Need {
-    let roomy = stock.volumes.saturating_sub(stock.crowded);
-    if need_of(stock) != Need::None || roomy > ENOUGH_ROOMY {
-        return need_of(stock);
+    let with_space = counts.volumes.saturating_sub(counts.nearly_full);
+    if need_of(counts) != Need::None || with_space > ENOUGH_WITH_SPACE {
+        return need_of(counts);
     }
-    let by_then = writable.volumes().filter(|v| expected_bytes(v.id) >= v.until_crowded_bytes);
-    need_of(Stock { crowded: by_then.count(), ..stock })
+    let by_then = writable.volumes().filter(|v| expected_bytes(v.id) >= v.until_nearly_full_bytes);
+    need_of(VolumeCounts { nearly_full: by_then.count(), ..counts })
 }
 
 /// How many volumes are created at a time, if so many of the servers that they may be on have room: as many
@@ -64,11 +64,11 @@ pub(crate) fn expected_need_of(
 pub(crate) fn volumes_to_grow(
     placement: ReplicaPlacement,
     servers: usize,
-    asked: Option<usize>,
+    requested: Option<usize>,
 ) -> usize {
     let spare = servers.saturating_sub(placement.copies());
-    match asked.filter(|count| *count > 0) {
-        Some(count) => count.min(MAX_ASKED),
+    match requested.filter(|count| *count > 0) {
+        Some(count) => count.min(MAX_REQUESTED),
         None if spare == 0 => 1,
         None => servers.div_ceil(spare),
     }
@@ -81,13 +81,13 @@ pub(crate) fn idle_server<'a>(
     topology: &'a Topology,
     writable: &Writable,
     disk: &DiskType,
-    wish: &LocationWish,
+    location: &LocationFilter,
 ) -> Option<&'a VolumeServer> {
     let used = writable.servers();
     let idle = topology.alive().filter(|server| {
         takes_volumes(state, server)
             && server.empty_slots(Some(disk)) > 0
-            && wish.is_fulfilled_by(&server.data_center, &server.rack, &server.url)
+            && location.matches(&server.data_center, &server.rack, &server.url)
             && !used.contains(&server.id)
     });
     idle.max_by_key(|server| server.free_bytes(disk))
@@ -116,32 +116,36 @@ mod tests {
     use super::*;
     use crate::{
         testing::{heartbeat, place, server, volume},
-        volume_layout::{DiskId, Place, RoomyVolume},
+        volume_layout::{DiskId, ServerLocation, WritableVolume},
     };
 
-    const fn stock(volumes: usize, crowded: usize) -> Stock {
-        Stock { volumes, crowded }
+    const fn counts(volumes: usize, nearly_full: usize) -> VolumeCounts {
+        VolumeCounts { volumes, nearly_full }
     }
 
     #[test]
-    fn a_layout_grows_at_once_when_empty_and_ahead_when_few_have_room() {
-        assert_eq!(need_of(stock(0, 0)), Need::Now);
-        assert_eq!(need_of(stock(1, 0)), Need::None);
-        assert_eq!(need_of(stock(1, 1)), Need::Soon);
-        assert_eq!(need_of(stock(7, 6)), Need::Soon);
-        assert_eq!(need_of(stock(7, 7)), Need::Soon);
-        assert_eq!(need_of(stock(7, 5)), Need::None);
-        assert_eq!(need_of(stock(2, 0)), Need::None);
+    fn a_layout_grows_at_once_when_empty_and_ahead_when_few_have_space() {
+        assert_eq!(need_of(counts(0, 0)), Need::Now);
+        assert_eq!(need_of(counts(1, 0)), Need::None);
+        assert_eq!(need_of(counts(1, 1)), Need::Soon);
+        assert_eq!(need_of(counts(7, 6)), Need::Soon);
+        assert_eq!(need_of(counts(7, 7)), Need::Soon);
+        assert_eq!(need_of(counts(7, 5)), Need::None);
+        assert_eq!(need_of(counts(2, 0)), Need::None);
     }
 
     #[test]
     fn what_is_expected_counts_until_there_are_many_volumes() {
         let need = |volumes: u32, expected: &dyn Fn(VolumeId) -> u64| {
-            let roomy = |n| RoomyVolume { id: volume(n), room_bytes: 100, until_crowded_bytes: 90 };
+            let with_space = |n| WritableVolume {
+                id: volume(n),
+                remaining_bytes: 100,
+                until_nearly_full_bytes: 90,
+            };
             let disk = DiskId { server: server(1), device: 0 };
-            let writable = Writable::of((1..=volumes).map(|n| (roomy(n), disk, place(1))));
-            let stock = writable.stock(&Default::default());
-            expected_need_of(&writable, stock, expected)
+            let writable = Writable::of((1..=volumes).map(|n| (with_space(n), disk, place(1))));
+            let counts = writable.counts(&Default::default());
+            expected_need_of(&writable, counts, expected)
         };
         assert_eq!(need(7, &|_| 89), Need::None);
         assert_eq!(need(7, &|_| 90), Need::Soon);
@@ -151,16 +155,16 @@ mod tests {
         assert_eq!(need(15, &|_| 90), Need::None, "they may come to nothing");
     }
 
-    fn grown(placement: &str, servers: usize, asked: Option<usize>) -> usize {
-        volumes_to_grow(placement.parse().unwrap(), servers, asked)
+    fn grown(placement: &str, servers: usize, requested: Option<usize>) -> usize {
+        volumes_to_grow(placement.parse().unwrap(), servers, requested)
     }
 
     #[test]
     fn a_layout_begins_with_few_volumes_unless_somebody_says_how_many() {
         assert_eq!([0, 1, 2, 3, 9].map(|servers| grown("000", servers, None)), [1, 1, 2, 2, 2]);
         assert_eq!([1, 2, 3, 4, 9].map(|servers| grown("001", servers, None)), [1, 1, 3, 2, 2]);
-        let counts = [0, 1, 9, 9_000].map(|asked| grown("000", 1, Some(asked)));
-        assert_eq!(counts, [1, 1, 9, MAX_ASKED]);
+        let counts = [0, 1, 9, 9_000].map(|requested| grown("000", 1, Some(requested)));
+        assert_eq!(counts, [1, 1, 9, MAX_REQUESTED]);
     }
     #[test]
     fn a_server_without_a_volume_of_a_layout_is_found_unless_it_leaves() {
@@ -169,15 +173,17 @@ mod tests {
             topology.receive(heartbeat(n, vec![]), BootTime::default()).unwrap();
         }
         let on = |servers: &[u128]| {
-            let roomy = RoomyVolume { id: volume(1), room_bytes: 1, until_crowded_bytes: 1 };
+            let with_space =
+                WritableVolume { id: volume(1), remaining_bytes: 1, until_nearly_full_bytes: 1 };
             Writable::of(servers.iter().map(|n| {
-                let place = Place { server: server(*n), ..(*place(1)).clone() };
-                (roomy, DiskId { server: server(*n), device: 0 }, Arc::new(place))
+                let place = ServerLocation { server: server(*n), ..(*place(1)).clone() };
+                (with_space, DiskId { server: server(*n), device: 0 }, Arc::new(place))
             }))
         };
         let idle = |state: &ClusterState, servers: &[u128]| {
-            let wish = LocationWish::default();
-            let found = idle_server(state, &topology, &on(servers), &DiskType::default(), &wish);
+            let location = LocationFilter::default();
+            let found =
+                idle_server(state, &topology, &on(servers), &DiskType::default(), &location);
             found.map(|found| found.id)
         };
         let mut state = ClusterState::default();

@@ -9,8 +9,8 @@ use rand::Rng;
 use crate::{
     cluster_state::{ClusterState, Command},
     placement::{
-        LocationWish, MIN_VOLUME_SPACE_BYTES, PlacementError, ServerRoom, can_place, place_volumes,
-        rooms,
+        LocationFilter, MIN_VOLUME_SPACE_BYTES, PlacementError, ServerCapacity, can_place,
+        capacities, place_volumes,
     },
     topology::Topology,
     volume_layout::LayoutKey,
@@ -50,7 +50,7 @@ impl From<GrowthError> for Problem {
 /// One growth of a layout.
 pub(crate) struct Growth<'a> {
     pub(crate) key: &'a LayoutKey,
-    pub(crate) wish: &'a LocationWish,
+    pub(crate) location: &'a LocationFilter,
     /// Servers that recently failed to create a volume.
     pub(crate) failing: &'a HashSet<Member>,
 }
@@ -64,15 +64,15 @@ impl Growth<'_> {
         count: impl Fn(usize) -> usize,
         rng: &mut impl Rng,
     ) -> Result<Command, GrowthError> {
-        let Self { key, wish, .. } = *self;
-        let all = rooms(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
-        let working: Vec<ServerRoom> =
-            all.iter().filter(|room| !self.is_failing(room)).cloned().collect();
-        let servers = match wish.is_none() {
-            true => working.iter().filter(|room| room.free_slots > 0).count(),
+        let Self { key, location, .. } = *self;
+        let all = capacities(topology, state, &key.disk).map_err(GrowthError::NoServers)?;
+        let working: Vec<ServerCapacity> =
+            all.iter().filter(|capacity| !self.is_failing(capacity)).cloned().collect();
+        let servers = match location.is_none() {
+            true => working.iter().filter(|capacity| capacity.free_slots > 0).count(),
             false => 1,
         };
-        let members = place_volumes(key.placement, wish, working, count(servers), rng)
+        let members = place_volumes(key.placement, location, working, count(servers), rng)
             .map_err(|error| self.diagnose(error, all))?;
         Ok(Command::CreateVolumes {
             collection: key.collection.clone(),
@@ -83,34 +83,37 @@ impl Growth<'_> {
         })
     }
 
-    fn is_failing(&self, room: &ServerRoom) -> bool {
-        self.failing.contains(&Member { server: room.server, run: room.incarnation })
+    fn is_failing(&self, capacity: &ServerCapacity) -> bool {
+        self.failing.contains(&Member { server: capacity.server, run: capacity.incarnation })
     }
 
     /// Lifts one limit after the other, until a volume could be placed.
-    fn diagnose(&self, error: PlacementError, mut rooms: Vec<ServerRoom>) -> GrowthError {
-        let is_placeable = |rooms: &[ServerRoom]| {
-            can_place(self.key.placement, rooms)
-                && rooms.iter().any(|room| room.free_slots > 0 && room.fulfils(self.wish))
+    fn diagnose(&self, error: PlacementError, mut capacities: Vec<ServerCapacity>) -> GrowthError {
+        let is_placeable = |capacities: &[ServerCapacity]| {
+            can_place(self.key.placement, capacities)
+                && capacities
+                    .iter()
+                    .any(|capacity| capacity.free_slots > 0 && capacity.matches(self.location))
         };
-        let failing = rooms.iter().filter(|room| self.is_failing(room)).count();
-        if failing > 0 && is_placeable(&rooms) {
-            return GrowthError::CreationFails { failing, all: rooms.len() };
+        let failing = capacities.iter().filter(|capacity| self.is_failing(capacity)).count();
+        if failing > 0 && is_placeable(&capacities) {
+            return GrowthError::CreationFails { failing, all: capacities.len() };
         }
         let mut at_limit = Vec::new();
-        for room in &mut rooms {
-            if room.free_slots == 0 && room.copy_bytes >= MIN_VOLUME_SPACE_BYTES {
-                room.free_slots = 1;
+        for capacity in &mut capacities {
+            if capacity.free_slots == 0 && capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES {
+                capacity.free_slots = 1;
                 // With several replicas, a server outside the wish may be what is missing.
-                let is_relevant = room.fulfils(self.wish) || self.key.placement.copies() > 1;
-                at_limit.extend(is_relevant.then(|| room.url.clone()));
+                let is_relevant =
+                    capacity.matches(self.location) || self.key.placement.copies() > 1;
+                at_limit.extend(is_relevant.then(|| capacity.url.clone()));
             }
         }
-        if !at_limit.is_empty() && is_placeable(&rooms) {
+        if !at_limit.is_empty() && is_placeable(&capacities) {
             return GrowthError::NoSlots(listed(at_limit));
         }
-        rooms.iter_mut().for_each(|room| room.free_slots = 1);
-        match can_place(self.key.placement, &rooms) {
+        capacities.iter_mut().for_each(|capacity| capacity.free_slots = 1);
+        match can_place(self.key.placement, &capacities) {
             true => GrowthError::NoSpace(error),
             false => GrowthError::NoServers(error),
         }

@@ -17,8 +17,12 @@ use dulse_shared::{
     wire::{Incarnation, LogReport, LogTip, Member, VolumeConfig, VolumeState},
 };
 
-use crate::cluster_state::{NextEpoch, VolumeChange};
-pub use crate::placement::Room;
+use crate::{
+    cluster_state::{NextEpoch, VolumeChange},
+    placement::ReplicaTarget,
+};
+
+pub use crate::placement::ReplicaTarget as Room;
 
 /// What the leader knows of a volume.
 #[derive(Clone, Debug)]
@@ -27,7 +31,7 @@ pub struct VolumeView<'a> {
     /// Every server that has a copy or is given one.
     pub copies: BTreeMap<ServerId, CopyView>,
     /// Where a copy can be made.
-    pub room: Room,
+    pub room: ReplicaTarget,
     /// Whether a member waits for another one although all are there.
     pub is_stuck: bool,
 }
@@ -52,10 +56,10 @@ type Next = (Vec<Member>, NextEpoch);
 /// The next epoch of a volume, if one is due.
 pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
     let is_writable = view.config.state == VolumeState::Writable;
-    let next = if view.is_broken() {
+    let next = if view.must_seal() {
         view.survivors().map(|members| (members, NextEpoch::Seal))
     } else if is_writable {
-        view.move_copy()
+        view.move_replica()
     } else {
         view.repair_or_open()
     };
@@ -64,38 +68,40 @@ pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
 }
 
 impl VolumeView<'_> {
-    fn copy(&self, member: Member) -> Option<&CopyView> {
-        self.copies.get(&member.server).filter(|copy| copy.is_present && copy.run == member.run)
+    fn replica(&self, member: Member) -> Option<&CopyView> {
+        self.copies
+            .get(&member.server)
+            .filter(|replica| replica.is_present && replica.run == member.run)
     }
 
     /// How far a log goes, if that was said in this epoch.
     fn tip(&self, member: Member) -> Option<LogTip> {
-        let report = self.copy(member)?.report?;
-        let is_of_now = report.epoch == self.config.epoch && report.run == member.run;
-        report.tip.filter(|_| is_of_now)
+        let report = self.replica(member)?.report?;
+        let is_current = report.epoch == self.config.epoch && report.run == member.run;
+        report.tip.filter(|_| is_current)
     }
 
     fn is_leaving(&self, member: &Member) -> bool {
-        self.copies.get(&member.server).is_some_and(|copy| copy.is_leaving)
+        self.copies.get(&member.server).is_some_and(|replica| replica.is_leaving)
     }
 
     /// Whether so many copies stay that no other is needed.
-    fn is_enough(&self, members: &[Member]) -> bool {
+    fn has_enough_replicas(&self, members: &[Member]) -> bool {
         let staying = members.iter().filter(|member| !self.is_leaving(member));
         staying.count() >= self.config.log_copies()
     }
 
     /// Whether the epoch has to end: a member is gone, is no longer needed, or does not store.
-    fn is_broken(&self) -> bool {
+    fn must_seal(&self) -> bool {
         let members = &self.config.members;
         let is_writable = self.config.state == VolumeState::Writable;
         if is_writable && members.len() == 1 {
             // The only member goes on with `RenewEpochs`.
             return false;
         }
-        let is_gone = members.iter().any(|member| self.copy(*member).is_none());
-        let is_moved = members.iter().any(|member| self.is_leaving(member));
-        is_gone || (is_moved && self.is_enough(members)) || self.is_stuck
+        let is_gone = members.iter().any(|member| self.replica(*member).is_none());
+        let is_moving = members.iter().any(|member| self.is_leaving(member));
+        is_gone || (is_moving && self.has_enough_replicas(members)) || self.is_stuck
     }
 
     /// With whom the volume goes on. Every member of this epoch and of the last writable one has all
@@ -105,29 +111,30 @@ impl VolumeView<'_> {
         let last = self.config.last_writable.iter().flat_map(|last| &last.members);
         known.extend(last.filter(|last| !self.config.has_member(last.server)));
         let mut survivors: Vec<Member> =
-            known.iter().filter(|member| self.copy(**member).is_some()).copied().collect();
+            known.iter().filter(|member| self.replica(**member).is_some()).copied().collect();
         if survivors.is_empty() {
             let present = known.iter().filter_map(|member| {
-                let copy = self.copies.get(&member.server).filter(|copy| copy.is_present)?;
-                Some(Member { server: member.server, run: copy.run })
+                let replica =
+                    self.copies.get(&member.server).filter(|replica| replica.is_present)?;
+                Some(Member { server: member.server, run: replica.run })
             });
             survivors = present.collect();
-            if survivors.len() < known.len() && self.room == Room::Later {
+            if survivors.len() < known.len() && self.room == ReplicaTarget::Later {
                 return None;
             }
         }
-        if self.is_enough(&survivors) {
+        if self.has_enough_replicas(&survivors) {
             survivors.retain(|member| !self.is_leaving(member));
         }
         (!survivors.is_empty()).then_some(survivors)
     }
 
     /// A copy is made elsewhere for one that is leaving.
-    fn move_copy(&self) -> Option<Next> {
-        let Room::On(target) = self.room else { return None };
+    fn move_replica(&self) -> Option<Next> {
+        let ReplicaTarget::On(target) = self.room else { return None };
         let members = self.config.members.clone();
-        let is_there = members.iter().all(|member| self.copy(*member).is_some());
-        let is_due = is_there && !self.is_enough(&members);
+        let is_there = members.iter().all(|member| self.replica(*member).is_some());
+        let is_due = is_there && !self.has_enough_replicas(&members);
         is_due.then_some((members, NextEpoch::Repair { target }))
     }
 
@@ -136,73 +143,79 @@ impl VolumeView<'_> {
         let tips: Option<Vec<LogTip>> = now.iter().map(|member| self.tip(*member)).collect();
         let longest = tips?.into_iter().max()?;
         let is_equal = |member: &Member| self.tip(*member) == Some(longest);
-        let (mut members, behind): (Vec<Member>, Vec<Member>) =
+        let (mut members, lagging): (Vec<Member>, Vec<Member>) =
             now.iter().partition(|m| is_equal(m));
         let (others, returned): (Vec<Member>, Vec<Member>) =
             self.others().partition(|other| is_equal(other));
         for other in others {
-            if !self.is_enough(&members) {
+            if !self.has_enough_replicas(&members) {
                 members.push(other);
             }
         }
-        if behind.is_empty() && self.is_enough(&members) {
+        if lagging.is_empty() && self.has_enough_replicas(&members) {
             return self.open(members);
         }
-        let joining: Vec<ServerId> = behind.iter().chain(&returned).map(|m| m.server).collect();
+        let joining: Vec<ServerId> = lagging.iter().chain(&returned).map(|m| m.server).collect();
         let is_first_longest = now.first().is_some_and(is_equal);
         if is_first_longest && self.is_under_repair(&joining, longest) {
             return None;
         }
         let target = match (joining.first(), self.room) {
-            _ if behind.is_empty() && self.is_opened_first(&members) => return self.open(members),
+            _ if lagging.is_empty() && self.opens_under_replicated(&members) => {
+                return self.open(members);
+            }
             (Some(joining), _) => *joining,
-            (None, Room::On(server)) => server,
+            (None, ReplicaTarget::On(server)) => server,
             _ => return None,
         };
-        members.extend(behind);
+        members.extend(lagging);
         Some((members, NextEpoch::Repair { target }))
     }
 
     /// Copies on servers that are no members but could be.
     fn others(&self) -> impl Iterator<Item = Member> {
-        let can_join = |(server, copy): &(&ServerId, &CopyView)| {
-            let has_copy = copy.report.is_some_and(|report| report.run == copy.run);
-            has_copy && copy.is_present && !copy.is_leaving && !self.config.has_member(**server)
+        let can_join = |(server, replica): &(&ServerId, &CopyView)| {
+            let has_replica = replica.report.is_some_and(|report| report.run == replica.run);
+            has_replica
+                && replica.is_present
+                && !replica.is_leaving
+                && !self.config.has_member(**server)
         };
         let others = self.copies.iter().filter(can_join);
-        others.map(|(server, copy)| Member { server: *server, run: copy.run })
+        others.map(|(server, replica)| Member { server: *server, run: replica.run })
     }
 
     /// Whether the repair that was agreed on goes on: a copy that was there already comes first.
     fn is_under_repair(&self, joining: &[ServerId], longest: LogTip) -> bool {
         let VolumeState::Repairing { target } = self.config.state else { return false };
-        let Some(copy) = self.copies.get(&target).filter(|copy| copy.is_present) else {
+        let Some(replica) = self.copies.get(&target).filter(|replica| replica.is_present) else {
             return false;
         };
-        let member = Member { server: target, run: copy.run };
+        let member = Member { server: target, run: replica.run };
         let is_new = joining.is_empty() && self.tip(member) != Some(longest);
         joining.contains(&target) || is_new
     }
 
     /// Whether the volume is to be read whole before it has all its copies: nobody waits for an answer
     /// of who was restarted, and where there is no room the copies may be missing for long.
-    fn is_opened_first(&self, members: &[Member]) -> bool {
+    fn opens_under_replicated(&self, members: &[Member]) -> bool {
         let Some(last) = &self.config.last_writable else { return false };
         let kept_running = members.iter().any(|member| last.members.contains(member));
-        last.epoch != self.config.epoch && (self.room == Room::Nowhere || !kept_running)
+        last.epoch != self.config.epoch && (self.room == ReplicaTarget::Nowhere || !kept_running)
     }
 
     /// Everything in the logs of these members is committed, once nobody who is left out can answer a
     /// read: its lease is over, or it accepted an epoch that leaves it out.
     fn open(&self, members: Vec<Member>) -> Option<Next> {
         let mut readers = self.config.holders().map(|member| member.server);
-        let is_silent = |server: ServerId| {
-            let Some(copy) = self.copies.get(&server) else { return false };
-            let has_heard = copy.report.is_some_and(|report| report.epoch == self.config.epoch);
-            !copy.may_have_lease || (has_heard && !self.config.has_member(server))
+        let is_fenced = |server: ServerId| {
+            let Some(replica) = self.copies.get(&server) else { return false };
+            let has_accepted =
+                replica.report.is_some_and(|report| report.epoch == self.config.epoch);
+            !replica.may_have_lease || (has_accepted && !self.config.has_member(server))
         };
         let is_safe =
-            readers.all(|server| members.iter().any(|m| m.server == server) || is_silent(server));
+            readers.all(|server| members.iter().any(|m| m.server == server) || is_fenced(server));
         is_safe.then_some((members, NextEpoch::Open))
     }
 }
@@ -225,7 +238,7 @@ mod tests {
     struct Cluster {
         state: ClusterState,
         copies: BTreeMap<ServerId, CopyView>,
-        room: Room,
+        room: ReplicaTarget,
     }
 
     impl Cluster {
@@ -238,31 +251,31 @@ mod tests {
                 disk: DiskType::default(),
                 members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
             });
-            let copy = CopyView {
+            let replica = CopyView {
                 run: Incarnation(1),
                 is_present: true,
                 is_leaving: false,
                 may_have_lease: true,
                 report: None,
             };
-            let copies = [1, 2].map(|number| (server(number), copy)).into();
-            Self { state, copies, room: Room::Later }
+            let copies = [1, 2].map(|number| (server(number), replica)).into();
+            Self { state, copies, room: ReplicaTarget::Later }
         }
 
         fn config(&self) -> &VolumeConfig {
             self.state.volume(VolumeId::new(1).unwrap()).unwrap()
         }
 
-        fn copy(&mut self, number: u128) -> &mut CopyView {
+        fn replica(&mut self, number: u128) -> &mut CopyView {
             self.copies.get_mut(&server(number)).unwrap()
         }
 
         /// The server accepts the newest epoch, with a log of this epoch and length.
         fn reports(&mut self, number: u128, epoch: u64, end: u64) {
             let now = self.config().epoch;
-            let copy = self.copy(number);
+            let replica = self.replica(number);
             let tip = Some(LogTip { epoch: Epoch(epoch), end: LogIndex(end) });
-            copy.report = Some(LogReport { run: copy.run, epoch: now, tip });
+            replica.report = Some(LogReport { run: replica.run, epoch: now, tip });
         }
 
         /// Plans the next epoch and begins it: what it is for, and the servers in it.
@@ -279,14 +292,14 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_member_is_sealed_out_and_a_copy_is_made_when_it_is_time() {
+    fn a_lost_member_is_sealed_out_and_a_replica_is_made_when_it_is_time() {
         let mut cluster = Cluster::new();
         assert_eq!(cluster.next(), None, "both are there");
-        cluster.copy(1).is_present = false;
+        cluster.replica(1).is_present = false;
         assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![2])));
         cluster.reports(2, 1, 5);
         assert_eq!(cluster.next(), None, "server 1 may come back");
-        cluster.room = Room::On(server(3));
+        cluster.room = ReplicaTarget::On(server(3));
         let repair = NextEpoch::Repair { target: server(3) };
         assert_eq!(cluster.next(), Some((repair, vec![2])));
         let new = CopyView { is_present: true, ..cluster.copies[&server(1)] };
@@ -296,7 +309,7 @@ mod tests {
         assert_eq!(cluster.next(), None, "one record is missing");
         cluster.reports(3, 1, 5);
         assert_eq!(cluster.next(), None, "server 1 may have a lease");
-        cluster.copy(1).may_have_lease = false;
+        cluster.replica(1).may_have_lease = false;
         assert_eq!(cluster.next(), Some((NextEpoch::Open, vec![2, 3])));
         assert_eq!(cluster.config().state, VolumeState::Writable);
     }
@@ -304,7 +317,7 @@ mod tests {
     #[test]
     fn who_kept_running_goes_on_and_who_was_restarted_comes_back() {
         let mut cluster = Cluster::new();
-        cluster.copy(1).run = Incarnation(2);
+        cluster.replica(1).run = Incarnation(2);
         assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![2])));
         cluster.reports(1, 1, 6);
         cluster.reports(2, 1, 5);
@@ -318,11 +331,11 @@ mod tests {
     #[test]
     fn after_a_power_cut_the_longest_log_of_the_newest_epoch_comes_first() {
         let mut cluster = Cluster::new();
-        cluster.copy(1).run = Incarnation(2);
-        cluster.copy(2).run = Incarnation(2);
-        cluster.copy(2).is_present = false;
+        cluster.replica(1).run = Incarnation(2);
+        cluster.replica(2).run = Incarnation(2);
+        cluster.replica(2).is_present = false;
         assert_eq!(cluster.next(), None, "server 2 may come back");
-        cluster.copy(2).is_present = true;
+        cluster.replica(2).is_present = true;
         assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![1, 2])));
         cluster.reports(1, 1, 9);
         cluster.reports(2, 3, 5);
@@ -331,11 +344,11 @@ mod tests {
     }
 
     #[test]
-    fn without_room_for_a_copy_what_is_left_is_read_whole() {
+    fn without_space_for_a_replica_what_is_left_is_read_whole() {
         let mut cluster = Cluster::new();
-        cluster.copy(1).is_present = false;
-        cluster.copy(1).may_have_lease = false;
-        cluster.room = Room::Nowhere;
+        cluster.replica(1).is_present = false;
+        cluster.replica(1).may_have_lease = false;
+        cluster.room = ReplicaTarget::Nowhere;
         assert_eq!(cluster.next(), Some((NextEpoch::Seal, vec![2])));
         cluster.reports(2, 1, 5);
         assert_eq!(cluster.next(), Some((NextEpoch::Open, vec![2])));
@@ -345,11 +358,11 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_moves_by_way_of_an_epoch_with_both() {
+    fn a_replica_moves_by_way_of_an_epoch_with_both() {
         let mut cluster = Cluster::new();
-        cluster.copy(1).is_leaving = true;
+        cluster.replica(1).is_leaving = true;
         assert_eq!(cluster.next(), None, "there is nowhere to go yet");
-        cluster.room = Room::On(server(3));
+        cluster.room = ReplicaTarget::On(server(3));
         let repair = NextEpoch::Repair { target: server(3) };
         assert_eq!(cluster.next(), Some((repair, vec![1, 2])));
         let new = CopyView { is_leaving: false, ..cluster.copies[&server(1)] };

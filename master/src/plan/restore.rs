@@ -10,7 +10,7 @@ use rand::Rng;
 
 use crate::{
     cluster_state::{ClusterState, RestoredVolume},
-    placement::{LocationWish, check_copies, place_volumes, rooms},
+    placement::{LocationFilter, capacities, check_copies, place_volumes},
     topology::{Topology, VolumeServer},
 };
 
@@ -107,14 +107,15 @@ fn choose_server(
     rng: &mut impl Rng,
 ) -> Result<Member, Problem> {
     check_copies(volume.placement).map_err(|message| Problem::new(Code::BadRequest, message))?;
-    let placed = rooms(topology, state, &volume.disk).and_then(|mut rooms| {
-        for room in rooms.iter_mut().filter(|room| room.copy_bytes < bytes) {
-            room.free_slots = 0;
+    let placed = capacities(topology, state, &volume.disk).and_then(|mut capacities| {
+        for capacity in capacities.iter_mut().filter(|capacity| capacity.new_replica_bytes < bytes)
+        {
+            capacity.free_slots = 0;
         }
-        let anywhere = LocationWish::default();
+        let anywhere = LocationFilter::default();
         // One readable replica is better than none.
-        place_volumes(volume.placement, &anywhere, rooms.clone(), 1, rng)
-            .or_else(|_| place_volumes(Default::default(), &anywhere, rooms, 1, rng))
+        place_volumes(volume.placement, &anywhere, capacities.clone(), 1, rng)
+            .or_else(|_| place_volumes(Default::default(), &anywhere, capacities, 1, rng))
     });
     let no_server = |cause: String| {
         let message = format!("no server can store volume {} ({bytes} bytes): {cause}", volume.id);

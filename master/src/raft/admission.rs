@@ -12,7 +12,7 @@ use std::{
 use dulse_shared::{id::ClusterId, wire::FeatureLevel};
 
 use super::{
-    founding::{Answers, list},
+    founding::{Responses, list},
     hello::{Introduction, MasterState},
     type_config::{Membership, NodeId, Peer},
 };
@@ -79,15 +79,17 @@ pub(super) fn missing(
 }
 
 /// The next step, as the member that says `me` sees it after the others said `answers`.
-pub(super) fn plan(me: &Introduction, current: &Current, answers: &Answers) -> Plan {
+pub(super) fn plan(me: &Introduction, current: &Current, responses: &Responses) -> Plan {
     let voters: BTreeSet<NodeId> = current.membership.voter_ids().collect();
     if voters.len() >= me.peers.len() {
         return Plan::Complete;
     }
-    let listed: Vec<Listed> = me.peers.iter().map(|peer| Listed::of(peer, me, answers)).collect();
+    let listed: Vec<Listed> = me.peers.iter().map(|peer| Listed::of(peer, me, responses)).collect();
     // The flags are being changed by a rolling restart, which waits for health after each master.
-    let disagrees = |said: &Introduction| voters.contains(&said.node) && said.peers != me.peers;
-    if answers.values().flatten().any(disagrees) {
+    let disagrees = |introduction: &Introduction| {
+        voters.contains(&introduction.node) && introduction.peers != me.peers
+    };
+    if responses.values().flatten().any(disagrees) {
         return Plan::Undecided;
     }
     let absent: Vec<&Listed> = listed.iter().filter(|one| !one.is_voter(current)).collect();
@@ -103,10 +105,10 @@ pub(super) fn plan(me: &Introduction, current: &Current, answers: &Answers) -> P
     if let Some(obstacle) = find_obstacle(me, current, &listed) {
         return Plan::Blocked(obstacle);
     }
-    let said = listed.iter().filter_map(|one| one.said);
-    let newcomers: BTreeMap<NodeId, Peer> = said
-        .filter(|said| !voters.contains(&said.node))
-        .map(|said| (said.node, said.address.clone()))
+    let introduction = listed.iter().filter_map(|one| one.introduction);
+    let newcomers: BTreeMap<NodeId, Peer> = introduction
+        .filter(|introduction| !voters.contains(&introduction.node))
+        .map(|introduction| (introduction.node, introduction.address.clone()))
         .collect();
     let learners: BTreeSet<NodeId> = current.membership.learner_ids().collect();
     if learners.iter().eq(newcomers.keys()) { Plan::Promote } else { Plan::AddLearners(newcomers) }
@@ -132,21 +134,21 @@ fn find_obstacle(me: &Introduction, current: &Current, listed: &[Listed]) -> Opt
 struct Listed<'a> {
     peer: &'a Peer,
     address: String,
-    said: Option<&'a Introduction>,
+    introduction: Option<&'a Introduction>,
 }
 
 impl<'a> Listed<'a> {
-    fn of(peer: &'a Peer, me: &'a Introduction, answers: &'a Answers) -> Self {
+    fn of(peer: &'a Peer, me: &'a Introduction, responses: &'a Responses) -> Self {
         let address = peer.address.to_string();
-        let said = match *peer == me.address {
+        let introduction = match *peer == me.address {
             true => Some(me),
-            false => answers.get(&address).and_then(Option::as_ref),
+            false => responses.get(&address).and_then(Option::as_ref),
         };
-        Self { peer, address, said }
+        Self { peer, address, introduction }
     }
 
     fn node(&self) -> Option<NodeId> {
-        self.said.map(|said| said.node)
+        self.introduction.map(|introduction| introduction.node)
     }
 
     /// By its node, since it may have moved, or by its address, since it may be down.
@@ -157,7 +159,7 @@ impl<'a> Listed<'a> {
     }
 
     fn is_empty(&self) -> bool {
-        self.said.is_some_and(|said| said.state == MasterState::New)
+        self.introduction.is_some_and(|introduction| introduction.state == MasterState::New)
     }
 
     fn obstacle(&self, me: &Introduction, current: &Current) -> Option<Obstacle> {
@@ -165,40 +167,41 @@ impl<'a> Listed<'a> {
         if !is_voter && current.removed.contains(&master) {
             return Some(Obstacle::Removed(master));
         }
-        let Some(said) = self.said else {
+        let Some(introduction) = self.introduction else {
             return Some(Obstacle::Unreachable(master));
         };
-        if said.address != *self.peer {
-            let advertised = said.address.address.to_string();
+        if introduction.address != *self.peer {
+            let advertised = introduction.address.address.to_string();
             return Some(Obstacle::OtherAddress { master, advertised });
         }
-        if let MasterState::Member { cluster, .. } = &said.state
-            && current.membership.get_node(&said.node).is_none()
-            && !was_being_added(said, current)
+        if let MasterState::Member { cluster, .. } = &introduction.state
+            && current.membership.get_node(&introduction.node).is_none()
+            && !was_being_added(introduction, current)
         {
             return Some(match *cluster == current.cluster {
                 true => Obstacle::FormerMember(master),
                 false => Obstacle::OtherCluster(master),
             });
         }
-        if said.peers != me.peers {
-            let (theirs, ours) = (list(&said.peers), list(&me.peers));
+        if introduction.peers != me.peers {
+            let (theirs, ours) = (list(&introduction.peers), list(&me.peers));
             return Some(Obstacle::OtherList { master, theirs, ours });
         }
-        if is_voter && !current.membership.voter_ids().any(|voter| voter == said.node) {
+        if is_voter && !current.membership.voter_ids().any(|voter| voter == introduction.node) {
             return Some(Obstacle::Rejoining(master));
         }
         let needed = current.level.max(FeatureLevel::CONVERGENCE);
-        (said.supported < needed).then_some(Obstacle::OldVersion(master))
+        (introduction.supported < needed).then_some(Obstacle::OldVersion(master))
     }
 }
 
 /// Whether a leader of this cluster made it a learner, and was replaced before that was committed.
-fn was_being_added(said: &Introduction, current: &Current) -> bool {
-    let MasterState::Member { members, .. } = &said.state else {
+fn was_being_added(introduction: &Introduction, current: &Current) -> bool {
+    let MasterState::Member { members, .. } = &introduction.state else {
         return false;
     };
-    said.is_learner && current.membership.voter_ids().any(|voter| members.contains_key(&voter))
+    introduction.is_learner
+        && current.membership.voter_ids().any(|voter| members.contains_key(&voter))
 }
 
 const OR_UNLIST: &str = "or remove it from --peers on every master and restart them one at a time";

@@ -13,7 +13,7 @@ use dulse_shared::{
 use super::{
     bootstrap,
     format::Version,
-    founding::{Answers, Step, next_step},
+    founding::{Responses, Step, next_step},
     hello::{Introduction, JOIN, JoinRequest, Joined, MasterState},
     joining,
     node::Raft,
@@ -51,28 +51,28 @@ impl Discovery {
             let Ok(me) = self.raft.peers.introduction().await else {
                 return "master discovery failed: the Raft node has stopped".to_owned();
             };
-            let answers = self.raft.peers.ask_all(&me).await;
-            if let Some(at) = same_node(&me, &answers) {
+            let responses = self.raft.peers.ask_all(&me).await;
+            if let Some(at) = same_node(&me, &responses) {
                 return format!(
                     "the master at {at} has the same node ID as this one ({}) because one data \
                      directory is a copy of the other: restart one of them with an empty directory",
                     me.node
                 );
             }
-            for other in answers.values().flatten() {
+            for other in responses.values().flatten() {
                 timeline::check_introduction(&self.raft, &me, other);
             }
-            sole_voter::check_answers(&self.raft, &answers).await;
+            sole_voter::check_responses(&self.raft, &responses).await;
             let pause = match &me.state {
-                MasterState::New => self.step(&me, &answers).await,
-                MasterState::Member { .. } => self.ask_as_member(&me, &answers).await,
+                MasterState::New => self.step(&me, &responses).await,
+                MasterState::Member { .. } => self.ask_as_member(&me, &responses).await,
             };
             tokio::time::sleep(pause).await;
         }
     }
 
-    async fn step(&self, me: &Introduction, answers: &Answers) -> Duration {
-        match next_step(me, answers) {
+    async fn step(&self, me: &Introduction, responses: &Responses) -> Duration {
+        match next_step(me, responses) {
             Step::Found(members) => {
                 self.raft.note_obstacle(None);
                 tracing::info!("initializing a cluster of {} masters", members.len());
@@ -82,7 +82,7 @@ impl Discovery {
             }
             Step::Join { leader } => self.join(me, &leader).await,
             Step::Wait(why) => self.raft.note_obstacle(Some(why)),
-            Step::Mend(why) => {
+            Step::NeedsOperator(why) => {
                 tracing::warn!("{why}");
                 self.raft.note_obstacle(Some(why));
             }
@@ -105,8 +105,8 @@ impl Discovery {
         }
     }
 
-    async fn ask_as_member(&mut self, me: &Introduction, answers: &Answers) -> Duration {
-        let expelled = is_expelled(me, answers).then(|| {
+    async fn ask_as_member(&mut self, me: &Introduction, responses: &Responses) -> Duration {
+        let expelled = is_expelled(me, responses).then(|| {
             "this master was removed from its cluster: stop it; to add it again, start it with an \
              empty directory and run `dulse cluster masters add`"
                 .to_owned()
@@ -117,9 +117,9 @@ impl Discovery {
         self.raft.note_obstacle(expelled);
         self.ask_for_vote(me).await;
         if self.raft.status.confirmed_term().is_some() {
-            self.update_members(me, answers).await;
+            self.update_members(me, responses).await;
         }
-        let expects_masters = joining::advance(&self.raft, me, answers).await;
+        let expects_masters = joining::advance(&self.raft, me, responses).await;
         let has_leader = self.raft.status.leadership().leader.is_some();
         if has_leader && !expects_masters { PAUSE } else { SHORT_PAUSE }
     }
@@ -141,9 +141,9 @@ impl Discovery {
     }
 
     /// The leader's part: has moves agreed on, and ends a change that was left half done.
-    async fn update_members(&self, me: &Introduction, answers: &Answers) {
+    async fn update_members(&self, me: &Introduction, responses: &Responses) {
         let membership = self.raft.status.membership();
-        for Introduction { node, address, .. } in answers.values().flatten().chain([me]) {
+        for Introduction { node, address, .. } in responses.values().flatten().chain([me]) {
             if membership.get_node(node).is_some_and(|known| known != address)
                 && let Err(error) = self.raft.members.move_to(*node, &address.address).await
             {
@@ -159,21 +159,26 @@ impl Discovery {
 }
 
 /// Where another process has the id of this node, which a copy of its directory has.
-fn same_node<'a>(me: &Introduction, answers: &'a Answers) -> Option<&'a String> {
-    let same = |said: &Introduction| said.node == me.node && said.address != me.address;
-    answers.iter().find(|(_, said)| said.as_ref().is_some_and(same)).map(|(at, _)| at)
+fn same_node<'a>(me: &Introduction, responses: &'a Responses) -> Option<&'a String> {
+    let same = |introduction: &Introduction| {
+        introduction.node == me.node && introduction.address != me.address
+    };
+    responses
+        .iter()
+        .find(|(_, introduction)| introduction.as_ref().is_some_and(same))
+        .map(|(at, _)| at)
 }
 
 /// Whether another master of the same cluster, which knows the leader, does not count this one in; or
 /// of any cluster, if the one that this master founded got no name.
-fn is_expelled(me: &Introduction, answers: &Answers) -> bool {
+fn is_expelled(me: &Introduction, responses: &Responses) -> bool {
     let MasterState::Member { cluster: ours, .. } = &me.state else {
         return false;
     };
-    answers.values().flatten().any(|said| match &said.state {
+    responses.values().flatten().any(|introduction| match &introduction.state {
         MasterState::Member { cluster: Some(theirs), members, leader: Some(_) } => {
             // A master that is joining too may be replaying a membership from before both of them.
-            let is_member = members.contains_key(&said.node);
+            let is_member = members.contains_key(&introduction.node);
             is_member && ours.is_none_or(|ours| ours == *theirs) && !members.contains_key(&me.node)
         }
         _ => false,

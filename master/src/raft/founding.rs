@@ -15,7 +15,7 @@ use super::{
 };
 
 /// What the others said, by the address they were asked at; none of one that did not answer.
-pub(super) type Answers = BTreeMap<String, Option<Introduction>>;
+pub(super) type Responses = BTreeMap<String, Option<Introduction>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Step {
@@ -26,55 +26,66 @@ pub(super) enum Step {
     /// Ask again in a moment: the text says what goes on.
     Wait(String),
     /// Ask again in a moment, though it takes what this text says.
-    Mend(String),
+    NeedsOperator(String),
 }
 
 /// The next step of a new master that says `me`, after its peers said `answers`.
-pub(super) fn next_step(me: &Introduction, answers: &Answers) -> Step {
-    let said: Vec<(&String, &Introduction)> =
-        answers.iter().filter_map(|(at, said)| Some((at, said.as_ref()?))).collect();
-    if said.iter().any(|(_, said)| matches!(said.state, MasterState::Member { .. })) {
-        return step_of_a_newcomer(me, &said);
+pub(super) fn next_step(me: &Introduction, responses: &Responses) -> Step {
+    let introduction: Vec<(&String, &Introduction)> = responses
+        .iter()
+        .filter_map(|(at, introduction)| Some((at, introduction.as_ref()?)))
+        .collect();
+    if introduction
+        .iter()
+        .any(|(_, introduction)| matches!(introduction.state, MasterState::Member { .. }))
+    {
+        return step_of_a_newcomer(me, &introduction);
     }
-    obstacle_to_founding(me, answers, &said).unwrap_or_else(|| {
-        let others = said.iter().map(|(_, said)| *said);
+    obstacle_to_founding(me, responses, &introduction).unwrap_or_else(|| {
+        let others = introduction.iter().map(|(_, introduction)| *introduction);
         Step::Found(others.chain([me]).map(|m| (m.node, m.address.address.clone())).collect())
     })
 }
 
 fn obstacle_to_founding(
     me: &Introduction,
-    answers: &Answers,
-    said: &[(&String, &Introduction)],
+    responses: &Responses,
+    introduction: &[(&String, &Introduction)],
 ) -> Option<Step> {
-    if let Some((at, other)) = said.iter().find(|(_, said)| said.peers != me.peers) {
-        return Some(Step::Mend(format!(
+    if let Some((at, other)) =
+        introduction.iter().find(|(_, introduction)| introduction.peers != me.peers)
+    {
+        return Some(Step::NeedsOperator(format!(
             "cannot initialize the cluster: {at} was started with --peers {}, but this master \
              with --peers {}; start all masters with the same list",
             list(&other.peers),
             list(&me.peers)
         )));
     }
-    let absent: Vec<&str> =
-        answers.iter().filter(|(_, said)| said.is_none()).map(|(at, _)| at.as_str()).collect();
+    let absent: Vec<&str> = responses
+        .iter()
+        .filter(|(_, introduction)| introduction.is_none())
+        .map(|(at, _)| at.as_str())
+        .collect();
     if !absent.is_empty() {
-        return Some(Step::Mend(format!(
+        return Some(Step::NeedsOperator(format!(
             "waiting for {}: a new cluster is initialized only when all --peers are reachable; \
              start them, or correct --peers",
             absent.join(" and ")
         )));
     }
-    let is_elsewhere =
-        |(at, said): &&(&String, &Introduction)| said.address.address.to_string() != **at;
-    if let Some((at, said)) = said.iter().find(is_elsewhere) {
-        return Some(Step::Mend(format!(
+    let is_elsewhere = |(at, introduction): &&(&String, &Introduction)| {
+        introduction.address.address.to_string() != **at
+    };
+    if let Some((at, introduction)) = introduction.iter().find(is_elsewhere) {
+        return Some(Step::NeedsOperator(format!(
             "cannot initialize the cluster: the master at {at} advertises itself as {}; set its \
              --advertise, --ip and ports to match --peers",
-            said.address.address
+            introduction.address.address
         )));
     }
-    if let Some((one, other)) = same_master(me, said) {
-        return Some(Step::Mend(format!(
+    if let Some((one, other)) = same_master(me, introduction) {
+        return Some(Step::NeedsOperator(format!(
             "cannot initialize the cluster: {one} and {other} in --peers are the same master; \
              list each master once, and empty any data directory that was copied from another \
              master"
@@ -86,21 +97,24 @@ fn obstacle_to_founding(
 }
 
 /// Two addresses that lead to one master.
-fn same_master(me: &Introduction, said: &[(&String, &Introduction)]) -> Option<(String, String)> {
+fn same_master(
+    me: &Introduction,
+    introduction: &[(&String, &Introduction)],
+) -> Option<(String, String)> {
     let mut seen = BTreeMap::from([(me.node, me.address.address.to_string())]);
-    said.iter().find_map(|(at, other)| {
+    introduction.iter().find_map(|(at, other)| {
         let one = seen.insert(other.node, (*at).clone())?;
         Some((one, (*at).clone()))
     })
 }
 
 /// Some of the peers are in a cluster.
-fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> Step {
+fn step_of_a_newcomer(me: &Introduction, introduction: &[(&String, &Introduction)]) -> Step {
     let mut clusters = BTreeMap::new();
     let mut left = BTreeSet::new();
     let mut known: Option<(&String, &BTreeMap<NodeId, Peer>)> = None;
     let mut leader = None;
-    for (at, other) in said {
+    for (at, other) in introduction {
         let MasterState::Member { cluster, members, leader: theirs } = &other.state else {
             continue;
         };
@@ -114,7 +128,7 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
         }
     }
     if let [one, other, ..] = clusters.values().collect::<Vec<_>>().as_slice() {
-        return Step::Mend(format!(
+        return Step::NeedsOperator(format!(
             "{one} and {other} in --peers belong to different clusters: list the masters of only \
              one cluster"
         ));
@@ -126,7 +140,7 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
     };
     if members.values().all(|peer| *peer != me.address) {
         let here = &me.address.address;
-        return Step::Mend(format!(
+        return Step::NeedsOperator(format!(
             "the cluster of {ask} has no master at {here} yet. It is added automatically once all \
              masters run with the same --peers (see `dulse status --master {ask}`), or by `dulse \
              cluster masters add {here} --master {ask}`"
@@ -136,7 +150,7 @@ fn step_of_a_newcomer(me: &Introduction, said: &[(&String, &Introduction)]) -> S
         Some(leader) => Step::Join { leader: leader.address.clone() },
         // They are electing one.
         None if left.len() > members.len() / 2 => joining(),
-        None => Step::Mend(format!(
+        None => Step::NeedsOperator(format!(
             "cannot join the cluster: its state remains on only {} of {} masters ({}), and a \
              quorum of {} is required; start the masters that still have their data directories. \
              If those are permanently lost, use `dulse cluster recover --survivor` (see docs/backup.md)",
@@ -194,30 +208,33 @@ mod tests {
         introduction(node, name, state)
     }
 
-    fn answers<const N: usize>(said: [(&str, Option<Introduction>); N]) -> Answers {
-        said.into_iter().map(|(name, said)| (format!("{name}:9333"), said)).collect()
+    fn responses<const N: usize>(introduction: [(&str, Option<Introduction>); N]) -> Responses {
+        introduction
+            .into_iter()
+            .map(|(name, introduction)| (format!("{name}:9333"), introduction))
+            .collect()
     }
 
-    fn obstacle(me: &Introduction, answers: &Answers) -> String {
-        match next_step(me, answers) {
-            Step::Wait(text) | Step::Mend(text) => text,
+    fn obstacle(me: &Introduction, responses: &Responses) -> String {
+        match next_step(me, responses) {
+            Step::Wait(text) | Step::NeedsOperator(text) => text,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
     fn the_lowest_founds_a_cluster_of_all_once_all_are_new_and_agree() {
-        let all = answers([("b", Some(new(2, "b"))), ("c", Some(new(3, "c")))]);
+        let all = responses([("b", Some(new(2, "b"))), ("c", Some(new(3, "c")))]);
         let members = [(1, "a"), (2, "b"), (3, "c")];
         let members = members.map(|(node, name)| (node.into(), peer(name).address));
         assert_eq!(next_step(&new(1, "a"), &all), Step::Found(members.into()));
-        let others = answers([("a", Some(new(1, "a"))), ("c", Some(new(3, "c")))]);
+        let others = responses([("a", Some(new(1, "a"))), ("c", Some(new(3, "c")))]);
         assert!(obstacle(&new(2, "b"), &others).contains("a:9333 to initialize"));
     }
 
     #[test]
     fn a_majority_founds_nothing() {
-        let two = answers([("b", Some(new(2, "b"))), ("c", None)]);
+        let two = responses([("b", Some(new(2, "b"))), ("c", None)]);
         assert!(obstacle(&new(1, "a"), &two).starts_with("waiting for c:9333"));
     }
 
@@ -225,7 +242,7 @@ mod tests {
     fn different_lists_are_both_named_whoever_is_absent() {
         let mut other = new(2, "b");
         other.peers.pop();
-        let text = obstacle(&new(1, "a"), &answers([("b", Some(other)), ("c", None)]));
+        let text = obstacle(&new(1, "a"), &responses([("b", Some(other)), ("c", None)]));
         for part in ["b:9333 was", "--peers a:9333,b:9333,", "--peers a:9333,b:9333,c:9333;"] {
             assert!(text.contains(part), "{part} in {text}");
         }
@@ -233,20 +250,20 @@ mod tests {
 
     #[test]
     fn one_master_is_not_counted_as_two() {
-        let elsewhere = answers([("b", Some(new(2, "b"))), ("c", Some(new(2, "b")))]);
+        let elsewhere = responses([("b", Some(new(2, "b"))), ("c", Some(new(2, "b")))]);
         assert!(
             obstacle(&new(1, "a"), &elsewhere).contains("at c:9333 advertises itself as b:9333")
         );
-        let twice = answers([("b", Some(new(2, "b"))), ("c", Some(new(2, "c")))]);
+        let twice = responses([("b", Some(new(2, "b"))), ("c", Some(new(2, "c")))]);
         assert!(obstacle(&new(1, "a"), &twice).contains("b:9333 and c:9333"));
-        let itself = answers([("b", Some(new(1, "b"))), ("c", Some(new(3, "c")))]);
+        let itself = responses([("b", Some(new(1, "b"))), ("c", Some(new(3, "c")))]);
         assert!(obstacle(&new(1, "a"), &itself).contains("a:9333 and b:9333"));
     }
 
     #[test]
     fn a_master_that_lost_its_directory_takes_its_old_place() {
         let others =
-            answers([("a", Some(member(1, "a", Some(2)))), ("b", Some(member(2, "b", Some(2))))]);
+            responses([("a", Some(member(1, "a", Some(2)))), ("b", Some(member(2, "b", Some(2))))]);
         let leader = peer("b").address;
         assert_eq!(next_step(&new(9, "c"), &others), Step::Join { leader });
         let stranger = new(9, "d");
@@ -257,7 +274,7 @@ mod tests {
     #[test]
     fn two_that_lost_their_directories_wait_while_the_third_lives() {
         for other in [None, Some(new(8, "b"))] {
-            let left = answers([("a", Some(member(1, "a", None))), ("b", other)]);
+            let left = responses([("a", Some(member(1, "a", None))), ("b", other)]);
             let text = obstacle(&new(9, "c"), &left);
             assert!(text.contains("1 of 3 masters") && text.contains("a quorum of 2"), "{text}");
         }
@@ -268,7 +285,7 @@ mod tests {
         let mut other = member(2, "b", None);
         let MasterState::Member { cluster, .. } = &mut other.state else { panic!() };
         *cluster = Some(ClusterId::from(8));
-        let both = answers([("a", Some(member(1, "a", Some(1)))), ("b", Some(other))]);
+        let both = responses([("a", Some(member(1, "a", Some(1)))), ("b", Some(other))]);
         assert!(obstacle(&new(9, "c"), &both).contains("different clusters"));
     }
 }

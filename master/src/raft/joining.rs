@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::{
     admission::{Current, Obstacle, Plan, missing, plan},
-    founding::{Answers, list},
+    founding::{Responses, list},
     hello::{Introduction, MasterState},
     node::Raft,
     type_config::Membership,
@@ -32,14 +32,14 @@ pub(super) struct Joining {
 
 /// Decides on one round of answers, and takes the step if this master leads. Returns whether masters are
 /// still expected.
-pub(super) async fn advance(raft: &Raft, me: &Introduction, answers: &Answers) -> bool {
+pub(super) async fn advance(raft: &Raft, me: &Introduction, responses: &Responses) -> bool {
     let current = Current {
         cluster: raft.applied.read(|state| state.cluster),
         level: raft.applied.feature_level(),
         membership: raft.status.membership(),
         removed: raft.applied.desired().removed_masters.clone(),
     };
-    let next = plan(me, &current, answers);
+    let next = plan(me, &current, responses);
     let previous = raft.joining.plan.lock().replace(next.clone());
     let is_leader = raft.status.confirmed_term().is_some();
     let stepped = match &next {

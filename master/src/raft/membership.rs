@@ -62,7 +62,7 @@ impl Members {
         let node = self.new_master_at(address).await?;
         self.require_quorum(&[node], &[])?;
         self.clear_removal(address).await?;
-        self.teach(node, address).await?;
+        self.catch_up_learner(node, address).await?;
         let voters = ChangeMembers::AddVoterIds(BTreeSet::from([node]));
         self.change(voters).await?;
         tracing::info!("added master {address} to the cluster");
@@ -146,7 +146,7 @@ impl Members {
             return Err(another_there(address));
         }
         self.require_quorum(&[node], &[old])?;
-        self.teach(node, address).await?;
+        self.catch_up_learner(node, address).await?;
         self.change(ChangeMembers::Batch(vec![
             ChangeMembers::AddVoterIds(BTreeSet::from([node])),
             ChangeMembers::RemoveVoters(BTreeSet::from([old])),
@@ -318,10 +318,10 @@ impl Members {
         let mut voters: BTreeSet<NodeId> =
             membership.voter_ids().filter(|id| !fewer.contains(id)).collect();
         voters.extend(more);
-        let answers = |id: &&NodeId| {
+        let responds = |id: &&NodeId| {
             **id == self.status.id || more.contains(id) || self.status.was_heard(**id)
         };
-        let (masters, heard) = (voters.len(), voters.iter().filter(answers).count());
+        let (masters, heard) = (voters.len(), voters.iter().filter(responds).count());
         let needed = masters / 2 + 1;
         if heard < needed {
             let message = format!(
@@ -335,7 +335,7 @@ impl Members {
     }
 
     /// Makes `node` a learner and waits until it has the log; removes it again if it is unreachable.
-    async fn teach(&self, node: NodeId, address: &ServerAddress) -> Result<(), Problem> {
+    async fn catch_up_learner(&self, node: NodeId, address: &ServerAddress) -> Result<(), Problem> {
         let peer = Peer { address: address.clone() };
         let membership = self.status.membership();
         let is_replaced = |id: &NodeId| *id != node && membership.get_node(id) == Some(&peer);
@@ -344,11 +344,11 @@ impl Members {
             self.change(ChangeMembers::RemoveNodes(replaced)).await?;
         }
         // What the library counts as caught up may be thousands of entries late.
-        let taught = async {
+        let caught_up = async {
             let added = self.core.add_learner(node, peer, false).await?.log_id.index;
             Ok(self.await_position(node, added).await)
         };
-        let error = match tokio::time::timeout(CATCH_UP_LIMIT, taught).await {
+        let error = match tokio::time::timeout(CATCH_UP_LIMIT, caught_up).await {
             Ok(Ok(true)) => return Ok(()),
             Ok(Ok(false)) => {
                 let message = format!("the master at {address} stopped responding: see its log");

@@ -54,7 +54,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: NodeId, node: &Peer) -> Self::Network {
-        Connection { network: self.clone(), to: target, agreed: node.address.clone() }
+        Connection { network: self.clone(), to: target, member_address: node.address.clone() }
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) struct Connection {
     network: Network,
     to: NodeId,
     /// Where the membership has it.
-    agreed: ServerAddress,
+    member_address: ServerAddress,
 }
 
 impl Connection {
@@ -86,7 +86,9 @@ impl Connection {
         let Network { from, client, address_book, .. } = &self.network;
         let body = Addressed { version: Version, from: *from, to: self.to, request };
         let address = address_book.address(self.to);
-        client.post(&address.as_ref().unwrap_or(&self.agreed).cluster(), path, &body, limit).await
+        client
+            .post(&address.as_ref().unwrap_or(&self.member_address).cluster(), path, &body, limit)
+            .await
     }
 
     /// Offers one snapshot, and holds the log after it, until the follower has the catalog for it.
@@ -172,7 +174,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let snapshot = SnapshotJson::new(&snapshot.meta, snapshot.snapshot);
         let request = SnapshotRequest { vote, snapshot };
         tokio::select! {
-            answer = self.offer(request, option.soft_ttl()) => Ok(answer?),
+            response = self.offer(request, option.soft_ttl()) => Ok(response?),
             closed = cancel => Err(closed.into()),
         }
     }

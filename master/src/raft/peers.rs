@@ -19,7 +19,7 @@ use futures_util::future::join_all;
 use super::{
     error::ProposeError,
     format::Version,
-    founding::Answers,
+    founding::Responses,
     hello::{HELLO, Introduction, MasterState},
     status::Status,
     timeline,
@@ -27,7 +27,7 @@ use super::{
 };
 
 /// An answer that takes longer is none.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 /// A status page waits for the probes.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
@@ -85,11 +85,11 @@ impl Peers {
         address: &ServerAddress,
         me: &Introduction,
     ) -> Result<Introduction, PeerError> {
-        self.client.post(&address.cluster(), HELLO, me, ANSWER_LIMIT).await
+        self.client.post(&address.cluster(), HELLO, me, RESPONSE_LIMIT).await
     }
 
     /// Asks the given masters and the members, where they were last and where they should be.
-    pub(super) async fn ask_all(&self, me: &Introduction) -> Answers {
+    pub(super) async fn ask_all(&self, me: &Introduction) -> Responses {
         let mut addresses: BTreeSet<String> = self.given.iter().map(ToString::to_string).collect();
         let membership = self.status.membership();
         addresses.extend(membership.nodes().map(|(_, peer)| peer.address.to_string()));
@@ -97,15 +97,15 @@ impl Peers {
         addresses.remove(&self.status.address.to_string());
         let asked = addresses.into_iter().map(|text| async move {
             let address: ServerAddress = text.parse().ok()?;
-            let said = self.ask(&address, me).await.ok();
-            Some((text, said))
+            let introduction = self.ask(&address, me).await.ok();
+            Some((text, introduction))
         });
-        let mut answers: Answers = join_all(asked).await.into_iter().flatten().collect();
-        timeline::ignore_superseded(me, &mut answers);
-        for said in answers.values().flatten() {
-            self.learn(said);
+        let mut responses: Responses = join_all(asked).await.into_iter().flatten().collect();
+        timeline::ignore_superseded(me, &mut responses);
+        for introduction in responses.values().flatten() {
+            self.learn(introduction);
         }
-        answers
+        responses
     }
 
     /// Every member and given master, this one included and sorted by address, and whether it responds.

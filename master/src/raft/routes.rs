@@ -50,7 +50,7 @@ const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 /// More elections than a master that was away can have missed.
 const MAX_LEAP: u64 = 1 << 32;
 
-type Answer<T> = Result<Json<T>, Problem>;
+type JsonResult<T> = Result<Json<T>, Problem>;
 
 /// The routes of a node.
 pub(super) fn routes(raft: Raft) -> Router {
@@ -125,31 +125,34 @@ fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
 async fn append(
     State(raft): State<Raft>,
     body: Bytes,
-) -> Answer<AppendEntriesResponse<TypeConfig>> {
+) -> JsonResult<AppendEntriesResponse<TypeConfig>> {
     let entries: AppendEntriesRequest<TypeConfig> = addressed_here(&raft, &body)?;
     check_term(&raft, &entries.vote)?;
     if raft.status.full_disk.is_full() {
         raft.status.hear_refused_leader(entries.vote.leader_id);
     }
     require_participation(&raft)?;
-    let answer = raft.core.append_entries(entries).await.map_err(stopped)?;
-    if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+    let response = raft.core.append_entries(entries).await.map_err(stopped)?;
+    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
         raft.status.hear_leader();
     }
-    Ok(Json(answer))
+    Ok(Json(response))
 }
 
-async fn vote(State(raft): State<Raft>, body: Bytes) -> Answer<VoteResponse<TypeConfig>> {
+async fn vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
     let asked: VoteRequest<TypeConfig> = request(&raft, &body)?;
     check_term(&raft, &asked.vote)?;
     raft.core.vote(asked).await.map(Json).map_err(stopped)
 }
 
-async fn pre_vote(State(raft): State<Raft>, body: Bytes) -> Answer<VoteResponse<TypeConfig>> {
+async fn pre_vote(State(raft): State<Raft>, body: Bytes) -> JsonResult<VoteResponse<TypeConfig>> {
     raft.core.pre_vote(request(&raft, &body)?).await.map(Json).map_err(stopped)
 }
 
-async fn snapshot(State(raft): State<Raft>, body: Bytes) -> Answer<SnapshotResponse<TypeConfig>> {
+async fn snapshot(
+    State(raft): State<Raft>,
+    body: Bytes,
+) -> JsonResult<SnapshotResponse<TypeConfig>> {
     let SnapshotRequest { vote, snapshot } = request(&raft, &body)?;
     check_term(&raft, &vote)?;
     let (meta, snapshot) = snapshot.into_parts().map_err(unreadable)?;
@@ -197,7 +200,7 @@ async fn catalog(
 async fn catalog_report(
     State(raft): State<Raft>,
     Query(target): Query<Target>,
-) -> Answer<CatalogReport> {
+) -> JsonResult<CatalogReport> {
     target.check(&raft)?;
     let transfer_failure = raft.resync.failure.lock().clone();
     let is_disk_full = raft.status.full_disk.is_full();
@@ -207,7 +210,7 @@ async fn catalog_report(
 async fn transfer_leader(
     State(raft): State<Raft>,
     body: Bytes,
-) -> Answer<TransferLeaderResponse<TypeConfig>> {
+) -> JsonResult<TransferLeaderResponse<TypeConfig>> {
     raft.core.handle_transfer_leader(request(&raft, &body)?).await.map(Json).map_err(fatal)
 }
 

@@ -21,7 +21,7 @@ use tokio::{net::TcpStream, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    founding::Answers,
+    founding::Responses,
     hello::{Introduction, MasterState},
     node::Raft,
 };
@@ -71,10 +71,10 @@ impl SoleVoterGuard {
 }
 
 /// Checks one round of answers, and calls the first election once they allow it.
-pub(super) async fn check_answers(raft: &Raft, answers: &Answers) {
+pub(super) async fn check_responses(raft: &Raft, responses: &Responses) {
     let guard = &raft.sole_voter;
-    for said in answers.values().flatten() {
-        check_introduction(raft, said).await;
+    for introduction in responses.values().flatten() {
+        check_introduction(raft, introduction).await;
     }
     if guard.has_checked_peers.load(Ordering::Acquire) {
         return;
@@ -84,7 +84,7 @@ pub(super) async fn check_answers(raft: &Raft, answers: &Answers) {
     // The operator of a recovery has declared the others lost.
     let may_be_copy =
         is_sole_voter && since != raft.applied.desired().continuation.map(|it| it.index);
-    let obstacle = if may_be_copy { hidden_quorum(raft, answers).await } else { None };
+    let obstacle = if may_be_copy { hidden_quorum(raft, responses).await } else { None };
     if let Some(why) = &obstacle {
         tracing::warn!("{why}");
     }
@@ -133,18 +133,18 @@ async fn sole_voter_since(raft: &Raft) -> Option<u64> {
 }
 
 /// Says so if the peers that neither respond nor are known to be down could be a quorum.
-async fn hidden_quorum(raft: &Raft, answers: &Answers) -> Option<String> {
+async fn hidden_quorum(raft: &Raft, responses: &Responses) -> Option<String> {
     // Removals are not recorded yet, so the silent peers may have been removed long ago.
     if raft.applied.feature_level() < FeatureLevel::CONVERGENCE {
         return None;
     }
     let desired = raft.applied.desired();
-    let unanswered = raft.peers.given.iter().filter(|peer| {
+    let unresponsive = raft.peers.given.iter().filter(|peer| {
         let address = peer.to_string();
-        answers.get(&address).is_some_and(Option::is_none)
+        responses.get(&address).is_some_and(Option::is_none)
             && !desired.removed_masters.contains(&address)
     });
-    let probes = unanswered.map(async |peer| (!is_down(peer).await).then(|| peer.to_string()));
+    let probes = unresponsive.map(async |peer| (!is_down(peer).await).then(|| peer.to_string()));
     let silent: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
     (silent.len() > raft.peers.given.len() / 2).then(|| {
         format!(

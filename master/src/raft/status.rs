@@ -70,8 +70,8 @@ impl Status {
 
     /// Where another master is to be reached.
     pub(super) fn address_of(&self, node: NodeId) -> Option<ServerAddress> {
-        let agreed = || Some(self.membership().get_node(&node)?.address.clone());
-        self.address_book.address(node).or_else(agreed)
+        let member_address = || Some(self.membership().get_node(&node)?.address.clone());
+        self.address_book.address(node).or_else(member_address)
     }
 
     /// The node that leads. A leader that nobody confirms may have a successor.

@@ -99,9 +99,9 @@ impl Storage {
     }
 
     pub(super) async fn snapshot(&self) -> io::Result<Option<Snapshot>> {
-        let (answer, answered) = oneshot::channel();
-        self.send(Request::ReadSnapshot(answer)).await?;
-        answered.await.map_err(|_| stopped())?
+        let (reply, replied) = oneshot::channel();
+        self.send(Request::ReadSnapshot(reply)).await?;
+        replied.await.map_err(|_| stopped())?
     }
 
     /// Writes what is left and closes the database; later writes fail.
@@ -147,10 +147,10 @@ impl Worker {
             while let Some(request) = next {
                 next = match request {
                     Request::Write(change, done) => self.collect(change, done, &mut requests),
-                    Request::ReadSnapshot(answer) => {
+                    Request::ReadSnapshot(reply) => {
                         self.flush();
                         // The asker may have gone.
-                        let _ = answer.send(self.read_snapshot());
+                        let _ = reply.send(self.read_snapshot());
                         None
                     }
                     Request::Close(closed) => return self.close(requests, closed),

@@ -31,7 +31,7 @@ pub(super) async fn run(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
 async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
     let status = &raft.status;
     let (mut since, mut attempts) = (Instant::now(), 0);
-    let mut wait = patience(raft, attempts);
+    let mut wait = election_delay(raft, attempts);
     let mut last_vote = status.metrics.borrow_watched().vote;
     while !is_leader(raft) {
         let (now, vote) = (Instant::now(), status.metrics.borrow_watched().vote);
@@ -40,15 +40,15 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
         if has_voted && vote.leader_id.voted_for == status.id {
             since = now;
         } else if has_voted {
-            (since, wait) = (now, patience(raft, 0));
+            (since, wait) = (now, election_delay(raft, 0));
         } else if let Some(heard) = heard.filter(|heard| *heard > since + CLOCK_SLACK) {
-            (since, wait, attempts) = (heard, patience(raft, 0), 0);
+            (since, wait, attempts) = (heard, election_delay(raft, 0), 0);
         } else if now >= since + wait {
             if raft.sole_voter.allows_election() && !status.full_disk.is_full() {
                 raft.core.trigger().elect(true).await?;
             }
             attempts = attempts.saturating_add(1);
-            (since, wait) = (now, patience(raft, attempts));
+            (since, wait) = (now, election_delay(raft, attempts));
         }
         sleep_until((since + wait).min(now + status.timing.heartbeat)).await;
     }
@@ -59,7 +59,7 @@ async fn follow(raft: &Raft) -> Result<(), Fatal<TypeConfig>> {
 const CLOCK_SLACK: Duration = Duration::from_millis(1);
 
 /// How long to wait after this many failed elections. Random, so that masters rarely collide.
-fn patience(raft: &Raft, attempts: u8) -> Duration {
+fn election_delay(raft: &Raft, attempts: u8) -> Duration {
     let timeouts = match attempts {
         // A damaged master leads only if no other can.
         _ if raft.catalog.damage().is_some() => 2.0..3.0,

@@ -3,7 +3,7 @@
 use dulse_shared::{id::ClusterId, wire::Timeline};
 
 use super::{
-    founding::Answers,
+    founding::Responses,
     hello::{Introduction, MasterState},
     node::Raft,
 };
@@ -43,9 +43,9 @@ pub(super) fn check_introduction(raft: &Raft, me: &Introduction, other: &Introdu
 }
 
 /// Treats superseded masters as unreachable, so that nobody joins them or yields to them.
-pub(super) fn ignore_superseded(me: &Introduction, answers: &mut Answers) {
-    let all: Vec<Introduction> = answers.values().flatten().chain([me]).cloned().collect();
-    for answer in answers.values_mut() {
-        answer.take_if(|said| all.iter().any(|other| is_superseded(said, other)));
+pub(super) fn ignore_superseded(me: &Introduction, responses: &mut Responses) {
+    let all: Vec<Introduction> = responses.values().flatten().chain([me]).cloned().collect();
+    for response in responses.values_mut() {
+        response.take_if(|introduction| all.iter().any(|other| is_superseded(introduction, other)));
     }
 }

@@ -87,7 +87,7 @@ pub(crate) async fn recover(
     let (next_key, next_volume_id) = cluster.log.read(|s| (s.next_key, s.next_volume_id));
     let report = RecoveryReport { restored, absent, next_key, next_volume_id, ..plan.report };
     let outcome = RecoveryOutcome::new(report, notices);
-    tell(&outcome);
+    log_outcome(&outcome);
     Ok(outcome)
 }
 
@@ -95,7 +95,7 @@ pub(crate) async fn recover(
 /// report to this master.
 fn absent(cluster: &Cluster, report: &RecoveryReport) -> Vec<AbsentServer> {
     let asked: Vec<ServerId> = report.servers.iter().map(|asked| asked.server).collect();
-    cluster.look(|_, topology| {
+    cluster.read(|_, topology| {
         let url = |id| topology.server(id).map(|server| server.url.clone());
         let holding = report.absent.iter().map(|absent| absent.server);
         let alive = topology.alive().map(|server| server.id).filter(|id| !asked.contains(id));
@@ -104,7 +104,7 @@ fn absent(cluster: &Cluster, report: &RecoveryReport) -> Vec<AbsentServer> {
     })
 }
 
-fn tell(RecoveryOutcome { report, notices, .. }: &RecoveryOutcome) {
+fn log_outcome(RecoveryOutcome { report, notices, .. }: &RecoveryOutcome) {
     let RecoveryReport { cluster, restored, servers, next_key, next_volume_id, .. } = report;
     tracing::warn!(
         "recovered {restored} volumes of cluster {cluster} from {} volume servers; the next \

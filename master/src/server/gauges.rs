@@ -25,7 +25,7 @@ use crate::{
     cluster::Cluster,
     health::Assessor,
     topology::Topology,
-    volume_layout::{Layouts, Standing},
+    volume_layout::{Layouts, VolumeStatus},
 };
 
 type Count = Gauge<u64, AtomicU64>;
@@ -78,7 +78,7 @@ impl Gauges {
     pub(crate) fn update(&self, cluster: &Cluster) {
         let layouts = cluster.layouts();
         self.is_leader.set(u64::from(cluster.log.leadership().is_leader));
-        cluster.look(|_, topology| self.count_servers(topology));
+        cluster.read(|_, topology| self.count_servers(topology));
         self.count_volumes(&layouts);
     }
 
@@ -87,12 +87,12 @@ impl Gauges {
     }
 
     fn count_volumes(&self, layouts: &Layouts) {
-        let count = |is_counted: fn(Standing) -> bool| layouts.count(is_counted) as u64;
-        self.writable.set(count(|s| s == Standing::Writable));
-        self.full.set(count(|s| s == Standing::OnServer(Condition::Full)));
-        self.closed.set(count(|s| s == Standing::Closed));
+        let count = |is_counted: fn(VolumeStatus) -> bool| layouts.count(is_counted) as u64;
+        self.writable.set(count(|s| s == VolumeStatus::Writable));
+        self.full.set(count(|s| s == VolumeStatus::OnServer(Condition::Full)));
+        self.closed.set(count(|s| s == VolumeStatus::Closed));
         self.read_only.set(count(|s| {
-            !matches!(s, Standing::Writable | Standing::Closed | Standing::Creating)
+            !matches!(s, VolumeStatus::Writable | VolumeStatus::Closed | VolumeStatus::Creating)
         }));
         self.free_slots.set(layouts.capacity.free_slots);
         self.writable_bytes.set(layouts.capacity.writable_bytes);

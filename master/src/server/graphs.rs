@@ -22,7 +22,7 @@ impl ClusterTraffic {
     pub(crate) fn look(&mut self, cluster: &Cluster, assessor: &Assessor) -> Look {
         self.add_refusals(cluster, assessor);
         let free_bytes = cluster.layouts().capacity.free_disk_bytes;
-        cluster.look(|_, topology| {
+        cluster.read(|_, topology| {
             let reports = topology.alive().flat_map(|server| server.volumes.values());
             let shard_bytes: u64 = cluster.coding.survey().shard_bytes.values().sum();
             let used_bytes = shard_bytes + reports.map(|report| report.size_bytes).sum::<u64>();
@@ -76,8 +76,8 @@ mod tests {
         let mut reads_after = |seq, server, count| {
             let counter = TrafficCounter::default();
             (0..count).for_each(|_| counter.note(true, false, 1, Duration::ZERO));
-            let said = Heartbeat { seq, traffic: counter.total(), ..heartbeat(server, Vec::new()) };
-            topology.receive(said, BootTime::default()).unwrap();
+            let beat = Heartbeat { seq, traffic: counter.total(), ..heartbeat(server, Vec::new()) };
+            topology.receive(beat, BootTime::default()).unwrap();
             traffic.add_up(&topology).reads.count
         };
         assert_eq!(reads_after(1, 1, 1_000), 0, "before this master heard of it");

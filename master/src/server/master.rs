@@ -33,7 +33,7 @@ use crate::{
     cluster_state::desired::DefaultReplication,
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
-    control::{growth::Executor, liveness::Watches, replication::Replicas},
+    control::{growth::Provisioner, liveness::Watches, replication::ReplicationController},
     convergence,
     health::Assessor,
     http::{HttpState, Relay, Serving, cluster_routes, public_router},
@@ -57,7 +57,7 @@ pub struct Master {
     cluster_address: SocketAddr,
     pub(super) raft: Raft,
     catalog: CatalogService,
-    pub(super) door: Router,
+    pub(super) public_routes: Router,
     pub(super) cluster_routes: Router,
     pub(super) http: HttpState,
 }
@@ -106,10 +106,18 @@ impl Master {
         let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
         spawn_loops(&http, tasks);
         spawn_follower(http.cluster.clone(), raft.clone(), tasks);
-        let door = public_router(http.clone());
+        let public_routes = public_router(http.clone());
         let cluster_routes =
-            serve(http.clone(), (public, door.clone()), cluster, &raft, &catalog, tasks);
-        Ok(Self { public_address, cluster_address, raft, catalog, door, cluster_routes, http })
+            serve(http.clone(), (public, public_routes.clone()), cluster, &raft, &catalog, tasks);
+        Ok(Self {
+            public_address,
+            cluster_address,
+            raft,
+            catalog,
+            public_routes,
+            cluster_routes,
+            http,
+        })
     }
 
     /// Where the public port listens.
@@ -124,7 +132,7 @@ impl Master {
 
     /// The public port's routes for an S3 gateway in this process. Never serve it on a port.
     pub fn door(&self) -> Router {
-        self.door.clone().layer(Extension(Caller::Gateway))
+        self.public_routes.clone().layer(Extension(Caller::Gateway))
     }
 
     /// Raises the feature level if this master and the volume server in its process are the whole cluster.
@@ -202,21 +210,22 @@ fn serving(
         is_implicit: options.is_replication_implicit,
     };
     cluster.convergence.configure(Settings { default_replication, s3_only: options.s3_only });
-    let replicas = Replicas::new(cluster.clone(), peers.clone(), config.repair_delay);
-    tasks.spawn("replicas", replicas.run(tasks.clone()));
+    let replication =
+        ReplicationController::new(cluster.clone(), peers.clone(), config.repair_delay);
+    tasks.spawn("replicas", replication.run(tasks.clone()));
     cluster.coding.configure(options.into());
     coding::register_metrics(&metrics, cluster.clone());
     let coordinator = Coordinator::new(cluster.clone(), peers.clone());
     tasks.spawn("erasure coding", coordinator.run(tasks.clone()));
-    let executor = Arc::new(Executor::new(cluster.clone(), peers.clone(), tasks.clone()));
+    let provisioner = Arc::new(Provisioner::new(cluster.clone(), peers.clone(), tasks.clone()));
     tasks.spawn("convergence", convergence::run(cluster.clone(), peers.clone(), tasks.clone()));
     let recovery = continuation::run(cluster.clone(), raft.clone(), peers.clone(), tasks.clone());
     tasks.spawn_in_background(recovery);
-    let assessor = Arc::new(Assessor::new(cluster.clone(), executor.clone(), peers.clone()));
+    let assessor = Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone()));
     tasks.spawn("assessment", assessor.clone().keep_relaying(tasks.clone()));
     Arc::new(Serving {
         assessor,
-        assigner: Arc::new(Assigner::new(cluster.clone(), executor)),
+        assigner: Arc::new(Assigner::new(cluster.clone(), provisioner)),
         relay: Relay::new(config.listening.tls.as_ref().map(|tls| &tls.authorities)),
         watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
         cluster,
@@ -251,8 +260,8 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());
     tasks.spawn("unfinished volumes", async move {
         while inner.pause(UNFINISHED_TICK).await {
-            assigner.executor().complete_creations().await;
-            assigner.executor().delete_expired().await;
+            assigner.provisioner().complete_creations().await;
+            assigner.provisioner().delete_expired().await;
         }
     });
 }
@@ -280,7 +289,7 @@ fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
 /// takes longer there goes on in the background. Returns that port's routes without Raft's.
 fn serve(
     http: HttpState,
-    (public, door): (Port, Router),
+    (public, public_routes): (Port, Router),
     cluster: Port,
     raft: &Raft,
     catalog: &CatalogService,
@@ -288,7 +297,7 @@ fn serve(
 ) -> Router {
     let (metrics, clock) = (http.metrics.clone(), http.cluster.clock.clone());
     let requests = RequestMetrics::register(&metrics, "master");
-    public.serve(door, requests, clock.clone(), tasks);
+    public.serve(public_routes, requests, clock.clone(), tasks);
     let background = middleware::from_fn_with_state(tasks.clone(), in_background);
     let routes = cluster_routes(http).merge(catalog.routes());
     let routes = routes.layer(background);

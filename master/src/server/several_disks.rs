@@ -12,13 +12,13 @@ use dulse_shared::{
 use super::Master;
 use crate::{
     admin::colocation::{MOVE_MASTER, REQUEST_LIMIT},
-    cluster::{boards::Colocation, forward::not_answered},
+    cluster::{boards::Colocation, forward::forwarding_error},
 };
 
 impl Master {
     /// What the public port serves, for a process that serves it on another port too.
     pub fn public_routes(&self) -> &Router {
-        &self.door
+        &self.public_routes
     }
 
     /// The same for the cluster port, without the routes by which masters replicate.
@@ -61,16 +61,16 @@ impl Master {
         peers: &[ServerAddress],
     ) -> Result<(), Problem> {
         let (leader, master) = (self.raft.status.leadership().leader, master.to_string());
-        let mut answer = Err(self.http.cluster.log.not_leading(None));
+        let mut response = Err(self.http.cluster.log.not_leading(None));
         for peer in leader.iter().chain(peers) {
             let address = peer.cluster();
             let asked = self.http.peers.post(&address, MOVE_MASTER, &master, REQUEST_LIMIT).await;
-            answer = asked.map_err(|error| not_answered(peer, error));
-            if !matches!(&answer, Err(problem) if problem.code == Code::NoLeader) {
+            response = asked.map_err(|error| forwarding_error(peer, error));
+            if !matches!(&response, Err(problem) if problem.code == Code::NoLeader) {
                 break;
             }
         }
-        answer
+        response
     }
 
     /// Adds the missing masters of `all`, if this one leads a cluster that has no others.

@@ -74,9 +74,9 @@ async fn a_master_founds_a_cluster_takes_heartbeats_and_remembers_after_a_restar
     assert_eq!(status["Leader"], running.master.public_address().to_string());
     let mut brought = heartbeat(1, vec![]);
     brought.foreign = vec![foreign(7, "000")];
-    let answer = running.beat(&brought).await;
-    assert!(answer.is_leader && answer.configs.len() == 1);
-    let (cluster, config) = (answer.cluster, answer.configs[0].clone());
+    let response = running.beat(&brought).await;
+    assert!(response.is_leader && response.configs.len() == 1);
+    let (cluster, config) = (response.cluster, response.configs[0].clone());
     running.stop().await;
 
     let running = Running::start(dir.path()).await;
@@ -100,24 +100,24 @@ async fn an_expired_volume_is_deleted_and_whoever_has_its_files_is_told() {
     running.beat(&brought).await;
     let expired = VolumeReport { ttl: foreign.ttl, condition: Condition::Expired, ..report(7) };
     let again = |seq| Heartbeat { seq, ..heartbeat(1, vec![expired.clone()]) };
-    let mut answer = running.beat(&again(2)).await;
-    assert_eq!(answer.wall_ns, running.clock.wall_ns());
+    let mut response = running.beat(&again(2)).await;
+    assert_eq!(response.wall_ns, running.clock.wall_ns());
     for seq in 3..200 {
-        if !answer.deleted.is_empty() {
+        if !response.deleted.is_empty() {
             break;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
-        answer = running.beat(&again(seq)).await;
+        response = running.beat(&again(seq)).await;
     }
-    assert_eq!(answer.deleted, [expired.id]);
+    assert_eq!(response.deleted, [expired.id]);
     let page = running.fetch("/ui/status.json").await;
     assert_eq!(page["volumes"], serde_json::json!([]));
     assert_eq!(page["contradictions"], serde_json::json!([]), "the server is only behind");
     // Without its sidecar nobody knows whose it is.
     let nameless = Heartbeat { seq: 200, foreign: vec![foreign], ..heartbeat(1, vec![]) };
-    let answer = running.beat(&nameless).await;
-    assert!(answer.deleted.is_empty() && answer.configs.is_empty());
-    assert!(answer.refused[0].reason.contains("was deleted"), "{:?}", answer.refused);
+    let response = running.beat(&nameless).await;
+    assert!(response.deleted.is_empty() && response.configs.is_empty());
+    assert!(response.refused[0].reason.contains("was deleted"), "{:?}", response.refused);
     running.stop().await;
 }
 
@@ -155,17 +155,17 @@ async fn the_cluster_port_is_not_on_the_public_one_and_errors_are_json() {
     assert!(running.master.cluster_address().ip().is_loopback());
     let base = format!("http://{}", running.master.public_address());
     let http = reqwest::Client::new();
-    let answer = http.post(format!("{base}/raft/append")).body("{}").send().await.unwrap();
-    assert_eq!(answer.status(), 404);
-    let answer = http.get(format!("{base}/dir/lookup?volumeId=3")).send().await.unwrap();
-    assert_eq!(answer.status(), 404);
-    assert_eq!(answer.headers()["content-type"], "application/json");
-    let problem: ProblemBody = answer.json().await.unwrap();
+    let response = http.post(format!("{base}/raft/append")).body("{}").send().await.unwrap();
+    assert_eq!(response.status(), 404);
+    let response = http.get(format!("{base}/dir/lookup?volumeId=3")).send().await.unwrap();
+    assert_eq!(response.status(), 404);
+    assert_eq!(response.headers()["content-type"], "application/json");
+    let problem: ProblemBody = response.json().await.unwrap();
     assert_eq!(problem.code, Code::VolumeNotFound);
     running.clock.advance(Duration::from_secs(10));
-    let answer = http.get(format!("{base}/dir/assign")).send().await.unwrap();
+    let response = http.get(format!("{base}/dir/assign")).send().await.unwrap();
     assert_eq!(
-        (answer.status().as_u16(), answer.headers()["retry-after"].to_str().unwrap()),
+        (response.status().as_u16(), response.headers()["retry-after"].to_str().unwrap()),
         (503, "1")
     );
     running.stop().await;

@@ -6,7 +6,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
     /// A volume's last copy goes to the server of its first one.
-    TwoCopiesOnOneServer,
+    TwoReplicasOnOneServer,
     /// Copies go to any servers with room, whatever the replica placement says.
     AnyServerWillDo,
     /// A placement that exists is given up as impossible.

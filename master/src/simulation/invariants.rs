@@ -12,7 +12,7 @@ use super::volume_server::SimServer;
 use crate::{
     cluster_state::ClusterState,
     placement::{
-        LocationWish, PlacementError, ServerRoom, place_volumes,
+        LocationFilter, PlacementError, ServerCapacity, place_volumes,
         tests::{is_right, keeps_rules},
     },
     topology::{Topology, VolumeServer, contradiction::Disagreement},
@@ -33,7 +33,7 @@ fn holds(invariant: &'static str, is_so: bool, detail: impl FnOnce() -> String) 
 }
 
 /// No server is a member of a volume twice.
-pub(super) fn copies_are_on_different_servers(state: &ClusterState) -> Checked {
+pub(super) fn replicas_are_on_different_servers(state: &ClusterState) -> Checked {
     for config in state.volumes.values() {
         let servers: BTreeSet<ServerId> = config.members.iter().map(|m| m.server).collect();
         holds(
@@ -49,8 +49,8 @@ pub(super) fn copies_are_on_different_servers(state: &ClusterState) -> Checked {
 /// error says why.
 pub(super) fn placement_is_right(
     placement: ReplicaPlacement,
-    wish: &LocationWish,
-    rooms: &[ServerRoom],
+    location: &LocationFilter,
+    capacities: &[ServerCapacity],
     outcome: &Result<Vec<Vec<ServerId>>, PlacementError>,
 ) -> Checked {
     let name = "placement_is_right";
@@ -58,20 +58,22 @@ pub(super) fn placement_is_right(
         Ok(placed) => placed,
         Err(error) => {
             let mut rng = SmallRng::seed_from_u64(0);
-            let found = place_volumes(placement, wish, rooms.to_vec(), 1, &mut rng);
+            let found = place_volumes(placement, location, capacities.to_vec(), 1, &mut rng);
             holds(name, found.is_err(), || format!("{error}, but {found:?} is possible"))?;
-            return holds(name, is_right(error, rooms, wish), || format!("{error} is not so"));
+            return holds(name, is_right(error, capacities, location), || {
+                format!("{error} is not so")
+            });
         }
     };
     let mut left: BTreeMap<ServerId, u64> =
-        rooms.iter().map(|r| (r.server, r.free_slots)).collect();
+        capacities.iter().map(|r| (r.server, r.free_slots)).collect();
     for members in placed {
-        let of = |server: &ServerId| rooms.iter().find(|room| room.server == *server);
-        let there: Vec<&ServerRoom> = members.iter().filter_map(of).collect();
+        let of = |server: &ServerId| capacities.iter().find(|capacity| capacity.server == *server);
+        let there: Vec<&ServerCapacity> = members.iter().filter_map(of).collect();
         let is_right = there.len() == members.len()
             && keeps_rules(placement, &there)
-            && there.first().is_some_and(|main| main.fulfils(wish));
-        holds(name, is_right, || format!("{placement} with {wish} was placed on {there:?}"))?;
+            && there.first().is_some_and(|main| main.matches(location));
+        holds(name, is_right, || format!("{placement} with {location} was placed on {there:?}"))?;
         for member in members {
             let slots = left.get_mut(member).and_then(|slots| slots.checked_sub(1));
             holds(name, slots.is_some(), || format!("{member} has no slot left"))?;
@@ -234,8 +236,9 @@ pub(super) fn capacity_adds_up(
     let (name, capacity) = ("capacity_adds_up", &layouts.capacity);
     let takes_writes = |server: &&VolumeServer| server.is_alive && !server.stopping;
     let dirs = topology.servers().filter(takes_writes).flat_map(|server| &server.dirs);
-    let roomy = dirs.filter(|dir| !dir.is_low);
-    let slots: u64 = roomy.map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes))).sum();
+    let with_space = dirs.filter(|dir| !dir.is_low);
+    let slots: u64 =
+        with_space.map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes))).sum();
     holds(name, capacity.free_slots == slots, || format!("{capacity:?}, {slots} slots are free"))?;
     let listed: u64 =
         layouts.layouts.values().map(|layout| layout.writable.ids().len() as u64).sum();

@@ -15,7 +15,9 @@ use super::{
 };
 use crate::{
     cluster_state::{Command, Outcome},
-    placement::{LocationWish, PlacementError, Room, ServerRoom, place_volumes, rooms},
+    placement::{
+        LocationFilter, PlacementError, ReplicaTarget, ServerCapacity, capacities, place_volumes,
+    },
     plan::{
         admission::{Admission, plan_admission},
         creation::plan_creations,
@@ -55,9 +57,9 @@ impl World {
         };
         for key in self.keys.clone() {
             let layout = self.layouts.layouts.get(&key);
-            let stock = layout.map(|layout| layout.writable.stock(&LocationWish::default()));
-            if need_of(stock.unwrap_or_default()) != Need::None {
-                done.grown += self.grow(&key, &LocationWish::default())?;
+            let counts = layout.map(|layout| layout.writable.counts(&LocationFilter::default()));
+            if need_of(counts.unwrap_or_default()) != Need::None {
+                done.grown += self.grow(&key, &LocationFilter::default())?;
             }
         }
         self.tick();
@@ -84,11 +86,11 @@ impl World {
 
     /// Grows all layouts, creating what was agreed on, until there are so many volumes or no room.
     pub(super) fn fill(&mut self, volumes: usize) -> Result<(), Violation> {
-        let mut has_room = true;
-        while has_room && self.state().volumes.len() < volumes {
-            has_room = false;
+        let mut has_capacity = true;
+        while has_capacity && self.state().volumes.len() < volumes {
+            has_capacity = false;
             for key in self.keys.clone() {
-                has_room |= self.grow_by(&key, &LocationWish::default(), Some(1_000))? > 0;
+                has_capacity |= self.grow_by(&key, &LocationFilter::default(), Some(1_000))? > 0;
             }
             self.create(&mut Failed::new(), usize::MAX);
             self.beat(false);
@@ -110,8 +112,8 @@ impl World {
             match made {
                 Some(report) => {
                     let leader = &mut self.topologies[LEADER];
-                    leader.fold_creation(member, report.clone(), self.now);
-                    self.echo.fold_creation(member, report, self.now);
+                    leader.record_creation(member, report.clone(), self.now);
+                    self.echo.record_creation(member, report, self.now);
                 }
                 None => {
                     failed.insert((creation.config.id, server));
@@ -172,34 +174,39 @@ impl World {
     pub(super) fn grow(
         &mut self,
         key: &LayoutKey,
-        wish: &LocationWish,
+        location: &LocationFilter,
     ) -> Result<usize, Violation> {
-        self.grow_by(key, wish, None)
+        self.grow_by(key, location, None)
     }
 
     fn grow_by(
         &mut self,
         key: &LayoutKey,
-        wish: &LocationWish,
+        location: &LocationFilter,
         asked: Option<usize>,
     ) -> Result<usize, Violation> {
-        let Ok(rooms) = rooms(&self.topologies[LEADER], self.state(), &key.disk) else {
+        let Ok(capacities) = capacities(&self.topologies[LEADER], self.state(), &key.disk) else {
             return Ok(0);
         };
-        let servers = rooms.iter().filter(|room| room.free_slots > 0).count();
+        let servers = capacities.iter().filter(|capacity| capacity.free_slots > 0).count();
         let count = volumes_to_grow(key.placement, servers, asked);
-        let placed = self.place(key, wish, &rooms, count);
+        let placed = self.place(key, location, &capacities, count);
         let ids = placed.as_ref().map(|placed| {
             placed
                 .iter()
                 .map(|members| members.iter().map(|(server, _)| *server).collect())
                 .collect()
         });
-        invariants::placement_is_right(key.placement, wish, &rooms, &ids.map_err(Clone::clone))?;
+        invariants::placement_is_right(
+            key.placement,
+            location,
+            &capacities,
+            &ids.map_err(Clone::clone),
+        )?;
         let Ok(mut members) = placed else {
             return Ok(0);
         };
-        if key.placement.copies() > 1 && self.flawed(Flaw::TwoCopiesOnOneServer) {
+        if key.placement.copies() > 1 && self.flawed(Flaw::TwoReplicasOnOneServer) {
             for volume in &mut members {
                 volume[1] = volume[0];
             }
@@ -220,19 +227,19 @@ impl World {
     fn place(
         &mut self,
         key: &LayoutKey,
-        wish: &LocationWish,
-        rooms: &[ServerRoom],
+        location: &LocationFilter,
+        capacities: &[ServerCapacity],
         count: usize,
     ) -> Result<Vec<Vec<(ServerId, Incarnation)>>, PlacementError> {
         if self.flawed(Flaw::GivesUpPlacing) {
             return Err(PlacementError::Full);
         }
         if self.flawed(Flaw::AnyServerWillDo) {
-            let from = self.rng.random_range(0..rooms.len());
-            let any = rooms.iter().cycle().skip(from).take(key.placement.copies());
-            return Ok(vec![any.map(|room| (room.server, room.incarnation)).collect()]);
+            let from = self.rng.random_range(0..capacities.len());
+            let any = capacities.iter().cycle().skip(from).take(key.placement.copies());
+            return Ok(vec![any.map(|capacity| (capacity.server, capacity.incarnation)).collect()]);
         }
-        place_volumes(key.placement, wish, rooms.to_vec(), count, &mut self.rng)
+        place_volumes(key.placement, location, capacities.to_vec(), count, &mut self.rng)
     }
 }
 
@@ -246,5 +253,5 @@ fn view_of<'a>(config: &'a VolumeConfig, topology: &Topology) -> VolumeView<'a> 
         let report = Some(report);
         Some((server.id, CopyView { run, is_present, is_leaving, may_have_lease, report }))
     });
-    VolumeView { config, copies: copies.collect(), room: Room::Later, is_stuck: false }
+    VolumeView { config, copies: copies.collect(), room: ReplicaTarget::Later, is_stuck: false }
 }

@@ -90,7 +90,7 @@ fn assert_noticed(flaw: Flaw, expected: &str) {
 #[test]
 fn each_invariant_notices_when_its_rule_is_broken() {
     for (flaw, invariant) in [
-        (Flaw::TwoCopiesOnOneServer, "copies_are_on_different_servers"),
+        (Flaw::TwoReplicasOnOneServer, "copies_are_on_different_servers"),
         (Flaw::AnyServerWillDo, "placement_is_right"),
         (Flaw::GivesUpPlacing, "placement_is_right"),
         (Flaw::VolumeIdsAgain, "volume_ids_are_used_once"),

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     cluster_state::Command,
-    placement::LocationWish,
+    placement::LocationFilter,
     testing::{LIMIT, foreign, report, report_of, volume},
 };
 
@@ -88,9 +88,9 @@ impl World {
         let url = format!("host{}:{}", wanted.host, 8080 + wanted.number);
         let (center, rack) = (wanted.data_center.clone(), wanted.rack.clone());
         let mut some = |name: String| self.rng.random_bool(0.15).then_some(name);
-        let wish =
-            LocationWish { data_center: some(center), rack: some(rack), data_node: some(url) };
-        self.grow(&key, &wish).map(|_| ())
+        let location =
+            LocationFilter { data_center: some(center), rack: some(rack), data_node: some(url) };
+        self.grow(&key, &location).map(|_| ())
     }
 
     fn restart_or_stop(&mut self) {

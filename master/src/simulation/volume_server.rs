@@ -133,7 +133,7 @@ impl SimServer {
     }
 
     /// A directory that can take a volume.
-    fn roomy_dir(&self) -> Option<usize> {
+    fn dir_with_space(&self) -> Option<usize> {
         (0..self.dirs.len()).find(|index| {
             let dir = &self.dirs[*index];
             !dir.is_low && !dir.is_lost && self.held(*index) < dir.slots
@@ -153,7 +153,7 @@ impl SimServer {
             // It remembers what was in a directory that it lost.
             return (!self.dirs[*dir].is_lost).then(|| report.clone());
         }
-        let dir = self.roomy_dir()?;
+        let dir = self.dir_with_space()?;
         let report = report_of(config);
         self.volumes.insert(config.id, (report.clone(), dir));
         Some(report)

@@ -20,7 +20,7 @@ use crate::{
     control::heartbeat::{deleted_volumes, newer_configs},
     testing::LIMIT,
     topology::Topology,
-    volume_layout::{LayoutKey, Layouts, Place},
+    volume_layout::{LayoutKey, Layouts, ServerLocation},
 };
 
 /// The master that leads, and one that follows and hears the servers in its own way.
@@ -186,8 +186,9 @@ impl World {
                 if faults && self.rng.random_bool(0.05) && self.late.len() < 50 {
                     self.late.push((master, report.clone()));
                 }
-                let answer = self.deliver(master, report);
-                if let Some(acknowledged) = answer.filter(|_| !faults || self.rng.random_bool(0.9))
+                let response = self.deliver(master, report);
+                if let Some(acknowledged) =
+                    response.filter(|_| !faults || self.rng.random_bool(0.9))
                 {
                     self.servers[index].acknowledge(master, acknowledged);
                     self.configure(index, master);
@@ -278,7 +279,7 @@ impl World {
 
     fn believe_contradictions(&mut self) {
         for shown in self.layouts.contradictions.clone() {
-            let place = Place {
+            let place = ServerLocation {
                 server: shown.server,
                 url: shown.url,
                 public_url: String::new(),
@@ -308,7 +309,7 @@ impl World {
     pub(super) fn check(&self) -> Checked {
         let (state, topology) = (self.state(), &self.topologies[LEADER]);
         invariants::machines_agree(&self.machines)?;
-        invariants::copies_are_on_different_servers(state)?;
+        invariants::replicas_are_on_different_servers(state)?;
         invariants::repeats_change_nothing(topology, &self.echo)?;
         invariants::writable_is_confirmed(state, topology, &self.layouts, LIMIT)?;
         invariants::contradictions_are_shown_and_not_believed(state, topology, &self.layouts)?;

@@ -80,7 +80,7 @@ impl Topology {
             return Ok(Received { acknowledged, change });
         }
         if !is_full && heartbeat.since != server.seq {
-            let change = restarted.max(hear(server, now));
+            let change = restarted.max(mark_seen(server, now));
             return Ok(Received::asking_for_all(change));
         }
         let mut received = take_report(server, heartbeat, now);
@@ -89,14 +89,14 @@ impl Topology {
     }
 
     /// Takes in the answer to a creation, if the server still is the one that was asked.
-    pub(crate) fn fold_creation(
+    pub(crate) fn record_creation(
         &mut self,
         member: Member,
         report: VolumeReport,
         now: BootTime,
     ) -> Change {
         match self.servers.get_mut(&member.server) {
-            Some(known) if known.incarnation == member.run => known.fold_creation(report, now),
+            Some(known) if known.incarnation == member.run => known.record_creation(report, now),
             _ => Change::None,
         }
     }
@@ -104,11 +104,12 @@ impl Topology {
     /// Declares servers dead that were silent for too long and forgets those dead for a day;
     /// the newly dead.
     pub(crate) fn expire(&mut self, now: BootTime) -> Vec<ServerId> {
-        self.servers.retain(|_, server| server.is_alive || now.since(server.heard) < REMEMBER_DEAD);
+        self.servers
+            .retain(|_, server| server.is_alive || now.since(server.last_seen) < REMEMBER_DEAD);
         let silent = self
             .servers
             .values_mut()
-            .filter(|server| server.is_alive && now.since(server.heard) >= SILENCE_LIMIT);
+            .filter(|server| server.is_alive && now.since(server.last_seen) >= SILENCE_LIMIT);
         silent
             .map(|server| {
                 lose(server, Loss::Silent);
@@ -149,7 +150,7 @@ impl Topology {
     }
 
     /// Whether a server has reported, though it may be dead by now.
-    pub(crate) fn has_heard(&self, id: ServerId) -> bool {
+    pub(crate) fn has_reported(&self, id: ServerId) -> bool {
         self.server(id).is_some_and(|server| server.seq > 0)
     }
 
@@ -203,7 +204,7 @@ impl Topology {
     }
 
     /// Whether a member that is alive has its copy of a volume.
-    pub(crate) fn has_copy(&self, config: &VolumeConfig) -> bool {
+    pub(crate) fn has_replica(&self, config: &VolumeConfig) -> bool {
         self.reports_of(config).next().is_some()
     }
 }
@@ -225,7 +226,7 @@ fn begin_incarnation(
     if heartbeat.incarnation == server.incarnation {
         return Ok(Change::None);
     }
-    let is_present_alive = server.is_alive && now.since(server.heard) < SILENCE_LIMIT;
+    let is_present_alive = server.is_alive && now.since(server.last_seen) < SILENCE_LIMIT;
     let is_doubtful = heartbeat.incarnation < server.incarnation || heartbeat.url != server.url;
     if is_doubtful && is_present_alive {
         return Err(Rejection::Twin { server: server.id, url: server.url.clone() });
@@ -234,8 +235,8 @@ fn begin_incarnation(
     Ok(Change::Layout)
 }
 
-fn hear(server: &mut VolumeServer, now: BootTime) -> Change {
-    server.heard = now;
+fn mark_seen(server: &mut VolumeServer, now: BootTime) -> Change {
+    server.last_seen = now;
     // Nothing is known of a server that awaits its full report: it is not used before.
     if server.is_alive || server.seq == 0 {
         return Change::None;
@@ -251,7 +252,7 @@ fn lose(server: &mut VolumeServer, loss: Loss) {
 }
 
 fn take_report(server: &mut VolumeServer, heartbeat: Heartbeat, now: BootTime) -> Received {
-    let change = server.apply(heartbeat, now).max(hear(server, now));
+    let change = server.apply(heartbeat, now).max(mark_seen(server, now));
     Received { acknowledged: server.seq, change }
 }
 

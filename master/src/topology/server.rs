@@ -78,7 +78,7 @@ pub(crate) struct VolumeServer {
     /// It is about to stop.
     pub(crate) stopping: bool,
     /// When it was last heard.
-    pub(crate) heard: BootTime,
+    pub(crate) last_seen: BootTime,
     /// It was heard within `SILENCE_LIMIT`, and its full report was taken in.
     pub(crate) is_alive: bool,
     /// Why it is not alive, once it was.
@@ -110,7 +110,7 @@ impl VolumeServer {
             warnings: Vec::new(),
             traffic: Traffic::default(),
             stopping: false,
-            heard: now,
+            last_seen: now,
             is_alive: false,
             loss: None,
             unmentioned: BTreeMap::new(),
@@ -125,7 +125,7 @@ impl VolumeServer {
             seq, since, dirs, volumes, gone, foreign, unserved, warnings, traffic, ..
         } = heartbeat;
         let about_foreign = if self.foreign == foreign { Change::None } else { Change::Layout };
-        let about_room = if self.dirs == dirs { Change::None } else { Change::Sizes };
+        let about_space = if self.dirs == dirs { Change::None } else { Change::Sizes };
         self.dirs = dirs;
         self.foreign = foreign;
         self.unserved = bounded(unserved);
@@ -139,7 +139,7 @@ impl VolumeServer {
         } else {
             self.update_volumes(volumes, &gone).max(self.forget_unmentioned(now))
         };
-        about_server.max(about_stall).max(about_foreign).max(about_room).max(about_volumes)
+        about_server.max(about_stall).max(about_foreign).max(about_space).max(about_volumes)
     }
 
     /// Name, addresses and place.
@@ -226,7 +226,7 @@ impl VolumeServer {
     }
 
     /// Takes in the answer to a creation, so that the volume is used before the next heartbeat.
-    pub(super) fn fold_creation(&mut self, report: VolumeReport, now: BootTime) -> Change {
+    pub(super) fn record_creation(&mut self, report: VolumeReport, now: BootTime) -> Change {
         if self.volumes.contains_key(&report.id) {
             return Change::None;
         }
@@ -284,7 +284,7 @@ impl VolumeServer {
 
     /// Volume slots that are empty in directories of this kind which have room, or of any kind.
     pub(crate) fn empty_slots(&self, disk: Option<&DiskType>) -> u64 {
-        self.roomy_dirs(disk)
+        self.dirs_with_space(disk)
             .map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes)))
             .sum()
     }
@@ -297,7 +297,7 @@ impl VolumeServer {
 
     /// Free bytes in directories of this kind which have room.
     pub(crate) fn free_bytes(&self, disk: &DiskType) -> u64 {
-        self.roomy_dirs(Some(disk)).map(|dir| dir.free_bytes).sum()
+        self.dirs_with_space(Some(disk)).map(|dir| dir.free_bytes).sum()
     }
 
     /// The most that one directory of this kind may take for `work`.
@@ -306,7 +306,10 @@ impl VolumeServer {
         dirs.map(|dir| usable_bytes(dir, work)).max().unwrap_or(0)
     }
 
-    fn roomy_dirs<'a>(&'a self, disk: Option<&'a DiskType>) -> impl Iterator<Item = &'a DirReport> {
+    fn dirs_with_space<'a>(
+        &'a self,
+        disk: Option<&'a DiskType>,
+    ) -> impl Iterator<Item = &'a DirReport> {
         self.dirs.iter().filter(move |dir| !dir.is_low && disk.is_none_or(|disk| dir.disk == *disk))
     }
 }
@@ -351,7 +354,7 @@ fn or_default(text: &str, default: &str) -> String {
     if text.is_empty() { default } else { text }.to_owned()
 }
 
-pub(crate) fn has_sound_copy(server: &VolumeServer, id: VolumeId) -> bool {
+pub(crate) fn has_healthy_replica(server: &VolumeServer, id: VolumeId) -> bool {
     server.volumes.get(&id).is_some_and(|report| {
         !matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)
     })

@@ -11,8 +11,8 @@ use dulse_shared::{
 };
 
 use super::{
-    Capacity, DiskId, LayoutKey, Layouts, Place, PlacedVolume, Repairs, RoomyVolume, Standing,
-    VolumeLayout, Writable,
+    Capacity, DiskId, LayoutKey, Layouts, PlacedVolume, Repairs, ServerLocation, VolumeLayout,
+    VolumeStatus, Writable, WritableVolume,
 };
 use crate::{
     cluster_state::ClusterState,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// A volume filled to this share of the limit, in percent, counts as nearly full.
-pub(crate) const CROWDED_PERCENT: u64 = 90;
+pub(crate) const NEARLY_FULL_PERCENT: u64 = 90;
 /// The length of needles in a layout that has none yet.
 const UNSEEN_NEEDLE_BYTES: u64 = 8 << 10;
 /// No needle is expected to fill more than this part of a volume, so that a few fids that nobody
@@ -33,7 +33,8 @@ const MAX_NEEDLE_SHARE: u64 = 100;
 
 impl Layouts {
     pub(crate) fn build(state: &ClusterState, topology: &Topology, limit_bytes: u64) -> Self {
-        let servers = topology.servers().map(|server| (server.id, Seen::of(server))).collect();
+        let servers =
+            topology.servers().map(|server| (server.id, ServerEntry::of(server))).collect();
         let mut builder = Builder {
             servers,
             limit_bytes,
@@ -55,11 +56,11 @@ impl Layouts {
 }
 
 /// A server, and its address as the layouts share it.
-struct Seen<'a> {
+struct ServerEntry<'a> {
     server: &'a VolumeServer,
-    place: Arc<Place>,
+    place: Arc<ServerLocation>,
     /// The holders of a volume that it alone holds.
-    alone: Arc<[Arc<Place>]>,
+    alone: Arc<[Arc<ServerLocation>]>,
     /// What can be written there at most, by kind of disk.
     free_bytes: HashMap<&'a str, u64>,
 }
@@ -67,7 +68,7 @@ struct Seen<'a> {
 /// A member of a volume and what it reports of it.
 struct MemberView<'a> {
     id: ServerId,
-    seen: Option<&'a Seen<'a>>,
+    seen: Option<&'a ServerEntry<'a>>,
     /// If it is alive and has the volume.
     report: Option<&'a VolumeReport>,
     /// It reports another one under the same id.
@@ -75,7 +76,7 @@ struct MemberView<'a> {
 }
 
 struct Builder<'a> {
-    servers: HashMap<ServerId, Seen<'a>>,
+    servers: HashMap<ServerId, ServerEntry<'a>>,
     limit_bytes: u64,
     layouts: HashMap<BorrowedKey<'a>, Draft>,
     built: Layouts,
@@ -87,16 +88,16 @@ type BorrowedKey<'a> = (&'a Collection, ReplicaPlacement, Ttl, &'a DiskType);
 /// A layout while volumes are added.
 #[derive(Default)]
 struct Draft {
-    writable: Vec<(RoomyVolume, DiskId, Arc<Place>)>,
-    unheard: usize,
+    writable: Vec<(WritableVolume, DiskId, Arc<ServerLocation>)>,
+    unreported: usize,
     returning: usize,
     needles: u64,
     needle_bytes: u64,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> ServerEntry<'a> {
     fn of(server: &'a VolumeServer) -> Self {
-        let place = Arc::new(Place {
+        let place = Arc::new(ServerLocation {
             server: server.id,
             url: server.url.clone(),
             public_url: server.public_url.clone(),
@@ -113,7 +114,11 @@ impl<'a> Seen<'a> {
 }
 
 impl<'a> MemberView<'a> {
-    fn of(id: ServerId, config: &VolumeConfig, servers: &'a HashMap<ServerId, Seen<'a>>) -> Self {
+    fn of(
+        id: ServerId,
+        config: &VolumeConfig,
+        servers: &'a HashMap<ServerId, ServerEntry<'a>>,
+    ) -> Self {
         let seen = servers.get(&id);
         let alive = seen.filter(|seen| seen.server.is_alive);
         let reported = alive.and_then(|seen| seen.server.volumes.get(&config.id));
@@ -121,24 +126,30 @@ impl<'a> MemberView<'a> {
         Self { id, seen, report, is_other_kind: report.is_none() && reported.is_some() }
     }
 
-    fn standing(&self, state: &ClusterState, config: &VolumeConfig, limit_bytes: u64) -> Standing {
+    fn status(
+        &self,
+        state: &ClusterState,
+        config: &VolumeConfig,
+        limit_bytes: u64,
+    ) -> VolumeStatus {
         let Some(server) = self.seen.map(|seen| seen.server).filter(|server| server.is_alive)
         else {
-            return Standing::ServerGone;
+            return VolumeStatus::ServerGone;
         };
         if self.is_other_kind {
-            return Standing::OtherKind;
+            return VolumeStatus::OtherKind;
         }
         let Some(report) = self.report else {
             return match is_to_be_created(state, config, server) {
-                true => Standing::Creating,
-                false => Standing::NotThere,
+                true => VolumeStatus::Creating,
+                false => VolumeStatus::NotThere,
             };
         };
-        let by_server = if server.takes_writes() { Standing::Writable } else { Standing::Stopping };
+        let by_server =
+            if server.takes_writes() { VolumeStatus::Writable } else { VolumeStatus::Stopping };
         let is_current = report.epoch == config.epoch;
-        let by_epoch = if is_current { Standing::Writable } else { Standing::Behind };
-        by_server.max(by_epoch).max(standing_by_itself(report, limit_bytes))
+        let by_epoch = if is_current { VolumeStatus::Writable } else { VolumeStatus::Behind };
+        by_server.max(by_epoch).max(reported_status(report, limit_bytes))
     }
 }
 
@@ -147,17 +158,17 @@ impl<'a> Builder<'a> {
         let members = config.members.iter();
         let members: Vec<MemberView<'_>> =
             members.map(|m| MemberView::of(m.server, config, &self.servers)).collect();
-        let standing = standing_of(state, config, &members, self.limit_bytes);
+        let status = status_of(state, config, &members, self.limit_bytes);
         let placed = PlacedVolume {
             epoch: config.epoch,
-            standing,
+            status,
             holders: holders(&members),
-            is_whole: is_whole(config, &members),
+            is_in_sync: is_in_sync(config, &members),
         };
         let is_heard =
             |member: &MemberView<'_>| member.seen.is_some_and(|seen| seen.server.seq > 0);
-        let is_unheard = !members.iter().all(is_heard);
-        let roomy = roomy_volume(config, &members, self.limit_bytes);
+        let is_unreported = !members.iter().all(is_heard);
+        let with_space = writable_volume(config, &members, self.limit_bytes);
         let reports = members.iter().filter_map(|member| member.report);
         let longest = reports.max_by_key(|report| report.live_needles);
         let is_unused = match longest {
@@ -169,12 +180,12 @@ impl<'a> Builder<'a> {
         let seen_needles = longest.map_or((0, 0), needles_in);
         let key = (&config.collection, config.placement, config.ttl, &config.disk);
         let draft = self.layouts.entry(key).or_default();
-        draft.unheard += usize::from(is_unheard);
-        draft.returning += usize::from(is_returning(config, &members, standing));
+        draft.unreported += usize::from(is_unreported);
+        draft.returning += usize::from(is_returning(config, &members, status));
         draft.needles += seen_needles.0;
         draft.needle_bytes += seen_needles.1;
-        draft.writable.extend(roomy.filter(|_| standing == Standing::Writable));
-        *self.built.standings.entry(standing).or_default() += 1;
+        draft.writable.extend(with_space.filter(|_| status == VolumeStatus::Writable));
+        *self.built.status_counts.entry(status).or_default() += 1;
         self.built.volumes.insert(config.id, placed);
     }
 
@@ -195,16 +206,16 @@ impl Draft {
         let seen = self.needle_bytes.checked_div(self.needles).unwrap_or(UNSEEN_NEEDLE_BYTES);
         let writable = Writable::of(self.writable);
         VolumeLayout {
-            room_bytes: writable.volumes().map(|volume| volume.room_bytes).sum(),
+            remaining_bytes: writable.volumes().map(|volume| volume.remaining_bytes).sum(),
             needle_bytes: seen.min(limit_bytes / MAX_NEEDLE_SHARE).max(1),
-            unheard: self.unheard,
+            unreported: self.unreported,
             returning: self.returning,
             writable,
         }
     }
 }
 
-fn holders(members: &[MemberView<'_>]) -> Arc<[Arc<Place>]> {
+fn holders(members: &[MemberView<'_>]) -> Arc<[Arc<ServerLocation>]> {
     let holding = members.iter().filter(|member| member.report.is_some());
     match members {
         [MemberView { report: Some(_), seen: Some(only), .. }] => only.alone.clone(),
@@ -213,24 +224,25 @@ fn holders(members: &[MemberView<'_>]) -> Arc<[Arc<Place>]> {
 }
 
 /// How much fits in, and where its first copy is; nothing unless all members have it.
-fn roomy_volume(
+fn writable_volume(
     config: &VolumeConfig,
     members: &[MemberView<'_>],
     limit_bytes: u64,
-) -> Option<(RoomyVolume, DiskId, Arc<Place>)> {
+) -> Option<(WritableVolume, DiskId, Arc<ServerLocation>)> {
     let first = members.first()?;
     let device = first.report?.device;
-    let reports: Option<Vec<(&Seen<'_>, &VolumeReport)>> =
+    let reports: Option<Vec<(&ServerEntry<'_>, &VolumeReport)>> =
         members.iter().map(|member| Some((member.seen?, member.report?))).collect();
-    let (mut room_bytes, mut size_bytes) = (u64::MAX, 0);
+    let (mut remaining_bytes, mut size_bytes) = (u64::MAX, 0);
     for (seen, report) in reports? {
         let on_disk = seen.free_bytes.get(report.disk.0.as_str()).copied().unwrap_or(0);
-        room_bytes = room_bytes.min(limit_bytes.saturating_sub(report.size_bytes)).min(on_disk);
+        remaining_bytes =
+            remaining_bytes.min(limit_bytes.saturating_sub(report.size_bytes)).min(on_disk);
         size_bytes = size_bytes.max(report.size_bytes);
     }
-    let crowded_bytes = limit_bytes / 100 * CROWDED_PERCENT;
-    let until_crowded_bytes = crowded_bytes.saturating_sub(size_bytes);
-    let volume = RoomyVolume { id: config.id, room_bytes, until_crowded_bytes };
+    let nearly_full_bytes = limit_bytes / 100 * NEARLY_FULL_PERCENT;
+    let until_nearly_full_bytes = nearly_full_bytes.saturating_sub(size_bytes);
+    let volume = WritableVolume { id: config.id, remaining_bytes, until_nearly_full_bytes };
     Some((volume, DiskId { server: first.id, device }, first.seen?.place.clone()))
 }
 
@@ -241,24 +253,24 @@ fn needles_in(report: &VolumeReport) -> (u64, u64) {
 }
 
 /// The gravest of what the configuration and each member say.
-fn standing_of(
+fn status_of(
     state: &ClusterState,
     config: &VolumeConfig,
     members: &[MemberView<'_>],
     limit_bytes: u64,
-) -> Standing {
-    let by_members = members.iter().map(|member| member.standing(state, config, limit_bytes)).max();
+) -> VolumeStatus {
+    let by_members = members.iter().map(|member| member.status(state, config, limit_bytes)).max();
     // A configuration without members does not exist; if it did, nobody would have it.
-    let by_members = by_members.unwrap_or(Standing::ServerGone);
+    let by_members = by_members.unwrap_or(VolumeStatus::ServerGone);
     let by_config = match config.state {
-        VolumeState::ReadOnly { .. } | VolumeState::Repairing { .. } => Standing::MissingCopies,
+        VolumeState::ReadOnly { .. } | VolumeState::Repairing { .. } => VolumeStatus::MissingCopies,
         VolumeState::Writable if config.members.len() < config.log_copies() => {
-            Standing::MissingCopies
+            VolumeStatus::MissingCopies
         }
-        VolumeState::Writable if have_diverged(config, members) => Standing::Diverged,
-        VolumeState::Writable if config.coding.is_some() => Standing::OnServer(Condition::Full),
-        VolumeState::Writable if config.closed => Standing::Closed,
-        VolumeState::Writable => Standing::Writable,
+        VolumeState::Writable if have_diverged(config, members) => VolumeStatus::Diverged,
+        VolumeState::Writable if config.coding.is_some() => VolumeStatus::OnServer(Condition::Full),
+        VolumeState::Writable if config.closed => VolumeStatus::Closed,
+        VolumeState::Writable => VolumeStatus::Writable,
     };
     by_members.max(by_config)
 }
@@ -278,18 +290,18 @@ impl Repairs {
         &mut self,
         config: &VolumeConfig,
         longest: Option<&VolumeReport>,
-        servers: &HashMap<ServerId, Seen<'_>>,
+        servers: &HashMap<ServerId, ServerEntry<'_>>,
     ) {
         let VolumeState::Repairing { target } = config.state else { return };
-        let copy = servers.get(&target).and_then(|seen| seen.server.volumes.get(&config.id));
+        let replica = servers.get(&target).and_then(|seen| seen.server.volumes.get(&config.id));
         let total_bytes = longest.map_or(0, |report| report.size_bytes);
         self.copies += 1;
         self.total_bytes += total_bytes;
-        self.done_bytes += copy.map_or(0, |copy| copy.size_bytes).min(total_bytes);
+        self.done_bytes += replica.map_or(0, |replica| replica.size_bytes).min(total_bytes);
     }
 }
 
-fn is_whole(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
+fn is_in_sync(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
     let takes_part = |report: &VolumeReport| {
         let is_out = matches!(
             report.condition,
@@ -308,19 +320,19 @@ fn is_whole(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
 }
 
 /// Whether the volume has all its copies and will be written again in a moment.
-fn is_returning(config: &VolumeConfig, members: &[MemberView<'_>], standing: Standing) -> bool {
-    matches!(standing, Standing::Behind | Standing::MissingCopies)
+fn is_returning(config: &VolumeConfig, members: &[MemberView<'_>], status: VolumeStatus) -> bool {
+    matches!(status, VolumeStatus::Behind | VolumeStatus::MissingCopies)
         && members.len() >= config.log_copies()
         && members.iter().all(|member| member.report.is_some())
 }
 
-fn standing_by_itself(report: &VolumeReport, limit_bytes: u64) -> Standing {
+fn reported_status(report: &VolumeReport, limit_bytes: u64) -> VolumeStatus {
     match report.condition {
         Condition::Writable if report.size_bytes >= limit_bytes => {
-            Standing::OnServer(Condition::Full)
+            VolumeStatus::OnServer(Condition::Full)
         }
         // Of a sealed volume the configuration says why.
-        Condition::Writable | Condition::Sealed => Standing::Writable,
-        condition => Standing::OnServer(condition),
+        Condition::Writable | Condition::Sealed => VolumeStatus::Writable,
+        condition => VolumeStatus::OnServer(condition),
     }
 }

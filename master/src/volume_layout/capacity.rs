@@ -45,7 +45,8 @@ impl Capacity {
         capacity.free_disk_bytes =
             free.iter().map(|(_, bytes)| *bytes).fold(0, u64::saturating_add);
         for layout in layouts.values() {
-            capacity.writable_bytes = capacity.writable_bytes.saturating_add(layout.room_bytes);
+            capacity.writable_bytes =
+                capacity.writable_bytes.saturating_add(layout.remaining_bytes);
             capacity.writable_volumes += layout.writable.ids().len() as u64;
         }
         capacity

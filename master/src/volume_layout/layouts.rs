@@ -28,7 +28,7 @@ pub(crate) struct LayoutKey {
 
 /// Whether assign picks a volume, and if not, why.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
-pub(crate) enum Standing {
+pub(crate) enum VolumeStatus {
     Writable,
     /// Admitted from elsewhere: reads, deletes and overwrites work.
     Closed,
@@ -52,7 +52,7 @@ pub(crate) enum Standing {
     ServerGone,
 }
 
-impl Standing {
+impl VolumeStatus {
     /// One word for programs.
     pub(crate) const fn word(self) -> &'static str {
         match self {
@@ -109,7 +109,7 @@ impl Standing {
 
 /// Where a server is reached.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct ServerLocation {
     pub(crate) server: ServerId,
     /// `host:port` for the cluster.
     pub(crate) url: String,
@@ -125,11 +125,11 @@ pub(crate) struct PlacedVolume {
     /// The number of its configuration.
     pub(crate) epoch: Epoch,
     /// Whether assign picks it.
-    pub(crate) standing: Standing,
+    pub(crate) status: VolumeStatus,
     /// Live members that have it.
-    pub(crate) holders: Arc<[Arc<Place>]>,
+    pub(crate) holders: Arc<[Arc<ServerLocation>]>,
     /// Whether every copy is there and takes part in the newest epoch, in which it is written.
-    pub(crate) is_whole: bool,
+    pub(crate) is_in_sync: bool,
 }
 
 /// How far copies are that are being made.
@@ -146,11 +146,11 @@ pub(crate) struct VolumeLayout {
     /// Those that assign picks from.
     pub(crate) writable: Writable,
     /// Bytes that still fit into them.
-    pub(crate) room_bytes: u64,
+    pub(crate) remaining_bytes: u64,
     /// How long needles of this layout are, as records; what assign expects of a fid.
     pub(crate) needle_bytes: u64,
     /// Volumes with a member that was never heard since this master started.
-    pub(crate) unheard: usize,
+    pub(crate) unreported: usize,
     /// Volumes that are written again in a moment: a member was restarted.
     pub(crate) returning: usize,
 }
@@ -165,7 +165,7 @@ pub(crate) struct Layouts {
     /// Where heartbeats and cluster state disagree.
     pub(crate) contradictions: Vec<Contradiction>,
     /// How many volumes stand how.
-    pub(super) standings: BTreeMap<Standing, usize>,
+    pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
     /// How many never had a needle.
     pub(crate) unused: usize,
     /// Copies that are being made.
@@ -182,8 +182,8 @@ pub(crate) struct Layouts {
 
 impl Layouts {
     /// How many volumes stand so.
-    pub(crate) fn count(&self, is_counted: impl Fn(Standing) -> bool) -> usize {
-        let counted = self.standings.iter().filter(|(standing, _)| is_counted(**standing));
+    pub(crate) fn count(&self, is_counted: impl Fn(VolumeStatus) -> bool) -> usize {
+        let counted = self.status_counts.iter().filter(|(status, _)| is_counted(**status));
         counted.map(|(_, count)| count).sum()
     }
 }

@@ -13,10 +13,10 @@ mod layouts;
 mod tests;
 mod writable;
 
-pub(crate) use build::CROWDED_PERCENT;
+pub(crate) use build::NEARLY_FULL_PERCENT;
 pub(crate) use capacity::Capacity;
 pub(crate) use expected::ExpectedBytes;
 pub(crate) use layouts::{
-    LayoutKey, Layouts, Place, PlacedVolume, Repairs, Standing, VolumeLayout,
+    LayoutKey, Layouts, PlacedVolume, Repairs, ServerLocation, VolumeLayout, VolumeStatus,
 };
-pub(crate) use writable::{DiskId, RoomyVolume, Stock, Turn, Wanted, Writable};
+pub(crate) use writable::{DiskId, Turn, VolumeCounts, Wanted, Writable, WritableVolume};

@@ -16,7 +16,7 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use super::*;
 use crate::{
     cluster_state::{ClusterState, Command, Outcome},
-    placement::LocationWish,
+    placement::LocationFilter,
     testing::{LIMIT, foreign, heartbeat, plain_layout, report, server, volume},
     topology::Topology,
 };
@@ -37,13 +37,13 @@ fn created(state: &mut ClusterState, servers: &[u128]) -> Vec<VolumeConfig> {
     }
 }
 
-fn standing(state: &ClusterState, heartbeat: Option<Heartbeat>) -> Standing {
+fn status(state: &ClusterState, heartbeat: Option<Heartbeat>) -> VolumeStatus {
     let mut topology = Topology::default();
     if let Some(heartbeat) = heartbeat {
         topology.receive(heartbeat, BootTime::default()).unwrap();
     }
     let layouts = Layouts::build(state, &topology, LIMIT);
-    layouts.volumes[&volume(1)].standing
+    layouts.volumes[&volume(1)].status
 }
 
 #[test]
@@ -53,35 +53,49 @@ fn every_reason_not_to_write_is_told() {
     let says = |change: fn(&mut VolumeReport)| {
         let mut report = report(1);
         change(&mut report);
-        standing(&state, Some(heartbeat(1, vec![report])))
+        status(&state, Some(heartbeat(1, vec![report])))
     };
-    assert_eq!(says(|_| {}), Standing::Writable);
-    assert_eq!(says(|r| r.size_bytes = LIMIT), Standing::OnServer(Condition::Full));
-    assert_eq!(says(|r| r.condition = Condition::Full), Standing::OnServer(Condition::Full));
-    assert_eq!(says(|r| r.condition = Condition::Expired), Standing::OnServer(Condition::Expired));
+    assert_eq!(says(|_| {}), VolumeStatus::Writable);
+    assert_eq!(says(|r| r.size_bytes = LIMIT), VolumeStatus::OnServer(Condition::Full));
+    assert_eq!(says(|r| r.condition = Condition::Full), VolumeStatus::OnServer(Condition::Full));
+    assert_eq!(
+        says(|r| r.condition = Condition::Expired),
+        VolumeStatus::OnServer(Condition::Expired)
+    );
     assert_eq!(
         says(|r| r.condition = Condition::LowSpace),
-        Standing::OnServer(Condition::LowSpace)
+        VolumeStatus::OnServer(Condition::LowSpace)
     );
-    assert_eq!(says(|r| r.condition = Condition::Corrupt), Standing::OnServer(Condition::Corrupt));
-    assert_eq!(says(|r| r.condition = Condition::Damaged), Standing::OnServer(Condition::Damaged));
-    assert_eq!(says(|r| r.condition = Condition::Failed), Standing::OnServer(Condition::Failed));
-    assert_eq!(says(|r| r.epoch = Epoch(0)), Standing::Behind);
-    assert_eq!(says(|r| r.collection = "pics".parse().unwrap()), Standing::OtherKind);
-    assert_eq!(standing(&state, None), Standing::ServerGone);
-    assert_eq!(standing(&state, Some(heartbeat(1, vec![]))), Standing::Creating);
+    assert_eq!(
+        says(|r| r.condition = Condition::Corrupt),
+        VolumeStatus::OnServer(Condition::Corrupt)
+    );
+    assert_eq!(
+        says(|r| r.condition = Condition::Damaged),
+        VolumeStatus::OnServer(Condition::Damaged)
+    );
+    assert_eq!(
+        says(|r| r.condition = Condition::Failed),
+        VolumeStatus::OnServer(Condition::Failed)
+    );
+    assert_eq!(says(|r| r.epoch = Epoch(0)), VolumeStatus::Behind);
+    assert_eq!(says(|r| r.collection = "pics".parse().unwrap()), VolumeStatus::OtherKind);
+    assert_eq!(status(&state, None), VolumeStatus::ServerGone);
+    assert_eq!(status(&state, Some(heartbeat(1, vec![]))), VolumeStatus::Creating);
     let mut made = state.clone();
     made.apply(&Command::NoteMade { volumes: vec![volume(1)] });
-    assert_eq!(standing(&made, Some(heartbeat(1, vec![]))), Standing::NotThere);
+    assert_eq!(status(&made, Some(heartbeat(1, vec![]))), VolumeStatus::NotThere);
     let other = heartbeat(2, vec![report(1)]);
-    assert_eq!(standing(&state, Some(other)), Standing::ServerGone, "not a member");
+    assert_eq!(status(&state, Some(other)), VolumeStatus::ServerGone, "not a member");
     let stopping = Heartbeat { stopping: true, ..heartbeat(1, vec![report(1)]) };
-    assert_eq!(standing(&state, Some(stopping)), Standing::Stopping);
+    assert_eq!(status(&state, Some(stopping)), VolumeStatus::Stopping);
 }
 
 #[test]
-fn admitted_volumes_are_closed_or_miss_copies_and_stay_readable() {
-    for (placement, expected) in [("000", Standing::Closed), ("001", Standing::MissingCopies)] {
+fn admitted_volumes_are_closed_or_miss_replicas_and_stay_readable() {
+    for (placement, expected) in
+        [("000", VolumeStatus::Closed), ("001", VolumeStatus::MissingCopies)]
+    {
         let mut state = ClusterState::default();
         let foreign = foreign(1, placement);
         state.apply(&Command::AdmitVolume {
@@ -98,7 +112,7 @@ fn admitted_volumes_are_closed_or_miss_copies_and_stay_readable() {
         topology.receive(heartbeat(1, vec![brought]), BootTime::default()).unwrap();
         let layouts = Layouts::build(&state, &topology, LIMIT);
         let placed = &layouts.volumes[&volume(1)];
-        assert_eq!((placed.standing, placed.holders.len()), (expected, 1));
+        assert_eq!((placed.status, placed.holders.len()), (expected, 1));
         assert!(layouts.layouts.values().all(|layout| layout.writable.ids().is_empty()));
     }
 }
@@ -166,9 +180,9 @@ fn exactly_the_volumes_that_take_writes_are_picked() {
             let mine: Vec<u32> = state.configs().filter(has_it).map(|c| c.id.as_u32()).collect();
             let mut reports: Vec<_> = mine.iter().map(|id| drawn_report(*id, &mut rng)).collect();
             reports.retain(|_| rng.random_bool(0.9));
-            let heard = Duration::from_millis(rng.random_range(0..3000));
+            let last_seen = Duration::from_millis(rng.random_range(0..3000));
             let heartbeat = Heartbeat { stopping: rng.random_bool(0.1), ..heartbeat(n, reports) };
-            topology.receive(heartbeat, BootTime::default().plus(heard)).unwrap();
+            topology.receive(heartbeat, BootTime::default().plus(last_seen)).unwrap();
         }
         topology.expire(BootTime::default().plus(Duration::from_millis(3000)));
         let layouts = Layouts::build(&state, &topology, LIMIT);
@@ -179,9 +193,13 @@ fn exactly_the_volumes_that_take_writes_are_picked() {
         passed_over += state.volumes.len() - expected.len();
         for turn in 0..20 {
             let avoid: Vec<VolumeId> = expected.iter().take(2).copied().collect();
-            let wish = LocationWish::default();
-            let wanted =
-                Wanted { avoid: &avoid, wish: &wish, turn: Turn(turn), expected_bytes: &|_| 0 };
+            let location = LocationFilter::default();
+            let wanted = Wanted {
+                avoid: &avoid,
+                location: &location,
+                turn: Turn(turn),
+                expected_bytes: &|_| 0,
+            };
             let picked = layouts.layouts[&plain_layout()].writable.pick(&wanted, &mut rng);
             assert_eq!(picked.is_some(), expected.len() > avoid.len(), "seed {seed}");
             if let Some((volume, place)) = picked {

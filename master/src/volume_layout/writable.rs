@@ -19,8 +19,8 @@ use dulse_shared::{
 };
 use rand::{Rng, RngExt};
 
-use super::Place;
-use crate::placement::LocationWish;
+use super::ServerLocation;
+use crate::placement::LocationFilter;
 
 /// How long a disk's volume has its turn: many times what it takes to use a fid, and short beside
 /// the upload of a large needle.
@@ -47,12 +47,12 @@ pub(crate) struct DiskId {
 
 /// A volume that takes writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct RoomyVolume {
+pub(crate) struct WritableVolume {
     pub(crate) id: VolumeId,
     /// Bytes that still fit.
-    pub(crate) room_bytes: u64,
+    pub(crate) remaining_bytes: u64,
     /// Bytes until it counts as nearly full; 0 if it does.
-    pub(crate) until_crowded_bytes: u64,
+    pub(crate) until_nearly_full_bytes: u64,
 }
 
 /// The writable volumes of a layout.
@@ -63,26 +63,26 @@ pub(crate) struct Writable {
     disks: Vec<Disk>,
     /// For each disk, its weight and that of those before it.
     weight_up_to: Vec<u64>,
-    stock: Stock,
+    counts: VolumeCounts,
 }
 
 /// The writable volumes of one disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Disk {
-    place: Arc<Place>,
-    volumes: Vec<RoomyVolume>,
+    place: Arc<ServerLocation>,
+    volumes: Vec<WritableVolume>,
     /// For each volume, its weight and that of those before it.
     weight_up_to: Vec<u64>,
     /// How many are nearly full.
-    crowded: usize,
+    nearly_full: usize,
 }
 
 /// How many volumes there are to pick from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Stock {
+pub(crate) struct VolumeCounts {
     pub(crate) volumes: usize,
     /// Those that are nearly full.
-    pub(crate) crowded: usize,
+    pub(crate) nearly_full: usize,
 }
 
 /// What is wanted of a pick, beside the layout.
@@ -90,7 +90,7 @@ pub(crate) struct Wanted<'a> {
     /// Volumes that just refused a write.
     pub(crate) avoid: &'a [VolumeId],
     /// Where the first copy is to be.
-    pub(crate) wish: &'a LocationWish,
+    pub(crate) location: &'a LocationFilter,
     /// Whose turn it is.
     pub(crate) turn: Turn,
     /// What was assigned in a volume and is not in its size yet.
@@ -109,7 +109,9 @@ impl Turn {
 impl Writable {
     /// Those of `volumes`, each with its disk and where that is; of several copies, where the first
     /// of its members has it.
-    pub(crate) fn of(volumes: impl IntoIterator<Item = (RoomyVolume, DiskId, Arc<Place>)>) -> Self {
+    pub(crate) fn of(
+        volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>)>,
+    ) -> Self {
         let mut writable = Self::default();
         let mut known_disks = HashMap::new();
         for (volume, disk, place) in volumes {
@@ -124,7 +126,7 @@ impl Writable {
             writable.ids.push(volume.id);
         }
         writable.weight_up_to = running_sums(writable.disks.iter().map(Disk::weight));
-        writable.stock = sum_of_stocks(writable.disks.iter());
+        writable.counts = total_counts(writable.disks.iter());
         writable
     }
 
@@ -138,15 +140,15 @@ impl Writable {
     }
 
     /// All of them, disk by disk.
-    pub(crate) fn volumes(&self) -> impl Iterator<Item = &RoomyVolume> {
+    pub(crate) fn volumes(&self) -> impl Iterator<Item = &WritableVolume> {
         self.disks.iter().flat_map(|disk| &disk.volumes)
     }
 
     /// How many have their first copy as wished; counted beforehand if any place will do.
-    pub(crate) fn stock(&self, wish: &LocationWish) -> Stock {
-        match wish.is_none() {
-            true => self.stock,
-            false => sum_of_stocks(self.disks.iter().filter(|disk| disk.is_at(wish))),
+    pub(crate) fn counts(&self, location: &LocationFilter) -> VolumeCounts {
+        match location.is_none() {
+            true => self.counts,
+            false => total_counts(self.disks.iter().filter(|disk| disk.is_at(location))),
         }
     }
 
@@ -157,13 +159,13 @@ impl Writable {
         &self,
         wanted: &Wanted<'_>,
         rng: &mut impl Rng,
-    ) -> Option<(RoomyVolume, &Arc<Place>)> {
-        if wanted.wish.is_none() {
+    ) -> Option<(WritableVolume, &Arc<ServerLocation>)> {
+        if wanted.location.is_none() {
             let start = draw(&self.weight_up_to, rng)?;
             let (before, from) = self.disks.split_at_checked(start)?;
             return pick_among(from.iter().chain(before), wanted);
         }
-        let there: Vec<&Disk> = self.disks.iter().filter(|d| d.is_at(wanted.wish)).collect();
+        let there: Vec<&Disk> = self.disks.iter().filter(|d| d.is_at(wanted.location)).collect();
         let start = draw(&running_sums(there.iter().map(|disk| disk.weight())), rng)?;
         let (before, from) = there.split_at_checked(start)?;
         pick_among(from.iter().chain(before).copied(), wanted)
@@ -171,14 +173,14 @@ impl Writable {
 }
 
 impl Disk {
-    const fn at(place: Arc<Place>) -> Self {
-        Self { place, volumes: Vec::new(), weight_up_to: Vec::new(), crowded: 0 }
+    const fn at(place: Arc<ServerLocation>) -> Self {
+        Self { place, volumes: Vec::new(), weight_up_to: Vec::new(), nearly_full: 0 }
     }
 
-    fn push(&mut self, volume: RoomyVolume) {
-        let weight = volume.room_bytes / WEIGHT_UNIT + 1;
+    fn push(&mut self, volume: WritableVolume) {
+        let weight = volume.remaining_bytes / WEIGHT_UNIT + 1;
         self.weight_up_to.push(self.weight() + weight);
-        self.crowded += usize::from(volume.until_crowded_bytes == 0);
+        self.nearly_full += usize::from(volume.until_nearly_full_bytes == 0);
         self.volumes.push(volume);
     }
 
@@ -187,22 +189,22 @@ impl Disk {
         self.weight_up_to.last().copied().unwrap_or(0)
     }
 
-    fn is_at(&self, wish: &LocationWish) -> bool {
-        let Place { data_center, rack, url, .. } = &*self.place;
-        wish.is_fulfilled_by(data_center, rack, url)
+    fn is_at(&self, location: &LocationFilter) -> bool {
+        let ServerLocation { data_center, rack, url, .. } = &*self.place;
+        location.matches(data_center, rack, url)
     }
 
     /// All volumes, from the one that has its turn on.
-    fn in_turn(&self, Turn(turn): Turn) -> impl Iterator<Item = &RoomyVolume> {
+    fn in_turn(&self, Turn(turn): Turn) -> impl Iterator<Item = &WritableVolume> {
         let (before, from) = self.volumes.split_at(at_share(&self.weight_up_to, spread(turn)));
         from.iter().chain(before)
     }
 }
 
-fn sum_of_stocks<'a>(disks: impl Iterator<Item = &'a Disk>) -> Stock {
-    disks.fold(Stock::default(), |sum, disk| Stock {
+fn total_counts<'a>(disks: impl Iterator<Item = &'a Disk>) -> VolumeCounts {
+    disks.fold(VolumeCounts::default(), |sum, disk| VolumeCounts {
         volumes: sum.volumes + disk.volumes.len(),
-        crowded: sum.crowded + disk.crowded,
+        nearly_full: sum.nearly_full + disk.nearly_full,
     })
 }
 
@@ -210,13 +212,13 @@ fn sum_of_stocks<'a>(disks: impl Iterator<Item = &'a Disk>) -> Stock {
 fn pick_among<'a>(
     disks: impl Iterator<Item = &'a Disk>,
     wanted: &Wanted<'_>,
-) -> Option<(RoomyVolume, &'a Arc<Place>)> {
+) -> Option<(WritableVolume, &'a Arc<ServerLocation>)> {
     let of_disk =
         |disk: &'a Disk| disk.in_turn(wanted.turn).map(move |volume| (*volume, &disk.place));
-    let is_wanted = |(volume, _): &(RoomyVolume, _)| !wanted.avoid.contains(&volume.id);
+    let is_wanted = |(volume, _): &(WritableVolume, _)| !wanted.avoid.contains(&volume.id);
     let mut first = None;
     for picked in disks.flat_map(of_disk).filter(is_wanted).take(MAX_LOOKED_AT) {
-        if (wanted.expected_bytes)(picked.0.id) < picked.0.room_bytes {
+        if (wanted.expected_bytes)(picked.0.id) < picked.0.remaining_bytes {
             return Some(picked);
         }
         first = first.or(Some(picked));
@@ -263,9 +265,10 @@ mod tests {
 
     /// Volumes, each with its room, its server and its disk there.
     fn writable(volumes: &[(u32, u64, u128, u64)]) -> Writable {
-        Writable::of(volumes.iter().map(|(n, room_bytes, of, device)| {
-            let (id, room_bytes) = (volume(*n), *room_bytes);
-            let volume = RoomyVolume { id, room_bytes, until_crowded_bytes: room_bytes };
+        Writable::of(volumes.iter().map(|(n, remaining_bytes, of, device)| {
+            let (id, remaining_bytes) = (volume(*n), *remaining_bytes);
+            let volume =
+                WritableVolume { id, remaining_bytes, until_nearly_full_bytes: remaining_bytes };
             (volume, DiskId { server: server(*of), device: *device }, place(*of))
         }))
     }
@@ -282,7 +285,7 @@ mod tests {
     fn picks(
         writable: &Writable,
         avoid: &[VolumeId],
-        wish: &LocationWish,
+        location: &LocationFilter,
         turns: std::ops::Range<u64>,
         expected_bytes: &dyn Fn(VolumeId) -> u64,
     ) -> BTreeMap<VolumeId, usize> {
@@ -290,7 +293,7 @@ mod tests {
         let mut picked = BTreeMap::new();
         for turn in turns {
             for _ in 0..100 {
-                let wanted = Wanted { avoid, wish, turn: Turn(turn), expected_bytes };
+                let wanted = Wanted { avoid, location, turn: Turn(turn), expected_bytes };
                 if let Some((volume, _)) = writable.pick(&wanted, &mut rng) {
                     *picked.entry(volume.id).or_default() += 1;
                 }
@@ -300,7 +303,7 @@ mod tests {
     }
 
     fn picked(writable: &Writable, avoid: &[VolumeId], turn: u64) -> HashSet<VolumeId> {
-        let anywhere = LocationWish::default();
+        let anywhere = LocationFilter::default();
         picks(writable, avoid, &anywhere, turn..turn + 1, &|_| 0).into_keys().collect()
     }
 
@@ -317,11 +320,11 @@ mod tests {
     }
 
     #[test]
-    fn volumes_and_disks_are_picked_by_their_share_of_the_room_left() {
+    fn volumes_and_disks_are_picked_by_their_share_of_the_space_left() {
         // 12 parts of room: 1 and 3 on one disk, 2 and 6 on another.
-        let rooms = [(1, GB, 1, 0), (2, 3 * GB, 1, 0), (3, 2 * GB, 1, 1), (4, 6 * GB, 2, 0)];
-        let anywhere = LocationWish::default();
-        let picks = picks(&writable(&rooms), &[], &anywhere, 0..1200, &|_| 0);
+        let capacities = [(1, GB, 1, 0), (2, 3 * GB, 1, 0), (3, 2 * GB, 1, 1), (4, 6 * GB, 2, 0)];
+        let anywhere = LocationFilter::default();
+        let picks = picks(&writable(&capacities), &[], &anywhere, 0..1200, &|_| 0);
         for (n, due) in [(1, 10_000), (2, 30_000), (3, 20_000), (4, 60_000)] {
             let count = picks[&volume(n)];
             assert!(count.abs_diff(due) < due / 20, "volume {n}: {count}, where {due} are due");
@@ -347,7 +350,7 @@ mod tests {
     #[test]
     fn a_volume_that_is_expected_to_be_full_is_passed_over_unless_all_are() {
         let writable = three_disks();
-        let anywhere = LocationWish::default();
+        let anywhere = LocationFilter::default();
         let but_three = |id: VolumeId| if id == volume(3) { GB - 1 } else { GB };
         let all = |_| GB;
         let picked = |expected| picks(&writable, &[], &anywhere, 0..20, expected);
@@ -356,18 +359,18 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_picks_only_what_is_there() {
+    fn a_location_filter_picks_only_what_is_there() {
         let writable = three_disks();
-        let there = |n: u128| LocationWish {
+        let there = |n: u128| LocationFilter {
             data_node: Some(place(n).url.clone()),
-            ..LocationWish::default()
+            ..LocationFilter::default()
         };
         let picks = |n| picks(&writable, &[], &there(n), 0..50, &|_| 0);
         assert!(picks(2).into_keys().eq((7..=9).map(volume)));
         assert!(picks(1).into_keys().eq((1..=6).map(volume)));
         assert!(picks(3).is_empty());
-        assert_eq!(writable.stock(&there(2)), Stock { volumes: 3, crowded: 0 });
-        assert_eq!(writable.stock(&LocationWish::default()).volumes, 9);
+        assert_eq!(writable.counts(&there(2)), VolumeCounts { volumes: 3, nearly_full: 0 });
+        assert_eq!(writable.counts(&LocationFilter::default()).volumes, 9);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use dulse_shared::{
 use crate::{
     cluster_state::ClusterState,
     finding::named,
-    placement::{CopyRooms, ServerRoom, place_copy, rooms},
+    placement::{ServerCapacity, TargetFinder, capacities, place_replica},
     topology::{Topology, VolumeServer},
 };
 
@@ -20,12 +20,12 @@ pub(super) fn obstacles(
     topology: &Topology,
     server: ServerId,
 ) -> Vec<String> {
-    let mut rooms = CopyRooms::new(state, topology, std::iter::empty());
+    let mut finder = TargetFinder::new(state, topology, std::iter::empty());
     let mut volumes: BTreeMap<String, Vec<VolumeId>> = BTreeMap::new();
     for config in state.configs().filter(|config| config.has_member(server)) {
-        let cause = if !topology.has_copy(config) && !state.unmade.contains(&config.id) {
+        let cause = if !topology.has_replica(config) && !state.unmade.contains(&config.id) {
             "no running server has a replica: start the server".to_owned()
-        } else if needs_target(state, config) && !rooms.has_target(config) {
+        } else if needs_target(state, config) && !finder.has_target(config) {
             why_no_target(state, topology, config)
         } else {
             continue;
@@ -43,8 +43,8 @@ fn needs_target(state: &ClusterState, config: &VolumeConfig) -> bool {
 
 /// Tries the placement again with one limit after another.
 fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> String {
-    let mut targets = rooms(topology, state, &config.disk).unwrap_or_default();
-    targets.retain(|room| config.holders().all(|holder| holder.server != room.server));
+    let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
+    targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));
     if targets.is_empty() {
         let disk = match config.disk == Default::default() {
             true => String::new(),
@@ -56,15 +56,17 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
         topology.reports_of(config).map(|(server, report)| (server, report.size_bytes)).unzip();
     staying.retain(|server| !state.leaving.contains(&server.id));
     let bytes = sizes.into_iter().max().unwrap_or(0);
-    let fits = |relax: fn(&mut ServerRoom)| {
+    let fits = |relax: fn(&mut ServerCapacity)| {
         let mut targets = targets.clone();
         targets.iter_mut().for_each(relax);
-        place_copy(config.placement, &staying, &mut targets, bytes, |_| true).is_some()
+        place_replica(config.placement, &staying, &mut targets, bytes, |_| true).is_some()
     };
-    let has_files = |room: &ServerRoom| {
-        topology.server(room.server).is_some_and(|server| server.has_unusable_files(config.id))
+    let has_files = |capacity: &ServerCapacity| {
+        topology.server(capacity.server).is_some_and(|server| server.has_unusable_files(config.id))
     };
-    if !config.has_stubs() && !fits(|room| (room.free_slots, room.copy_bytes) = (1, u64::MAX)) {
+    if !config.has_stubs()
+        && !fits(|capacity| (capacity.free_slots, capacity.new_replica_bytes) = (1, u64::MAX))
+    {
         format!(
             "replication {} allows none of the other servers: add one on another machine in the same \
              rack",
@@ -72,7 +74,7 @@ fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfi
         )
     } else if targets.iter().all(has_files) {
         "the other servers have unusable files of the same id: see `dulse status`".to_owned()
-    } else if !fits(|_| ()) && fits(|room| room.free_slots = 1) {
+    } else if !fits(|_| ()) && fits(|capacity| capacity.free_slots = 1) {
         "no other server has a free volume slot: raise --max-volumes, or add a volume server"
             .to_owned()
     } else {

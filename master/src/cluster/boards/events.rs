@@ -30,13 +30,13 @@ pub(crate) struct EventBoard {
 
 impl EventBoard {
     /// What happened to the volume servers since the last look. The caller tells it, in order.
-    pub(crate) fn look_at_servers(&self, topology: &Topology) -> Vec<ClusterEvent> {
-        self.observer.lock().look_at_servers(topology)
+    pub(crate) fn observe_servers(&self, topology: &Topology) -> Vec<ClusterEvent> {
+        self.observer.lock().observe_servers(topology)
     }
 
     /// The same of the leadership.
-    pub(crate) fn look_at_leader(&self, leadership: &Leadership) -> Vec<ClusterEvent> {
-        self.observer.lock().look_at_leader(leadership).into_iter().collect()
+    pub(crate) fn observe_leader(&self, leadership: &Leadership) -> Vec<ClusterEvent> {
+        self.observer.lock().observe_leader(leadership).into_iter().collect()
     }
 
     /// Takes note of what happened at a time, in milliseconds since 1970.
@@ -85,7 +85,7 @@ mod tests {
         for term in 1..=MAX_EVENTS + 3 {
             let leader = Some(format!("a:{term}").parse().unwrap());
             let leadership = Leadership { is_leader: false, term: 1, leader };
-            board.record(board.look_at_leader(&leadership), 7);
+            board.record(board.observe_leader(&leadership), 7);
         }
         let times = |events: Vec<NumberedEvent>| -> Vec<u64> {
             events.iter().map(|numbered| numbered.event.at_ms).collect()

@@ -15,7 +15,7 @@ use dulse_shared::{
 };
 use tokio::{task::JoinSet, time::timeout};
 
-use super::planner::{RepairPlanner, Turn};
+use super::planner::{RepairPlanner, Round};
 use crate::{
     cluster::Cluster,
     cluster_state::{Command, NextEpoch, VolumeChange},
@@ -30,31 +30,31 @@ const IDLE_PAUSE: Duration = Duration::from_secs(2);
 /// Epochs that wait for longer than this wait for something that takes its time.
 const BUSY: Duration = Duration::from_secs(30);
 /// Answers are waited for so long; what comes later counts the next time.
-const ANSWER_PAUSE: Duration = Duration::from_millis(50);
+const RESPONSE_WAIT: Duration = Duration::from_millis(50);
 /// A server syncs each volume that it is told of.
 const LIMIT: Duration = Duration::from_secs(10);
 
-type Asked = (ServerId, Vec<VolumeId>, Result<Vec<CopyReport>, PeerError>);
+type Polled = (ServerId, Vec<VolumeId>, Result<Vec<CopyReport>, PeerError>);
 
-pub(crate) struct Replicas {
+pub(crate) struct ReplicationController {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     planner: RepairPlanner,
     /// Servers that have not answered yet.
-    asking: HashSet<ServerId>,
-    answers: JoinSet<Asked>,
+    in_flight: HashSet<ServerId>,
+    responses: JoinSet<Polled>,
 }
 
-impl Replicas {
+impl ReplicationController {
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, repair_delay: Duration) -> Self {
         let planner = RepairPlanner::new(cluster.clone(), repair_delay);
-        Self { cluster, peers, planner, asking: HashSet::new(), answers: JoinSet::new() }
+        Self { cluster, peers, planner, in_flight: HashSet::new(), responses: JoinSet::new() }
     }
 
     pub(crate) async fn run(mut self, tasks: Tasks) {
         let mut layouts = self.cluster.watch_layouts();
         while !tasks.is_stopping() {
-            let pause = self.turn().await;
+            let pause = self.round().await;
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 _ = layouts.changed() => {}
@@ -64,15 +64,15 @@ impl Replicas {
     }
 
     /// Asks, plans and commits once; how long to wait before the next time.
-    async fn turn(&mut self) -> Duration {
-        let (cluster, due) = match self.planner.begin_turn() {
-            Turn::Follower => return PAUSE,
-            Turn::AwaitsServers => return BUSY_PAUSE,
-            Turn::Due(_, due) if due.is_empty() => return IDLE_PAUSE,
-            Turn::Due(cluster, due) => (cluster, due),
+    async fn round(&mut self) -> Duration {
+        let (cluster, due) = match self.planner.begin_round() {
+            Round::Follower => return PAUSE,
+            Round::AwaitsServers => return BUSY_PAUSE,
+            Round::Due(_, due) if due.is_empty() => return IDLE_PAUSE,
+            Round::Due(cluster, due) => (cluster, due),
         };
-        self.ask(cluster, &due).await;
-        let (volumes, ended) = self.planner.end_turn(&due);
+        self.poll_servers(cluster, &due).await;
+        let (volumes, ended) = self.planner.end_round(&due);
         if !ended.is_empty() {
             tracing::info!("the replica move of {} has ended", named(ended.clone()));
             let volumes = ended.into_iter().map(|id| (id, None)).collect();
@@ -93,30 +93,31 @@ impl Replicas {
 
     /// Tells every server with a copy, or that is given one, the newest configuration, and takes note of
     /// how far its log goes.
-    async fn ask(&mut self, cluster: ClusterId, due: &[VolumeId]) {
+    async fn poll_servers(&mut self, cluster: ClusterId, due: &[VolumeId]) {
         for (server, (address, request)) in self.planner.requests(cluster, due) {
-            if self.asking.insert(server) {
+            if self.in_flight.insert(server) {
                 let peers = self.peers.clone();
                 let volumes = request.volumes.iter().map(|config| config.id).collect();
-                self.answers.spawn(async move {
-                    let answer = peers.post(&address, "/replica/configure", &request, LIMIT).await;
-                    (server, volumes, answer)
+                self.responses.spawn(async move {
+                    let response =
+                        peers.post(&address, "/replica/configure", &request, LIMIT).await;
+                    (server, volumes, response)
                 });
             }
         }
         let collect = async {
-            while let Some(Ok(asked)) = self.answers.join_next().await {
-                self.take_answer(asked);
+            while let Some(Ok(polled)) = self.responses.join_next().await {
+                self.record_response(polled);
             }
         };
         // Those that are slow hold nobody up.
-        drop(timeout(ANSWER_PAUSE, collect).await);
+        drop(timeout(RESPONSE_WAIT, collect).await);
     }
 
-    fn take_answer(&mut self, (server, asked, answer): Asked) {
-        self.asking.remove(&server);
-        match answer {
-            Ok(reports) => self.planner.take_reports(server, asked, &reports),
+    fn record_response(&mut self, (server, polled, response): Polled) {
+        self.in_flight.remove(&server);
+        match response {
+            Ok(reports) => self.planner.take_reports(server, polled, &reports),
             Err(error) => {
                 tracing::debug!("cannot get the replication positions of server {server}: {error}");
             }
@@ -126,12 +127,12 @@ impl Replicas {
 
 fn log_change(change: &VolumeChange) {
     let VolumeChange { id, members, to, .. } = change;
-    let copies = members.len();
+    let replicas = members.len();
     match to {
-        NextEpoch::Seal => tracing::info!("volume {id} is read-only: {copies} replicas remain"),
+        NextEpoch::Seal => tracing::info!("volume {id} is read-only: {replicas} replicas remain"),
         NextEpoch::Repair { target } => {
             tracing::info!("resynchronizing volume {id} on server {target}");
         }
-        NextEpoch::Open => tracing::info!("volume {id} has {copies} replicas in sync"),
+        NextEpoch::Open => tracing::info!("volume {id} has {replicas} replicas in sync"),
     }
 }

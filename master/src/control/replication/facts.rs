@@ -8,8 +8,8 @@ use dulse_shared::{
 
 use crate::{
     cluster_state::{ClusterState, Move},
-    placement::Room,
-    topology::{Topology, VolumeServer, has_sound_copy, replica_bytes},
+    placement::ReplicaTarget,
+    topology::{Topology, VolumeServer, has_healthy_replica, replica_bytes},
 };
 
 /// Whether a member's copy is to be moved to another server.
@@ -18,19 +18,24 @@ pub(super) fn has_leaving(state: &ClusterState, config: &VolumeConfig) -> bool {
 }
 
 /// Whether a copy is gone from where it was.
-pub(crate) fn is_moved(moved: &Move, config: &VolumeConfig, topology: &Topology) -> bool {
-    let is_gone = topology.server(moved.from).is_some_and(|server| lacks(server, config.id));
+pub(crate) fn is_move_complete(moved: &Move, config: &VolumeConfig, topology: &Topology) -> bool {
+    let is_gone =
+        topology.server(moved.from).is_some_and(|server| lacks_replica(server, config.id));
     is_gone && !config.has_member(moved.from)
 }
 
 /// Whether there is no room for a copy where it was to go.
-pub(super) fn is_in_vain(moved: &Move, config: &VolumeConfig, room: Room) -> bool {
+pub(super) fn is_move_impossible(
+    moved: &Move,
+    config: &VolumeConfig,
+    replacement: ReplicaTarget,
+) -> bool {
     let is_idle = config.state == VolumeState::Writable || !config.names(moved.to);
-    is_idle && config.has_member(moved.from) && room == Room::Nowhere
+    is_idle && config.has_member(moved.from) && replacement == ReplicaTarget::Nowhere
 }
 
 /// Whether its first files are still on their way.
-pub(crate) fn is_being_made(
+pub(crate) fn is_being_created(
     state: &ClusterState,
     topology: &Topology,
     config: &VolumeConfig,
@@ -40,7 +45,7 @@ pub(crate) fn is_being_made(
 }
 
 /// Whether a running server has nothing of the volume that it could answer with.
-pub(super) fn lacks(server: &VolumeServer, id: VolumeId) -> bool {
+pub(super) fn lacks_replica(server: &VolumeServer, id: VolumeId) -> bool {
     server.is_alive && server.seq > 0 && !server.volumes.contains_key(&id)
 }
 
@@ -74,7 +79,7 @@ fn is_new_and_lacks_space(
 }
 
 /// The servers that have a copy of a volume, or are given one.
-pub(super) fn copies<'a>(
+pub(super) fn replica_servers<'a>(
     config: &'a VolumeConfig,
     topology: &'a Topology,
 ) -> impl Iterator<Item = &'a VolumeServer> {
@@ -104,7 +109,8 @@ pub(crate) fn neighbours<'a>(
 
 /// Whether a member waits in vain for another.
 pub(super) fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
-    let mut reports = copies(config, topology).filter_map(|server| server.volumes.get(&config.id));
+    let mut reports =
+        replica_servers(config, topology).filter_map(|server| server.volumes.get(&config.id));
     reports.any(|report| report.condition == Condition::Stuck && report.epoch == config.epoch)
         || cannot_replace_damaged(config, topology)
 }
@@ -121,7 +127,7 @@ fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
 
 /// Whether an operator said that a server of the volume comes back. Copying a stub is cheaper than refusing
 /// deletes until then.
-pub(super) fn is_awaited(
+pub(super) fn is_in_maintenance(
     config: &VolumeConfig,
     state: &ClusterState,
     topology: &Topology,
@@ -152,7 +158,9 @@ pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> 
 pub(super) fn has_all_members(config: &VolumeConfig, topology: &Topology) -> bool {
     let is_running = |member: &Member| {
         let replica = topology.live_report(member.server, config.id);
-        replica.is_some_and(|(at, _)| at.incarnation == member.run && has_sound_copy(at, config.id))
+        replica.is_some_and(|(at, _)| {
+            at.incarnation == member.run && has_healthy_replica(at, config.id)
+        })
     };
     config.members.len() >= config.log_copies() && config.members.iter().all(is_running)
 }

@@ -8,7 +8,7 @@ mod controller;
 mod facts;
 mod planner;
 
-pub(crate) use controller::Replicas;
-pub(crate) use facts::{is_being_made, is_moved, neighbours};
+pub(crate) use controller::ReplicationController;
+pub(crate) use facts::{is_being_created, is_move_complete, neighbours};
 #[cfg(test)]
-pub(crate) use planner::{RepairPlanner, Turn};
+pub(crate) use planner::{RepairPlanner, Round};

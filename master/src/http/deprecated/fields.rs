@@ -6,7 +6,7 @@ use dulse_shared::net::address::ServerAddress;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::{http::state::HttpState, placement::LocationWish};
+use crate::{http::state::HttpState, placement::LocationFilter};
 
 /// A response with additional fields.
 #[derive(Serialize)]
@@ -30,15 +30,15 @@ pub(in crate::http) fn with_layouts<T>(state: &HttpState, view: T) -> Extended<T
     let layouts = state.cluster.layouts();
     let sorted: BTreeMap<_, _> = layouts.layouts.iter().collect();
     let entries = sorted.into_iter().map(|(key, layout)| {
-        let stock = layout.writable.stock(&LocationWish::default());
+        let counts = layout.writable.counts(&LocationFilter::default());
         json!({
             "collection": key.collection.to_string(),
             "replication": key.placement.to_string(),
             "ttl": key.ttl.to_string(),
             "disk": key.disk.0,
-            "writable_volumes": stock.volumes,
-            "crowded_volumes": stock.crowded,
-            "writable_bytes": layout.room_bytes,
+            "writable_volumes": counts.volumes,
+            "crowded_volumes": counts.nearly_full,
+            "writable_bytes": layout.remaining_bytes,
         })
     });
     Extended { view, fields: json!({ "layouts": entries.collect::<Value>() }) }

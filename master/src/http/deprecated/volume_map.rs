@@ -114,7 +114,7 @@ impl MapCache {
 impl Snapshot {
     fn take(cluster: &Cluster) -> Self {
         let version = cluster.log.applied();
-        let (volumes, servers): (Vec<_>, Vec<_>) = cluster.look(|state, topology| {
+        let (volumes, servers): (Vec<_>, Vec<_>) = cluster.read(|state, topology| {
             let servers = topology.servers().filter(|server| !server.url.is_empty());
             (state.configs().map(mapped_volume).collect(), servers.map(mapped_server).collect())
         });

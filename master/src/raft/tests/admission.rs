@@ -8,7 +8,7 @@ use dulse_shared::{id::ClusterId, wire::FeatureLevel};
 use crate::raft::{
     admission::{Current, Obstacle, Plan, missing, plan},
     format::Version,
-    founding::Answers,
+    founding::Responses,
     hello::{Introduction, MasterState},
     type_config::{Membership, NodeId, Peer},
 };
@@ -37,7 +37,7 @@ fn member(cluster: u128, members: &str) -> MasterState {
 /// What master `a` knows and hears.
 struct Round {
     current: Current,
-    said: BTreeMap<char, Option<Introduction>>,
+    introduction: BTreeMap<char, Option<Introduction>>,
 }
 
 impl Round {
@@ -62,16 +62,19 @@ impl Round {
                 .unwrap(),
             removed: BTreeSet::new(),
         };
-        Self { current, said: listed.chars().map(|name| (name, Some(introduce(name)))).collect() }
+        Self {
+            current,
+            introduction: listed.chars().map(|name| (name, Some(introduce(name)))).collect(),
+        }
     }
 
     fn with(mut self, name: char, change: impl FnOnce(&mut Introduction)) -> Self {
-        change(self.said.get_mut(&name).unwrap().as_mut().unwrap());
+        change(self.introduction.get_mut(&name).unwrap().as_mut().unwrap());
         self
     }
 
     fn silent(mut self, name: char) -> Self {
-        self.said.insert(name, None);
+        self.introduction.insert(name, None);
         self
     }
 
@@ -86,10 +89,13 @@ impl Round {
     }
 
     fn plan(mut self) -> Plan {
-        let me = self.said.remove(&'a').unwrap().unwrap();
-        let answers: Answers =
-            self.said.into_iter().map(|(name, said)| (address(name), said)).collect();
-        plan(&me, &self.current, &answers)
+        let me = self.introduction.remove(&'a').unwrap().unwrap();
+        let responses: Responses = self
+            .introduction
+            .into_iter()
+            .map(|(name, introduction)| (address(name), introduction))
+            .collect();
+        plan(&me, &self.current, &responses)
     }
 
     #[track_caller]
@@ -116,8 +122,9 @@ fn empty_masters_become_learners_and_then_voters_together() {
 
 #[test]
 fn a_learner_that_lost_its_directory_is_exchanged_before_any_is_promoted() {
-    let wiped = Round::new("abc", "a", "bc").with('c', |said| {
-        (said.node, said.state, said.is_learner) = (node('x'), MasterState::New, false);
+    let wiped = Round::new("abc", "a", "bc").with('c', |introduction| {
+        (introduction.node, introduction.state, introduction.is_learner) =
+            (node('x'), MasterState::New, false);
     });
     let learners = [(node('b'), peer('b')), (node('x'), peer('c'))];
     assert_eq!(wiped.plan(), Plan::AddLearners(learners.into()));
@@ -126,8 +133,9 @@ fn a_learner_that_lost_its_directory_is_exchanged_before_any_is_promoted() {
 #[test]
 fn a_learner_whose_addition_was_never_committed_is_added_again() {
     let learner_of = |members| {
-        let change =
-            |said: &mut Introduction| (said.state, said.is_learner) = (member(7, members), true);
+        let change = |introduction: &mut Introduction| {
+            (introduction.state, introduction.is_learner) = (member(7, members), true)
+        };
         one_to_three().with('b', change)
     };
     assert_eq!(learner_of("abc").plan(), Plan::AddLearners(nodes("bc")));
@@ -144,13 +152,29 @@ fn each_unmet_condition_is_named() {
     assert_eq!(Round::new("ab", "a", "").obstacle(), Obstacle::EvenCount(2));
     assert_eq!(Round::new("abd", "ac", "").obstacle(), Obstacle::UnlistedMember(c()));
     let with = |change: fn(&mut Introduction)| one_to_three().with('c', change).obstacle();
-    assert_eq!(with(|said| said.state = member(8, "c")), Obstacle::OtherCluster(c()));
-    assert_eq!(with(|said| said.state = member(7, "abc")), Obstacle::FormerMember(c()));
-    assert_eq!(with(|said| said.supported = FeatureLevel::INITIAL), Obstacle::OldVersion(c()));
-    assert!(matches!(with(|said| drop(said.peers.remove(1))), Obstacle::OtherList { .. }));
-    assert!(matches!(with(|said| said.address = peer('b')), Obstacle::OtherAddress { .. }));
-    let wiped = Round::new("abcde", "abc", "")
-        .with('c', |said| (said.node, said.state) = (node('x'), MasterState::New));
+    assert_eq!(
+        with(|introduction| introduction.state = member(8, "c")),
+        Obstacle::OtherCluster(c())
+    );
+    assert_eq!(
+        with(|introduction| introduction.state = member(7, "abc")),
+        Obstacle::FormerMember(c())
+    );
+    assert_eq!(
+        with(|introduction| introduction.supported = FeatureLevel::INITIAL),
+        Obstacle::OldVersion(c())
+    );
+    assert!(matches!(
+        with(|introduction| drop(introduction.peers.remove(1))),
+        Obstacle::OtherList { .. }
+    ));
+    assert!(matches!(
+        with(|introduction| introduction.address = peer('b')),
+        Obstacle::OtherAddress { .. }
+    ));
+    let wiped = Round::new("abcde", "abc", "").with('c', |introduction| {
+        (introduction.node, introduction.state) = (node('x'), MasterState::New)
+    });
     assert_eq!(wiped.obstacle(), Obstacle::Rejoining(c()));
 }
 
@@ -167,7 +191,8 @@ fn outdated_or_changing_flags_ask_for_nothing() {
     assert_eq!(Round::new("abc", "abd", "").silent('c').plan(), Plan::Complete);
     assert_eq!(Round::new("abc", "ab", "").removed('c').silent('c').plan(), Plan::Complete);
     assert_eq!(Round::new("abc", "ab", "").not_finalized().silent('c').plan(), Plan::Undecided);
-    let restarting = Round::new("abcde", "abc", "").with('c', |said| said.peers.truncate(3));
+    let restarting =
+        Round::new("abcde", "abc", "").with('c', |introduction| introduction.peers.truncate(3));
     assert_eq!(restarting.plan(), Plan::Undecided);
 
     let set = |names: &str| names.chars().map(address).collect::<BTreeSet<_>>();

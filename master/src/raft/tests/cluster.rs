@@ -371,17 +371,17 @@ async fn a_request_for_another_node_or_of_a_term_that_leaps_is_refused() {
     let request = VoteRequest::<TypeConfig>::new(Vote { leader_id, committed: false }, None);
     let body = Addressed { version: Version, from: other, to: other, request };
     let client = PeerClient::new(None);
-    let answer: Result<serde_json::Value, _> =
+    let response: Result<serde_json::Value, _> =
         client.post(&target, "/raft/vote", &body, LIMIT).await;
-    let text = answer.unwrap_err().to_string();
+    let text = response.unwrap_err().to_string();
     assert!(text.contains("409"), "{text}");
     let to = cluster.members[0].raft.status.id;
     let leader_id = LeaderId { term: u64::MAX, voted_for: other };
     let request = VoteRequest::<TypeConfig>::new(Vote { leader_id, committed: false }, None);
     let body = Addressed { version: Version, from: other, to, request };
-    let answer: Result<serde_json::Value, _> =
+    let response: Result<serde_json::Value, _> =
         client.post(&target, "/raft/vote", &body, LIMIT).await;
-    let text = answer.unwrap_err().to_string();
+    let text = response.unwrap_err().to_string();
     assert!(text.contains("400"), "{text}");
     assert!(cluster.members[0].raft.status.leadership().term < 1_000_000);
     cluster.stop().await;

@@ -70,12 +70,12 @@ impl Master {
     }
 }
 
-struct Place {
+struct ServerLocation {
     dir: tempfile::TempDir,
     addresses: Vec<ServerAddress>,
 }
 
-impl Place {
+impl ServerLocation {
     /// Room for so many masters.
     fn new(count: usize) -> Self {
         let address =
@@ -121,7 +121,7 @@ async fn stop_all(masters: Vec<Master>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_new_masters_found_a_cluster_once_all_are_there() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let mut masters = vec![place.start(0, &place.addresses).await];
     masters.push(place.start(1, &place.addresses).await);
     tokio::time::sleep(FOUNDING).await;
@@ -140,7 +140,7 @@ async fn three_new_masters_found_a_cluster_once_all_are_there() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_with_different_lists_found_nothing() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let two = place.addresses[..2].to_vec();
     let masters = vec![
         place.start(0, &place.addresses).await,
@@ -154,7 +154,7 @@ async fn masters_with_different_lists_found_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_that_lost_its_directory_comes_back_as_another_node() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let mut masters = place.three().await;
     let next = draw(&masters, 10).await.end;
     let before: Vec<String> =
@@ -179,7 +179,7 @@ async fn a_master_that_lost_its_directory_comes_back_as_another_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_masters_that_lost_their_directories_found_nothing_while_the_third_lives() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let mut masters = place.three().await;
     draw(&masters, 10).await;
     let cluster = masters[0].cluster();
@@ -202,7 +202,7 @@ async fn two_masters_that_lost_their_directories_found_nothing_while_the_third_l
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_that_all_lost_their_directories_found_nothing_beside_old_volumes() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let mut masters = Vec::new();
     for n in 0..3 {
         masters.push(place.start(n, &place.addresses).await);
@@ -217,7 +217,7 @@ async fn masters_that_all_lost_their_directories_found_nothing_beside_old_volume
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_that_moved_is_found_again() {
-    let place = Place::new(4);
+    let place = ServerLocation::new(4);
     let mut masters = place.three().await;
     let leader = leader(&masters).await;
     let next = draw(&masters, 10).await.end;
@@ -239,7 +239,7 @@ async fn a_master_that_moved_is_found_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lone_master_grows_to_three_and_shrinks_again() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let mut masters = vec![place.start(0, &[]).await];
     let mut next = draw(&masters, 10).await.end;
     for n in 1..3 {
@@ -271,7 +271,7 @@ async fn a_lone_master_grows_to_three_and_shrinks_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_master_with_a_past_is_not_taken_in() {
-    let place = Place::new(3);
+    let place = ServerLocation::new(3);
     let one = place.start(0, &[]).await;
     let other = place.start(1, &[]).await;
     let error = one.raft.members.add(&place.addresses[1]).await.unwrap_err();

@@ -33,12 +33,16 @@ const SEEDS: u64 = 80;
 const STARTS: usize = 8;
 
 /// Whether a change was acknowledged; `None` if nobody is told.
-type Answer = Option<io::Result<()>>;
+type Acknowledgement = Option<io::Result<()>>;
 
 /// Sends `change` when it is first polled.
-fn send(change: Change, store: &LogStore, storage: &Storage) -> BoxFuture<'static, Answer> {
+fn send(
+    change: Change,
+    store: &LogStore,
+    storage: &Storage,
+) -> BoxFuture<'static, Acknowledgement> {
     let (mut store, storage) = (store.clone(), storage.clone());
-    let answer = async move {
+    let response = async move {
         match change {
             Change::Append(entries) => {
                 let (flushed, is_flushed) = TypeConfig::oneshot();
@@ -58,7 +62,7 @@ fn send(change: Change, store: &LogStore, storage: &Storage) -> BoxFuture<'stati
             Change::Committed(at) => store.save_committed(at).await.err().map(Err),
         }
     };
-    answer.boxed()
+    response.boxed()
 }
 
 struct Life {
@@ -125,8 +129,8 @@ impl Life {
                 self.possible.push(after);
             }
             let sent = changes.into_iter().map(|change| send(change, store, storage));
-            let answers = futures_util::future::join_all(sent).await;
-            if self.learn(first, &answers) {
+            let responses = futures_util::future::join_all(sent).await;
+            if self.learn(first, &responses) {
                 return true;
             }
         }
@@ -134,9 +138,9 @@ impl Life {
     }
 
     /// Forgets what cannot be any more; whether a change failed.
-    fn learn(&mut self, first: usize, answers: &[Answer]) -> bool {
-        let failed = answers.iter().position(|answer| matches!(answer, Some(Err(_))));
-        let acknowledged = answers.iter().rposition(|answer| matches!(answer, Some(Ok(()))));
+    fn learn(&mut self, first: usize, responses: &[Acknowledgement]) -> bool {
+        let failed = responses.iter().position(|response| matches!(response, Some(Err(_))));
+        let acknowledged = responses.iter().rposition(|response| matches!(response, Some(Ok(()))));
         if let (Some(failed), Some(acknowledged)) = (failed, acknowledged) {
             assert!(acknowledged < failed, "seed {}: acknowledged after a failure", self.seed);
         }
@@ -161,9 +165,9 @@ impl Life {
     async fn close(&mut self, storage: &Storage) {
         self.file.disarm();
         let vote = self.changes.vote();
-        let is_whole = storage.save_vote(vote).await.is_ok();
+        let is_in_sync = storage.save_vote(vote).await.is_ok();
         storage.close().await;
-        if is_whole {
+        if is_in_sync {
             let mut last = self.possible.pop().unwrap();
             last.apply(&Change::Vote(vote));
             self.possible = vec![last];

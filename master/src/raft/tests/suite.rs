@@ -135,9 +135,9 @@ impl RaftLogStorage<TypeConfig> for Interrupted {
     {
         let (flushed, is_flushed) = TypeConfig::oneshot();
         self.log().append(entries, IOFlushed::signal(flushed)).await?;
-        let answer = is_flushed.await.unwrap();
+        let response = is_flushed.await.unwrap();
         self.cut_power();
-        callback.io_completed(answer);
+        callback.io_completed(response);
         Ok(())
     }
 

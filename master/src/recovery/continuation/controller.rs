@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 
 use super::plan::{Adoption, Plan, plan};
 use crate::{
-    admin::response::said,
+    admin::response::completed,
     catalog::mark_outdated,
     cluster::Cluster,
     cluster_state::{Command, desired::DesiredChange},
@@ -39,7 +39,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, ta
     while controller.cluster.log.is_recovering() && tasks.pause(ROUND_PAUSE).await {
         tokio::select! {
             () = tasks.stopped() => {}
-            done = controller.round() => if let Err(problem) = done {
+            result = controller.round() => if let Err(problem) = result {
                 tracing::warn!("cannot complete the recovery yet, will retry: {problem}");
             },
         }
@@ -49,11 +49,11 @@ pub(crate) async fn run(cluster: Arc<Cluster>, raft: Raft, peers: PeerClient, ta
 impl Controller {
     async fn round(&mut self) -> Result<(), Problem> {
         let (id, asked_at) = (self.cluster.cluster_id()?, self.cluster.clock.boot());
-        let (answers, silent) = self.ask_servers().await;
-        for (_, held) in &answers {
+        let (responses, silent) = self.ask_servers().await;
+        for (_, held) in &responses {
             self.joined.entry(held.server).or_insert_with(|| self.cluster.clock.boot());
         }
-        let joined: Vec<_> = answers.iter().map(|(url, held)| (url.as_str(), held)).collect();
+        let joined: Vec<_> = responses.iter().map(|(url, held)| (url.as_str(), held)).collect();
         let planned = self.cluster.log.read(|state| plan(state, id, &joined));
         let adoption = match planned {
             Plan::Await(servers) => {
@@ -77,7 +77,7 @@ impl Controller {
     /// What the running servers hold that have stored the timeline, and why the others do not count.
     async fn ask_servers(&self) -> (Vec<(String, HeldVolumes)>, Vec<Problem>) {
         let timeline = self.cluster.log.desired().timeline;
-        let servers: Vec<(String, String)> = self.cluster.look(|_, topology| {
+        let servers: Vec<(String, String)> = self.cluster.read(|_, topology| {
             topology.alive().map(|it| (it.url.clone(), it.cluster_url.clone())).collect()
         });
         let asked = servers.into_iter().map(|(url, address)| async move {
@@ -91,20 +91,20 @@ impl Controller {
             };
             Err(Problem::new(Code::NotReady, format!("volume server {url}: {why}")))
         });
-        let (mut answers, mut silent) = (Vec::new(), Vec::new());
-        for answer in join_all(asked).await {
-            match answer {
-                Ok(answer) => answers.push(answer),
+        let (mut responses, mut silent) = (Vec::new(), Vec::new());
+        for response in join_all(asked).await {
+            match response {
+                Ok(response) => responses.push(response),
                 Err(problem) => silent.push(problem),
             }
         }
-        (answers, silent)
+        (responses, silent)
     }
 
     fn report(&self, servers: BTreeMap<ServerId, Incarnation>) {
         let names: Vec<String> = self
             .cluster
-            .look(|_, topology| servers.keys().map(|id| topology.name_of(*id)).collect());
+            .read(|_, topology| servers.keys().map(|id| topology.name_of(*id)).collect());
         let obstacle = (!names.is_empty()).then(|| {
             format!(
                 "the recovery of this master waits for the volume servers {}: start them, or give up \
@@ -147,7 +147,7 @@ pub(crate) async fn forget(
     is_sure: bool,
 ) -> Result<CopiesChanged, Problem> {
     let awaited = cluster.awaited_servers.0.lock().clone();
-    let found = cluster.look(|_, topology| {
+    let found = cluster.read(|_, topology| {
         let is_named = |id: ServerId| named.parse() == Ok(id) || topology.name_of(id) == named;
         awaited.into_iter().find(|(id, _)| is_named(*id))
     });
@@ -157,14 +157,14 @@ pub(crate) async fn forget(
         Problem::new(Code::BadRequest, message)
     })?;
     if !is_sure {
-        let done = format!(
+        let summary = format!(
             "{named} may have writes that no other server has, which are lost if the recovery goes on \
              without it"
         );
-        return Ok(CopiesChanged { is_asked: true, ..said(done) });
+        return Ok(CopiesChanged { is_asked: true, ..completed(summary) });
     }
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
-    Ok(said(format!(
+    Ok(completed(format!(
         "the recovery goes on without {named}; if `dulse status` then reports volumes that only this \
          server had, repeat this command to give them up"
     )))

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     cluster_state::Command,
-    placement::LocationWish,
+    placement::LocationFilter,
     plan::{growth::volumes_to_grow, new_volumes::Growth},
     volume_layout::{LayoutKey, Turn, Wanted},
 };
@@ -38,19 +38,23 @@ impl World {
 
     fn pick(&mut self, key: &LayoutKey) -> Option<VolumeConfig> {
         let turn = Turn(self.next_needle.into());
-        let wanted =
-            Wanted { avoid: &[], wish: &LocationWish::default(), turn, expected_bytes: &|_| 0 };
+        let wanted = Wanted {
+            avoid: &[],
+            location: &LocationFilter::default(),
+            turn,
+            expected_bytes: &|_| 0,
+        };
         let (volume, _) =
             self.cluster().layouts().layouts.get(key)?.writable.pick(&wanted, &mut self.rng)?;
         self.config(volume.id)
     }
 
     fn plan_growth(&mut self, key: &LayoutKey) -> Option<Command> {
-        let growth = Growth { key, wish: &LocationWish::default(), failing: &HashSet::new() };
+        let growth = Growth { key, location: &LocationFilter::default(), failing: &HashSet::new() };
         let count = |servers| volumes_to_grow(key.placement, servers, None);
         self.leader
             .cluster
-            .look(|state, topology| growth.plan(state, topology, count, &mut self.rng))
+            .read(|state, topology| growth.plan(state, topology, count, &mut self.rng))
             .ok()
     }
 

@@ -246,7 +246,7 @@ impl World {
         if self.flaw == Some(Flaw::UpgradeBalances) {
             let shard_bytes = self.cluster().coding.survey().shard_bytes.clone();
             let moves =
-                self.cluster().look(|state, topology| plan_moves(state, topology, &shard_bytes));
+                self.cluster().read(|state, topology| plan_moves(state, topology, &shard_bytes));
             self.commit(Command::MoveCopies {
                 volumes: moves.into_iter().map(|(id, moved)| (id, Some(moved))).collect(),
             });

@@ -34,12 +34,12 @@ use crate::{
     config::MasterOptions,
     control::{
         heartbeat::receive,
-        replication::{RepairPlanner, Turn},
+        replication::{RepairPlanner, Round},
     },
-    convergence::{Cargo, ConvergencePlanner, Step},
+    convergence::{ConvergencePlanner, Movable, Step},
     finding::Verdict,
     health::{Assessment, Vantage, assess},
-    plan::{creation::plan_notes, expiry::plan_deletions},
+    plan::{creation::fully_created, expiry::plan_deletions},
     testing::{self, LoneLog},
 };
 
@@ -167,19 +167,19 @@ impl World {
         self.clock.advance(length);
         self.fleet.work();
         self.exchange_heartbeats();
-        let (made, deleted) = self
-            .cluster()
-            .look(|state, topology| (plan_notes(state, topology), plan_deletions(state, topology)));
+        let (made, deleted) = self.cluster().read(|state, topology| {
+            (fully_created(state, topology), plan_deletions(state, topology))
+        });
         if !made.is_empty() {
             self.commit(Command::NoteMade { volumes: made });
         }
         if !deleted.is_empty() {
             self.commit(Command::DeleteVolumes { volumes: deleted });
         }
-        self.convergence_turn();
-        self.coding_turn()?;
+        self.convergence_round();
+        self.coding_round()?;
         // As in the real loop, one epoch follows the other without a pause.
-        while self.repair_turn()? {}
+        while self.repair_round()? {}
         Ok(())
     }
 
@@ -214,7 +214,7 @@ impl World {
     fn poll_shards(&mut self) {
         let running = self.fleet.servers.iter().filter(|server| server.is_up);
         let reports: Vec<_> = running.map(|server| server.coding_report()).collect();
-        let survey = self.cluster().look(|state, topology| {
+        let survey = self.cluster().read(|state, topology| {
             Survey::new(
                 state,
                 topology.alive().map(|server| (server.id, server.incarnation)).collect(),
@@ -225,9 +225,9 @@ impl World {
     }
 
     /// Whether it began an epoch.
-    fn repair_turn(&mut self) -> Checked<bool> {
+    fn repair_round(&mut self) -> Checked<bool> {
         self.cluster().refresh();
-        let Turn::Due(id, due) = self.leader.repair.begin_turn() else { return Ok(false) };
+        let Round::Due(id, due) = self.leader.repair.begin_round() else { return Ok(false) };
         for (at, (_, request)) in self.leader.repair.requests(id, &due) {
             if self.fleet[at].is_up {
                 let reports: Vec<_> = request
@@ -242,7 +242,7 @@ impl World {
                 );
             }
         }
-        let (changes, ended) = self.leader.repair.end_turn(&due);
+        let (changes, ended) = self.leader.repair.end_round(&due);
         if !ended.is_empty() {
             self.commit(Command::MoveCopies {
                 volumes: ended.into_iter().map(|id| (id, None)).collect(),
@@ -256,9 +256,9 @@ impl World {
         Ok(true)
     }
 
-    fn coding_turn(&mut self) -> Checked {
+    fn coding_round(&mut self) -> Checked {
         let cluster = self.leader.cluster.clone();
-        if cluster.look(|state, topology| cluster.awaits_members(state, topology)) {
+        if cluster.read(|state, topology| cluster.awaits_members(state, topology)) {
             return Ok(());
         }
         self.poll_shards();
@@ -292,7 +292,7 @@ impl World {
         })
     }
 
-    fn convergence_turn(&mut self) {
+    fn convergence_round(&mut self) {
         let (cluster, default) = (self.leader.cluster.clone(), self.default_replication);
         if cluster.feature_level() >= FeatureLevel::CONVERGENCE
             && self.log.desired().default_replication != Some(default)
@@ -302,10 +302,10 @@ impl World {
         match self.leader.convergence.plan(&cluster) {
             Some(Step::Raise(volume)) => self.commit(DesiredChange::RaiseReplication { volume }),
             Some(Step::Move(..)) if self.flaw == Some(Flaw::NothingMovesForUploads) => {}
-            Some(Step::Move(Cargo::Replica(id), moved)) => {
+            Some(Step::Move(Movable::Replica(id), moved)) => {
                 self.commit(Command::MoveCopies { volumes: vec![(id, Some(moved))] })
             }
-            Some(Step::Move(Cargo::Shard(shard), moved)) => {
+            Some(Step::Move(Movable::Shard(shard), moved)) => {
                 cluster.coding.move_shard(shard, moved.to)
             }
             None => {}

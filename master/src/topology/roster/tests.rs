@@ -99,7 +99,7 @@ fn a_new_run_starts_from_nothing_and_an_old_one_is_turned_away_while_it_lives() 
 fn a_created_volume_outlives_a_full_report_that_was_written_before_it() {
     let mut topology = Topology::default();
     topology.receive(heartbeat(1, vec![]), at(0)).unwrap();
-    let change = topology.fold_creation(
+    let change = topology.record_creation(
         Member { server: server(1), run: Incarnation(1) },
         report(7),
         at(100),
@@ -112,7 +112,7 @@ fn a_created_volume_outlives_a_full_report_that_was_written_before_it() {
     assert!(ids(&topology).is_empty(), "a later full report is believed");
     topology.receive(delta(4, 3, vec![report(7)], vec![]), at(2300)).unwrap();
     assert!(topology.server(server(1)).unwrap().counts_in_slots(volume(7)));
-    let stale = topology.fold_creation(
+    let stale = topology.record_creation(
         Member { server: server(1), run: Incarnation(0) },
         report(8),
         at(2400),
@@ -186,7 +186,7 @@ fn whatever_is_lost_repeated_or_late_the_topology_ends_up_with_what_the_server_h
 fn a_volume_that_was_made_and_is_in_no_report_for_long_is_not_there() {
     let mut topology = Topology::default();
     topology.receive(heartbeat(1, vec![]), at(0)).unwrap();
-    topology.fold_creation(Member { server: server(1), run: Incarnation(1) }, report(1), at(100));
+    topology.record_creation(Member { server: server(1), run: Incarnation(1) }, report(1), at(100));
     topology.receive(delta(2, 1, vec![], vec![]), at(2000)).unwrap();
     assert_eq!(ids(&topology), [1], "the report may have been written before");
     let received = topology.receive(delta(3, 2, vec![], vec![]), at(2100)).unwrap();

@@ -11,7 +11,7 @@ use dulse_shared::{
 use super::super::*;
 use crate::{
     cluster_state::{ClusterState, Command},
-    placement::LocationWish,
+    placement::LocationFilter,
     testing::{dir, heartbeat, plain_layout, report_of, server},
     topology::Topology,
 };
@@ -67,7 +67,7 @@ fn reported(state: &ClusterState, servers: u128) -> Topology {
 
 /// What one pick takes, and the counting that goes with it.
 fn pick_nanos(layouts: &Layouts, clock: &Clock) -> u128 {
-    let (key, wish) = (plain_layout(), LocationWish::default());
+    let (key, location) = (plain_layout(), LocationFilter::default());
     let expected = ExpectedBytes::default();
     let picks = 200_000;
     let began = clock.boot();
@@ -75,9 +75,10 @@ fn pick_nanos(layouts: &Layouts, clock: &Clock) -> u128 {
         let now = clock.boot();
         let expected_bytes = |volume| expected.of(volume, now);
         let turn = Turn::at(now);
-        let wanted = Wanted { avoid: &[], wish: &wish, turn, expected_bytes: &expected_bytes };
+        let wanted =
+            Wanted { avoid: &[], location: &location, turn, expected_bytes: &expected_bytes };
         let layout = &layouts.layouts[&key];
-        black_box(layout.writable.stock(&wish));
+        black_box(layout.writable.counts(&location));
         let (volume, place) = layout.writable.pick(&wanted, &mut rand::rng()).unwrap();
         expected.add(volume.id, layout.needle_bytes, now);
         black_box(place.clone());
@@ -116,7 +117,7 @@ fn a_hundred_thousand_volumes_are_no_burden() {
         mb(with_layouts - with_topology),
         mb(peak - before),
     );
-    assert_eq!(layouts.count(|s| s == Standing::Writable), 100_000);
+    assert_eq!(layouts.count(|s| s == VolumeStatus::Writable), 100_000);
     assert!(peak - before < 150_000_000);
     assert!(build < Duration::from_millis(500));
 }
