@@ -1,4 +1,4 @@
-//! What a master is told when it starts.
+//! The settings of a master.
 
 use std::{num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time::Duration};
 
@@ -14,25 +14,24 @@ const SNAPSHOT_ENTRIES: NonZeroU32 = NonZeroU32::new(5_000).unwrap();
 /// Settings of a master; the command line fills them in.
 #[derive(Clone, Debug)]
 pub struct MasterConfig {
-    /// Where it keeps what the masters agreed on; created if missing.
+    /// The directory for the replicated state. It is created if it is missing.
     pub dir: PathBuf,
-    /// Where it listens and what it shows there.
+    /// Listening addresses, TLS and tokens.
     pub listening: Listening,
     /// The public port; 0 picks one.
     pub port: u16,
     /// The cluster port; 0 picks one.
     pub cluster_port: u16,
-    /// All masters, this one included, by the addresses that each advertises; empty for a master
-    /// by itself.
+    /// The advertised addresses of all masters, including this one. Empty for a single master.
     pub peers: Vec<ServerAddress>,
-    /// The volumes in the same process, if they belong to a cluster already: a master that knows
-    /// nothing of it has lost its directory.
+    /// The volumes in the same process, if they already belong to a cluster. A master that does not
+    /// know that cluster has lost its directory.
     pub beside: Option<VolumesBeside>,
-    /// The size at which a volume is full, in bytes; without one it follows from the smallest disk.
+    /// The size at which a volume is full. By default it follows from the smallest disk.
     pub volume_size_limit_bytes: Option<u64>,
-    /// The replica placement of an assign that names none.
+    /// The replica placement of an assignment that names none.
     pub default_replication: ReplicaPlacement,
-    /// How long a lost copy is waited for before another one is made.
+    /// How long a lost replica is waited for before it is replaced.
     pub repair_delay: Duration,
     /// The largest needle, in bytes.
     pub max_needle_bytes: u64,
@@ -88,10 +87,10 @@ impl Default for MasterOptions {
     }
 }
 
-/// Volumes beside a master, of a cluster that it may have forgotten.
+/// The volumes in a master's process, whose cluster that master may have forgotten.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VolumesBeside {
-    /// Where their server will be: `host:port`, or `host:port.clusterport`. Commas separate several.
+    /// Their server's address: `host:port`, or `host:port.clusterport`. Commas separate several.
     pub server: String,
     /// Their cluster.
     pub cluster: ClusterId,

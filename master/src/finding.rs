@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use dulse_shared::id::VolumeId;
 use serde::{Deserialize, Serialize};
 
-/// Volume ids named in one sentence; the table lists all.
+/// Volume ids in one message. The status page lists all.
 const MAX_NAMED: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -19,7 +19,7 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
-    /// For people.
+    /// The name for operators.
     pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -28,7 +28,7 @@ impl Verdict {
         }
     }
 
-    /// For style sheets.
+    /// The CSS class.
     pub(crate) const fn class(self) -> &'static str {
         match self {
             Self::AtRisk => "at-risk",
@@ -36,7 +36,7 @@ impl Verdict {
         }
     }
 
-    /// The colour that it has.
+    /// The CSS class of its colour.
     pub(crate) const fn shade(self) -> &'static str {
         match self {
             Self::Healthy => "good",
@@ -46,14 +46,13 @@ impl Verdict {
     }
 }
 
-/// One thing that is not as it should be.
+/// One cause of bad health.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Finding {
-    /// How grave it is.
     pub(crate) verdict: Verdict,
-    /// A stable word for programs.
+    /// A stable identifier for programs.
     pub(crate) code: Cow<'static, str>,
-    /// What and what to do.
+    /// The cause and the remedy.
     pub(crate) sentence: String,
 }
 

@@ -1,4 +1,4 @@
-//! What tests of the master stand on: the agreed state in memory, and reports to fill it with.
+//! Fixtures for the master's tests: the replicated state in memory, and heartbeat reports.
 
 use std::sync::{
     Arc,
@@ -46,7 +46,7 @@ impl LoneLog {
         Self { state: Mutex::new(state.into()), applied, is_leader, term }
     }
 
-    /// Applies what was agreed on, here or at another master.
+    /// Applies a command that this or another master committed.
     pub(crate) fn apply(&self, command: &Command) -> Outcome {
         self.apply_proposal(&command.clone().into())
     }
@@ -170,7 +170,7 @@ pub(crate) fn report(n: u32) -> VolumeReport {
     }
 }
 
-/// The report of a volume that was just made from its configuration.
+/// The report of a volume that was just created from its configuration.
 pub(crate) fn report_of(config: &VolumeConfig) -> VolumeReport {
     VolumeReport {
         id: config.id,
@@ -183,7 +183,7 @@ pub(crate) fn report_of(config: &VolumeConfig) -> VolumeReport {
     }
 }
 
-/// A volume file that was made elsewhere.
+/// A volume file from outside the cluster.
 pub(crate) fn foreign(n: u32, placement: &str) -> ForeignVolume {
     ForeignVolume {
         id: volume(n),
@@ -196,7 +196,7 @@ pub(crate) fn foreign(n: u32, placement: &str) -> ForeignVolume {
     }
 }
 
-/// A data directory with this many slots and some room.
+/// A data directory with this many slots and some free space.
 pub(crate) fn dir(max_volumes: u32, volumes: u32) -> DirReport {
     DirReport {
         dir: "/data".to_owned(),

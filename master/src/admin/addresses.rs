@@ -17,7 +17,7 @@ pub(crate) fn servers_at<'a>(
     topology.servers().filter(move |s| s.url == address || (s.public_url == address && !is_shared))
 }
 
-/// The server with this address; of several that had it the one that is there.
+/// The server with this address. If several have had it, the live or most recent one.
 pub(crate) fn find_server<'a>(
     topology: &'a Topology,
     address: &str,

@@ -21,11 +21,11 @@ use crate::{
     topology::host_of,
 };
 
-/// `GET` on a master's cluster port, answered by [`Colocations`].
+/// `GET` on a master's cluster port. Returns [`Colocations`].
 pub(crate) const COLOCATIONS: &str = "/admin/colocations";
 /// `POST` a master's address to the leader's cluster port, for permission to move it.
 pub(crate) const MOVE_MASTER: &str = "/leader/move-master";
-/// Both are answered from memory, or after a transfer of leadership.
+/// Both routes respond from memory, or after a transfer of leadership.
 pub(crate) const REQUEST_LIMIT: Duration = Duration::from_secs(2);
 
 /// A process that moves a master renews its permission every second.
@@ -34,7 +34,8 @@ const PERMISSION_LIMIT: Duration = Duration::from_secs(10);
 const MAX_SILENCE_MS: u64 = 1_500;
 /// The fewest that have a quorum without one of them.
 const MIN_VOTERS: usize = 3;
-/// A master that changes its disk is unreachable for less than this, and a new leader has heard all others.
+/// A master that changes its disk is unreachable for less than this, and a new leader has reached
+/// all others by then.
 const OBSTACLE_GRACE: Duration = Duration::from_secs(8);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

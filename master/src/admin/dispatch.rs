@@ -11,7 +11,7 @@ use super::{
 };
 use crate::cluster::Cluster;
 
-/// Does what is asked, if this master leads.
+/// Serves an operator's request. The caller has checked that this master leads.
 pub(crate) async fn change(
     cluster: &Cluster,
     peers: &PeerClient,

@@ -5,7 +5,7 @@ use dulse_shared::wire::{Code, Problem};
 use super::addresses::find_server;
 use crate::{cluster::Cluster, cluster_state::Command};
 
-/// Who is away for longer is lost.
+/// A server that is down for longer counts as lost.
 const LONGEST_WAIT_SECS: u64 = 24 * 3600;
 
 pub(super) async fn set_maintenance(

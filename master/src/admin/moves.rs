@@ -1,7 +1,8 @@
-//! Copies that an operator moves: one of a volume, or as many as it takes to fill servers evenly.
+//! `dulse volume move` and `dulse cluster balance`: moves one replica, or as many as even out disk
+//! usage.
 //!
-//! What is to go where is part of the cluster's state, so that any leader goes on with it. The copy itself
-//! is made as in a repair.
+//! A move is part of the cluster state, so any leader continues it. The replication loop copies the
+//! data as in a repair.
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
@@ -19,7 +20,7 @@ use crate::{
     topology::Topology,
 };
 
-/// Has one copy of a volume moved; asked again, how far that is.
+/// Starts to move one replica. Repeating the request reports its progress.
 pub(crate) async fn move_replica(
     cluster: &Cluster,
     id: VolumeId,
@@ -29,7 +30,7 @@ pub(crate) async fn move_replica(
     let (moved, is_recalled) = cluster.read(|state, topology| {
         let moved = choose(state, topology, id, from, to)?;
         let target = find_server(topology, to)?.id;
-        // One that goes back where it is does not leave.
+        // Moving a replica back to the source of its current move cancels that move.
         let is_leaving = state.moves.get(&id).is_some_and(|leaving| leaving.from == target);
         Ok::<_, Problem>((moved, moved.is_none() && is_leaving))
     })?;
@@ -44,7 +45,7 @@ pub(crate) async fn move_replica(
     Ok(CopiesChanged { left: 1, ..completed(summary) })
 }
 
-/// The copy that has to go; nothing if it went.
+/// Validates the move. `None` if the target already has a replica.
 fn choose(
     state: &ClusterState,
     topology: &Topology,
@@ -112,11 +113,12 @@ fn choose(
     Ok(Some(moved))
 }
 
-/// Has copies moved until servers are evenly full; asked again, how far that is.
+/// Starts the moves that balance the servers. Repeating the request reports their progress.
 pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
     let survey = cluster.coding.survey();
     let (under_way, planned) = cluster.read(|state, topology| {
-        // What is left behind by others is removed when its server returns.
+        // A move whose source is no longer a member only waits for that server to delete its
+        // replica.
         let counts = |(id, moved): &(&VolumeId, &Move)| state.has_member(**id, moved.from);
         let under_way = state.moves.iter().filter(counts).count();
         (

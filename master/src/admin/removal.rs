@@ -1,7 +1,7 @@
-//! What operators take away: servers, volumes, collections.
+//! Drains and forgets servers, and deletes volumes and collections.
 //!
-//! Files of deleted volumes stay in the trash of their servers for a day. Nothing is deleted before the
-//! operator has heard what it holds and said that it is meant.
+//! No data is deleted until the operator has been told what it is, and has confirmed. The files of
+//! a deleted volume stay in its servers' trash for a day.
 
 mod obstacle;
 
@@ -29,14 +29,15 @@ use crate::{
     topology::{Topology, VolumeServer},
 };
 
-/// Heartbeats tell of a file that was just stored by then: nobody is to read that there is none.
+/// Heartbeats have reported a recent upload by then, so the operator is never told that its volume
+/// is empty.
 const REPORTED_WITHIN: Duration = Duration::from_millis(600);
 /// The leader has noticed by then that a server's process has exited, even on a busy machine.
 const EXIT_NOTICED_WITHIN: Duration = Duration::from_secs(3);
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Volumes may begin new epochs while they are deleted.
+/// A volume's epoch may change during its deletion, which is then skipped.
 const ATTEMPTS: usize = 5;
-/// A command of the masters holds no more.
+/// The most that fit into one Raft command.
 const DELETED_AT_ONCE: usize = 8_192;
 
 /// Volumes to be deleted, and what they hold.
@@ -64,7 +65,8 @@ impl Deletions {
     }
 }
 
-/// Has a server's volumes, and a master on its disk, moved elsewhere, or no more; how many are left there.
+/// Starts or cancels the drain of a server, which also moves a master off its disk. Repeating the
+/// request reports how many volumes remain.
 pub(crate) async fn drain(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -126,7 +128,7 @@ fn is_narrowing(cluster: &Cluster, server: ServerId) -> bool {
     })
 }
 
-/// Whether everything that a server has can be elsewhere.
+/// Fails unless enough other servers remain for the replicas that this one holds.
 fn check_others(
     state: &ClusterState,
     topology: &Topology,
@@ -156,8 +158,8 @@ fn check_others(
     Err(Problem::new(Code::Conflict, message))
 }
 
-/// A server that is gone, and its last run. One that no heartbeat came from since this master was started, or
-/// for a day, is known by its id alone.
+/// Finds a dead server and its last run. One that has not reported since this master started, or
+/// for a day, can be named only by its id.
 fn find_gone(
     state: &ClusterState,
     topology: &Topology,
@@ -174,7 +176,7 @@ fn find_gone(
     if let Some(server) = id.filter(is_named) {
         return Ok((server, Incarnation::default()));
     }
-    // Another one may have come up at its address.
+    // Another server may have taken over its address.
     let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.last_seen);
     let by_id = || topology.server(named.parse().ok()?);
     let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
@@ -216,7 +218,7 @@ fn forget_unknown(
     Err(unknown)
 }
 
-/// An operator who has just stopped a server may be faster than the news of it.
+/// An operator who has just stopped a server may be faster than the failure detector.
 async fn await_exit(cluster: &Cluster, address: &str) {
     let began = cluster.clock.boot();
     let is_running = || {
@@ -228,7 +230,7 @@ async fn await_exit(cluster: &Cluster, address: &str) {
     }
 }
 
-/// Gives up a server that is gone, and the volumes that nobody else has.
+/// Gives up a dead server, and deletes the volumes that no other server has.
 pub(crate) async fn forget(
     cluster: &Cluster,
     address: &str,
@@ -327,7 +329,8 @@ fn check_holds_no_objects(
     Err(Problem::new(Code::Forbidden, message))
 }
 
-/// Deletes the volumes that are meant, if that is sure; `what` names them all.
+/// Deletes the selected volumes if `is_sure`, and otherwise describes them. `what` names them in
+/// messages.
 pub(crate) async fn delete(
     cluster: &Cluster,
     what: &str,
@@ -359,7 +362,7 @@ pub(crate) async fn delete(
     if !is_sure {
         return Ok(CopiesChanged { is_asked: true, ..completed(holds) });
     }
-    // One that begins a new epoch meanwhile is passed over, and looked at again.
+    // A volume whose epoch changes meanwhile is skipped, so look again.
     let mut left = deletions;
     for _ in 0..ATTEMPTS {
         delete_all(cluster, &left).await?;

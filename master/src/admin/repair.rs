@@ -20,19 +20,19 @@ use crate::{
     volume_layout::VolumeStatus,
 };
 
-/// A volume is closed and its files are renamed.
+/// The deadline of a request to a server. A discard closes the volume and renames its files.
 const DISCARD_LIMIT: Duration = Duration::from_secs(10);
-/// The leader may begin other epochs of the volume meanwhile.
+/// The replication loop may begin other epochs of the volume meanwhile.
 const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// A volume as it is before it goes on with one copy.
+/// The replica to keep, and the state of the volume when it was chosen.
 struct Choice {
     epoch: Epoch,
     good: Member,
-    /// Servers with other copies, and their cluster ports.
+    /// The live servers with other replicas, and their cluster addresses.
     others: Vec<(ServerId, String)>,
-    /// A server that is not there had a copy and may answer reads.
+    /// An unreachable server had a replica, and may still serve reads under its lease.
     may_be_read: bool,
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn keep_replica(
     server: &str,
     may_lose: bool,
 ) -> Result<String, Problem> {
-    // Two operators may name different copies at a time.
+    // Two operators may choose different replicas at the same time.
     let _alone = cluster.decisions.lock().await;
     let own = cluster.cluster_id()?;
     let layouts = cluster.layouts();
@@ -74,7 +74,7 @@ pub(super) async fn keep_replica(
             obstacle = format!("{server} did not confirm that it has a replica; try again");
             continue;
         }
-        // Agreed on before others go.
+        // Commit the choice before any other replica is discarded.
         let change = VolumeChange { id, epoch, members: vec![good], to: NextEpoch::Open };
         let changed = cluster.log.propose(Command::ChangeVolumes { volumes: vec![change] }).await?;
         if changed != (Outcome::Changed { ids: vec![id] }) {
@@ -94,7 +94,7 @@ pub(super) async fn keep_replica(
         cluster.refresh();
         let is_back = |config: &VolumeConfig| others.iter().any(|(id, _)| config.has_member(*id));
         if cluster.read(|state, _| state.volume(id).is_some_and(is_back)) {
-            // The masters counted one in before it was gone.
+            // The replication loop made one of them a member again before it was discarded.
             continue;
         }
         return Ok(format!(
@@ -105,7 +105,8 @@ pub(super) async fn keep_replica(
     Err(Problem::new(Code::Conflict, format!("cannot repair volume {id}: {obstacle}")))
 }
 
-/// Whether a server still has its copy: what heartbeats said may be half a second old.
+/// Asks a server whether it still has its replica, because its last heartbeat may be half a second
+/// old.
 async fn has_replica(
     cluster: &Cluster,
     peers: &PeerClient,

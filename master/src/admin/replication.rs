@@ -21,7 +21,8 @@ pub(super) async fn raise_replication(
         let of_it = state.configs().find(|config| config.collection == *collection);
         let disk = of_it.map(|config| config.disk.clone()).unwrap_or_default();
         let placed = capacities(topology, state, &disk).and_then(|mut capacities| {
-            // Whether there is room shows when copies are made; a full server may have the others.
+            // Check only the topology. Capacity is checked when the replicas are created, and a
+            // full server may already hold the existing ones.
             capacities
                 .iter_mut()
                 .for_each(|capacity| capacity.free_slots = capacity.free_slots.max(1));

@@ -1,6 +1,7 @@
-//! Handing out fids: a needle key from the granted range, a random cookie, a writable volume whose
-//! turn it is. No round trip to the other masters, no disk, no lock that is held for long; only
-//! when nothing is writable does a caller wait, for the layout to grow.
+//! Assigns fids: a needle key from the granted range, a random cookie, and a writable volume.
+//!
+//! An assignment normally needs no Raft round trip, no disk access and no long-held lock. It waits
+//! only when the key range is exhausted, or when the layout has no writable volume and must grow.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,40 +27,42 @@ use crate::{
     },
 };
 
-/// Longest wait for a layout's first volumes.
+/// The longest wait for a writable volume.
 const GROWTH_LIMIT: Duration = Duration::from_secs(10);
-/// Volumes whose servers were restarted are waited for so long before others are made.
+/// How long to wait for volumes whose members have restarted, before new ones are created.
 const RETURN_LIMIT: Duration = Duration::from_secs(2);
-/// A layout gets about so many assigns before it is given volumes on more servers.
+/// On average, one assignment in this many checks whether the layout should spread to another
+/// server.
 const SPREAD_EVERY: u32 = 100;
-/// How often somebody who waits for volume servers to join looks again.
+/// The poll interval while an assignment waits for volume servers to report.
 const JOIN_PAUSE: Duration = Duration::from_millis(100);
 
-/// What is asked for.
+/// Followers forward it to the leader, so its serialized names are fixed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct AssignRequest {
-    /// How many fids, 1 to [`crate::cluster::key_range::MAX_GRANT`].
+    /// The number of fids, from 1 to [`MAX_GRANT`].
     pub(crate) count: u64,
     pub(crate) key: LayoutKey,
-    /// Where in the cluster.
+    /// Where the primary must be.
     #[serde(rename = "wish")]
     pub(crate) location: LocationFilter,
-    /// Bytes that each will have; 0 if nobody says.
+    /// The expected size of each needle, or 0 if it is unknown.
     #[serde(default)]
     pub(crate) data_bytes: u64,
-    /// How many volumes the layout gets if it has to grow; the layout knows best if nobody says.
+    /// How many volumes to create if the layout must grow. By default the plan decides.
     pub(crate) volumes_to_grow: Option<usize>,
-    /// The volume server in the asking gateway's process, which it would like to be the primary.
+    /// For locality: the volume server in the requesting gateway's process, which it prefers as the
+    /// primary.
     #[serde(rename = "near", default, skip_serializing_if = "Option::is_none")]
     pub(crate) local_server: Option<String>,
 }
 
-/// What was handed out.
+/// `count` consecutive fids, from `fid` on.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Assignment {
     pub(crate) fid: Fid,
     pub(crate) count: u64,
-    /// A live member of the volume.
+    /// The volume's primary.
     pub(crate) place: Arc<ServerLocation>,
 }
 
@@ -67,18 +70,17 @@ pub(crate) struct Assigner {
     cluster: Arc<Cluster>,
     provisioner: Arc<Provisioner>,
     pub(crate) keys: KeyRange,
-    /// What was assigned lately.
+    /// The bytes that were recently assigned to each volume.
     expected: ExpectedBytes,
 }
 
 impl Assigner {
-    /// Hands out fids in volumes of `cluster`, which `executor` grows.
     pub(crate) fn new(cluster: Arc<Cluster>, provisioner: Arc<Provisioner>) -> Self {
         let keys = KeyRange::new(cluster.log.clone());
         Self { cluster, provisioner, keys, expected: ExpectedBytes::default() }
     }
 
-    /// Hands out fids in a volume other than those in `avoid`, which just refused a write.
+    /// Assigns fids in a volume other than those in `avoid`, which have just refused a write.
     pub(crate) async fn assign(
         &self,
         request: &AssignRequest,
@@ -116,12 +118,12 @@ impl Assigner {
         Ok(Assignment { fid, count: request.count, place })
     }
 
-    /// Who makes new volumes.
     pub(crate) fn provisioner(&self) -> &Provisioner {
         &self.provisioner
     }
 
-    /// A volume whose primary is the server `near`. If the layout has none, one is created for later calls.
+    /// Picks a volume whose primary is the request's local server. If the layout has none, one is
+    /// created for later requests.
     fn pick_local(
         &self,
         request: &AssignRequest,
@@ -152,7 +154,7 @@ impl Assigner {
         self.pick_at(request, &request.location, avoid)
     }
 
-    /// `wish` may be narrower than the request's, which alone decides about growth.
+    /// `location` may be narrower than the request's, which alone decides about growth.
     fn pick_at(
         &self,
         request: &AssignRequest,
@@ -178,7 +180,8 @@ impl Assigner {
         Some((volume.id, place.clone()))
     }
 
-    /// Gives a layout that is used a lot a volume on a server that has none of it.
+    /// Gives a busy layout a volume on a server that is the primary of none of its writable
+    /// volumes.
     fn spread(&self, AssignRequest { key, location, .. }: &AssignRequest, layout: &VolumeLayout) {
         let idle = self.cluster.read(|state, topology| {
             let server = idle_server(state, topology, &layout.writable, &key.disk, location)?;
@@ -189,8 +192,8 @@ impl Assigner {
         }
     }
 
-    /// Counts what will be written to a volume that was picked. If that makes it nearly full, and
-    /// others as well, the layout grows.
+    /// Records the bytes that the picked volume is about to receive. If too few volumes then have
+    /// space, the layout grows.
     fn expect(
         &self,
         request: &AssignRequest,
@@ -246,7 +249,7 @@ impl Assigner {
             let is_returning = current.layouts.get(key).is_some_and(|layout| layout.returning > 0);
             let is_early = self.cluster.clock.since(begun) < RETURN_LIMIT;
             if self.cluster.awaits_servers(&current, key) || (is_returning && is_early) {
-                // Either a server joins, or the time to wait for it passes.
+                // Wait for a server to report, or for the waiting period to end.
                 let _ = tokio::time::timeout(JOIN_PAUSE, layouts.changed()).await;
                 continue;
             }
@@ -269,7 +272,7 @@ impl Assigner {
     }
 }
 
-/// The end of a growth; one whose task is gone was stopped with the process.
+/// Waits for a growth to end. Its task disappears only when the process stops.
 async fn end_of(progress: &mut watch::Receiver<Progress>) -> Result<(), Problem> {
     let is_over = |progress: &Progress| *progress != Progress::Running;
     match progress.wait_for(is_over).await.as_deref() {

@@ -1,6 +1,6 @@
 //! Assignment and growth on any master: a follower forwards them to the leader.
 //!
-//! Assigning twice is harmless: keys that nobody hears of are never handed out again.
+//! Repeating an assignment is harmless. The keys of a lost response are never assigned again.
 
 use std::time::Duration;
 
@@ -14,27 +14,27 @@ use crate::{
     volume_layout::LayoutKey,
 };
 
-/// `POST` an [`AssignCall`] to the leader's cluster port, answered by an [`Assignment`].
+/// `POST` an [`AssignCall`] to the leader's cluster port. Returns an [`Assignment`].
 pub(crate) const ASSIGN: &str = "/leader/assign";
 
-/// `POST` a [`GrowCall`] to the leader's cluster port, answered by [`Grown`].
+/// `POST` a [`GrowCall`] to the leader's cluster port. Returns [`Grown`].
 pub(crate) const GROW: &str = "/leader/grow";
 
-/// An assign that makes a layout grow takes up to ten seconds.
+/// An assignment that waits for growth takes up to ten seconds.
 const ASSIGN_LIMIT: Duration = Duration::from_secs(12);
 
-/// A thousand volumes are made, a few at a time.
+/// Enough for a thousand volumes, created a few at a time.
 const GROW_LIMIT: Duration = Duration::from_secs(120);
 
-/// An assign that another master was asked for.
+/// A forwarded assignment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct AssignCall {
     pub(crate) request: AssignRequest,
-    /// Volumes that just refused a write.
+    /// Volumes that have just refused a write.
     pub(crate) avoid: Vec<VolumeId>,
 }
 
-/// Volumes that another master was asked to make.
+/// A request to create volumes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct GrowCall {
     pub(crate) key: LayoutKey,
@@ -43,15 +43,15 @@ pub(crate) struct GrowCall {
     pub(crate) volumes: usize,
 }
 
-/// Volumes that were made.
+/// The response to a [`GrowCall`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Grown {
-    /// Copies, of all volumes.
+    /// The number of replicas, over all new volumes.
     pub(crate) count: usize,
 }
 
-/// Makes volumes, by way of the leader. If that dies before it answers, its successor makes as many
-/// once more.
+/// Creates volumes through the leader. If the leader dies before it responds, its successor creates
+/// the same number again.
 pub(crate) async fn grow_anywhere(
     cluster: &Cluster,
     assigner: &Assigner,
@@ -61,14 +61,14 @@ pub(crate) async fn grow_anywhere(
     at_leader(cluster, peers, GROW, || call.clone(), GROW_LIMIT, || grow(assigner, call)).await
 }
 
-/// Makes volumes, if this master leads.
+/// Creates volumes. Fails unless this master leads.
 pub(crate) async fn grow(assigner: &Assigner, call: &GrowCall) -> Result<Grown, Problem> {
     let GrowCall { key, location, volumes } = call;
     let count = assigner.provisioner().grow_by(key, location, *volumes).await?;
     Ok(Grown { count })
 }
 
-/// Assigns here if this master leads, else where the leader is.
+/// Assigns locally if this master leads, and otherwise through the leader.
 pub(crate) async fn assign_anywhere(
     cluster: &Cluster,
     assigner: &Assigner,

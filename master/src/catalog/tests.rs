@@ -1,5 +1,5 @@
-//! Random lives of a catalog beside a plain map: entries of the log, reads, writes of the file, and ends
-//! of the process and of power, after which it goes on from where its file is.
+//! Random histories of a catalog against a plain map: log entries, reads, flushes, crashes and
+//! power cuts, after which it resumes from its file.
 
 mod damage;
 
@@ -13,7 +13,7 @@ use crate::storage::simulated_file::{Operation, SimulatedFile};
 
 const SEEDS: u64 = 150;
 const STEPS: usize = 400;
-/// Behind all keys.
+/// After all keys.
 const END: &str = "c";
 
 type Rows = BTreeMap<String, (u64, Arc<str>)>;
@@ -24,7 +24,7 @@ struct Life {
     file: SimulatedFile,
     catalog: Catalog,
     log: Vec<Vec<Commit>>,
-    /// What is right after the whole log.
+    /// The expected rows after the whole log.
     rows: Rows,
     /// The last entry that changed something, and that of the file at least.
     changed: u64,

@@ -1,7 +1,7 @@
-//! The whole catalog on its way to a backup or to another master.
+//! Streams the whole catalog to a backup or to another master.
 //!
-//! The sender writes the end marker only after its file's digest verified. The receiver replaces its
-//! file only after the end marker verified.
+//! The sender writes the end marker only after its file's digest is verified. The receiver replaces
+//! its file only after the end marker is verified.
 
 use std::io;
 

@@ -1,9 +1,8 @@
-//! What happened, found by holding what is against what was a moment ago.
+//! Derives events by comparing the current state with the last one observed. Pure.
 //!
-//! Pure. Each master derives its events by itself from what it applied and heard, so they tell what
-//! that master saw, in that order. What it cannot have seen happen is no event: the absence of a server
-//! that it never heard. A server that is there when the master starts joins, once. Volumes have none:
-//! a server has thousands, which would leave no other event in the list.
+//! Each master derives its own, so they show what that master saw, in that order. A server that it
+//! has never seen cannot leave, and one that is running when the master starts joins once. Volumes
+//! have no events: a server has thousands, which would displace all others.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ use crate::{
     topology::{Loss, Topology, VolumeServer},
 };
 
-/// What was known when somebody last looked. The events that it finds have no time yet.
+/// The last observed state. The events that it returns have no timestamp yet.
 #[derive(Default, Debug)]
 pub(crate) struct Observer {
     servers: BTreeMap<ServerId, SeenServer>,
@@ -31,7 +30,7 @@ struct SeenServer {
 }
 
 impl Observer {
-    /// What happened to the leadership.
+    /// The event for a change of leader, if there was one.
     pub(crate) fn observe_leader(&mut self, leadership: &Leadership) -> Option<ClusterEvent> {
         let leader = leadership.leader.as_ref()?.public();
         if self.leader.as_ref() == Some(&leader) {
@@ -42,7 +41,7 @@ impl Observer {
         Some(event(EventKind::LeaderChanged, &leader, text))
     }
 
-    /// What happened to the volume servers since the last look.
+    /// The events of the volume servers since the last call.
     pub(crate) fn observe_servers(&mut self, topology: &Topology) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
         self.servers.retain(|id, _| topology.server(*id).is_some());

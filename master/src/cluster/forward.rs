@@ -1,8 +1,8 @@
-//! What only the leader can do, asked of any master: followers ask the leader on its cluster port.
+//! Takes a request that only the leader can serve to the leader's cluster port.
 //!
-//! While no master leads, a request waits for the next leader, which comes within a second unless
-//! too few masters are left. A leader that does not answer is given up as soon as another one is
-//! known.
+//! While there is no leader, a request waits for the election, which takes less than a second if a
+//! quorum is running. A request to an unresponsive leader is abandoned as soon as this master no
+//! longer regards it as the leader, and is then retried.
 
 use std::time::Duration;
 
@@ -19,16 +19,16 @@ use tokio::time::Instant;
 use super::Cluster;
 use crate::raft::Leadership;
 
-/// A request waits this long for somebody to lead: an election and the first grant of keys take
-/// less. A client with other masters to ask should not be kept from them for longer.
+/// How long a request waits for a leader. An election and the first key grant take less, and a
+/// client that knows other masters should not be kept from them for longer.
 const LEADER_WAIT: Duration = Duration::from_millis(1_500);
-/// Between two looks at who leads.
+/// Between two checks of who leads.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// A leader that handed over still responds to the requests that it took before.
+/// A leader that has transferred leadership still responds to the requests that it had accepted.
 const LAST_RESPONSE_WAIT: Duration = Duration::from_millis(300);
 
-/// Does `here` what is asked if this master leads; else asks the leader, at `path`, with `body`.
-/// Only for requests that are safe to repeat.
+/// Calls `here` if this master leads, and otherwise posts `body` to `path` on the leader. Only for
+/// requests that are safe to repeat.
 pub(crate) async fn at_leader<Q, A, F>(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -48,7 +48,7 @@ where
     route_to_leader(cluster, here, there).await
 }
 
-/// One attempt of a request that is safe to repeat. It ends as soon as another master leads.
+/// One attempt of a request that is safe to repeat. It is abandoned when the known leader changes.
 pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
     cluster: &Cluster,
     peers: &PeerClient,
@@ -107,7 +107,7 @@ pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
     tokio::time::sleep(LAST_RESPONSE_WAIT).await;
 }
 
-/// Resolves when the present leader is not known to lead any more.
+/// Resolves when the known leader changes, or none is known any more.
 async fn another_leads(cluster: &Cluster) {
     let present = cluster.log.leadership().leader;
     while cluster.log.leadership().leader == present {
@@ -117,7 +117,7 @@ async fn another_leads(cluster: &Cluster) {
 
 pub(crate) fn forwarding_error(leader: &ServerAddress, error: PeerError) -> Problem {
     match error {
-        // It stops, or found out that it leads no more.
+        // It is stopping, or has lost its leadership.
         PeerError::Refused { code: Some(Code::NotReady), message, .. } => {
             Problem::new(Code::NoLeader, message)
         }

@@ -1,11 +1,9 @@
-//! The whole picture: what the masters agreed on, what volume servers report, and the layouts
-//! that follow from both.
+//! [`Cluster`]: the replicated state, the topology, and the layouts that are built from both.
 //!
-//! The topology is behind one mutex that is held for computing only. The layouts are replaced as
-//! a whole whenever either side changed, under that mutex, so that an older picture never covers
-//! a newer one; readers take the present one without waiting. Where both locks are needed the
-//! topology's comes first. In a large cluster, where making them takes long, they are replaced on a
-//! tick instead, and not on each.
+//! One mutex guards the topology, and is never held across I/O. Take it before the lock of the
+//! replicated state. When either input changes, the layouts are rebuilt and published under that
+//! mutex, so an older build never replaces a newer one. Readers take the latest build without that
+//! lock. In a large cluster a rebuild is slow, so [`RebuildBudget`] may defer it to a later tick.
 
 use std::{
     sync::{
@@ -36,19 +34,18 @@ use crate::{
     volume_layout::{LayoutKey, Layouts},
 };
 
-/// After its start a master waits this long for the volume servers that it does not know yet,
-/// before it believes that they are gone: a little more than the silence that means death.
+/// After it starts, a master waits this long for a server's first heartbeat before it treats the
+/// server as dead. Slightly longer than the heartbeat timeout.
 const JOIN_WINDOW: Duration = SILENCE_LIMIT.saturating_add(Duration::from_secs(1));
 
-/// Volumes are full at a size between these, unless somebody says at which.
+/// Bounds for the volume size limit, unless `--volume-size-limit` sets it.
 const MIN_VOLUME_BYTES: u64 = 32 << 20;
 const MAX_VOLUME_BYTES: u64 = 30 << 30;
 
-/// What this master knows of the cluster.
+/// What this master knows about the cluster. Every loop and route shares one.
 pub(crate) struct Cluster {
-    /// What was agreed on.
+    /// The replicated state.
     pub(crate) log: Arc<dyn ClusterLog>,
-    /// Where time comes from.
     pub(crate) clock: Clock,
     pub(crate) events: EventBoard,
     pub(crate) leases: Leases,
@@ -56,17 +53,19 @@ pub(crate) struct Cluster {
     pub(crate) colocations: ColocationBoard,
     pub(crate) convergence: ConvergenceBoard,
     pub(crate) awaited_servers: AwaitedServers,
-    /// Held by whoever admits foreign volumes, and alone by whoever has none admitted.
+    /// Held shared while foreign volumes are admitted. A recovery holds it exclusively, to stop
+    /// admissions.
     pub(crate) admissions: RwLock<()>,
-    /// Held by who decides, for an operator, which copy of a volume is the good one.
+    /// Serializes operator decisions that must not interleave: keeping one replica, restoring a
+    /// volume and moving a master.
     pub(crate) decisions: tokio::sync::Mutex<()>,
-    /// The size at which a volume is full, in bytes, if somebody said so.
+    /// `--volume-size-limit`, if it is set.
     volume_size_limit_bytes: Option<u64>,
     topology: Mutex<Topology>,
     layouts: watch::Sender<Arc<Layouts>>,
-    /// The last applied entry that the layouts show.
+    /// The applied Raft index from which the current layouts were built.
     layouts_index: watch::Sender<u64>,
-    /// Something changed that the layouts do not show yet.
+    /// The topology has changed, or a rebuild was deferred, since the layouts were built.
     is_stale: AtomicBool,
     budget: Mutex<RebuildBudget>,
     pub(super) started: BootTime,
@@ -74,7 +73,6 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// A picture without volume servers.
     pub(crate) fn new(
         log: Arc<dyn ClusterLog>,
         volume_size_limit_bytes: Option<u64>,
@@ -109,12 +107,12 @@ impl Cluster {
         self.layouts.borrow().clone()
     }
 
-    /// The present layouts and word of every new ones.
+    /// Subscribes to the layouts.
     pub(crate) fn watch_layouts(&self) -> watch::Receiver<Arc<Layouts>> {
         self.layouts.subscribe()
     }
 
-    /// The cluster's id; an error while the masters have not agreed on one.
+    /// Fails until the masters have founded the cluster.
     pub(crate) fn cluster_id(&self) -> Result<ClusterId, Problem> {
         let id = self.log.read(|state| state.cluster);
         id.ok_or_else(|| {
@@ -129,13 +127,15 @@ impl Cluster {
         self.log.read(|state| state.feature_level)
     }
 
-    /// Computes something from state and topology as of the same moment.
+    /// Runs `read` on a consistent view of the replicated state and the topology. It holds both
+    /// locks, so it must not block.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState, &Topology) -> R) -> R {
         let topology = self.topology.lock();
         self.log.read(|state| read(state, &topology))
     }
 
-    /// Changes the topology, and the layouts if that is called for.
+    /// Changes the topology. A change of sizes only marks the layouts as stale. Any other change
+    /// rebuilds them, if the budget allows.
     pub(crate) fn update_topology<R>(
         &self,
         update: impl FnOnce(&mut Topology, BootTime) -> (R, Change),
@@ -150,21 +150,24 @@ impl Cluster {
         result
     }
 
-    /// Takes in the answer to a creation: the volume can be written to at once.
+    /// Records a server's response to a creation, so that the volume is writable before the next
+    /// heartbeat.
     pub(crate) fn record_creation(&self, member: Member, report: VolumeReport) {
         self.update_topology(|topology, now| ((), topology.record_creation(member, report, now)));
     }
 
-    /// Brings the layouts up to date now, for somebody who waits for what just changed.
+    /// Rebuilds stale layouts now, whatever the budget, for a caller that needs the latest change.
     pub(crate) fn rebuild_if_stale(&self) {
-        // Another thread may be rebuilding under this lock; then nothing is stale once we hold it.
+        // Another thread may be rebuilding under this lock. The flag is reliable only once we hold
+        // it.
         let topology = self.topology.lock();
         if self.is_stale.load(Ordering::Relaxed) {
             self.rebuild(&topology);
         }
     }
 
-    /// What is due as time passes: servers that fell silent, changes that came from elsewhere.
+    /// Periodic work: declares silent servers dead, and makes up for deferred rebuilds. A death
+    /// rebuilds the layouts whatever the budget.
     pub(crate) fn tick(&self) {
         self.observe_leader();
         let mut topology = self.topology.lock();
@@ -177,7 +180,8 @@ impl Cluster {
         }
     }
 
-    /// Brings the layouts up to date after a change of the agreed state, at the next tick at last.
+    /// Rebuilds the layouts after a change of the replicated state. If the budget is spent, a later
+    /// tick does.
     pub(crate) fn refresh(&self) {
         let topology = self.topology.lock();
         if !self.are_layouts_current() {
@@ -185,7 +189,7 @@ impl Cluster {
         }
     }
 
-    /// The last applied entry that the layouts show, and word of every later one.
+    /// Subscribes to the applied Raft index from which the layouts were built.
     pub(crate) fn watch_layouts_index(&self) -> watch::Receiver<u64> {
         self.layouts_index.subscribe()
     }
@@ -203,7 +207,8 @@ impl Cluster {
         self.clock.wall_ns() / 1_000_000
     }
 
-    /// Whether it is too early to say that the layout has no server or no writable volume.
+    /// Whether this master has started too recently to conclude that the layout has no server or no
+    /// writable volume.
     pub(crate) fn awaits_servers(&self, layouts: &Layouts, key: &LayoutKey) -> bool {
         if self.clock.since(self.started) >= JOIN_WINDOW {
             return false;
@@ -212,7 +217,8 @@ impl Cluster {
         has_unreported || self.topology.lock().alive().next().is_none()
     }
 
-    /// Whether it is too early to say that nobody holds the volume, or that there is none.
+    /// Whether a lookup should wait before it concludes that the volume has no replica, or does not
+    /// exist.
     pub(crate) fn awaits_holder(&self, id: VolumeId) -> bool {
         let is_new = self.clock.since(self.started) < JOIN_WINDOW;
         let is_follower = !self.log.leads();
@@ -224,17 +230,18 @@ impl Cluster {
                     let server = topology.server(member.server).filter(|server| server.is_alive);
                     server.is_some_and(|server| server.foreign.iter().any(|file| file.id == id))
                 };
-                // The layouts may not show it yet, or its server not have reported it here.
+                // A follower may hear of a new volume before its server has reported it here.
                 (is_follower && state.unmade.contains(&id))
                     || config.members.iter().any(is_admitting)
                     || (is_new && members.any(|member| !topology.has_reported(member.server)))
             }
-            // The leader may have handed out a fid of a volume that this one is about to hear of.
+            // The leader may have assigned a fid in a volume that this master has yet to apply.
             None => is_new || (is_follower && !state.deleted.contains(id)),
         })
     }
 
-    /// Whether servers that hold something may be there that this master has not heard yet.
+    /// Whether this master has just started and some member has not reported yet. That member must
+    /// not be treated as lost.
     pub(crate) fn awaits_members(&self, state: &ClusterState, topology: &Topology) -> bool {
         let mut members = state.volumes.values().flat_map(|config| &config.members);
         self.clock.since(self.started) < JOIN_WINDOW
@@ -254,7 +261,8 @@ impl Cluster {
     fn rebuild(&self, topology: &Topology) {
         let began = self.clock.boot();
         self.is_stale.store(false, Ordering::Relaxed);
-        // Read before the state: an entry applied in between only causes another rebuild.
+        // Read the index before the state: an entry that is applied in between only causes one more
+        // rebuild.
         let applied = self.log.applied();
         let limit_bytes =
             self.volume_size_limit_bytes.unwrap_or_else(|| volume_size_limit(topology));
@@ -274,7 +282,8 @@ impl Cluster {
     }
 }
 
-/// A hundredth of the smallest disk: it holds many volumes, and each can be compacted in what is kept free.
+/// A hundredth of the smallest disk, so that it holds many volumes and each can be vacuumed within
+/// the reserve.
 fn volume_size_limit(topology: &Topology) -> u64 {
     let dirs = topology.servers().flat_map(|server| &server.dirs);
     let smallest = dirs.map(|dir| dir.total_bytes).filter(|bytes| *bytes > 0).min();

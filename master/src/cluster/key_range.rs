@@ -1,11 +1,12 @@
-//! Needle keys handed out from memory, without asking the other masters each time.
+//! Allocates needle keys from a range in memory, so that an assignment needs no Raft round trip.
 //!
-//! Invariant: a key is handed out at most once in the life of the cluster, whatever clocks, pauses
-//! or mistaken leaders do. A range comes from a `GrantKeys` that this master itself committed, is
-//! used in the term in which it was asked for and no other, and is never written down: what is left of
-//! it when the process or the term ends is lost, as is a range whose grant was committed but not heard
-//! of. Keys are 64 bits wide; grants are small all the same, because some clients can only handle keys
-//! below 2³².
+//! Invariant: a key is assigned at most once in the life of the cluster, despite clock errors,
+//! process pauses and deposed leaders. Each range comes from a `GrantKeys` command that this master
+//! committed itself. It is used only in the term in which it was requested, and is never persisted.
+//! The rest of a range is therefore lost when the process or the term ends, and so is a grant whose
+//! outcome was never learned.
+//!
+//! Keys have 64 bits, but grants are small, because some clients handle only keys below 2³².
 
 use std::{
     sync::{
@@ -22,45 +23,44 @@ use tokio::{sync::Mutex, time::timeout};
 use super::ClusterLog;
 use crate::cluster_state::{Command, Outcome};
 
-/// Keys in a grant: a second of assigns at full speed, and little to lose at a restart.
+/// The keys in a grant: a second of assignments at full speed, and little to lose in a restart.
 const GRANT: u64 = 100_000;
-/// The most that one caller can have.
+/// The most keys in one request.
 pub(crate) const MAX_GRANT: u64 = 1 << 20;
-/// A key at most this far above all granted ones was invented by a client that counts on; keys
-/// go on above it. One further away is an accident, and would waste most of the key space.
+/// A stored key at most this far above the granted ones comes from a client that counted past its
+/// range, and allocation continues above it. One further away is an accident, and following it
+/// could waste most of the key space.
 pub(crate) const MAX_JUMP: u64 = 1 << 24;
-/// The caller ahead may wait for a grant for so long.
+/// How long to wait for another caller's grant.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Hands out needle keys while this master leads.
+/// Allocates needle keys while this master leads.
 pub(crate) struct KeyRange {
     log: Arc<dyn ClusterLog>,
     range: RwLock<Range>,
-    /// Keys below this were seen on volume servers.
+    /// One above the highest key that volume servers have reported.
     at_least: AtomicU64,
-    /// Held by whoever asks for the next range, so that one is asked for at a time.
+    /// Held while the next range is requested, so that only one request is in flight.
     asking: Mutex<()>,
 }
 
-/// The keys of a grant.
+/// The keys of one grant.
 #[derive(Default)]
 struct Range {
     term: u64,
-    /// The next to be handed out.
     next: AtomicU64,
-    /// One past the last.
+    /// Exclusive.
     end: u64,
 }
 
 impl KeyRange {
-    /// An empty range.
     pub(crate) fn new(log: Arc<dyn ClusterLog>) -> Self {
         let (range, at_least, asking) = Default::default();
         Self { log, range, at_least, asking }
     }
 
-    /// The first of `count` consecutive keys, at least one and at most [`MAX_GRANT`], that are nobody
-    /// else's. Waits for the next range when this one has run out.
+    /// Allocates `count` consecutive keys, from 1 to [`MAX_GRANT`], and returns the first. Waits
+    /// for a new grant if the range is exhausted.
     pub(crate) async fn take(&self, count: u64) -> Result<u64, Problem> {
         if let Some(first) = self.take_here(count) {
             return Ok(first);
@@ -71,7 +71,7 @@ impl KeyRange {
                 "cannot assign a fid: the masters timed out allocating needle keys; try again";
             Problem::new(Code::NoLeader, message)
         })?;
-        // Somebody may have got a range while this waited for its turn.
+        // Another caller may have obtained a range meanwhile.
         if let Some(first) = self.take_here(count) {
             return Ok(first);
         }
@@ -98,7 +98,7 @@ impl KeyRange {
         }
     }
 
-    /// The same from the range in hand.
+    /// Allocates from the current range, if it is of this term and has enough keys.
     fn take_here(&self, count: u64) -> Option<u64> {
         let term = self.log.confirmed_term()?;
         let range = self.range.read();
@@ -111,8 +111,8 @@ impl KeyRange {
         taken.ok().map(|next| next.max(at_least))
     }
 
-    /// Keeps all keys handed out from now on above `key`, which a volume server has on its disk, unless
-    /// it is too far above the granted ones to be followed.
+    /// Keeps all further keys above `key`, which a volume server has stored, unless it is more than
+    /// [`MAX_JUMP`] above the granted ones.
     pub(crate) fn keep_above(&self, key: u64) {
         if key <= self.log.read(|state| state.next_key).saturating_add(MAX_JUMP) {
             self.at_least.fetch_max(key.saturating_add(1), Ordering::Relaxed);

@@ -1,7 +1,11 @@
-//! Which volume servers may still read volumes that have copies elsewhere.
+//! Read leases, which let a member serve reads of replicated volumes without asking the others.
 //!
-//! The leader grants a lease with every heartbeat of a server that accepted the newest epochs of all its
-//! volumes. It begins no epoch that leaves a server out while that may hold one.
+//! The leader renews a server's lease with each heartbeat, if the server has accepted the latest
+//! epoch of all its volumes. It does not open an epoch without a former member while that may still
+//! hold a lease, so no replica can serve a read that misses an acknowledged write.
+//!
+//! Leases are not replicated. A new leader assumes that every server holds one until [`LEASE`] has
+//! passed.
 
 use std::collections::HashMap;
 
@@ -14,16 +18,17 @@ use parking_lot::Mutex;
 
 use crate::{cluster_state::ClusterState, topology::VolumeServer};
 
-/// When each server was granted a lease last.
+/// When this master last granted a lease to each server.
 #[derive(Debug, Default)]
 pub(crate) struct Leases(Mutex<HashMap<ServerId, BootTime>>);
 
 impl Leases {
-    /// Grants one, if the server knows all that was agreed on.
+    /// Grants a lease if the server has accepted the latest epoch of each of its replicated
+    /// volumes. Returns whether it did.
     pub(crate) fn grant(&self, state: &ClusterState, server: &VolumeServer, now: BootTime) -> bool {
         let is_current = server.volumes.values().all(|report| {
             let config = state.volume(report.id);
-            // What it alone has nobody else can write meanwhile.
+            // A sole member cannot miss a write, because no other server can accept one.
             let is_alone = |config: &&VolumeConfig| {
                 matches!(config.members.as_slice(), [only] if only.server == server.id)
             };
@@ -39,7 +44,7 @@ impl Leases {
         is_current
     }
 
-    /// Whether a server may have one of this master.
+    /// Whether a lease that this master granted may still be valid.
     pub(crate) fn may_hold(&self, server: ServerId, now: BootTime) -> bool {
         let granted = self.0.lock();
         granted.get(&server).is_some_and(|granted| now.since(*granted) < LEASE)

@@ -1,7 +1,7 @@
-//! What the master needs of the agreed state, whoever keeps it.
+//! The interface to the replicated state.
 //!
-//! In a running master that is Raft; in a test a single state in memory. The trait is small so
-//! that everything above it is tested without consensus.
+//! A running master implements it with Raft, and tests with a single state in memory. It is kept
+//! small so that the layers above can be tested without consensus.
 
 use std::sync::Arc;
 
@@ -21,41 +21,43 @@ use crate::{
     raft::{Leadership, ProposeError, Raft},
 };
 
-/// The agreed state and the way to change it.
+/// Reads the replicated state and proposes changes to it.
 pub(crate) trait ClusterLog: Send + Sync {
-    /// Commits and applies a command; what applying it gave. Only the leader can.
+    /// Commits and applies a command, and returns its outcome. Fails unless this master leads.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
 
-    /// The same for the desired state. Only from feature level 3 on.
+    /// The same for the desired state. Requires feature level 3.
     fn propose_desired(
         &self,
         change: DesiredChange,
     ) -> BoxFuture<'_, Result<Outcome, ProposeError>>;
 
-    /// The applied desired state. Do not call it while the state is shown.
+    /// The applied desired state. Do not call it inside [`ClusterLog::visit`], which holds the same
+    /// lock.
     fn desired(&self) -> Arc<DesiredState>;
 
-    /// Shows the applied state, under a short lock: `look` must not block.
+    /// Calls `visitor` once with the applied state. It runs under a lock, so it must not block.
     fn visit(&self, visitor: &mut dyn FnMut(&ClusterState));
 
-    /// A number that grows with every change of the state.
+    /// The applied index. It grows with every change of the state.
     fn applied(&self) -> u64;
 
     fn leadership(&self) -> Leadership;
 
-    /// The term in which this master leads, if it does.
+    /// The current term, if this master is the confirmed leader: see [`Leadership::is_leader`].
     fn confirmed_term(&self) -> Option<u64> {
         let Leadership { is_leader, term, .. } = self.leadership();
         is_leader.then_some(term)
     }
 
-    /// Whether the masters elected this one, though their cluster may have no name yet.
+    /// Whether this master won the election, even if the cluster is not yet founded or is still
+    /// recovering.
     fn is_elected(&self) -> bool {
         self.confirmed_term().is_some()
     }
 
-    /// Whether this master leads, and was confirmed so recently that no successor exists yet, whatever
-    /// election timeouts the others have.
+    /// Whether a quorum confirmed this leader so recently that it cannot have a successor yet,
+    /// whatever election timeouts the other masters use.
     fn may_grant_leases(&self) -> bool {
         self.confirmed_term().is_some()
     }
@@ -70,7 +72,7 @@ pub(crate) trait ClusterLog: Send + Sync {
         None
     }
 
-    /// All masters; none where there is but this one.
+    /// All masters. Empty without Raft.
     fn masters(&self) -> Vec<MasterReport> {
         Vec::new()
     }
@@ -86,10 +88,10 @@ pub(crate) trait ClusterLog: Send + Sync {
         Vec::new()
     }
 
-    /// Changes who the masters are. Only the leader can.
+    /// Adds or removes a master, or transfers leadership. Fails unless this master leads.
     fn change_masters(&self, change: ChangeMasters) -> BoxFuture<'_, Result<(), Problem>>;
 
-    /// What keeps the masters from coming together, as far as this one knows.
+    /// Why the masters cannot form a working cluster, if this one knows a reason.
     fn obstacle(&self) -> Option<String> {
         None
     }
@@ -99,12 +101,12 @@ pub(crate) trait ClusterLog: Send + Sync {
         None
     }
 
-    /// What is wrong with the masters' replication or catalogs.
+    /// The health findings about the masters' replication and catalogs.
     fn findings(&self) -> Vec<Finding> {
         Vec::new()
     }
 
-    /// A volume server of `cluster` reported while this master is in no cluster.
+    /// Notes that a volume server of `cluster` reported while this master has no cluster id.
     fn hear_cluster(&self, _server: &str, _cluster: ClusterId) {}
 }
 
@@ -199,7 +201,7 @@ impl ClusterLog for Raft {
 }
 
 impl dyn ClusterLog {
-    /// Computes something from the applied state, under a short lock.
+    /// Runs `read` on the applied state. It holds a lock, so it must not block.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         let mut read = Some(read);
         let mut result = None;
@@ -208,12 +210,12 @@ impl dyn ClusterLog {
         result.expect("the state was shown")
     }
 
-    /// Whether this master does.
+    /// Whether this master is the confirmed leader.
     pub(crate) fn leads(&self) -> bool {
         self.confirmed_term().is_some()
     }
 
-    /// An error that names the leader, unless this master is it.
+    /// Fails unless this master leads. The error names the leader, if one is known.
     pub(crate) fn require_leadership(&self) -> Result<(), Problem> {
         if self.leads() {
             return Ok(());
@@ -221,7 +223,7 @@ impl dyn ClusterLog {
         Err(self.not_leading(self.leadership().leader))
     }
 
-    /// Why no master leads, if none is known to: a sentence.
+    /// A message that says why the cluster has no leader. `None` if it has one.
     pub(crate) fn why_leaderless(&self) -> Option<String> {
         let leadership = self.leadership();
         let has_leader = leadership.is_leader || leadership.leader.is_some();
@@ -234,7 +236,8 @@ impl dyn ClusterLog {
         Some(format!("the cluster has no leader: {why}"))
     }
 
-    /// Says that this master does not lead but, perhaps, `leader`; or why nobody does.
+    /// The error for a request that needs the leader. It names `leader`, or else says why there is
+    /// none.
     pub(crate) fn not_leading(&self, leader: Option<ServerAddress>) -> Problem {
         match self.obstacle() {
             Some(why) if leader.is_none() => {

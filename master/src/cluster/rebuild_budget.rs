@@ -1,19 +1,19 @@
-//! How much of a processor's time goes into making the layouts anew.
+//! Limits the CPU time that rebuilding the layouts takes.
 //!
-//! Making them takes time in proportion to the number of volumes, and what calls for it comes as
-//! often as there are servers. A budget that fills up by a part of the time that passes lets a
-//! cluster of any usual size have them at once, and keeps a very large one from doing nothing else.
+//! A rebuild is linear in the number of volumes, and the number of triggers grows with the number
+//! of servers. With this token bucket, a cluster of ordinary size rebuilds at once, and a very
+//! large one still has time for other work.
 
 use std::time::Duration;
 
 use dulse_shared::clock::BootTime;
 
-/// One part in so many of a processor.
+/// Rebuilds may take one part in this many of one core.
 const SHARE: u32 = 10;
-/// What may be owed before the next time has to wait.
+/// The debt at which the next rebuild is deferred.
 const MAX_OWED: Duration = Duration::from_millis(100);
 
-/// The time that was spent and has not come back yet.
+/// The time that rebuilds took, and that has not been repaid yet.
 #[derive(Debug, Default)]
 pub(crate) struct RebuildBudget {
     owed: Duration,
@@ -21,14 +21,14 @@ pub(crate) struct RebuildBudget {
 }
 
 impl RebuildBudget {
-    /// Whether any is left at `now`.
+    /// Whether a rebuild may run at `now`.
     pub(crate) fn is_left(&mut self, now: BootTime) -> bool {
         self.owed = self.owed.saturating_sub(now.since(self.counted_to) / SHARE);
         self.counted_to = now;
         self.owed < MAX_OWED
     }
 
-    /// Spends some, even if none is left.
+    /// Charges a rebuild, even one that exceeded the budget.
     pub(crate) fn spend(&mut self, time: Duration) {
         self.owed = self.owed.saturating_add(time);
     }

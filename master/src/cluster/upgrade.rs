@@ -1,4 +1,5 @@
-//! Raising the cluster's feature level, which happens only after every server has said that it supports it.
+//! Raises the cluster's feature level, once every server has confirmed that it supports the new
+//! one.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -10,18 +10,18 @@ use serde::{Deserialize, Serialize};
 
 use super::{Move, Recoding, Recovery, Refusal, RestoredVolume, VolumeChange};
 
-/// A change of the state. Commands are few, and each either applies whole or is refused.
+/// A change of the state. Each is applied completely, or refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 pub enum Command {
-    /// Names the cluster, once.
+    /// Sets the cluster's id, unless it has one.
     FoundCluster {
         /// A random id, drawn by the proposer.
         cluster: ClusterId,
     },
     /// Takes over a cluster whose masters are lost.
     RecoverCluster(Recovery),
-    /// Takes over volumes that volume servers of the cluster hold, as their sidecars have them.
+    /// Takes over volumes with the configurations in their sidecars.
     RecoverVolumes {
         cluster: ClusterId,
         /// The log shares them with the state.
@@ -30,7 +30,7 @@ pub enum Command {
     /// Grants `count` needle keys to the proposer, all at least `at_least`.
     GrantKeys {
         count: u64,
-        /// Above the keys that volume servers reported.
+        /// One above the highest key that volume servers have reported.
         at_least: u64,
     },
     /// Creates a volume for each entry of `members`.
@@ -42,9 +42,9 @@ pub enum Command {
         /// For each volume, the servers that will hold it.
         members: Vec<Vec<(ServerId, Incarnation)>>,
     },
-    /// Takes in a volume that was made elsewhere, closed.
+    /// Imports a foreign volume. It is closed to new fids.
     AdmitVolume {
-        /// The id in its file name, kept.
+        /// From its file name.
         id: VolumeId,
         /// From its file name.
         collection: Collection,
@@ -52,42 +52,42 @@ pub enum Command {
         placement: ReplicaPlacement,
         /// From its superblock.
         ttl: Ttl,
-        /// The disk it lies on.
+        /// The type of its disk.
         disk: DiskType,
         /// The server that holds it.
         server: ServerId,
-        /// This run of that server.
+        /// That server's current run.
         incarnation: Incarnation,
     },
     /// Assigns a lost volume to the server that receives it from a backup.
     RestoreVolume(RestoredVolume),
-    /// Every member of these volumes has made its files.
+    /// Records that every member of these volumes has created its files.
     NoteMade { volumes: Vec<VolumeId> },
-    /// A server was started again: it goes on alone with volumes of which it is the only member, each in
-    /// a new epoch.
+    /// Begins a new epoch for each of these volumes whose only member is `server`, which has
+    /// restarted.
     RenewEpochs {
         server: ServerId,
-        /// Its present run.
+        /// Its current run.
         run: Incarnation,
-        /// Those that it still has.
+        /// The volumes that it still has.
         volumes: Vec<VolumeId>,
     },
-    /// Begins the next epoch of volumes: the death of a server changes all that it held at once. Those
-    /// whose epoch moved on are passed over.
+    /// Begins the next epoch of several volumes, because a server's death affects all that it held.
+    /// A volume whose epoch has changed since the plan is skipped.
     ChangeVolumes { volumes: Vec<VolumeChange> },
-    /// Deletes volumes for good. Those whose epoch moved on are passed over.
+    /// Deletes volumes permanently. A volume whose epoch has changed since the plan is skipped.
     DeleteVolumes { volumes: Vec<Deletion> },
-    /// Volumes of a collection are to have this placement; those with fewer copies get more.
+    /// Sets a collection's replica placement, and raises that of its volumes with fewer replicas.
     PlaceCollection { collection: Collection, placement: ReplicaPlacement },
-    /// A server that is away comes back before this many seconds since 1970.
+    /// Puts a server in maintenance until this time, in Unix seconds.
     AwaitServer { server: ServerId, until_secs: u64 },
-    /// Copies of these volumes are moved, or stay where they are.
+    /// Starts the move of a replica of each volume, or ends it with `None`.
     MoveCopies { volumes: Vec<(VolumeId, Option<Move>)> },
-    /// What a server has is moved to others, or stays.
+    /// Starts or cancels the drain of a server.
     DrainServer { server: ServerId, is_leaving: bool },
-    /// A server never comes back after this run.
+    /// Gives up a server for good, up to this run.
     ForgetServer { server: ServerId, run: Incarnation },
-    /// Changes rows of the catalog, which is no part of this state.
+    /// Changes rows of the catalog, which is stored apart from this state.
     ChangeCatalog { commits: Vec<Commit> },
     /// Raises the feature level, if it is lower. Propose it only when every master supports `level`.
     RaiseFeatureLevel { level: FeatureLevel },
@@ -99,22 +99,22 @@ pub enum Command {
     RecodeVolume(Recoding),
 }
 
-/// One volume that is deleted.
+/// The deletion of one volume.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Deletion {
     pub id: VolumeId,
-    /// Its epoch until now.
+    /// The epoch for which the deletion was planned.
     pub epoch: Epoch,
 }
 
-/// Raft's own log shows it.
+/// openraft requires it, for its log messages.
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)
     }
 }
 
-/// What applying a command gave.
+/// The result of applying a command.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub enum Outcome {
@@ -122,13 +122,13 @@ pub enum Outcome {
     Founded { cluster: ClusterId },
     /// Keys `first` to `first + count − 1` are the proposer's.
     Keys { first: u64, count: u64 },
-    /// The volumes that now exist, in the order of the command.
+    /// The new volumes, in the order of the command.
     Volumes { configs: Vec<VolumeConfig> },
     /// Volumes that changed.
     Changed { ids: Vec<VolumeId> },
-    /// The volumes that are no more, in the order of the command.
+    /// The deleted volumes, in the order of the command.
     Deleted { ids: Vec<VolumeId> },
-    /// Which commits of the catalog were made.
+    /// For each catalog commit, whether it was applied.
     Committed { made: Vec<bool> },
     /// The command does not apply; nothing changed.
     Refused { refusal: Refusal },

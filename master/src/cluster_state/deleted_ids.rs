@@ -1,8 +1,8 @@
-//! The ids of volumes that were deleted: never given to another volume. Only a restore removes one.
+//! The ids of deleted volumes, which no other volume ever gets. Only a restore removes one.
 //!
-//! Kept as ranges that neither overlap nor touch, written as `[[first, last], …]`: between two
-//! deleted volumes with an id in between lies one that exists or never did, so there are about as
-//! many ranges as volumes at most, however many were deleted.
+//! They are stored as ranges that neither overlap nor touch, serialized as `[[first, last], …]`.
+//! Each gap is a volume that exists or never did, so there are at most about as many ranges as
+//! volumes, however many were deleted.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// A set of volume ids.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeletedIds {
-    /// The last id of each range by its first.
+    /// Maps the first id of each range to its last.
     ranges: BTreeMap<u32, u32>,
 }
 
@@ -46,7 +46,7 @@ impl DeletedIds {
         }
     }
 
-    /// Adds a range, joined with those that it overlaps or touches.
+    /// Adds a range, and merges those that it overlaps or touches.
     fn insert_range(&mut self, mut first: u32, mut last: u32) {
         let up_to = last.saturating_add(1);
         while let Some((near_first, near_last)) = self.last_range_from(up_to)

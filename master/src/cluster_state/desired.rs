@@ -210,7 +210,7 @@ impl From<DesiredChange> for Proposal {
     }
 }
 
-/// Raft's own log shows it.
+/// openraft requires it, for its log messages.
 impl fmt::Display for Proposal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(self, f)

@@ -1,9 +1,8 @@
-//! The replicated state machine: what the masters agree on.
+//! The state machine that the masters replicate with Raft.
 //!
-//! Pure and deterministic: [`ClusterState::apply`] reads no clock and draws no random number, so
-//! every master that applies the same commands holds the same state. Soft facts (who is alive,
-//! how full a volume is) live in the topology, never here.
-//! What changes the members of a volume is in the module `volume_change`.
+//! It is pure and deterministic: [`ClusterState::apply`] reads no clock and draws no random number,
+//! so masters that apply the same commands hold the same state. Soft state, such as liveness and
+//! volume sizes, belongs to the topology. Changes of a volume's members are in `volume_change`.
 
 mod command;
 pub(crate) mod continuation;

@@ -19,7 +19,7 @@ pub(crate) const TWO_REPLICAS: ReplicaPlacement = ReplicaPlacement::from_byte(1)
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Recoding {
     pub id: VolumeId,
-    /// Its epoch until now.
+    /// The epoch for which the step was planned.
     pub epoch: Epoch,
     pub coding: Option<Coding>,
     /// Members that the log no longer needs.
@@ -51,7 +51,8 @@ impl ClusterState {
         }
         let config = Arc::make_mut(config);
         config.coding = recoding.coding.clone().map(Box::new);
-        // The only replica of a volume reads without a lease, and is never taken for surplus.
+        // A volume with a single replica is read without a lease, and that replica never counts as
+        // surplus. A log with several members needs both.
         if config.placement.copies() == 1 {
             config.placement = TWO_REPLICAS;
         }

@@ -1,9 +1,9 @@
-//! Taking over what volume servers hold, when the masters that agreed on it are lost.
+//! Takes over a cluster from its volume servers, after its masters are lost.
 //!
-//! A cluster is taken over by masters that have none, or one in which nothing was ever made. Its
-//! ids then go on far above all that was found, since the masters that are lost may have handed out
-//! more. A volume is taken over as its sidecar has it, unless there is word of it already: so a
-//! recovery can be repeated, and go on where it was interrupted.
+//! Only masters without a cluster, or with one that never had a volume, can do so. Id allocation
+//! resumes far above the highest ids found, because the lost masters may have allocated more. A
+//! volume is taken over as its sidecar describes it, unless it is already known or deleted, so an
+//! interrupted recovery can be repeated.
 
 use std::sync::Arc;
 
@@ -15,30 +15,30 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterState, Outcome, Refusal};
 
-/// Far above what a leader has in hand (a million keys), and what clients upload late.
+/// Far more than a leader's key range (a million keys at most), plus the keys of late uploads.
 const KEY_MARGIN: u64 = 1 << 32;
 
-/// Far above what is created and lost in between.
+/// Far more than the volumes that can have been created and lost without a trace.
 const VOLUME_ID_MARGIN: u32 = 10_000;
 
-/// A cluster that is taken over, and where it goes on.
+/// The cluster to take over, and where id allocation resumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Recovery {
     /// The cluster that the volume servers belong to.
     pub cluster: ClusterId,
-    /// Needle keys go on here, or above.
+    /// The lowest needle key that may still be granted.
     pub next_key: u64,
-    /// Volume ids go on here, or above; 0 if none is left.
+    /// The lowest volume id that may still be used, or 0 if none is left.
     pub next_volume_id: u32,
 }
 
-/// The later of two places where volume ids go on; 0 is behind all.
+/// The higher of two next volume ids. 0 means exhausted, and is the highest.
 fn later_id(one: u32, other: u32) -> u32 {
     if one == 0 || other == 0 { 0 } else { one.max(other) }
 }
 
 impl ClusterState {
-    /// Whether nothing was ever made in it.
+    /// Whether the cluster never had a volume.
     pub fn is_unused(&self) -> bool {
         self.volumes.is_empty() && self.deleted.is_empty() && self.next_volume_id == 1
     }
@@ -58,7 +58,7 @@ impl ClusterState {
         Ok(Outcome::Founded { cluster })
     }
 
-    /// Those that were deleted or are known already are passed over.
+    /// Skips volumes that are already known or were deleted.
     pub(super) fn recover_volumes(
         &mut self,
         cluster: ClusterId,
@@ -81,7 +81,7 @@ impl ClusterState {
     }
 }
 
-/// Ids that are safe after lost masters, of whose ids these are the highest known.
+/// The next ids that are safe after the loss of masters, given the highest ones known to be used.
 pub(crate) fn ids_above(cluster: ClusterId, max_key: u64, max_id: u32) -> Recovery {
     let next_volume_id = max_id.checked_add(VOLUME_ID_MARGIN).unwrap_or(max_id.wrapping_add(1));
     Recovery { cluster, next_key: max_key.saturating_add(KEY_MARGIN), next_volume_id }

@@ -12,7 +12,7 @@ use super::{ClusterState, Outcome, Refusal, state::writable_config};
 pub struct RestoredVolume {
     pub volume: VolumeSpec,
     pub member: Member,
-    /// Its epoch when it was found lost; none if the cluster had no such volume.
+    /// Its epoch when it was found to be lost. `None` if the cluster had no such volume.
     pub replaces: Option<Epoch>,
     /// Above the epoch of every replica that might return.
     pub epoch: Epoch,

@@ -16,45 +16,47 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, DeletedIds, Deletion, Outcome, Refusal};
 
-/// What the masters agree on.
+/// The replicated state: the volumes, their members and the allocated ids.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// The cluster's name; none until the first command.
+    /// The cluster's id. `None` until it is founded.
     pub cluster: Option<ClusterId>,
     /// The lowest needle key that was never granted.
     pub next_key: u64,
-    /// The lowest volume id that was never used; 0 once all are.
+    /// The lowest volume id that was never used, or 0 if all are used.
     pub next_volume_id: u32,
-    /// Every volume and who holds it. Snapshots share what does not change meanwhile.
+    /// Every volume's configuration. Snapshots share the unchanged ones.
     pub volumes: BTreeMap<VolumeId, Arc<VolumeConfig>>,
-    /// Volumes whose files may never have been made: no needle can be missing from them.
+    /// Volumes whose creation is not yet recorded. Their files may not exist, and creating them
+    /// loses no needle.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub unmade: BTreeSet<VolumeId>,
-    /// Ids of volumes that were deleted, never to be used again.
+    /// The ids of deleted volumes, which are never reused.
     #[serde(default, skip_serializing_if = "DeletedIds::is_empty")]
     pub deleted: DeletedIds,
     /// The replica placement of collections that have one of their own.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub placements: BTreeMap<Collection, ReplicaPlacement>,
-    /// Servers that an operator takes down for a while, and until when: seconds since 1970.
+    /// Servers in maintenance, and when that ends, in Unix seconds.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub awaited: BTreeMap<ServerId, u64>,
-    /// Servers whose volumes are moved to others.
+    /// Servers that are drained, or being drained.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub leaving: BTreeSet<ServerId>,
-    /// Copies that are moved one by one; each is over when `from` has none any more.
+    /// Moves of single replicas. Each ends when `from` has deleted its replica.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub moves: BTreeMap<VolumeId, Move>,
-    /// Servers that never come back, and their last run.
+    /// Servers that were given up for good, each with its last run.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub forgotten: BTreeMap<ServerId, Incarnation>,
-    /// The last entry of the log that changed the catalog.
+    /// The index of the last log entry that changed the catalog.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub catalog: u64,
     /// The formats and rules that are in force. It never decreases.
     #[serde(default, skip_serializing_if = "FeatureLevel::is_initial")]
     pub feature_level: FeatureLevel,
-    /// Whether full volumes are coded without a flag that says so. Upgraded clusters have to ask.
+    /// Whether full volumes are erasure-coded unless a flag says otherwise. Upgraded clusters must
+    /// opt in.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub codes_by_default: bool,
     /// Volumes that an operator has decoded. They are exempt from automatic coding.
@@ -66,7 +68,7 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// A copy of a volume that goes from one server to another.
+/// The move of a replica from one server to another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Move {
     pub from: ServerId,
@@ -101,19 +103,20 @@ impl ClusterState {
         self.volumes.get(&id).map(|config| &**config)
     }
 
-    /// Whether the copy of a volume on a server is to be elsewhere.
+    /// Whether a server's replica of a volume is to move elsewhere, by a drain or a single move.
     pub fn is_leaving(&self, volume: VolumeId, server: ServerId) -> bool {
         let moved = self.moves.get(&volume);
         self.leaving.contains(&server) || moved.is_some_and(|moved| moved.from == server)
     }
 
-    /// Whether a server that is no member may have had the volume. One of which there is one copy was moved
-    /// away from there, or else it is another one with the same id.
+    /// Whether a server that is not a member may have a former replica of the volume. For an
+    /// unreplicated volume that is so only while it moves away from there. Otherwise the file is
+    /// another volume with the same id.
     pub fn may_have_had(&self, config: &VolumeConfig, server: ServerId) -> bool {
         config.placement.copies() > 1 || self.is_leaving(config.id, server)
     }
 
-    /// Whether this run of a server was its last.
+    /// Whether this run of a server was given up.
     pub fn has_forgotten(&self, server: ServerId, run: Incarnation) -> bool {
         self.forgotten.get(&server).is_some_and(|last| run <= *last)
     }
@@ -234,8 +237,8 @@ impl ClusterState {
         Ok(Outcome::Volumes { configs })
     }
 
-    /// An admitted volume is closed, and read-only when its placement asks for more copies than
-    /// the one that was brought.
+    /// An admitted volume is closed. It is also read-only if its placement needs more replicas than
+    /// the one imported.
     pub(super) fn admit_volume(&mut self, mut config: VolumeConfig) -> Result<Outcome, Refusal> {
         if self.volumes.contains_key(&config.id) {
             return Err(Refusal::VolumeIdTaken { id: config.id });
@@ -255,7 +258,7 @@ impl ClusterState {
         Ok(Outcome::Volumes { configs: vec![config] })
     }
 
-    /// Nobody else can have written to a volume that a server holds alone.
+    /// Needs no seal, because no other server can have written to a volume with one member.
     fn renew_epochs(&mut self, server: ServerId, run: Incarnation, ids: &[VolumeId]) -> Outcome {
         let mut renewed = Vec::with_capacity(ids.len());
         for id in ids {
@@ -272,7 +275,7 @@ impl ClusterState {
         Outcome::Changed { ids: renewed }
     }
 
-    /// The epochs stay: the next one brings the new copies.
+    /// The epochs stay as they are. The repair that adds the replicas begins the next one.
     fn place_collection(
         &mut self,
         collection: &Collection,
@@ -289,7 +292,7 @@ impl ClusterState {
         Outcome::Changed { ids }
     }
 
-    /// Deletes those that still are as they were planned for.
+    /// Deletes the volumes that are still at the planned epoch.
     fn delete_volumes(&mut self, deletions: &[Deletion]) -> Outcome {
         let mut ids = Vec::with_capacity(deletions.len());
         for Deletion { id, epoch } in deletions {

@@ -1,8 +1,9 @@
-//! How a volume that exists changes its members: sealed, repaired, opened.
+//! The epoch changes of an existing volume: seal, repair and open.
 //!
-//! Each change is made on the epoch that it was planned for, or not at all, and raises the epoch by
-//! one. The members are never none and never one server twice. Who is alive, whose log is longest and
-//! whose lease is over is for the plans: they know, this does not.
+//! A change applies only to the epoch for which it was planned, and increments it. A stale plan,
+//! such as a deposed leader's, thus has no effect. The members are never empty and never name a
+//! server twice. Liveness, log positions and leases are unknown here: `plan::replication` checks
+//! them.
 
 use std::sync::Arc;
 
@@ -18,11 +19,11 @@ use super::{ClusterState, Outcome};
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct VolumeChange {
     pub id: VolumeId,
-    /// Its epoch until now.
+    /// The epoch for which the change was planned.
     pub epoch: Epoch,
-    /// Its members from now on, each as it runs. The first has the longest log.
+    /// The new members, each with its current run. In a repair the others copy from the first, and
+    /// in a writable epoch it is the primary.
     pub members: Vec<Member>,
-    /// What the epoch is for.
     #[serde(flatten)]
     pub to: NextEpoch,
 }
@@ -31,17 +32,17 @@ pub struct VolumeChange {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "to", rename_all = "snake_case")]
 pub enum NextEpoch {
-    /// To hear how far the log of each member goes. Nothing is written.
+    /// Stops writes, so that the members can report their log positions.
     Seal,
-    /// To give this server, and the other members, the log of the first one. Nothing is written.
+    /// Copies the first member's log to `target` and to the other members. Writes stay stopped.
     Repair { target: ServerId },
-    /// To write. The members have the same log, all of it is committed. With fewer copies than the
-    /// placement asks for it is only read.
+    /// Commits the members' common log, and resumes writes. With too few replicas, the volume stays
+    /// read-only.
     Open,
 }
 
 impl ClusterState {
-    /// Changes those volumes that are still at the epoch of their change.
+    /// Changes the volumes that are still at the planned epoch.
     pub(super) fn change_volumes(&mut self, changes: &[VolumeChange]) -> Outcome {
         let mut ids = Vec::with_capacity(changes.len());
         for change in changes.iter().filter(|change| names_each_once(&change.members)) {

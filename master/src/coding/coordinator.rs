@@ -1,7 +1,7 @@
 //! The loop of erasure coding: poll, plan on that poll alone, act.
 //!
-//! A turn never waits for a job. All progress is in the cluster state or on the volume servers, so another
-//! leader continues where this one stops.
+//! A round never waits for a job. All progress is in the cluster state or on the volume servers, so
+//! another leader continues where this one stops.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,15 +21,15 @@ use crate::{
     cluster_state::Command,
 };
 
-/// Between two turns while volumes are converted or repaired, and otherwise.
+/// Between two rounds while volumes are converted or repaired.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// While every running job has more than this left, no step is about to be due.
 const LONG_JOB_BYTES: u64 = 64 << 20;
 const LONG_JOB_PAUSE: Duration = Duration::from_millis(300);
 const PAUSE: Duration = Duration::from_secs(1);
-/// Turns between two polls of a cluster without shards. One may turn up with a returning server.
+/// Rounds between two polls of a cluster without shards. A returning server may bring some.
 const ROUNDS_PER_IDLE_POLL: u32 = 30;
-/// Turns that stay fast after the last change. What waits longer waits for something slow.
+/// Rounds that stay fast after the last change. Work that waits longer waits for something slow.
 const BUSY_ROUNDS: u32 = 300;
 /// An order only starts a job, and a discard renames a few files.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -63,7 +63,7 @@ impl Coordinator {
         }
     }
 
-    /// Returns the pause before the next turn.
+    /// Returns the pause before the next round.
     async fn round(&mut self) -> Duration {
         let cluster = self.cluster.clone();
         let is_enabled = cluster.feature_level() >= FeatureLevel::ERASURE_CODING;
@@ -145,7 +145,7 @@ impl Coordinator {
         }
     }
 
-    /// The next turn repeats a request that fails.
+    /// The next round repeats a request that fails.
     async fn post(&self, server: ServerId, route: &str, request: &(impl serde::Serialize + Sync)) {
         let address =
             self.cluster.read(|_, topology| Some(topology.server(server)?.cluster_url.clone()));

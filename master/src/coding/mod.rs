@@ -1,10 +1,10 @@
-//! Erasure coding on a master. Every master polls the volume servers, and the leader acts on what they report.
-//! The safety decisions are in [`crate::plan::coding`].
+//! Erasure coding on a master. Every master polls the volume servers, and the leader acts on what
+//! they report. The safety decisions are in [`crate::plan::coding`].
 //!
-//! - `poll`: what is known. `tolerance`, `status`, `metrics`: what is shown.
-//! - `sites`: codes and places for shards. `begin`: the first step of an encoding or decoding.
+//! - `poll`: collects the reports. `tolerance`, `status`, `metrics`: what is shown.
+//! - `sites`: codes and servers for shards. `begin`: the first step of an encoding or decoding.
 //! - `schedule`, `recycle`, `repair`, `balance`, `stalled_decoding`: what is due.
-//! - `planner`: one turn's decisions. `coordinator`: the loop.
+//! - `planner`: one round's decisions. `coordinator`: the loop.
 
 mod balance;
 mod begin;

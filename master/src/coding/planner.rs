@@ -23,19 +23,19 @@ use crate::{
     plan::coding::{CodingStep, plan_coding, plan_discards},
 };
 
-/// Shards that one server discards in a turn.
+/// Shards that one server discards in a round.
 const MAX_DISCARDS: usize = 16;
 /// How long a failure is shown, unless it happens again.
 const FAILURES_SHOWN_FOR: Duration = Duration::from_secs(1_800);
 
-/// What the leader remembers between two turns.
+/// What the leader remembers between two rounds.
 #[derive(Default)]
 pub(crate) struct CodingPlanner {
     schedule: Schedule,
     repairs: Repairs,
 }
 
-/// What one turn does.
+/// The work of one round.
 #[derive(Default)]
 pub(crate) struct Work {
     /// Committed first, so that no volume is narrowed without a record of its code.
@@ -140,7 +140,7 @@ impl Work {
         }
     }
 
-    /// Records the codes that this turn gives up, and forgets those that are reached again.
+    /// Records the codes that this round gives up, and forgets those that are reached again.
     fn note_wanted_codes(
         &mut self,
         cluster_view: ClusterView<'_>,

@@ -53,14 +53,14 @@ enum Need {
     Balancing(ServerId),
 }
 
-/// What the leader remembers between two turns.
+/// What the leader remembers between two rounds.
 #[derive(Default)]
 pub(super) struct Repairs {
     absent_since: BTreeMap<ServerId, BootTime>,
     ordered_at: BTreeMap<ShardId, BootTime>,
 }
 
-/// One turn's planning.
+/// One round's planning.
 struct Planner<'a> {
     cluster_view: ClusterView<'a>,
     survey: &'a Survey,
@@ -68,7 +68,7 @@ struct Planner<'a> {
     clock: &'a Clock,
     memory: &'a mut Repairs,
     rebuilding: HashMap<ServerId, usize>,
-    /// At most one volume in a turn, so that the next one sees the space that it takes.
+    /// At most one volume in a round, so that the next one sees the space that it takes.
     may_narrow: bool,
 }
 

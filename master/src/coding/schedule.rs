@@ -31,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// One volume is encoded at a time for this many servers.
 const SERVERS_PER_ENCODING: usize = 4;
 
-/// What the leader remembers between two turns.
+/// What the leader remembers between two rounds.
 #[derive(Default)]
 pub(super) struct Schedule {
     full_since: BTreeMap<VolumeId, BootTime>,

@@ -215,8 +215,8 @@ impl Sites {
         shard_bytes <= if may_borrow { capacity.reclaim_bytes } else { capacity.new_replica_bytes }
     }
 
-    /// Whether one more shard on `room` would make the volume depend on a second machine: that one would then have
-    /// more shards than the code can lose.
+    /// Whether one more shard on this server would make the volume depend on a second machine,
+    /// which would then have more shards than the code can lose.
     pub(super) fn adds_dependency(
         &self,
         capacity: &ServerCapacity,

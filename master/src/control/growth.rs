@@ -1,9 +1,11 @@
-//! Performs what was planned: grows layouts, completes interrupted creations, deletes volumes
-//! whose time is over.
+//! Creates volumes, completes interrupted creations, and deletes expired volumes.
 //!
-//! A layout grows in one task at a time, which everybody who needs it waits for: the first volume
-//! is enough for them, the others follow in the background. What a plan says is only ever done by
-//! the leader, through a committed command first.
+//! The decisions are in [`crate::plan`]. Only the leader acts on them, and it commits each one
+//! through Raft before it contacts a volume server.
+//!
+//! At most one task grows a layout at a location, and every assignment that needs it waits for that
+//! task. They continue as soon as its first volume exists, and it creates the rest in the
+//! background.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -38,63 +40,62 @@ use crate::{
     volume_layout::{LayoutKey, Layouts},
 };
 
-/// Creating a volume is a few small files and syncs; a disk that needs longer is no good.
+/// A creation writes and syncs a few small files. A disk that takes longer is faulty.
 const CREATE_LIMIT: Duration = Duration::from_secs(10);
-/// A server whose first heartbeat was just answered is still joining the cluster: it writes that
-/// down, which takes a few syncs. It is asked again this often…
+/// After its first heartbeat, a server persists the cluster id before it accepts volumes, which
+/// takes a few syncs. A creation that it refuses meanwhile is attempted this many times.
 const JOIN_ATTEMPTS: u32 = 100;
-/// …after this long, so for a second in all.
+/// Between those attempts: one second in total.
 const JOIN_PAUSE: Duration = Duration::from_millis(10);
-/// Volumes created at the same time: enough to hide the latency of syncs, few enough that a disk
-/// under load is not flooded.
+/// Enough to hide the latency of syncs, and few enough not to flood a busy disk.
 const CREATIONS_AT_ONCE: usize = 4;
-/// Interrupted creations completed in one go; the others in the following ones.
+/// Interrupted creations that one round completes. The rest follow in later rounds.
 const MAX_COMPLETED_AT_ONCE: usize = 64;
-/// Empty volumes that there may be before a new collection gets one.
+/// With this many empty volumes in the cluster, a layout without volumes gets none.
 const MAX_UNUSED: usize = 1_000;
-/// A creation that failed rests so long before it is tried again.
+/// The delay before a failed creation is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// A server that could not make a volume is given no others before it made that one or was restarted, or for
-/// so long.
+/// A server that failed to create a volume gets no new ones for this long, unless it restarts or a
+/// retry succeeds.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
-/// Growing ahead of need rests this long after it failed, so that a full cluster is not asked
-/// with every assign.
+/// The pause after growth ahead of need has failed, so that a full cluster does not plan it again
+/// for every assignment.
 const GROW_AHEAD_PAUSE: Duration = Duration::from_secs(2);
 
-/// How a growth is getting on.
+/// The state of one growth task.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Progress {
-    /// It is under way.
     Running,
     Ended(Result<(), Problem>),
 }
 
-/// Grows layouts and completes creations.
+/// Creates and expires volumes on the leader.
 pub(crate) struct Provisioner {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     tasks: Tasks,
     work: Mutex<Work>,
-    /// Held from a plan to its agreement, so that no slot is promised twice.
+    /// Held from planning until the plan is committed, so that no volume slot is promised twice.
     planning: tokio::sync::Mutex<()>,
 }
 
-/// A layout, and where in the cluster it grows.
+/// A layout, and the location in which it grows.
 type GrowthKey = (LayoutKey, LocationFilter);
 
 #[derive(Default)]
 struct Work {
-    /// Layouts that are growing: at most one growth each in one place.
+    /// The running growth tasks.
     growing: HashMap<GrowthKey, watch::Receiver<Progress>>,
-    /// When growing a layout ahead of need last failed, and how many slots were free then.
+    /// When growth last failed, and how many slots were free then.
     failed_ahead: HashMap<GrowthKey, (BootTime, u64)>,
-    /// Creations under way.
+    /// The creations in flight.
     creating: HashSet<(VolumeId, Member)>,
-    /// Creations that failed, and when. A server that is restarted may make what it could not.
+    /// When each creation last failed. The key includes the server's run, so a restart clears its
+    /// record.
     failed: HashMap<(VolumeId, Member), BootTime>,
 }
 
-/// A creation under way; whoever waits for it may give it up at any time.
+/// Removes a creation from those in flight, even if its future is dropped.
 struct CreationGuard<'a> {
     work: &'a Mutex<Work>,
     what: (VolumeId, Member),
@@ -107,7 +108,6 @@ impl Drop for CreationGuard<'_> {
 }
 
 impl Provisioner {
-    /// An executor with nothing to do.
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) -> Self {
         Self {
             cluster,
@@ -138,8 +138,9 @@ impl Provisioner {
         progress
     }
 
-    /// Grows a layout that has nothing writable in `seen`, or joins its running growth. None if the layouts have
-    /// changed since: a growth may have just ended, and the caller must look again.
+    /// Starts to grow a layout that has no writable volume in `seen`, or joins its running growth.
+    /// Returns `None` if the layouts have changed since: a growth may have just finished, so the
+    /// caller must pick again.
     pub(crate) fn grow(
         self: &Arc<Self>,
         seen: &Arc<Layouts>,
@@ -153,7 +154,8 @@ impl Provisioner {
             .then(|| self.join_or_begin_growth(work, growth, requested))
     }
 
-    /// Grows the layout in the background, unless that failed a moment ago and no room came since.
+    /// Grows the layout in the background, unless that failed recently and no slot has become free
+    /// since.
     pub(crate) fn grow_ahead(
         self: &Arc<Self>,
         key: &LayoutKey,
@@ -171,7 +173,7 @@ impl Provisioner {
         }
     }
 
-    /// Creates exactly `count` volumes, all of them or none; how many copies there are in all.
+    /// Commits exactly `count` volumes or none, and creates them. Returns the number of replicas.
     pub(crate) async fn grow_by(
         &self,
         key: &LayoutKey,
@@ -222,7 +224,8 @@ impl Provisioner {
         self.create_first_then_rest(creations).await
     }
 
-    /// Whoever may assign may name new collections: those that nobody writes to do not fill the memory.
+    /// Any client that may assign can name new collections. This keeps unused ones from exhausting
+    /// memory.
     fn check_unused(&self, key: &LayoutKey) -> Result<(), Problem> {
         let layouts = self.cluster.layouts();
         if layouts.unused < MAX_UNUSED || layouts.layouts.contains_key(key) {
@@ -236,7 +239,7 @@ impl Provisioner {
         Err(Problem::new(Code::NoWritableVolume, message))
     }
 
-    /// Agrees on new volumes; what is to be made then.
+    /// Commits the new volumes, and returns the replicas to create.
     async fn commit_growth(
         &self,
         key: &LayoutKey,
@@ -291,8 +294,8 @@ impl Provisioner {
         }
     }
 
-    /// Creations one by one until one succeeded, then the rest side by side: who waits for the
-    /// first does not share the disk with the others.
+    /// Creates replicas one at a time until one succeeds, and then the rest concurrently. The
+    /// first, which assignments wait for, thus has the disk to itself.
     async fn create_first_then_rest(&self, creations: Vec<Creation>) -> Result<(), Problem> {
         let cluster = self.cluster.cluster_id()?;
         let mut rest = creations.into_iter();
@@ -307,7 +310,8 @@ impl Provisioner {
             }
         }
         self.create_all(cluster, rest).await;
-        // Whoever needs the layout finds its volumes before it may grow again.
+        // Publish the new volumes before the growth ends, or a waiting assignment would grow the
+        // layout again.
         self.cluster.rebuild_if_stale();
         match last_error {
             None => Ok(()),
@@ -322,13 +326,13 @@ impl Provisioner {
         }
     }
 
-    /// Creations side by side. What fails is logged, and tried again by `complete_creations`.
+    /// Runs creations concurrently. A failure is logged, and `complete_creations` retries it.
     async fn create_all(&self, cluster: ClusterId, creations: impl IntoIterator<Item = Creation>) {
         let create = async |creation| drop(self.create(cluster, &creation).await);
         stream::iter(creations).for_each_concurrent(CREATIONS_AT_ONCE, create).await;
     }
 
-    /// Makes one volume on one member and takes its report in.
+    /// Creates one replica, and records the server's report of it in the topology.
     async fn create(&self, cluster: ClusterId, creation: &Creation) -> Result<(), PeerError> {
         let what = (creation.config.id, creation.member);
         if !self.work.lock().creating.insert(what) {
@@ -360,8 +364,9 @@ impl Provisioner {
         }
     }
 
-    /// Deletes a new volume that a member had no capacity for: its disk filled up since the last heartbeat. The
-    /// volume would otherwise lack that replica until the disk is emptied. Whether it was deleted.
+    /// Deletes a new volume that a member refused because its disk has filled since the last
+    /// heartbeat. The volume would otherwise lack that replica until space is freed. Returns
+    /// whether it is deleted.
     async fn abandon(&self, creation: &Creation) -> bool {
         let id = creation.config.id;
         let Some(deletion) =
@@ -402,7 +407,9 @@ impl Provisioner {
         }
     }
 
-    /// Creates what was agreed on but is not there, because a growth was interrupted.
+    /// Records the volumes that all their members have created, and creates the replicas that an
+    /// interrupted growth left out. This is also how a new leader finishes its predecessor's
+    /// growth.
     pub(crate) async fn complete_creations(&self) {
         if !self.cluster.log.leadership().is_leader {
             return;
@@ -422,7 +429,7 @@ impl Provisioner {
         self.create_all(cluster, due).await;
     }
 
-    /// Deletes the volumes of which every member says that they have expired.
+    /// Deletes the volumes that their members report as expired.
     pub(crate) async fn delete_expired(&self) {
         if !self.cluster.log.leadership().is_leader {
             return;
@@ -441,13 +448,13 @@ impl Provisioner {
             Ok(other) => tracing::error!(
                 "internal error: volume deletion returned the unexpected result {other:?}"
             ),
-            // They are planned again.
+            // The next round plans them again.
             Err(error) => tracing::warn!("cannot delete expired volumes, will retry: {error}"),
         }
     }
 
-    /// Whether nobody is at it, or was in vain a moment ago. While a layout grows, everything is
-    /// left to the growth: its first volume is waited for.
+    /// Whether a creation is neither in flight nor has failed recently. While its layout grows it
+    /// is left to that task, whose first volume must not wait for the disk.
     fn is_ready(&self, creation: &Creation) -> bool {
         let what = (creation.config.id, creation.member);
         let now = self.cluster.clock.boot();

@@ -1,5 +1,11 @@
-//! Answering a volume server's heartbeat: take in its report, admit what it brought, tell it
-//! what the masters agreed on.
+//! Handles a volume server's heartbeat.
+//!
+//! Every master records the report in its topology, and responds with newer configurations. The
+//! leader also renews the epochs of unreplicated volumes, admits foreign volumes, names the
+//! replicas to delete, and grants the read lease.
+//!
+//! Each kind of work has a limit per heartbeat. The rest follows with the next ones, twice a
+//! second.
 
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
@@ -22,18 +28,15 @@ use crate::{
     },
 };
 
-/// Volumes admitted on one heartbeat; the others on the following ones, twice a second.
 const MAX_ADMISSIONS: usize = 64;
-/// Configurations in one answer; the others go with the following ones.
 const MAX_CONFIGS: usize = 4_096;
-/// Epochs renewed on one heartbeat; the others on the following ones.
 const MAX_RENEWED: usize = 16_384;
-/// Deleted volumes named in one answer: a server takes a few at a time out of use.
+/// Deleted or surplus volumes in one response. A server removes only a few at a time.
 const MAX_DELETED: usize = 64;
-/// Contradictions named in one answer, for the status page of the server.
+/// Contradictions in one response, for the server's status page.
 const MAX_CONTRADICTIONS: usize = 64;
 
-/// Takes in a heartbeat and answers it.
+/// Records a heartbeat, commits what it calls for if this master leads, and returns the response.
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
@@ -57,7 +60,8 @@ pub(crate) async fn receive(
     Ok(build_response(cluster, cluster_id, server, is_leader, received, foreign))
 }
 
-/// The cluster's id, unless the server belongs to another one.
+/// Returns the cluster's id. Fails if there is none yet, or if the server belongs to another
+/// cluster.
 pub(crate) fn check_cluster(
     cluster: &Cluster,
     heartbeat: &Heartbeat,
@@ -88,7 +92,7 @@ fn build_response(
     cluster.read(|state, topology| {
         if let Some(server) = topology.server(server) {
             configs.extend(newer_configs(state, server));
-            // A follower may only not have heard yet of what was agreed on.
+            // Only the leader orders deletions: a follower's state may be stale.
             if is_leader {
                 deleted.extend(deleted_volumes(state, server));
                 surplus = surplus_replicas(state, topology, server);
@@ -132,14 +136,15 @@ fn grant_lease(cluster: &Cluster, server: ServerId) -> bool {
         })
 }
 
-/// Has a server that was started again go on with the volumes that it holds alone.
+/// Begins a new epoch for each volume whose only member is this server, if it has restarted. An
+/// epoch names one run of a server, so the volume rejects writes until then.
 async fn renew_epochs(cluster: &Cluster, server: ServerId) {
     let command = cluster.read(|state, topology| {
         let known = topology.server(server)?;
         let run = known.incarnation;
         let is_due = |(id, report): &(&VolumeId, &VolumeReport)| {
             let Some(config) = state.volume(**id) else { return false };
-            // The masters know less than the volume if an older state of theirs was put back.
+            // The replica can be ahead of the masters if they were restored from an old directory.
             let is_behind = report.condition == Condition::Starting && report.epoch >= config.epoch;
             config.is_to_be_renewed(server, run) || (is_behind && config.is_written_alone(server))
         };
@@ -150,7 +155,7 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
     let Some(command) = command else { return };
     match cluster.log.propose(command).await {
         Ok(_) => cluster.refresh(),
-        // The next heartbeat tries again.
+        // The next heartbeat retries.
         Err(error) => tracing::warn!(
             "cannot renew the replication epochs of the volumes on server {server}, will \
              retry: {error}"
@@ -158,7 +163,7 @@ async fn renew_epochs(cluster: &Cluster, server: ServerId) {
     }
 }
 
-/// Decides on all foreign volumes of a server and commits the admissions.
+/// Decides on a server's foreign volumes, and commits the admissions.
 async fn admit_foreign(cluster: &Cluster, server: ServerId) -> Admitted {
     let mut admitted = Admitted::default();
     let commands = cluster.read(|state, topology| {
@@ -185,7 +190,8 @@ async fn admit_foreign(cluster: &Cluster, server: ServerId) -> Admitted {
     admitted
 }
 
-/// A refusal here means that another server's copy came first: the next heartbeat is told so.
+/// A command is refused if another server's volume has taken the id meanwhile. The next heartbeat's
+/// response reports that.
 async fn commit_admissions(cluster: &Cluster, commands: Vec<Command>) -> Vec<VolumeConfig> {
     let outcomes = join_all(commands.into_iter().map(|command| cluster.log.propose(command)));
     let mut admitted = Vec::new();
@@ -201,14 +207,15 @@ async fn commit_admissions(cluster: &Cluster, commands: Vec<Command>) -> Vec<Vol
     admitted
 }
 
-/// The server's address as people write it: with its cluster port, where that is not the usual one.
+/// The server's address as operators write it: with its cluster port, unless that is the default.
 fn address_of(heartbeat: &Heartbeat) -> String {
     let port = heartbeat.cluster_url.rsplit_once(':').map_or("", |(_, port)| port);
     let address = format!("{}.{port}", heartbeat.url).parse::<ServerAddress>();
     address.map_or_else(|_| heartbeat.url.clone(), |address| address.to_string())
 }
 
-/// A master that has no volumes at all may be one that lost its directory, and founded anew.
+/// The error for a server of another cluster. A master without volumes may have lost its directory
+/// and founded a new cluster, so it suggests a recovery.
 fn other_cluster(
     heartbeat: &Heartbeat,
     theirs: ClusterId,
@@ -230,15 +237,16 @@ fn other_cluster(
     Problem::new(Code::OtherCluster, message)
 }
 
-/// What became of a server's foreign volumes.
+/// The outcome for a server's foreign volumes.
 #[derive(Default)]
 struct Admitted {
     configs: Vec<VolumeConfig>,
     refused: Vec<RefusedVolume>,
 }
 
-/// What a server serves in an older configuration than was agreed on. Members that have to agree with others
-/// are told by `control::replication`, with what they need to find each other.
+/// The committed configurations that are newer than what a server reports. Members of replicated
+/// volumes are left out: [`super::replication`] sends theirs, together with the addresses of the
+/// other members.
 pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeConfig> {
     let newer = server.volumes.values().filter_map(|report| {
         let config = state.volume(report.id)?;
@@ -251,15 +259,16 @@ pub(crate) fn newer_configs(state: &ClusterState, server: &VolumeServer) -> Vec<
     newer.collect()
 }
 
-/// Those of a server's volumes that were deleted, perhaps while it was away. Only the leader names
-/// them: a master that is behind may not know that one was restored.
+/// A server's volumes that have been deleted, perhaps while it was down. Only the leader may send
+/// them: a lagging follower may not know that one was restored.
 pub(crate) fn deleted_volumes(state: &ClusterState, server: &VolumeServer) -> Vec<VolumeId> {
     let ids = server.volumes.keys().filter(|id| state.deleted.contains(**id));
     ids.take(MAX_DELETED).copied().collect()
 }
 
-/// Copies that are of no use: all that are needed are elsewhere, or it lost its sidecar while another one is
-/// there to be copied.
+/// The replicas that a server may move to its trash, each with the epoch of that decision:
+/// - a former member's, once all members report intact replicas in the current, writable epoch;
+/// - one that lost its sidecar, while a member has a healthy replica to copy from.
 fn surplus_replicas(
     state: &ClusterState,
     topology: &Topology,
@@ -274,8 +283,8 @@ fn surplus_replicas(
                 && is_same_kind(config, report)
                 && report.epoch == config.epoch
                 && members.all(|member| {
-                    // What one of them cannot read may be intact here. A report from an earlier epoch may
-                    // predate the transfer that brought the corruption.
+                    // A needle that is corrupt on a member may be intact here. A report from an
+                    // earlier epoch may predate the transfer that brought the corruption.
                     let member = topology.live_report(member, report.id);
                     member.is_some_and(|(server, replica)| {
                         replica.epoch >= config.epoch

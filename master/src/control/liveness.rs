@@ -1,10 +1,13 @@
-//! The request that every volume server holds open here: it hears of changes by it, and that it
-//! breaks off tells of the server's death within milliseconds.
+//! Fast failure detection. Every volume server holds a *watch* request open at every master.
 //!
-//! A process that dies closes its connections, and the handler of a held request is dropped. That
-//! alone proves nothing, the request may have been given up for another reason, so the server's
-//! cluster port is asked who runs there. Nobody, or another run: it is dead now. The same run: it is
-//! alive after all. No answer in time: silence decides, as for a machine that lost its power.
+//! The master responds when it has an update for the server, which then sends a heartbeat at once.
+//! If the server's process dies, its connection closes and the handler is dropped. That alone
+//! proves nothing, because a request can be cancelled for other reasons, so the master probes the
+//! server's cluster port:
+//!
+//! - The connection is refused, or another run responds: the server is declared dead now.
+//! - The same run responds: it is alive.
+//! - Nothing responds in time: the heartbeat timeout decides, as for a machine that lost power.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,16 +24,17 @@ use tokio::{sync::Semaphore, time::Instant};
 use super::heartbeat::{deleted_volumes, newer_configs};
 use crate::cluster::Cluster;
 
-/// Requests held at a time: one for each server that the topology takes in.
+/// One for each server that the topology can hold.
 const MAX_WATCHES: usize = 10_000;
-/// How long one is held when nothing changes.
+/// How long a watch is held without an update.
 const HOLD: Duration = Duration::from_secs(30);
-/// A live server on a busy machine answers a probe within this time.
+/// A live server responds to a probe within this time, even on a busy machine.
 const PROBE_LIMIT: Duration = Duration::from_millis(300);
-/// While a process dies its port may still take a connection and break it off.
+/// Between two probes. While a process dies, its port may still accept a connection and then reset
+/// it.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
 
-/// Holds the requests of volume servers. Cheap to clone.
+/// The open watch requests. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Watches {
     cluster: Arc<Cluster>,
@@ -39,7 +43,7 @@ pub(crate) struct Watches {
     permits: Arc<Semaphore>,
 }
 
-/// Lives as long as a request is held; dropped before its answer it has the server probed.
+/// Lives as long as a watch is held. If it is dropped before the response, it starts a probe.
 struct WatchGuard {
     watches: Watches,
     server: ServerId,
@@ -47,7 +51,7 @@ struct WatchGuard {
     has_responded: bool,
 }
 
-/// What a probe says of a run of a server.
+/// What a probe shows about one run of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Liveness {
     Alive,
@@ -56,12 +60,11 @@ enum Liveness {
 }
 
 impl Watches {
-    /// None yet.
     pub(crate) fn new(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) -> Self {
         Self { cluster, peers, tasks, permits: Arc::new(Semaphore::new(MAX_WATCHES)) }
     }
 
-    /// Answers once something concerns the server, after [`HOLD`], or when this master stops.
+    /// Responds once there is an update for the server, after [`HOLD`], or when this master stops.
     pub(crate) async fn hold(&self, watch: Watch) -> Result<WatchAnswer, Problem> {
         let _permit = self.permits.try_acquire().map_err(|_| {
             let message = format!(
@@ -83,8 +86,8 @@ impl Watches {
         Ok(WatchAnswer { version })
     }
 
-    /// Waits until something was agreed on after `since` that the server's next heartbeat is
-    /// answered with.
+    /// Waits until the layouts have moved on from the index `since`, and the server's next
+    /// heartbeat would return new configurations or deletions.
     async fn await_update(&self, server: ServerId, since: Option<u64>) {
         let Some(since) = since else { return };
         let mut layouts_index = self.cluster.watch_layouts_index();
@@ -122,7 +125,7 @@ impl Watches {
                 let change = topology.declare_dead(server, incarnation);
                 ((), change)
             });
-            // However dear that is: nothing more may be sent there.
+            // Rebuild whatever the budget: no more writes may be assigned to that server.
             self.cluster.rebuild_if_stale();
         }
     }

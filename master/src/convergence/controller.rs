@@ -16,7 +16,7 @@ use crate::{
 };
 
 const PAUSE: Duration = Duration::from_millis(500);
-/// Turns between two comparisons of the masters' flags, once the default replication is recorded.
+/// Rounds between two comparisons of the masters' flags, once the default replication is recorded.
 const ROUNDS_PER_COMPARISON: u32 = 10;
 
 pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {

@@ -13,7 +13,7 @@ use crate::{
     cluster_state::desired::{DefaultReplication, DesiredChange},
 };
 
-/// `GET` on a master's cluster port, answered by its [`DefaultReplication`].
+/// `GET` on a master's cluster port. Returns its [`DefaultReplication`].
 pub(crate) const DEFAULT_REPLICATION_ROUTE: &str = "/default-replication";
 /// A master responds from memory.
 const LIMIT: Duration = Duration::from_secs(2);

@@ -35,7 +35,7 @@ pub(crate) enum Step {
     Move(Movable, Move),
 }
 
-/// What the leader remembers between two turns.
+/// What the leader remembers between two rounds.
 #[derive(Debug, Default)]
 pub(crate) struct ConvergencePlanner {
     /// The last move, and when it was last seen under way.

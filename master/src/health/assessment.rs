@@ -1,4 +1,4 @@
-//! The one account of the cluster that every page, command and metric shows.
+//! The single assessment of the cluster that every page, command and metric shows.
 
 use std::collections::HashSet;
 

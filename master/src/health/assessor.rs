@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::assessment::{Assessment, Vantage, assess};
 use crate::{cluster::Cluster, control::growth::Provisioner};
 
-/// `POST` with a `null` body to the leader's cluster port, answered by its [`Assessment`].
+/// `POST` with a `null` body to the leader's cluster port. Returns its [`Assessment`].
 pub(crate) const ASSESSMENT_ROUTE: &str = "/leader/assessment";
 /// With the probe of the other masters, it stays within the three seconds that commands wait.
 const LIMIT: Duration = Duration::from_millis(1_500);

@@ -1,7 +1,7 @@
-//! What volume servers say about their own disks, in words: directories that cannot be used, volumes
-//! that failed, volumes that have files and are not served.
+//! Findings from what volume servers report about their disks: failed directories, failed volumes,
+//! and volumes whose files are not served. Pure.
 //!
-//! Pure. The standing of a volume says that something is wrong; this says what.
+//! A volume's status shows that something is wrong. These messages give the cause.
 
 use dulse_shared::{
     id::VolumeId,
@@ -13,10 +13,10 @@ use crate::{
     topology::{Topology, VolumeServer},
 };
 
-/// Sentences of one kind and server; its own page has all.
+/// Findings of one kind per server. The server's own page lists all.
 const MAX_NAMED: usize = 10;
 
-/// What the servers that are alive report; `is_read` says whether a volume can be read elsewhere.
+/// The findings of all live servers. `is_read` says whether a volume is readable elsewhere.
 pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     for server in topology.alive() {
@@ -35,7 +35,7 @@ pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) 
     findings
 }
 
-/// What a member of a volume says about it, beyond its standing.
+/// The cause that a member reports for a volume's status.
 pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<String> {
     let mut servers = config.members.iter().filter_map(|member| topology.server(member.server));
     servers.find_map(|server| {

@@ -1,11 +1,13 @@
 //! The cluster's health: one assessment, which pages, commands and metrics only render.
 //!
-//! "Healthy" means that uploads, reads and deletes work, and that the cluster is what its flags ask for. Each
-//! question is put to the function that serves the request or plans the work, and each finding names a cause and
-//! a remedy.
+//! "Healthy" means that uploads, reads and deletes work, and that the cluster is what its flags ask
+//! for. Each check calls the function that serves the request or plans the work, and each finding
+//! names a cause and a remedy.
 //!
-//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `tolerance`: the questions.
-//! - `assessment`: their sum. `assessor`: how any master obtains it.
+//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `tolerance`: the
+//!   checks.
+//! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
+//!   result.
 
 mod assessment;
 mod assessor;

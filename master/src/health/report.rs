@@ -11,11 +11,11 @@ use crate::{
 /// The verdict and why.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Health {
-    /// The gravest of the findings.
+    /// That of the most severe finding.
     pub(crate) verdict: Verdict,
     /// What the verdict means for those who use the cluster.
     pub(crate) summary: String,
-    /// What was found, gravest first; empty when all is well.
+    /// The most severe first. Empty if the cluster is healthy.
     pub(crate) findings: Vec<Finding>,
 }
 
@@ -37,7 +37,7 @@ impl Health {
     }
 }
 
-/// What the questions have found so far.
+/// The findings and notices collected so far.
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
@@ -59,7 +59,8 @@ impl Report {
     }
 }
 
-/// Standings that are part of a volume's ordinary life are no findings.
+/// The verdict and the finding code for a volume's status. `None` for those that are part of normal
+/// operation.
 pub(crate) const fn severity(status: VolumeStatus) -> Option<(Verdict, &'static str)> {
     match status {
         VolumeStatus::Writable

@@ -1,7 +1,7 @@
 //! Whether each volume can be read and takes deletes, and whether it has all its replicas.
 //!
-//! A volume's standing names only its gravest condition, so a full volume would hide a missing replica. Each
-//! question is therefore asked separately here.
+//! A volume's status names only its most severe condition, so a full volume would hide a missing
+//! replica. Each property is therefore checked separately here.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `/dir/assign`: a fid to write to, or several.
+//! `/dir/assign`: assigns one fid or several.
 
 use axum::{
     extract::{Request, State},
@@ -18,8 +18,8 @@ use super::{
 };
 use crate::assign::Assignment;
 
-/// Answers `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,
-/// `writableVolumeCount` and `cm`; 503 while nothing is writable.
+/// Takes `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,
+/// `writableVolumeCount` and `cm`. Responds with 503 while no volume is writable.
 pub(super) async fn assign(
     State(state): State<HttpState>,
     request: Request,

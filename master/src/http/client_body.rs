@@ -1,7 +1,6 @@
-//! The client's side of a relayed upload: its body, bounded in length and slowness.
+//! The client's body in a relayed upload, with limits on its length and its pace.
 //!
-//! The body is shared between the request that passes it on and the handler, which reads on what
-//! is left of it when the upload is refused.
+//! The relay shares it with the handler, which drains the rest if the upload is refused.
 
 use std::{
     pin::Pin,
@@ -19,17 +18,16 @@ use futures_util::{Stream, stream};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// A body that both sides hold. Cheap to clone.
+/// A shared request body. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(super) struct ClientBody(Arc<Mutex<Incoming>>);
 
 impl ClientBody {
-    /// The body of a request.
     pub(super) fn new(incoming: Incoming) -> Self {
         Self(Arc::new(Mutex::new(incoming)))
     }
 
-    /// Reads on what is left, for a while, so that the client gets to reading the answer.
+    /// Drains the rest for a limited time, so that the client gets to read the response.
     pub(super) async fn discard(self) {
         let is_being_sent = self.with(|incoming| incoming.is_being_sent());
         if is_being_sent {
@@ -37,8 +35,8 @@ impl ClientBody {
         }
     }
 
-    /// Its chunks; the stream ends with an error if the client is too slow, sends too much or goes
-    /// away. Which of these it was is left in `passage`.
+    /// The body's chunks. The stream fails if the client is too slow, sends too much or
+    /// disconnects, and `passage` records which.
     pub(super) fn chunks(
         &self,
         max_needle_bytes: u64,
@@ -60,7 +58,7 @@ impl ClientBody {
                 Err(problem) => problem,
             };
             let error = std::io::Error::other(problem.clone());
-            // Only the first fault ends the stream: nobody sets it before.
+            // The first fault ends the stream, so none was set before.
             let _ = passage.fault.set(problem);
             Err(error)
         })
@@ -80,8 +78,8 @@ impl Stream for ClientBody {
     }
 }
 
-/// How an upload fares on its way through: what the client did wrong, and when a chunk of it was
-/// last passed on.
+/// The progress of a relayed upload: the client's fault, if any, and when the last chunk was
+/// forwarded.
 #[derive(Debug)]
 pub(super) struct Passage {
     fault: OnceLock<Problem>,
@@ -89,18 +87,16 @@ pub(super) struct Passage {
 }
 
 impl Passage {
-    /// One that begins now.
     pub(super) fn begin() -> Arc<Self> {
         let last_moved = Mutex::new(Instant::now());
         Arc::new(Self { fault: OnceLock::new(), last_moved })
     }
 
-    /// What the client did wrong.
     pub(super) fn fault(&self) -> Option<Problem> {
         self.fault.get().cloned()
     }
 
-    /// Returns once nothing has moved for `limit`.
+    /// Returns once no chunk has been forwarded for `limit`.
     pub(super) async fn stalled(&self, limit: Duration) {
         loop {
             let until = *self.last_moved.lock() + limit;

@@ -1,4 +1,4 @@
-//! The cluster port: heartbeats of volume servers, and the requests that they hold open.
+//! The routes of the cluster port: heartbeats, watches, forwarded requests and operator commands.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ use crate::{
     recovery::{continuation, takeover},
 };
 
-/// A full report of 100,000 volumes is about 40 MB; more volumes than that a server cannot have.
+/// A full report of 100,000 volumes, the most that a server can have, takes about 40 MB.
 const MAX_HEARTBEAT_BYTES: usize = 64 << 20;
 
 const MAX_SMALL_BYTES: usize = 64 << 10;
@@ -75,17 +75,17 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .merge(gateway_routes(for_gateways.with_state::<()>(state)))
 }
 
-/// For a master that does not lead.
+/// Forwarded by a follower.
 async fn assign(
     State(state): State<HttpState>,
     body: Result<Json<AssignCall>, JsonRejection>,
 ) -> Result<Json<Assignment>, Problem> {
     let AssignCall { request, avoid } = parsed(body, "assign")?;
-    // Not passed on once more: whoever asks finds the leader by itself.
+    // Never forwarded again: the follower finds the leader itself.
     state.assigner.assign(&request, &avoid).await.map(Json)
 }
 
-/// For a master that does not lead.
+/// Forwarded by a follower.
 async fn grow(
     State(state): State<HttpState>,
     body: Result<Json<GrowCall>, JsonRejection>,
@@ -108,7 +108,7 @@ async fn colocations(State(state): State<HttpState>) -> Result<Json<Colocations>
     Ok(Json(state.cluster.colocations.own.lock().clone()))
 }
 
-/// For a master that does not lead.
+/// Relayed by a follower.
 async fn assessment(State(state): State<HttpState>) -> Result<Json<Arc<Assessment>>, Problem> {
     state.assessor.as_leader().map(Json)
 }
@@ -223,7 +223,7 @@ async fn heartbeat(
     }
     let level = state.cluster.feature_level();
     level.admit(&witness, caller_level(&headers))?;
-    // Before its volumes are picked: assign must not hand out a key that one of them has.
+    // Before its volumes can be picked, so that no assignment reuses a key that they hold.
     state.assigner.keys.keep_above(heartbeat.max_key);
     let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
     let tenure = rollback::examine(&state.cluster, seen).await;
@@ -248,7 +248,7 @@ async fn watch(
     state.watches.hold(watch).await.map(Json)
 }
 
-/// What a body says, if it is a `what`.
+/// The parsed body. `what` names the request in the error.
 pub(super) fn parsed<T>(body: Result<Json<T>, JsonRejection>, what: &str) -> Result<T, Problem> {
     body.map(|Json(request)| request).map_err(|error| {
         let message = format!("invalid {what} request: {error}");

@@ -24,7 +24,7 @@ use crate::{
     cluster::forward::at_leader,
 };
 
-/// A command of the masters for each few thousand volumes.
+/// A deletion takes one Raft command for every few thousand volumes.
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn named(params: &Params) -> Result<Collection, Problem> {
@@ -50,8 +50,7 @@ pub(super) async fn delete(
     render::json(StatusCode::OK, &params, &done)
 }
 
-/// How much a collection has; files that have several copies count once, their bytes as often as they lie
-/// on disks.
+/// A collection's size. A file counts once, and its bytes once for each replica.
 pub(super) async fn info(
     State(state): State<HttpState>,
     request: Request,

@@ -1,4 +1,4 @@
-//! `/cluster/events`: what this master saw happen.
+//! `/cluster/events`: the events that this master has observed.
 
 use axum::{
     Extension,

@@ -1,4 +1,4 @@
-//! `/vol/grow`: makes volumes before anybody needs them.
+//! `/vol/grow`: creates volumes in advance.
 
 use axum::{
     extract::{Request, State},
@@ -18,7 +18,7 @@ use crate::{
     plan::growth::MAX_REQUESTED,
 };
 
-/// Makes `count` volumes of a layout, all of them or none.
+/// Creates `count` volumes of a layout, all or none.
 pub(super) async fn grow(
     State(state): State<HttpState>,
     request: Request,

@@ -1,4 +1,4 @@
-//! `/healthz`, `/readyz`, `/cluster/health` and `/metrics`: for machines that watch this one.
+//! `/healthz`, `/readyz`, `/cluster/health` and `/metrics`: the routes for monitoring.
 
 use axum::{
     extract::State,
@@ -38,7 +38,7 @@ pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<R
     json(StatusCode::OK, &params, &Health { status: "ready" })
 }
 
-/// How the cluster is, in words and numbers, as the leader assesses it.
+/// The leader's assessment of the cluster.
 pub(super) async fn cluster_health(
     State(state): State<HttpState>,
     uri: Uri,

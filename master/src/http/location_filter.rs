@@ -1,7 +1,7 @@
-//! `dataCenter`, `rack` and `dataNode`: where the caller wants its files.
+//! The parameters `dataCenter`, `rack` and `dataNode`, which choose the location of an upload.
 //!
-//! A place that no volume server stands in is refused at once, before anything of a file is taken
-//! in: it is a typing error, and no growth could mend it.
+//! A location without any volume server is refused before the body is read. It is a typing error,
+//! and no growth could satisfy it.
 
 use dulse_shared::wire::Problem;
 
@@ -12,7 +12,6 @@ use super::{
 use crate::placement::LocationFilter;
 
 impl Params {
-    /// The place that is wished for; with none of the parameters any.
     pub(super) fn location_filter(&self) -> LocationFilter {
         let location = |name| self.value(name).map(str::to_owned);
         LocationFilter {
@@ -23,7 +22,7 @@ impl Params {
     }
 }
 
-/// Refuses a place where no volume server is or was. Before any is there nothing can be said.
+/// Refuses a location that no known server matches, unless the servers have yet to report.
 pub(super) fn require_known_location(
     state: &HttpState,
     location: &LocationFilter,

@@ -1,4 +1,4 @@
-//! Where a volume is: `/dir/lookup` as JSON, `/{fid}` as a redirect.
+//! Locates a volume: `/dir/lookup` as JSON, and `/{fid}` as a redirect.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,17 +26,17 @@ use crate::{
     volume_layout::{Layouts, PlacedVolume, ServerLocation},
 };
 
-/// A lookup on a master that has just started waits this long for the volume's server: servers
-/// report each half second, and try every tenth of one while a master is away.
+/// How long a lookup waits for a volume's server to report. Servers report twice a second, and
+/// retry every 100 ms while a master is down.
 const HOLDER_WAIT: Duration = Duration::from_secs(1);
 
-/// The answer with `verbose=true`; strict clients of the plain one refuse more fields.
+/// The response with `verbose=true`. Strict clients would reject further fields in the plain one.
 #[derive(Serialize)]
 struct VerboseLookup {
     #[serde(rename = "volumeId")]
     volume_id: String,
     epoch: Epoch,
-    /// What the volume server wants to be shown, if anything.
+    /// The token for the volume server, if it needs one.
     #[serde(skip_serializing_if = "String::is_empty")]
     auth: String,
     locations: Vec<VerboseLocation>,
@@ -51,7 +51,7 @@ struct VerboseLocation {
     rack: String,
 }
 
-/// Answers `volumeId` (a number or a whole fid) or `fileId` with the live members, shuffled.
+/// Returns the live members of `volumeId` (a number or a whole fid) or `fileId`, shuffled.
 pub(super) async fn lookup(
     State(state): State<HttpState>,
     request: Request,
@@ -82,7 +82,7 @@ pub(super) async fn lookup(
     Ok(response)
 }
 
-/// Answers `volumeId` for a volume server that forwards a request.
+/// Locates `volumeId` for a volume server that forwards a request.
 pub(super) async fn lookup_for_peer(
     State(state): State<HttpState>,
     uri: Uri,
@@ -101,7 +101,8 @@ pub(super) async fn lookup_for_peer(
     Ok(Json(PeerLookup { volume_id: id.to_string(), locations }))
 }
 
-/// All volume servers, dead ones included. They search each other for a volume while no master answers.
+/// All volume servers, including dead ones. They search each other for a volume while no master
+/// responds.
 pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<Neighbour>> {
     Json(state.cluster.read(|_, topology| {
         let servers = topology.servers().map(|server| Neighbour {
@@ -141,7 +142,7 @@ pub(super) async fn redirect(
     Ok(response)
 }
 
-/// A path of one segment that has no comma is no fid but an unknown route.
+/// A single path segment without a comma is an unknown route, not an invalid fid.
 fn fid_in(path: &str) -> Result<Fid, Problem> {
     let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     let name = decoded.trim_start_matches('/');
@@ -169,8 +170,7 @@ fn volume_of(text: &str) -> Result<VolumeId, Problem> {
     })
 }
 
-/// The layouts, once they say who holds the volume; of a master that has just started they do not
-/// yet, for a moment.
+/// The layouts, after a short wait if they may be about to list a replica of the volume.
 async fn layouts_with(cluster: &Cluster, id: VolumeId) -> Arc<Layouts> {
     let is_held =
         |layouts: &Layouts| layouts.volumes.get(&id).is_some_and(|v| !v.holders.is_empty());
@@ -179,7 +179,7 @@ async fn layouts_with(cluster: &Cluster, id: VolumeId) -> Arc<Layouts> {
         return present;
     }
     let mut layouts = cluster.watch_layouts();
-    // What is not known by then is as if it was not there.
+    // After the timeout, the volume counts as absent.
     let _ = tokio::time::timeout(HOLDER_WAIT, layouts.wait_for(|layouts| is_held(layouts))).await;
     cluster.layouts()
 }

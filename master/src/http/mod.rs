@@ -1,6 +1,6 @@
-//! The master's HTTP: the public port's client API and pages, the cluster port's heartbeats.
+//! The master's routes: the client API and status pages on the public port, and the cluster port.
 //!
-//! Handlers parse, ask and render; what is decided is decided elsewhere. Errors are `Problem`s,
+//! Handlers parse, call the layers below and render. They decide nothing. Errors are `Problem`s,
 //! which the listener turns into responses.
 
 mod assign;

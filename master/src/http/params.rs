@@ -1,6 +1,6 @@
-//! Request parameters: the query string, and for POST and PUT an urlencoded body, which wins.
+//! Request parameters, from the query string and from a URL-encoded body, which takes precedence.
 //!
-//! Names have no letter case, and those that nobody asks for are ignored: clients send more than one
+//! Names are case-insensitive. Unknown ones are ignored, because clients send more than any one
 //! server understands. A value that cannot be parsed is an error that names its parameter.
 
 use std::{fmt::Display, str::FromStr, time::Duration};
@@ -20,14 +20,14 @@ use percent_encoding::percent_decode;
 use super::state::HttpState;
 use crate::{assign::AssignRequest, placement::check_copies, volume_layout::LayoutKey};
 
-/// A form with parameters is a few hundred bytes long; a longer body is not one.
+/// A real form has a few hundred bytes.
 const MAX_FORM_BYTES: usize = 64 << 10;
-/// How long it may take to come: its client waits for the answer to it.
+/// The deadline for reading a form.
 const FORM_LIMIT: Duration = Duration::from_secs(10);
 /// The longest name of a disk type; it appears in pages and in every volume's configuration.
 const MAX_DISK_TYPE_BYTES: usize = 32;
 
-/// Names and values, decoded, those that win first.
+/// Decoded names and values, in order of precedence.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Params(Vec<Param>);
 
@@ -45,7 +45,7 @@ impl Params {
         Self(decode_pairs(query.unwrap_or_default().as_bytes()))
     }
 
-    /// From body and query of a request; another body than a form must name no parameter.
+    /// Reads the body and the query. A body that is not a form must not contain parameters.
     pub(super) async fn read(
         query: Option<&str>,
         headers: &HeaderMap,
@@ -82,7 +82,7 @@ impl Params {
         self.0.iter().find(|param| param.name.eq_ignore_ascii_case(name))
     }
 
-    /// The value of a parameter; an empty one is as good as none.
+    /// The value of a parameter. An empty one counts as absent.
     pub(super) fn value(&self, name: &str) -> Option<&str> {
         Some(self.find(name)?.value.as_str()).filter(|value| !value.is_empty())
     }
@@ -111,7 +111,7 @@ impl Params {
         self.parsed("collection")
     }
 
-    /// Which layout is meant by `collection`, `replication`, `ttl` and `disk`.
+    /// The layout that `collection`, `replication`, `ttl` and `disk` select.
     pub(super) fn layout_key(
         &self,
         placement_of: impl Fn(&Collection) -> ReplicaPlacement,
@@ -131,7 +131,6 @@ impl Params {
         })
     }
 
-    /// What an assign with these parameters asks for.
     pub(super) fn assign_request(&self, state: &HttpState) -> Result<AssignRequest, Problem> {
         let volumes_to_grow = self.parsed("writableVolumeCount")?;
         let data_bytes = self.parsed("dataSize")?.unwrap_or(0);
@@ -146,7 +145,7 @@ impl Params {
         })
     }
 
-    /// How many fids are asked for: 1 unless a larger number is there.
+    /// The number of fids, at least 1.
     fn count(&self) -> Result<u64, Problem> {
         Ok(self.parsed("count")?.unwrap_or(1).max(1))
     }

@@ -1,7 +1,7 @@
-//! Passing an upload on to a volume server, as it is and in bounded memory.
+//! Relays an upload to a volume server, unchanged and in bounded memory.
 //!
-//! A small body is kept whole, so that another volume can be tried when the first one refuses; a
-//! larger one streams through and is sent once.
+//! A small body is buffered, so that another volume can be tried if the first refuses it. A larger
+//! one is streamed, and sent only once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,13 +26,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::client_body::{ClientBody, Passage};
 use crate::volume_layout::ServerLocation;
 
-/// Bodies up to this are kept while they are sent: most files of most stores.
+/// Bodies up to this size are buffered, which covers most files.
 const MAX_KEPT_BYTES: u64 = 1 << 20;
-/// Bodies kept at the same time; further ones are streamed. 64 MiB in all.
+/// Concurrently buffered bodies, 64 MiB in total. Further ones are streamed.
 const MAX_KEPT_BODIES: usize = 64;
-/// A volume server that neither takes nor answers anything for this long has failed: longer than it
-/// makes an upload wait for room, and than a client may be silent. An upload as a whole has no
-/// limit, as it may be long and its line slow.
+/// A volume server that neither reads nor responds for this long has failed. It exceeds both the
+/// server's own wait for capacity and the longest pause that a client may make. A whole upload has
+/// no deadline, because it may be large and its link slow.
 const STALL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Sends uploads to volume servers.
@@ -42,30 +42,30 @@ pub(crate) struct Relay {
     stall_limit: Duration,
 }
 
-/// A body on its way in.
+/// The body of an upload.
 pub(super) enum Upload {
-    /// All of it; it can be sent more than once.
+    /// Buffered, so it can be sent more than once.
     Kept {
         bytes: Bytes,
-        /// Its share of the memory for such bodies.
+        /// Its share of the buffer memory.
         _permit: OwnedSemaphorePermit,
     },
-    /// What still comes from the client; it can be sent once.
+    /// Still arriving from the client, so it can be sent once.
     Streamed {
-        /// Its length, if the client said so.
+        /// From `Content-Length`.
         length: Option<u64>,
     },
 }
 
 impl Relay {
-    /// A relay that keeps its connections to volume servers, whose certificates these authorities sign.
+    /// `authorities` are the CAs of the volume servers' certificates.
     pub(crate) fn new(authorities: Option<&Authorities>) -> Self {
         let kept = Arc::new(Semaphore::new(MAX_KEPT_BODIES));
         let http = PeerClient::for_public_ports(authorities);
         Self { http, kept, stall_limit: STALL_LIMIT }
     }
 
-    /// Begins to take in a body: a small one whole, if there is memory for it.
+    /// Buffers a small body if there is memory for it, and otherwise leaves it to be streamed.
     pub(super) async fn receive(
         &self,
         headers: &HeaderMap,
@@ -86,7 +86,7 @@ impl Relay {
         }
     }
 
-    /// Sends a body; `length` is that of one which comes in pieces, if the client said so.
+    /// Sends a body. `length` is that of a streamed one, if the client gave it.
     pub(super) async fn send(
         &self,
         target: &Target<'_>,
@@ -115,7 +115,7 @@ impl Relay {
     }
 }
 
-/// Where an upload goes and what goes with it.
+/// The destination and metadata of an upload.
 pub(super) struct Target<'a> {
     pub(super) place: &'a ServerLocation,
     pub(super) fid: Fid,
@@ -124,7 +124,7 @@ pub(super) struct Target<'a> {
     /// All parameters of the client's request.
     pub(super) query: &'a str,
     pub(super) headers: &'a HeaderMap,
-    /// What the volume server wants to be shown, if anything.
+    /// The token for the volume server, if it needs one.
     pub(super) token: Option<(HeaderName, HeaderValue)>,
 }
 
@@ -172,7 +172,7 @@ fn failure(url: &str, error: PeerError) -> Problem {
     }
 }
 
-/// It may have the whole upload.
+/// The server may have stored the whole upload.
 fn stalled(url: &str, limit: Duration) -> Problem {
     let message = format!(
         "the upload to volume server {url} made no progress for {} seconds: upload the file again \

@@ -1,4 +1,4 @@
-//! JSON answers: compact, or indented by two spaces where the request has `pretty`.
+//! JSON responses: compact, or indented by two spaces if the request has `pretty`.
 
 use axum::{
     body::Body,
@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::params::Params;
 
-/// An answer with a JSON body.
 pub(super) fn json(
     status: StatusCode,
     params: &Params,

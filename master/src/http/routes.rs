@@ -25,7 +25,6 @@ use super::{
     status, submit, ui, vacuum,
 };
 
-/// Everything that clients and browsers may ask of a master.
 pub(crate) fn public_router(state: HttpState) -> Router {
     Router::new()
         .route("/vol/grow", any(grow::grow))
@@ -75,7 +74,8 @@ fn long_polling(state: &HttpState) -> Router<HttpState> {
         .route("/cluster/map", get(volume_map::map).route_layer(for_map))
 }
 
-/// What signs tokens or does without one, where clients need them: a page in a friend's browser is none.
+/// The routes that issue tokens or bypass them. If clients need tokens, these refuse requests from
+/// web pages, which could otherwise use a trusted user's browser.
 fn for_friends(state: &HttpState) -> Router<HttpState> {
     let routes = Router::new()
         .route("/dir/lookup", any(lookup::lookup))
@@ -83,7 +83,7 @@ fn for_friends(state: &HttpState) -> Router<HttpState> {
     if state.needs_tokens() { routes.route_layer(from_fn(refuse_pages)) } else { routes }
 }
 
-/// Where clients need tokens or S3 keys, whoever asks without one does not administer.
+/// Refuses unauthenticated administration if clients need tokens or S3 keys.
 async fn refuse_administration(
     State(state): State<HttpState>,
     request: Request,
@@ -101,7 +101,7 @@ async fn refuse_administration(
     Err(Problem::new(Code::Forbidden, message))
 }
 
-/// The answer to a path that means nothing here.
+/// The error for an unknown path.
 pub(super) fn no_route(path: &str) -> Problem {
     let message = format!("unknown path {path} on this master; the status page is at /ui");
     Problem::new(Code::NoRoute, message)

@@ -1,5 +1,5 @@
-//! What the handlers of both ports share: the cluster, the assigner, the relay for uploads and
-//! settings. Nothing here decides or changes anything.
+//! What the handlers of both ports share: the cluster, the assigner, the upload relay and the
+//! settings.
 
 use std::{
     path::PathBuf,
@@ -28,8 +28,7 @@ use crate::{
     health::Assessor,
 };
 
-/// Shared by all handlers of both ports. One counter is all that a clone costs: each request makes
-/// several.
+/// Each request clones it several times, so a clone costs only one reference count.
 pub(crate) type HttpState = Arc<Serving>;
 
 pub(crate) struct Serving {
@@ -40,26 +39,25 @@ pub(crate) struct Serving {
     pub(crate) peers: PeerClient,
     /// The largest needle, in bytes.
     pub(crate) max_needle_bytes: u64,
-    /// What clients have to show volume servers for a needle.
+    /// The keys that sign clients' tokens.
     pub(crate) tokens: TokenKeys,
     /// Whether the public fid API is closed.
     pub(crate) s3_only: bool,
-    /// Both in a word, as volume servers report it.
+    /// A digest of these access settings, to compare with the one in heartbeats.
     pub(crate) access: String,
     /// Where the master keeps its data, for the page.
     pub(crate) dir: PathBuf,
     pub(crate) metrics: Metrics,
-    /// Where this process answers S3, if it does.
+    /// The S3 port of this process, if it has one.
     pub(crate) s3_port: OnceLock<u16>,
     /// What the graphs show.
     pub(crate) history: History,
     pub(crate) tasks: Tasks,
-    /// Requests of volume servers that are held until something changes.
     pub(crate) watches: Watches,
 }
 
 impl Serving {
-    /// Whether some clients have to show a token, which pages have not.
+    /// Whether any client needs a token. The status pages have none.
     pub(super) fn needs_tokens(&self) -> bool {
         self.tokens.write.is_some() || self.tokens.read.is_some()
     }
@@ -74,7 +72,7 @@ impl Serving {
         if self.s3_only && caller == Caller::Public { Err(fid_api_closed()) } else { Ok(()) }
     }
 
-    /// How many copies new volumes of a collection have unless a request says so.
+    /// The replica placement of a collection's new volumes, unless a request names one.
     pub(super) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
         let placement = self.cluster.layouts().placements.get(collection).copied();
         placement.unwrap_or_else(|| self.default_replication())
@@ -99,7 +97,7 @@ impl Serving {
         status
     }
 
-    /// Hands out fids in a volume that is not one of `avoid`, whichever master leads.
+    /// Assigns fids in a volume other than those in `avoid`, through whichever master leads.
     pub(super) async fn assign(
         &self,
         caller: Caller,

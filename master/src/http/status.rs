@@ -1,5 +1,5 @@
-//! `/dir/status` and `/cluster/status`, in the shape that published clients parse: field names
-//! are theirs, integers and lists are never null.
+//! `/dir/status`, `/vol/status` and `/cluster/status`, in the form that SeaweedFS clients parse.
+//! The field names are theirs, and integers and lists are never null.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ use crate::{
     volume_layout::{LayoutKey, Layouts, VolumeLayout},
 };
 
-/// What programs see as the version of this one.
+/// The version in responses.
 pub(super) const VERSION: &str = concat!("dulse/", env!("CARGO_PKG_VERSION"));
 
 #[derive(Serialize)]
@@ -130,7 +130,7 @@ pub(super) async fn volume_status(
     render::json(StatusCode::OK, &Params::from_query(uri.query()), &payload)
 }
 
-/// The part of what a volume server's `/status` says that its heartbeats say too.
+/// The fields of a volume server's `/status` that its heartbeats carry too.
 fn volume_info(volume: &VolumeReport) -> Value {
     json!({
         "Id": volume.id,

@@ -24,10 +24,10 @@ use super::{
 };
 use crate::assign::{AssignRequest, Assignment};
 
-/// Volumes that a kept body is offered to, the first one included. When a server dies, half of them may
-/// refuse until the masters have heard of it.
+/// The most volumes that a buffered body is offered to. When a server dies, half of all volumes may
+/// refuse writes until the masters notice.
 const MAX_VOLUMES_TRIED: usize = 7;
-/// Before the second volume is tried; each further one waits twice as long: 0.6 s in all.
+/// The pause before the second volume is tried. It doubles each time, to 0.6 s in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 
 /// Stores the body, multipart or raw, under a new fid. Parameters come from the query alone: the
@@ -99,7 +99,7 @@ async fn send_to_any(
         let passage = Passage::begin();
         match state.relay.send(&target, bytes.clone().into(), None, &passage).await {
             Ok(stored) => return Ok((assignment, stored)),
-            // Nobody was told the fid: it does no harm if something is stored under it.
+            // The client never learns this fid, so it does no harm if the write took effect.
             Err(problem)
                 if may_be_sent_again(&problem) && refused.len() + 1 < MAX_VOLUMES_TRIED =>
             {
@@ -111,7 +111,7 @@ async fn send_to_any(
     }
 }
 
-/// Whether another volume may take what one refused, or did not answer for.
+/// Whether another volume may accept an upload that failed this way.
 fn may_be_sent_again(problem: &Problem) -> bool {
     matches!(
         problem.code,

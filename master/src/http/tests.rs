@@ -1,5 +1,5 @@
-//! The public and the cluster port in-process, over agreed state in memory and a volume server
-//! that keeps bodies in memory.
+//! The routes of both ports in one process, with the replicated state in memory and a mock volume
+//! server.
 
 use std::sync::{
     Arc, OnceLock,
@@ -52,7 +52,7 @@ struct Arrived {
     body: Bytes,
 }
 
-/// A volume server that makes volumes and takes uploads.
+/// A volume server that creates volumes and accepts uploads.
 #[derive(Default)]
 struct FakeVolumeServer {
     created: Mutex<Vec<VolumeReport>>,
@@ -67,9 +67,9 @@ struct FakeVolumeServer {
     joining: AtomicU32,
     /// Vacuums that were asked for.
     vacuums: Mutex<Vec<StartVacuum>>,
-    /// Looks until a vacuum is done.
+    /// Polls until a vacuum is done.
     looks: AtomicU32,
-    /// So many looks fail first.
+    /// This many polls fail first.
     failing_looks: AtomicU32,
 }
 
@@ -283,7 +283,7 @@ impl Rig {
         self.cluster.log.read(|state| state.volumes.len())
     }
 
-    /// Waits until the growth that an assign began has made `count` volumes.
+    /// Waits until the growth that an assignment began has created `count` volumes.
     async fn grown(&self, count: usize) {
         for _ in 0..500 {
             if self.fake.created.lock().len() >= count {
@@ -353,7 +353,7 @@ async fn everybody_who_asks_while_the_first_volumes_grow_gets_a_fid_of_one_growt
     rig.grown(5).await;
     let ids = rig.cluster.log.read(|state| state.volumes.len());
     assert_eq!(ids, 7, "one growth for all");
-    // What failed is made when its time has come, without anybody asking.
+    // A failed creation is retried after its delay, without any request.
     rig.clock.advance(std::time::Duration::from_secs(6));
     rig.beat(&rig.heartbeat(2, 20)).await.unwrap();
     for _ in 0..500 {
@@ -423,7 +423,7 @@ fn creation(collection: &str) -> Command {
     }
 }
 
-/// A volume server that stands somewhere else and makes volumes all the same.
+/// A volume server in another location, which creates volumes too.
 fn elsewhere(rig: &Rig, n: u128, (data_center, rack): (&str, &str), slots: u32) -> Heartbeat {
     Heartbeat {
         cluster_url: rig.address.clone(),
@@ -526,7 +526,7 @@ async fn nobody_waits_when_all_volumes_become_nearly_full_at_once() {
     }
     rig.beat(&rig.heartbeat(2, 40)).await.unwrap();
     rig.cluster.tick();
-    // No creation succeeds at first: whoever waited for one would wait for long.
+    // No creation succeeds at first, so an assignment that waited for one would take long.
     rig.fake.failing_creations.store(7, Ordering::SeqCst);
     let assigned = rig.assign("").await.unwrap();
     let fid = assigned.fid;
@@ -871,7 +871,7 @@ async fn foreign_volumes_are_admitted_if_their_id_is_free_and_a_second_replica_w
     }
     let page = rig.fetch("/ui/status.json").await.unwrap();
     assert_eq!(page["refused"].as_array().unwrap().len(), 2);
-    // The server that was told to take it in has yet another one.
+    // The server that was told to admit it has yet another one.
     let served = Heartbeat { foreign: vec![foreign(5, "000")], ..heartbeat(1, vec![report(5)]) };
     let response = rig.beat(&Heartbeat { seq: 3, ..served }).await.unwrap();
     let [twin] = response.refused.as_slice() else { panic!("{response:?}") };

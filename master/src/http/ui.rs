@@ -1,4 +1,5 @@
-//! A master's pages: the cluster, its volumes, what happened, files. The server renders all but the last.
+//! The status pages: cluster, volumes, events and files. All but the last are rendered on the
+//! server.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +38,7 @@ struct ClusterPage<'a> {
     http: &'a PeerClient,
     /// `host:port` by which the browser has reached this master.
     here: String,
-    /// Whether somebody without a key may store a file.
+    /// Whether a file can be stored without a key.
     is_open: bool,
 }
 
@@ -65,7 +66,7 @@ struct FilesPage {
     is_open: bool,
 }
 
-/// S3 is answered on other ports, and maybe by other servers.
+/// S3 is served on other ports, and perhaps by other servers.
 const FILES_POLICY: HeaderValue = HeaderValue::from_static(
     "default-src 'self'; connect-src *; img-src *; frame-ancestors 'none'",
 );
@@ -156,7 +157,7 @@ pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Result<R
     page(EventsPage { frame: frame("Events"), table }.render())
 }
 
-/// The page for files: a client of S3. Its script signs what it asks for, and sends it to the S3 port.
+/// The file browser, an S3 client. Its script signs each request and sends it to the S3 port.
 pub(super) async fn files(State(state): State<HttpState>) -> Result<Response, Problem> {
     let s3_port = state.s3_port.get().copied().unwrap_or(DEFAULT_S3_PORT);
     let is_open = state.is_open();
@@ -173,7 +174,7 @@ pub(super) async fn history(State(state): State<HttpState>, uri: Uri) -> Respons
     graphs(&state.history, &uri)
 }
 
-/// The same as data.
+/// The status pages' data as JSON.
 pub(super) async fn status_json(
     State(state): State<HttpState>,
     uri: Uri,

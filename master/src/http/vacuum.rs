@@ -1,7 +1,7 @@
-//! `/vol/vacuum`: has every volume server compact what has enough garbage, waits until all are done,
-//! and answers what `/dir/status` does.
+//! `/vol/vacuum`: makes every volume server vacuum the volumes with enough garbage, waits for all
+//! of them, and responds like `/dir/status`.
 //!
-//! Volume servers compact by themselves when it is time; this is for those who want it now.
+//! Volume servers also vacuum by themselves. This route is for doing it now.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ use super::{
     status::dir_status,
 };
 
-/// Where servers take it.
+/// The route on a volume server.
 const ROUTE: &str = "/admin/vacuum";
 /// Reports come from a server's memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
-/// Between two looks.
+/// The poll interval.
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) async fn vacuum(

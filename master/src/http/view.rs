@@ -1,4 +1,4 @@
-//! What the page shows, as data: rendered as HTML at `/ui`, as JSON at `/ui/status.json`.
+//! The data of the status page, rendered as HTML at `/ui` and as JSON at `/ui/status.json`.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ use crate::{
     volume_layout::{Capacity, Layouts, Repairs, VolumeStatus},
 };
 
-/// Events on the first page; another one has more.
+/// Events on the cluster page. The events page has all.
 const EVENTS_SHOWN: usize = 8;
 
 /// Everything on the page.
@@ -45,15 +45,15 @@ pub(super) struct StatusView {
     pub(super) capacity: Sums,
     pub(super) servers: Vec<ServerView>,
     pub(super) volumes: Vec<VolumeView>,
-    /// Foreign volume files that stay out, and why.
+    /// Why each refused foreign volume is not admitted.
     pub(super) refused: Vec<String>,
-    /// Where servers and the agreed state disagree.
+    /// Where heartbeats contradict the cluster state.
     pub(super) contradictions: Vec<String>,
-    /// What happened last, newest first.
+    /// The latest events, newest first.
     pub(super) events: Vec<EventView>,
 }
 
-/// How the cluster is, without its volumes one by one.
+/// The cluster's health, without the list of volumes.
 #[derive(Serialize)]
 pub(super) struct HealthView {
     #[serde(flatten)]
@@ -67,7 +67,7 @@ pub(super) struct HealthView {
     term: u64,
     masters: Vec<MasterReport>,
     servers: Vec<ServerView>,
-    /// How many volumes stand how.
+    /// The number of volumes with each status.
     volumes: BTreeMap<&'static str, usize>,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Information {
     pub(super) tolerance: Tolerance,
 }
 
-/// The sums over everything that is connected.
+/// The cluster's totals.
 #[derive(Serialize)]
 pub(super) struct Sums {
     pub(super) servers: usize,
@@ -94,11 +94,10 @@ pub(super) struct Sums {
     pub(super) live_needles: u64,
     pub(super) live_bytes: u64,
     pub(super) garbage_bytes: u64,
-    /// Volumes that lack a copy.
+    /// Volumes that lack a replica.
     pub(super) under_replicated: usize,
-    /// Volumes that nobody can read.
+    /// Volumes that cannot be read.
     pub(super) unavailable: usize,
-    /// Copies that are being made.
     pub(super) repairs: Repairs,
 }
 
@@ -116,13 +115,13 @@ pub(super) struct ServerView {
     is_stopping: bool,
     /// `alive`, `stopping`, `stopped` or `gone`.
     pub(super) state: &'static str,
-    /// What an operator began with it, in words.
+    /// Its drain or maintenance, in words.
     pub(super) plan: String,
     pub(super) heard_secs_ago: f64,
     pub(super) volumes: usize,
     pub(super) max_volumes: u64,
     pub(super) free_slots: u64,
-    /// Volumes that it still serves at an older epoch than was agreed on.
+    /// The volumes that it reports at an older epoch than the committed one.
     pub(super) volumes_behind: usize,
     pub(super) dirs: Vec<DirReport>,
 }
@@ -150,9 +149,10 @@ pub(super) struct VolumeView {
     /// The colour of its state.
     #[serde(skip)]
     pub(super) shade: &'static str,
-    /// Copies on servers that are there.
+    /// The replicas on live servers.
     pub(super) copies: usize,
-    /// Whether a server ever told this master of it: what follows is the last that was told.
+    /// Whether any server has reported it to this master. The figures below are from the last
+    /// report.
     pub(super) is_known: bool,
     pub(super) epoch: u64,
     pub(super) size_bytes: u64,
@@ -162,7 +162,7 @@ pub(super) struct VolumeView {
     pub(super) servers: Vec<String>,
 }
 
-/// Looks at everything as of now, but for the volumes one by one.
+/// The current status, without the list of volumes.
 pub(super) async fn status_view(state: &HttpState) -> StatusView {
     let assessment = state.assessor.current().await;
     let (leadership, layouts) = (state.cluster.log.leadership(), state.cluster.layouts());
@@ -232,7 +232,7 @@ impl Information {
     }
 }
 
-/// Empty if nobody leads.
+/// Empty without a leader.
 fn leader_address(leadership: &Leadership) -> String {
     leadership.leader.as_ref().map(|leader| leader.public()).unwrap_or_default()
 }
@@ -261,7 +261,7 @@ fn sums(
     }
 }
 
-/// A server follows within a heartbeat, so it is seldom more than none.
+/// Usually 0, because a server catches up within a heartbeat.
 fn volumes_behind(server: &VolumeServer, replicated: &ClusterState) -> usize {
     let is_behind = |report: &&VolumeReport| {
         replicated.volumes.get(&report.id).is_some_and(|config| config.epoch > report.epoch)
@@ -327,7 +327,7 @@ fn volume_views(
 }
 
 fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) -> VolumeView {
-    // A volume committed since the layouts were built stands as one that nobody has reported yet.
+    // A volume that was committed after the layouts were built counts as not reported yet.
     let status =
         layouts.volumes.get(&config.id).map_or(VolumeStatus::NotThere, |volume| volume.status);
     // A missing member makes a volume unavailable only if it is the last one.
@@ -365,7 +365,7 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
     }
 }
 
-/// What the standing means, and what a member says about it.
+/// The message for a status, with the cause that a member reports.
 fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
     match disks::reason_of(config, topology) {
         Some(reason) => format!("{}; {reason}", status.sentence()),
@@ -394,7 +394,7 @@ impl EventView {
 }
 
 impl ServerView {
-    /// When it was last heard, for people.
+    /// The age of its last heartbeat, in words.
     pub(super) fn heard(&self) -> String {
         match self.heard_secs_ago {
             secs if secs < 10.0 => format!("{secs:.1} s ago"),
@@ -409,7 +409,7 @@ impl VolumeView {
         self.state.replace('_', " ")
     }
 
-    /// The share of the file that nobody can read any more, in percent.
+    /// The percentage of the file that is garbage.
     pub(super) fn garbage_percent(&self) -> u64 {
         let scaled = u128::from(self.garbage_bytes) * 100;
         let percent = scaled.checked_div(u128::from(self.size_bytes)).unwrap_or(0);

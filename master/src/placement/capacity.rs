@@ -1,7 +1,7 @@
-//! The room that volume servers have for new volumes.
+//! The capacity of each volume server for new replicas.
 //!
-//! A slot is free if a directory that is not low on space has it and it is not promised to a
-//! volume that is still to be made.
+//! A slot is free if its directory is not low on space, and it is not promised to a volume that is
+//! still to be created.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,7 +20,7 @@ use crate::{
 /// Without `--max-volumes`, a server with this much space for a new volume has a free slot.
 pub(crate) const MIN_VOLUME_SPACE_BYTES: u64 = 1 << 20;
 
-/// A server that takes writes and has a disk of the kind that is asked for.
+/// The capacity of a server that accepts new volumes, on its disks of one type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ServerCapacity {
     pub(crate) server: ServerId,
@@ -29,13 +29,12 @@ pub(crate) struct ServerCapacity {
     pub(crate) url: String,
     pub(crate) data_center: String,
     pub(crate) rack: String,
-    /// The machines of its rack that have disks of this kind, whether or not they are up and have room.
+    /// The machines in its rack with disks of this type, including those that are down or full.
     pub(crate) rack_machines: usize,
-    /// Volumes that still fit, perhaps none.
     pub(crate) free_slots: u64,
-    /// Free bytes where they would go.
+    /// The free bytes in its directories that are not low on space.
     pub(crate) free_bytes: u64,
-    /// Bytes that one copy may have.
+    /// The largest new or moved replica that fits.
     pub(crate) new_replica_bytes: u64,
     /// The same for a lost replica or shard. Uploads have filled its old disk that far, so a new disk of the same
     /// size could otherwise not replace it.
@@ -58,12 +57,12 @@ impl ServerCapacity {
         self.rack_machines > usize::from(placement.same_rack())
     }
 
-    /// Whether the first copy may go there.
+    /// Whether it may be the primary under `location`.
     pub(crate) fn matches(&self, location: &LocationFilter) -> bool {
         location.matches(&self.data_center, &self.rack, &self.url)
     }
 
-    /// Promises a slot and so many bytes.
+    /// Reserves one slot and `bytes`.
     pub(crate) fn take_slot(&mut self, bytes: u64) {
         self.free_bytes = self.free_bytes.saturating_sub(bytes);
         self.new_replica_bytes = self.new_replica_bytes.saturating_sub(bytes);
@@ -74,7 +73,7 @@ impl ServerCapacity {
     }
 }
 
-/// Whether a server gets new volumes where it has room.
+/// Whether a server may get new volumes, capacity aside.
 pub(crate) fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool {
     server.takes_writes() && !state.leaving.contains(&server.id)
 }
@@ -115,7 +114,7 @@ pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskTyp
     commonest.map_or(&hdd, |(disk, _)| disk).clone()
 }
 
-/// The room of all servers with disks of this type; never an empty list.
+/// The capacities of all servers that accept volumes and have disks of this type. Never empty.
 pub(crate) fn capacities(
     topology: &Topology,
     state: &ClusterState,
@@ -172,7 +171,7 @@ fn machines_by_rack<'a>(
     machines
 }
 
-/// Volumes that were promised to a server and that its directories do not count yet.
+/// The slots on each server that are promised to volumes which its directories do not count yet.
 fn reserved_slots(
     topology: &Topology,
     state: &ClusterState,

@@ -1,11 +1,10 @@
-//! Which servers get the copies of a volume.
+//! Chooses the servers for a volume's replicas.
 //!
-//! A replica placement xyz asks for a rack with z + 1 servers that have room, in a data center
-//! with y other racks that have room, beside x other data centers that have room. These are
-//! counts, and what is drawn for one of them takes nothing from another, so whether a placement
-//! exists is counted, not tried. Among the servers that a rule admits one is drawn with a
-//! probability in proportion to its free bytes, but of machines without a copy first. In a rack of
-//! z + 1 machines or more, no two copies share one.
+//! The placement xyz needs z + 1 servers in one rack, y other racks in that data center, and x
+//! other data centers, all with a free slot. The three choices are independent, so counting shows
+//! whether a placement exists, and no search is needed. Among the eligible servers, machines
+//! without a replica come first, and one is drawn with a probability proportional to its free
+//! bytes. In a rack with at least z + 1 machines, no two replicas share a machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,25 +17,25 @@ use rand::{Rng, RngExt};
 use super::{LocationFilter, PlacementError, ServerCapacity};
 use crate::topology::{VolumeServer, host_of};
 
-/// The servers of one volume, the one of the first copy first.
+/// The servers of one volume, the primary first.
 pub(crate) type Members = Vec<(ServerId, Incarnation)>;
 
 /// A data center and a rack in it.
 type RackName<'a> = (&'a str, &'a str);
 
-/// The servers with room, by where they stand, as places in the list of rooms.
+/// The servers with a free slot by rack, as indexes into `capacities`.
 struct Sites<'a> {
     capacities: &'a [ServerCapacity],
     racks: BTreeMap<RackName<'a>, Vec<usize>>,
 }
 
-/// Copies of a volume: each write waits for the slowest of them.
+/// Every write waits for the slowest replica.
 const MAX_REPLICAS: usize = 5;
-/// Sets of servers that are drawn for a volume, of which the one that shares least with the others is
-/// taken: when a server is lost, volumes of others have to be left.
+/// The number of server sets that are drawn for a volume. The one that overlaps least with the
+/// earlier volumes' wins, so that the loss of one server leaves some volume writable.
 const DRAWS: usize = 32;
 
-/// Refuses a replica placement with more copies than are kept.
+/// Refuses a replica placement with more replicas than are supported.
 pub fn check_copies(placement: ReplicaPlacement) -> Result<(), String> {
     match placement.copies() {
         ..=MAX_REPLICAS => Ok(()),
@@ -47,8 +46,8 @@ pub fn check_copies(placement: ReplicaPlacement) -> Result<(), String> {
     }
 }
 
-/// Draws servers for up to `count` volumes and takes their slots. Fewer come back when the room
-/// runs out, at least one.
+/// Draws the servers for up to `count` volumes. Returns fewer if the slots run out, but at least
+/// one.
 pub(crate) fn place_volumes(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -60,7 +59,7 @@ pub(crate) fn place_volumes(
     let mut sets: Vec<Vec<usize>> = Vec::new();
     while placed.len() < count.max(1) {
         let drawn = (0..DRAWS).filter_map(|_| place_one(placement, location, &capacities, rng));
-        // Servers without which nothing could be written, then sets that are there already.
+        // Minimize first the servers that every volume would depend on, then repeated sets.
         let how_bad = |chosen: &Vec<usize>| {
             let has = |set: &&Vec<usize>, server: &usize| set.contains(server);
             let in_all = |server: &&usize| sets.iter().all(|set| has(&set, server));
@@ -106,7 +105,8 @@ fn obstacle(
     }
 }
 
-/// The server for one more replica of this size, beside `others`. Its slot and its space are taken.
+/// Chooses the server for one more replica of `bytes` beside `others`, and takes a slot and that
+/// space from it.
 pub(crate) fn place_replica(
     placement: ReplicaPlacement,
     others: &[&VolumeServer],
@@ -151,7 +151,7 @@ pub(crate) fn choose_server<'a>(
     capacities.max_by_key(|capacity| (is_alone(capacity), capacity.free_bytes))
 }
 
-/// Whether copies in these racks break no rule of the placement, if most belong in `main`.
+/// Whether replicas in these racks satisfy the placement, with `main` as the rack of the primary.
 fn is_allowed(placement: ReplicaPlacement, main: RackName<'_>, racks: &[RackName<'_>]) -> bool {
     let there = racks.iter().filter(|rack| **rack == main).count();
     let mut beside: Vec<&str> =
@@ -169,13 +169,13 @@ fn is_allowed(placement: ReplicaPlacement, main: RackName<'_>, racks: &[RackName
         && is_apart(&mut elsewhere, placement.other_data_centers())
 }
 
-/// How much a new volume will take nobody knows: it counts so that the next one goes elsewhere.
+/// A new volume's final size is unknown. Charging it some space steers the next one elsewhere.
 fn take_slot(capacity: &mut ServerCapacity) -> (ServerId, Incarnation) {
     capacity.take_slot(capacity.free_bytes / 8);
     (capacity.server, capacity.incarnation)
 }
 
-/// The places in `rooms` of one volume's servers.
+/// The servers of one volume, as indexes into `capacities`.
 fn place_one(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -204,7 +204,7 @@ fn place_one(
     Some(choice.chosen)
 }
 
-/// What two copies in one rack must not share: the machine, or else the server.
+/// What two replicas in one rack must not share: the machine, or else the server.
 fn failure_domain(
     placement: ReplicaPlacement,
     capacity: &ServerCapacity,
@@ -212,8 +212,8 @@ fn failure_domain(
     (capacity.host(), (!capacity.separates_machines(placement)).then_some(capacity.server))
 }
 
-/// Where the first copy may go. Racks in which all copies can be on machines of their own are
-/// preferred, or else those with most machines.
+/// The candidates for the primary. Racks with a separate machine for each replica are preferred,
+/// and failing that, those with the most machines.
 fn main_candidates(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -251,7 +251,7 @@ impl<'a> Sites<'a> {
         Self { capacities, racks }
     }
 
-    /// Whether every rule of the placement can be kept if the first copy is in this rack.
+    /// Whether the placement can be satisfied with the primary in this rack.
     fn suffice(&self, placement: ReplicaPlacement, rack: RackName<'_>) -> bool {
         let centers: BTreeSet<&str> = self.racks.keys().map(|(center, _)| *center).collect();
         let racks = self.racks.keys().filter(|(center, _)| *center == rack.0).count();
@@ -265,7 +265,7 @@ impl<'a> Sites<'a> {
     }
 }
 
-/// What was drawn so far for one volume.
+/// The servers drawn so far for one volume.
 struct Choice<'a, R> {
     capacities: &'a [ServerCapacity],
     chosen: Vec<usize>,
@@ -273,7 +273,7 @@ struct Choice<'a, R> {
 }
 
 impl<R: Rng> Choice<'_, R> {
-    /// Draws `count` servers, no two of which are in the same place.
+    /// Draws `count` servers, no two of them in the same failure domain.
     fn draw_apart(
         &mut self,
         mut pool: Vec<usize>,
@@ -290,7 +290,7 @@ impl<R: Rng> Choice<'_, R> {
         Some(())
     }
 
-    /// Draws one server: of machines without a copy if there are any.
+    /// Draws one server, from the machines without a replica if there are any.
     fn draw(&mut self, pool: &[usize]) -> Option<usize> {
         let host = |index: usize| self.capacities.get(index).map(ServerCapacity::host);
         let is_used = |index: usize| self.chosen.iter().any(|used| host(*used) == host(index));
@@ -301,7 +301,7 @@ impl<R: Rng> Choice<'_, R> {
         Some(drawn)
     }
 
-    /// Every one can be drawn, even one that claims to have no bytes.
+    /// Every server can be drawn, even one that reports no free bytes.
     fn draw_by_free_bytes(&mut self, pool: &[usize]) -> Option<usize> {
         let bytes =
             |index: &usize| self.capacities.get(*index).map_or(0, |capacity| capacity.free_bytes);

@@ -20,19 +20,19 @@ pub(crate) enum PlacementError {
     /// All slots are taken or all disks are low.
     #[error("no writable volumes: every volume server is full; add one or free disk space")]
     Full,
-    /// The same, where the first copy should go.
+    /// The same, in the requested location.
     #[error(
         "no writable volumes: every volume server with {0} is full; add one there, free disk \
          space, or request a different location"
     )]
     FullThere(LocationFilter),
-    /// There is room, but not apart enough.
+    /// Servers have capacity, but not in enough racks or data centers.
     #[error(
         "no writable volumes: replication {0} needs {need}, all with free capacity; add servers, \
          or request replication=000 for a single replica (`dulse status` lists the servers)", need = need_of(*.0)
     )]
     TooClose(ReplicaPlacement),
-    /// There are enough servers with room, but they share machines.
+    /// Enough servers have capacity, but they share machines.
     #[error(
         "no writable volumes: replication {0} needs {need} machines in one rack, but too few are up \
          and have free capacity; start the others or free disk space, or remove the servers of a \

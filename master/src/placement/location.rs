@@ -1,12 +1,12 @@
-//! Where the caller wants its files: a data center, a rack, a volume server, or any mix of them.
+//! The location that a request asks for: a data center, a rack, a volume server, or a combination.
 //!
-//! A wish is about a volume's first copy; where the others go follows from the replica placement.
+//! It constrains only the primary. The replica placement decides where the other replicas go.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Names that have to match; what is not named may be anything.
+/// The names that a server must match. `None` matches any.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct LocationFilter {
@@ -17,12 +17,11 @@ pub(crate) struct LocationFilter {
 }
 
 impl LocationFilter {
-    /// Whether any place will do.
+    /// Whether it matches every server.
     pub(crate) fn is_none(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Whether a server that stands there is as wished.
     pub(crate) fn matches(&self, data_center: &str, rack: &str, url: &str) -> bool {
         let matches =
             |wanted: &Option<String>, place: &str| wanted.as_deref().is_none_or(|w| w == place);
@@ -32,7 +31,7 @@ impl LocationFilter {
     }
 }
 
-/// As the parameters that say so: `dataCenter=dc1 and rack=r1`.
+/// As request parameters: `dataCenter=dc1 and rack=r1`.
 impl fmt::Display for LocationFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let named = [

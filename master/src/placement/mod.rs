@@ -1,7 +1,8 @@
-//! Where new volumes go, by the rules of a replica placement.
+//! Chooses the servers for new volumes and for further replicas, by the rules of a replica
+//! placement.
 //!
-//! Pure: room is passed in as a list, chance as a generator. A placement is found whenever one
-//! exists. What may be created at all is not decided here.
+//! Pure: capacities and randomness are passed in. A placement is found whenever one exists. Whether
+//! anything should be created is decided in `plan`.
 
 mod capacity;
 mod choice;

@@ -4,7 +4,7 @@ use dulse_shared::wire::VolumeConfig;
 
 use crate::{cluster_state::ClusterState, topology::VolumeServer};
 
-/// Whether the server still has to make this volume, of which it is a member.
+/// Whether a member still has to create this volume.
 pub(crate) fn is_to_be_created(
     state: &ClusterState,
     config: &VolumeConfig,
@@ -17,8 +17,8 @@ pub(crate) fn is_to_be_created(
 }
 
 /// Whether the volume takes one of the slots that the server reports as empty: it is still to be
-/// made, or its files are there and not served. What a missing directory holds takes none of the slots
-/// of those that are there.
+/// created, or its files exist but are not served. A volume in a missing directory takes no slot of
+/// the other directories.
 pub(crate) fn reserves_slot(
     state: &ClusterState,
     config: &VolumeConfig,

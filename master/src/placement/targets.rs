@@ -1,4 +1,4 @@
-//! Where copies can be made for volumes that lack some.
+//! Chooses the target server for a replica that is missing or is being moved.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -13,36 +13,37 @@ use crate::{
     topology::{Topology, VolumeServer, replica_bytes},
 };
 
-/// Copies that a server is given at a time: the first are whole soon, the others wait for their turn.
+/// The concurrent transfers to one server. A few at a time finish soon, while the others wait.
 const TRANSFERS_AT_ONCE: usize = 2;
 /// Allows five replicas in one rack, or in as many racks of one data center.
 const ANY_RACKS: ReplicaPlacement = ReplicaPlacement::from_byte(44);
 
-/// Where a copy can be made instead of one that is missing.
+/// Where a missing replica can be created. The public API calls it `Room`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum ReplicaTarget {
-    /// It is not time yet: who is missing may come back.
+    /// Not yet: the missing member may still return.
     Later,
-    /// Not for now: those with room are given other copies first, or an operator said that who is missing
-    /// comes back. The volume is read meanwhile.
+    /// Not now: the servers with capacity are receiving other replicas, or the missing member is in
+    /// maintenance. The volume is readable meanwhile.
     Busy,
-    /// No server has room.
+    /// No server has capacity.
     Nowhere,
-    /// On this server, which has none.
+    /// On this server, which has no replica yet.
     On(ServerId),
 }
 
-/// The room that is left; what is found is taken.
+/// Tracks the remaining capacity during one plan. Each target that it finds is charged for the
+/// replica.
 pub(crate) struct TargetFinder<'a> {
     state: &'a ClusterState,
     topology: &'a Topology,
     by_disk: HashMap<DiskType, Vec<ServerCapacity>>,
-    /// Copies that each server is being given.
+    /// The running transfers to each server.
     transfers: HashMap<ServerId, usize>,
 }
 
 impl<'a> TargetFinder<'a> {
-    /// What is left beside the copies that volumes among `broken` are being given.
+    /// Starts with the transfers that are already running for the `degraded` volumes.
     pub(crate) fn new(
         state: &'a ClusterState,
         topology: &'a Topology,
@@ -83,13 +84,14 @@ impl<'a> TargetFinder<'a> {
         true
     }
 
-    /// Whether any server could take another replica of a volume, now or after its present copies.
+    /// Whether any server could take another replica of a volume, now or after its running
+    /// transfers.
     pub(crate) fn has_target(&mut self, config: &VolumeConfig) -> bool {
         self.find(config, None, |_| false) != ReplicaTarget::Nowhere
     }
 
-    /// A server for another copy of a volume, of those that did not refuse it lately: the one that a copy is
-    /// `moved` to, if one is.
+    /// Finds a server for one more replica, among those that have not recently refused it. For a
+    /// move, only its destination qualifies.
     pub(crate) fn find(
         &mut self,
         config: &VolumeConfig,
@@ -101,7 +103,7 @@ impl<'a> TargetFinder<'a> {
         let capacities = by_disk.entry(config.disk.clone()).or_insert_with(find);
         let holders: Vec<ServerId> = config.holders().map(|member| member.server).collect();
         let can_take = |capacity: &ServerCapacity| {
-            // Files that are there already may be all that is left of something.
+            // Files that are already there may be the last remains of some data.
             let has_files = || {
                 topology.server(capacity.server).is_none_or(|server| {
                     server.volumes.contains_key(&config.id) || server.has_unusable_files(config.id)

@@ -1,4 +1,4 @@
-//! A placement is found exactly when trying everything finds one.
+//! A placement is found exactly when an exhaustive search finds one.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use crate::{
     topology::Topology,
 };
 
-/// Whether these servers keep the rules of a replica placement, read off its definition. The first
-/// one counts as the main copy; the others may come in any order.
+/// Whether these servers satisfy a replica placement, checked against its definition. The first is
+/// the primary, and the others may come in any order.
 pub(crate) fn keeps_rules(placement: ReplicaPlacement, members: &[&ServerCapacity]) -> bool {
     let Some((main, others)) = members.split_first() else {
         return false;
@@ -116,7 +116,8 @@ fn drawn_location(capacities: &[ServerCapacity], rng: &mut SmallRng) -> Location
     }
 }
 
-/// Whether an error says what is missing: room, room where it is wished, or distance.
+/// Whether an error names what is missing: capacity, capacity in the requested location, or failure
+/// domains.
 pub(crate) fn is_right(
     error: &PlacementError,
     capacities: &[ServerCapacity],

@@ -1,6 +1,6 @@
-//! What becomes of volume files that no cluster has claimed.
+//! Decides whether a foreign volume, whose files no cluster has claimed, joins this cluster.
 //!
-//! A free id is admitted. Everything else stays on its disk as it is, and the server is told why
+//! It is admitted if its id is free. Otherwise its files stay untouched, and the server is told why
 //! and what to do.
 
 use dulse_shared::{
@@ -17,7 +17,7 @@ use crate::{
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Admission {
     Admit(Command),
-    /// It was admitted before and awaits its configuration.
+    /// It is already admitted, and only lacks its configuration.
     Admitted(VolumeConfig),
     Refused(RefusedVolume),
 }
@@ -33,7 +33,7 @@ pub(crate) fn plan_admission(
     if config.is_none() && !state.deleted.contains(foreign.id) {
         return Admission::Admit(admit(foreign, server.id, server.incarnation));
     }
-    // One of ours that lost its sidecar, or one that was admitted before.
+    // A volume of this cluster that lost its sidecar, or one that was already admitted.
     let is_it = |config: &&VolumeConfig| {
         let is_member = config.members.iter().any(|member| member.server == server.id);
         let is_same_kind = config.collection == foreign.collection && config.ttl == foreign.ttl;

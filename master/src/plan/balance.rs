@@ -1,4 +1,5 @@
-//! Which copies go to another server so that all are evenly full: the fewest, so the largest first.
+//! Chooses the replica moves that even out disk usage. The largest replicas go first, to need the
+//! fewest moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +14,17 @@ use crate::{
     topology::{Topology, has_healthy_replica},
 };
 
-/// Servers are evenly full when they differ by less than this part of their disks.
+/// Servers are balanced when their usage differs by less than this fraction of their capacity.
 pub(crate) const TOLERANCE: f64 = 0.05;
-/// Copies that are planned at a time; then it is looked again how full servers are.
+/// Moves in one plan. Usage is measured again before the next.
 pub(crate) const MAX_MOVES: usize = 100;
 
-/// How full a server's disks of one kind are.
+/// The usage of a server's disks of one type.
 pub(crate) struct Load {
     pub(crate) server: ServerId,
     pub(crate) used_bytes: u64,
     total_bytes: u64,
-    /// The copies there that can go, and their bytes, the largest first.
+    /// The replicas that can move and their sizes, the largest first.
     replicas: Vec<(VolumeId, u64)>,
 }
 
@@ -38,7 +39,7 @@ impl Load {
     }
 }
 
-/// The next copies to be moved, none if the servers are evenly full.
+/// The next moves. Empty if the servers are balanced.
 pub(crate) fn plan_moves(
     state: &ClusterState,
     topology: &Topology,
@@ -94,8 +95,8 @@ pub(crate) fn loads(
     load.collect()
 }
 
-/// The largest copy of the fullest server that another one has room for and is not fuller with; of the next
-/// fullest if there is none.
+/// Moves the fullest server's largest replica that fits on another server without making that one
+/// the fuller. If there is none, tries the next fullest server.
 fn next_move(
     state: &ClusterState,
     finder: &mut TargetFinder<'_>,
@@ -152,8 +153,8 @@ mod tests {
 
     const GB: u64 = 1 << 30;
 
-    /// Servers with disks of 100 GB and these volumes of so many GB, each with one copy; one of 70 GB cannot
-    /// be moved.
+    /// Servers with disks of 100 GB and unreplicated volumes of these sizes in GB. One of 70 GB
+    /// cannot be moved.
     fn moves(servers: &[&[u64]]) -> Vec<(u128, u128, u64)> {
         let (mut state, mut topology) = (ClusterState::default(), Topology::default());
         let mut sizes = Vec::new();

@@ -1,7 +1,8 @@
-//! Volumes whose creation was interrupted and must be completed.
+//! Finds the volumes whose creation was interrupted, and must be completed or abandoned.
 //!
-//! A volume is made again only until it was made once. A server may lack one later because a data
-//! directory is not mounted; an empty volume in its place would turn missing data into deleted data.
+//! A volume is created again only until the masters have recorded its creation. If a server lacks
+//! it later, a data directory may merely be unmounted, and an empty replacement would turn missing
+//! data into deleted data.
 
 use dulse_shared::{
     id::VolumeId,
@@ -14,17 +15,16 @@ use crate::{
     topology::{Topology, VolumeServer},
 };
 
-/// A volume to be made on a server.
+/// A replica to create on a server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Creation {
     pub(crate) config: VolumeConfig,
-    /// Who makes it.
     pub(crate) member: Member,
     /// `host:port` of its cluster listener.
     pub(crate) cluster_url: String,
 }
 
-/// Volumes that every member has made, and of which that is not noted.
+/// The volumes that all members have created, and whose creation is not yet recorded.
 pub(crate) fn fully_created(state: &ClusterState, topology: &Topology) -> Vec<VolumeId> {
     let unmade = state.unmade.iter().filter_map(|id| state.volume(*id));
     let made = unmade.filter(|c| topology.reports_of(c).count() == c.members.len());
@@ -52,7 +52,7 @@ pub(crate) fn plan_abandonment(
     config.members.iter().all(is_empty).then_some(Deletion { id, epoch: config.epoch })
 }
 
-/// The creations that one volume needs, on members that are alive.
+/// The creations that one volume needs on its live members.
 pub(crate) fn creations_of(
     state: &ClusterState,
     config: &VolumeConfig,
@@ -68,8 +68,8 @@ pub(crate) fn creations_of(
     lacking.map(creation).collect()
 }
 
-/// All creations that are open, up to `limit`. Not on a server that lacks a directory: the volume may lie
-/// there, made so shortly before that nobody took note of it.
+/// Up to `limit` pending creations. A server with a failed directory is skipped: the volume may be
+/// in that directory, created too recently to have been recorded.
 pub(crate) fn plan_creations(
     state: &ClusterState,
     topology: &Topology,

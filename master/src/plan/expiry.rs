@@ -1,9 +1,10 @@
-//! Which volumes are deleted because the time of all their needles is over, or because they have none.
+//! Decides which volumes are deleted because all their needles have expired, or because they stayed
+//! empty.
 //!
-//! A volume server decides that a volume has expired, and from then on takes no writes to it,
-//! durably. It does so only while its clock and the masters' agree, so that they need not look at
-//! theirs again. The volume is deleted once every member said so; one that was never written once the
-//! member said so that orders its writes.
+//! A volume server decides that a volume has expired, and durably rejects its writes from then on.
+//! It does so only while its clock agrees with the masters', so they need not check the time again.
+//! The volume is deleted once every member reports it as expired. For one that was never written,
+//! the primary's report suffices.
 
 use dulse_shared::wire::{Condition, VolumeConfig, VolumeReport};
 
@@ -12,7 +13,7 @@ use crate::{
     topology::Topology,
 };
 
-/// Volumes deleted by one command; the others by the next, half a second later.
+/// Deletions in one command. The rest follow in the next round.
 const MAX_AT_ONCE: usize = 256;
 
 /// The volumes to delete now.
@@ -32,7 +33,7 @@ pub(crate) fn plan_deletions(state: &ClusterState, topology: &Topology) -> Vec<D
     due.map(|config| Deletion { id: config.id, epoch: config.epoch }).collect()
 }
 
-/// Whether a member says so of the volume as it was agreed on.
+/// Whether a member reports the volume as expired, under its current epoch and TTL.
 fn has_expired(config: &VolumeConfig, report: &VolumeReport) -> bool {
     report.condition == Condition::Expired
         && report.epoch == config.epoch

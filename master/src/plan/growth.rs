@@ -1,10 +1,10 @@
-//! When a layout gets more volumes, and how many.
+//! Decides when a layout gets more volumes, and how many.
 //!
-//! It begins with as many as let writes go on when a server dies: ten thousand small collections are
-//! ordinary. It grows when nothing is writable, and ahead of need when those that it has are nearly full,
-//! by what was reported or by what was assigned since. The latter may come to nothing, so it makes a
-//! layout no larger than some volumes. A layout that is used a lot gets volumes on every server: see
-//! `idle_server`.
+//! A layout starts with the fewest volumes that keep it writable when any one server dies, because
+//! ten thousand small collections are a normal load. It grows when no volume is writable, and ahead
+//! of need when its volumes are nearly full, counting both reported and recently assigned bytes.
+//! Assigned fids may never be used, so those alone grow a layout only up to a limit. A busy layout
+//! gets volumes on every server: see [`idle_server`].
 
 use dulse_shared::{
     id::{ReplicaPlacement, VolumeId},
@@ -18,21 +18,20 @@ use crate::{
     volume_layout::{VolumeCounts, Writable},
 };
 
-/// A layout of which some volumes are nearly full has so many others at least.
+/// Once some volumes are nearly full, a layout keeps at least this many that are not.
 const MIN_WITH_SPACE: usize = 2;
-/// A layout with more volumes that are not nearly full grows no further for fids that nobody has
-/// used yet: twice what the first growth makes.
+/// With more volumes than this that are not nearly full, assigned bytes alone cause no growth.
 const ENOUGH_WITH_SPACE: usize = 14;
-/// Volumes made at a time when somebody says how many.
+/// The most volumes that one request may ask for.
 pub(crate) const MAX_REQUESTED: usize = 1_000;
 
 /// How urgently a layout needs volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Need {
     None,
-    /// It will soon have too few: nobody waits.
+    /// It will soon have too few. No assignment waits.
     Soon,
-    /// It has none that can be written to.
+    /// It has no writable volume.
     Now,
 }
 
@@ -45,7 +44,7 @@ pub(crate) fn need_of(counts: VolumeCounts) -> Need {
     }
 }
 
-/// The same, counting what was assigned and is not reported yet.
+/// The same, counting bytes that were assigned but are not reported yet.
 pub(crate) fn expected_need_of(
     writable: &Writable,
     counts: VolumeCounts,
@@ -59,8 +58,8 @@ pub(crate) fn expected_need_of(
     need_of(VolumeCounts { nearly_full: by_then.count(), ..counts })
 }
 
-/// How many volumes are created at a time, if so many of the servers that they may be on have room: as many
-/// as somebody asks for, else as few as leave one whichever server dies.
+/// How many volumes to create at once, given the number of `servers` with a free slot: as many as
+/// were requested, or else the fewest that leave one writable whichever server dies.
 pub(crate) fn volumes_to_grow(
     placement: ReplicaPlacement,
     servers: usize,
@@ -74,8 +73,8 @@ pub(crate) fn volumes_to_grow(
     }
 }
 
-/// A server that has room for a volume of a layout and orders the writes of none: with one, it takes its
-/// share. Of several the one with most room.
+/// The server with the most free space among those that have a free slot and are the primary of
+/// none of the layout's writable volumes. One new volume gives it a share of the writes.
 pub(crate) fn idle_server<'a>(
     state: &ClusterState,
     topology: &'a Topology,

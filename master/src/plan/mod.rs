@@ -1,6 +1,7 @@
-//! Decisions as data: each plan takes what is known and returns what is to be done.
+//! The leader's decisions, as functions from what is known to what must be done.
 //!
-//! Pure: no clock, no I/O, chance passed in. The executor performs them.
+//! They are pure: no clock and no I/O, and randomness is passed in. The layers above execute the
+//! results.
 
 pub(crate) mod admission;
 pub(crate) mod balance;

@@ -103,7 +103,8 @@ impl Growth<'_> {
         for capacity in &mut capacities {
             if capacity.free_slots == 0 && capacity.new_replica_bytes >= MIN_VOLUME_SPACE_BYTES {
                 capacity.free_slots = 1;
-                // With several replicas, a server outside the wish may be what is missing.
+                // With several replicas, a server outside the requested location may be what is
+                // missing.
                 let is_relevant =
                     capacity.matches(self.location) || self.key.placement.copies() > 1;
                 at_limit.extend(is_relevant.then(|| capacity.url.clone()));

@@ -1,8 +1,8 @@
-//! What a recovery takes over, from what volume servers say that they hold. Pure.
+//! Plans what empty masters take over from the volume servers' sidecars. Pure.
 //!
-//! The masters that are lost may have handed out more than anybody stored, so a cluster's ids go on
-//! far above what was found. Of several configurations of a volume the highest epoch counts; two
-//! that are different at one epoch cannot both have been agreed on, and that volume is left out.
+//! The lost masters may have allocated ids that no server has stored, so allocation resumes far
+//! above the highest ones found. Of several configurations of a volume, the highest epoch wins. Two
+//! different ones with the same epoch cannot both have been committed, so that volume is left out.
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -19,17 +19,17 @@ use dulse_shared::{
 
 use crate::cluster_state::{ClusterState, Recovery, ids_above};
 
-/// What is taken over.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct RecoveryPlan {
     pub(crate) recovery: Recovery,
-    /// Volumes that the masters do not know of.
+    /// The volumes that the masters do not know.
     pub(crate) volumes: Vec<Arc<VolumeConfig>>,
-    /// What is told of it.
+    /// The report for the operator.
     pub(crate) report: RecoveryReport,
 }
 
-/// Plans a recovery of masters with this state from what the servers at these addresses hold.
+/// Plans the recovery of masters with `state`, from the volumes that the servers at these addresses
+/// hold.
 pub(crate) fn plan_recovery(
     state: &ClusterState,
     held: &[(String, HeldVolumes)],
@@ -112,7 +112,7 @@ impl CodingDefault {
     }
 }
 
-/// What masters with this state make of a volume that somebody holds.
+/// How a server's configuration of a volume relates to the masters' state.
 enum Comparison {
     New,
     Known,
@@ -141,8 +141,9 @@ fn compare(state: &ClusterState, held: &VolumeConfig) -> Comparison {
     Comparison::Known
 }
 
-/// Where ids go on. Masters that are of the cluster already know better what they handed out; only keys
-/// of volumes that are news to them may have been handed out by others.
+/// Where id allocation resumes. Masters that already belong to the cluster know what they
+/// allocated. They skip keys only if they learn of new volumes, whose keys other masters may have
+/// allocated.
 fn recovery(
     state: &ClusterState,
     cluster: ClusterId,
@@ -161,7 +162,7 @@ fn recovery(
     }
 }
 
-/// Masters that live go on handing out ids, whatever others do.
+/// The old masters, if they still run, would keep allocating ids beside the new ones.
 fn refuse_beside_living_masters(held: &[(String, HeldVolumes)]) -> Result<(), Problem> {
     let living = held.iter().find_map(|(address, held)| Some((address, held.masters.first()?)));
     living.map_or(Ok(()), |(address, master)| {
@@ -200,7 +201,7 @@ fn common_cluster(held: &[(String, HeldVolumes)]) -> Result<ClusterId, Problem> 
     })
 }
 
-/// A server that was named by two addresses counts once.
+/// A server that was listed under two addresses counts once.
 fn each_once(held: &[(String, HeldVolumes)]) -> Vec<(&str, &HeldVolumes)> {
     let mut seen = BTreeSet::new();
     let first = held.iter().filter(|(_, held)| seen.insert(held.server));

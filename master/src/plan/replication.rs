@@ -1,14 +1,21 @@
-//! What a volume with several copies needs next: its next epoch.
+//! Decides the next epoch of a replicated volume. This is the leader's side of the replication
+//! protocol.
 //!
-//! 1. *Seal* when a member is lost, was restarted or is stuck: nothing is written, and each that is
-//!    left says how far its log goes. Those that kept running have everything that was answered; if
-//!    there are none, those that are back decide together.
-//! 2. *Repair* while a log is shorter or a copy is missing: the longest log wins, the others take over
-//!    from it.
-//! 3. *Open* when there are enough equal copies, and nobody who is left out can answer a read any more.
+//! A write is acknowledged only once every member has it on disk, so any one member has all
+//! acknowledged writes. A failover therefore needs no quorum of replicas, only these epochs:
 //!
-//! A report counts for the epoch and the run that it was given in. Nothing here waits: the caller says
-//! who is present, and when it is time to go on without the others.
+//! 1. *Seal*, when a member is lost, has restarted or is stuck. Writes stop, and each remaining
+//!    member reports its log position. The members that kept running remain. If there are none,
+//!    those that have restarted take their place together, because any one of them may run on an
+//!    old copy of its disk.
+//! 2. *Repair*, while a log lags or a replica is missing. A member with the most recent log becomes
+//!    the first member, and the others copy from it.
+//! 3. *Open*, once enough replicas have the same log and no excluded server can still serve a read.
+//!    This commits the whole log, and the first member is the primary.
+//!
+//! A report counts only for the epoch and the server run in which it was made. Nothing here knows
+//! time: the caller says which servers are present, and when to stop waiting for the others.
+//! `tests/model` checks these rules in every order of events within bounds.
 
 use std::collections::BTreeMap;
 
@@ -24,30 +31,31 @@ use crate::{
 
 pub use crate::placement::ReplicaTarget as Room;
 
-/// What the leader knows of a volume.
+/// What the leader knows about a volume.
 #[derive(Clone, Debug)]
 pub struct VolumeView<'a> {
     pub config: &'a VolumeConfig,
-    /// Every server that has a copy or is given one.
+    /// The replicas: every server that has or receives one, or was a member of the last writable
+    /// epoch.
     pub copies: BTreeMap<ServerId, CopyView>,
-    /// Where a copy can be made.
+    /// The target for a new replica, if one is needed.
     pub room: ReplicaTarget,
-    /// Whether a member waits for another one although all are there.
+    /// Whether a replica waits for another without success, although all are reachable.
     pub is_stuck: bool,
 }
 
-/// What the leader knows of one server and its copy.
+/// What the leader knows about one server and its replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct CopyView {
-    /// The present run of the server.
+    /// The server's current run.
     pub run: Incarnation,
-    /// Whether the server can be reached and its disk works.
+    /// Whether the server is reachable, and its replica is usable.
     pub is_present: bool,
-    /// Whether the copy is to be moved elsewhere.
+    /// Whether the replica is to move to another server.
     pub is_leaving: bool,
-    /// Whether it may still hold a lease, of whichever leader.
+    /// Whether the server may still hold a read lease, from this leader or an earlier one.
     pub may_have_lease: bool,
-    /// What it said last of its copy.
+    /// Its latest log position.
     pub report: Option<LogReport>,
 }
 
@@ -68,13 +76,14 @@ pub fn plan_epoch(view: &VolumeView<'_>) -> Option<VolumeChange> {
 }
 
 impl VolumeView<'_> {
+    /// A member's replica, if it is present and its server has not restarted since the epoch began.
     fn replica(&self, member: Member) -> Option<&CopyView> {
         self.copies
             .get(&member.server)
             .filter(|replica| replica.is_present && replica.run == member.run)
     }
 
-    /// How far a log goes, if that was said in this epoch.
+    /// A member's log position, if its current run reported it in the current epoch.
     fn tip(&self, member: Member) -> Option<LogTip> {
         let report = self.replica(member)?.report?;
         let is_current = report.epoch == self.config.epoch && report.run == member.run;
@@ -85,18 +94,20 @@ impl VolumeView<'_> {
         self.copies.get(&member.server).is_some_and(|replica| replica.is_leaving)
     }
 
-    /// Whether so many copies stay that no other is needed.
+    /// Whether `members` are enough replicas, not counting those that are leaving.
     fn has_enough_replicas(&self, members: &[Member]) -> bool {
         let staying = members.iter().filter(|member| !self.is_leaving(member));
         staying.count() >= self.config.log_copies()
     }
 
-    /// Whether the epoch has to end: a member is gone, is no longer needed, or does not store.
+    /// Whether the epoch must end: a member is gone or has restarted, a leaving one is no longer
+    /// needed, or a replica is stuck.
     fn must_seal(&self) -> bool {
         let members = &self.config.members;
         let is_writable = self.config.state == VolumeState::Writable;
         if is_writable && members.len() == 1 {
-            // The only member goes on with `RenewEpochs`.
+            // There is nobody to fail over to. When the only member returns, `RenewEpochs` resumes
+            // the volume.
             return false;
         }
         let is_gone = members.iter().any(|member| self.replica(*member).is_none());
@@ -104,8 +115,11 @@ impl VolumeView<'_> {
         is_gone || (is_moving && self.has_enough_replicas(members)) || self.is_stuck
     }
 
-    /// With whom the volume goes on. Every member of this epoch and of the last writable one has all
-    /// that is committed, unless an older state of its disk was put back while it was restarted.
+    /// The members of the sealed epoch. `None` while it is better to wait.
+    ///
+    /// Every member of this epoch and of the last writable one has all committed records, unless it
+    /// was restarted on an old copy of its disk. So members that kept running are preferred.
+    /// Failing those, restarted ones are used, once all have returned or the repair delay is over.
     fn survivors(&self) -> Option<Vec<Member>> {
         let mut known = self.config.members.clone();
         let last = self.config.last_writable.iter().flat_map(|last| &last.members);
@@ -129,7 +143,8 @@ impl VolumeView<'_> {
         (!survivors.is_empty()).then_some(survivors)
     }
 
-    /// A copy is made elsewhere for one that is leaving.
+    /// Starts a repair that adds a replica to a writable volume, because a member is leaving or the
+    /// replication was raised.
     fn move_replica(&self) -> Option<Next> {
         let ReplicaTarget::On(target) = self.room else { return None };
         let members = self.config.members.clone();
@@ -138,6 +153,8 @@ impl VolumeView<'_> {
         is_due.then_some((members, NextEpoch::Repair { target }))
     }
 
+    /// The step after a seal or a repair. It waits for every member's log position, and orders them
+    /// like Raft: by the epoch of the last record, then by length.
     fn repair_or_open(&self) -> Option<Next> {
         let now = &self.config.members;
         let tips: Option<Vec<LogTip>> = now.iter().map(|member| self.tip(*member)).collect();
@@ -172,7 +189,7 @@ impl VolumeView<'_> {
         Some((members, NextEpoch::Repair { target }))
     }
 
-    /// Copies on servers that are no members but could be.
+    /// The present replicas on servers that are not members, but could join.
     fn others(&self) -> impl Iterator<Item = Member> {
         let can_join = |(server, replica): &(&ServerId, &CopyView)| {
             let has_replica = replica.report.is_some_and(|report| report.run == replica.run);
@@ -185,7 +202,8 @@ impl VolumeView<'_> {
         others.map(|(server, replica)| Member { server: *server, run: replica.run })
     }
 
-    /// Whether the repair that was agreed on goes on: a copy that was there already comes first.
+    /// Whether the committed repair should continue. An existing replica that can catch up takes
+    /// precedence over a new one.
     fn is_under_repair(&self, joining: &[ServerId], longest: LogTip) -> bool {
         let VolumeState::Repairing { target } = self.config.state else { return false };
         let Some(replica) = self.copies.get(&target).filter(|replica| replica.is_present) else {
@@ -196,16 +214,21 @@ impl VolumeView<'_> {
         joining.contains(&target) || is_new
     }
 
-    /// Whether the volume is to be read whole before it has all its copies: nobody waits for an answer
-    /// of who was restarted, and where there is no room the copies may be missing for long.
+    /// Whether to open the volume before it has all its replicas, so that the writes that were in
+    /// flight become readable.
+    ///
+    /// Opening commits those writes, which normally waits for full replication. It need not wait if
+    /// all members have restarted, because then no client awaits an acknowledgement. It should not
+    /// wait if no server has capacity, because the replica may be missing for a long time.
     fn opens_under_replicated(&self, members: &[Member]) -> bool {
         let Some(last) = &self.config.last_writable else { return false };
         let kept_running = members.iter().any(|member| last.members.contains(member));
         last.epoch != self.config.epoch && (self.room == ReplicaTarget::Nowhere || !kept_running)
     }
 
-    /// Everything in the logs of these members is committed, once nobody who is left out can answer a
-    /// read: its lease is over, or it accepted an epoch that leaves it out.
+    /// Opens the volume, which commits everything in the logs of `members`. Returns `None` until
+    /// every excluded former member is fenced from serving reads: its lease has expired, or it has
+    /// accepted an epoch that excludes it.
     fn open(&self, members: Vec<Member>) -> Option<Next> {
         let mut readers = self.config.holders().map(|member| member.server);
         let is_fenced = |server: ServerId| {
@@ -234,7 +257,7 @@ mod tests {
         ServerId::from_u128(number)
     }
 
-    /// Two copies, on servers 1 and 2, and what the leader knows of servers 1 to 3.
+    /// Two replicas, on servers 1 and 2, and what the leader knows about servers 1 to 3.
     struct Cluster {
         state: ClusterState,
         copies: BTreeMap<ServerId, CopyView>,

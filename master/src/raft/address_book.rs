@@ -1,8 +1,8 @@
-//! Where the other masters are to be reached now, which the agreed membership may not say yet.
+//! The current addresses of the other masters, which the committed membership may not have yet.
 //!
-//! A master that moved says so itself, and what it says is used at once; the leader then has the
-//! move agreed on. Nothing rests on this being right: every message names the node it is for, and
-//! a node answers for itself only.
+//! A master that has moved announces its new address, which is used at once and later committed by
+//! the leader. Safety does not depend on it: every message names its recipient's node id, and a
+//! node rejects those for another.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,17 +11,16 @@ use parking_lot::RwLock;
 
 use super::type_config::NodeId;
 
-/// Addresses that are remembered: more masters than a cluster ever has.
+/// More than a cluster ever has masters.
 const MAX_ADDRESSES: usize = 100;
 
-/// The addresses; clones share them.
+/// Clones share the addresses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AddressBook {
     addresses: Arc<RwLock<BTreeMap<NodeId, ServerAddress>>>,
 }
 
 impl AddressBook {
-    /// A node said, or was found, to be there.
     pub(super) fn learn(&self, node: NodeId, address: ServerAddress) {
         let mut addresses = self.addresses.write();
         if addresses.len() < MAX_ADDRESSES || addresses.contains_key(&node) {
@@ -29,7 +28,7 @@ impl AddressBook {
         }
     }
 
-    /// Where a node was found last.
+    /// A node's last known address.
     pub(super) fn address(&self, node: NodeId) -> Option<ServerAddress> {
         let addresses = self.addresses.read();
         addresses.get(&node).cloned()

@@ -78,7 +78,7 @@ pub(super) fn missing(
     listed.filter(|address| !voters.contains(address) && !removed.contains(address)).collect()
 }
 
-/// The next step, as the member that says `me` sees it after the others said `answers`.
+/// The next step for the member `me`, given the other masters' `responses`.
 pub(super) fn plan(me: &Introduction, current: &Current, responses: &Responses) -> Plan {
     let voters: BTreeSet<NodeId> = current.membership.voter_ids().collect();
     if voters.len() >= me.peers.len() {
@@ -130,7 +130,7 @@ fn find_obstacle(me: &Introduction, current: &Current, listed: &[Listed]) -> Opt
     of_one.or(not_finalized.then_some(Obstacle::NotFinalized))
 }
 
-/// One entry of `--peers`, and what the master there said.
+/// One entry of `--peers`, and that master's response.
 struct Listed<'a> {
     peer: &'a Peer,
     address: String,

@@ -1,8 +1,8 @@
-//! How a node gets going: database, storage thread, core, first election.
+//! Starts a node: the database, the storage thread, the Raft core and the first election.
 //!
-//! A master without peers is its own quorum and leads at once, whether its directory is new or
-//! not: it stands for election instead of waiting for a timeout. Whoever leads a cluster without
-//! a name gives it one.
+//! A master without peers is its own quorum. It calls an election at once instead of waiting for a
+//! timeout, whether or not its directory is new. The leader of a cluster without an id gives it
+//! one.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -44,12 +44,12 @@ const ENTRIES_PER_REQUEST: u64 = 1_024;
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(20);
 /// Messages that may wait for the core.
 const CORE_QUEUE: u64 = 4_096;
-/// Pauses before a peer that is not there is called again.
+/// The pauses before an unreachable peer is called again.
 const BACKOFF: &str = "50ms 100ms ...500ms";
-/// A lone master leads within milliseconds of disk time; past this its disk does not answer.
+/// A single master is elected within a few syncs. After this long, its disk has stalled.
 const LEAD_LIMIT: Duration = Duration::from_secs(30);
 
-/// Opens the node of `config`; it takes part, but nobody has elected it yet.
+/// Opens the node. It takes part in Raft, but is not elected yet.
 pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
     let (database, contents, catalog) = open_files(&config.dir).await?;
     let timing = prepare_timing(&config, contents.voters()).await?;
@@ -170,7 +170,7 @@ async fn prepare_timing(config: &RaftConfig, voters: usize) -> Result<Timing, Ra
     if peers.is_empty() && voters <= 1 {
         return Ok(Timing::new(options, Duration::ZERO, Duration::ZERO));
     }
-    // Before it ended it may have promised a leader to elect no other for so long.
+    // Before it stopped, it may have promised a leader to vote for no other for this long.
     let promise = tokio::time::sleep(if voters > 1 { VOTE_DELAY } else { Duration::ZERO });
     let others: Vec<_> = peers.iter().filter(|peer| *peer != address).cloned().collect();
     let timing = Timing::measure(options, dir, &others).await;
@@ -213,7 +213,7 @@ pub(super) async fn lead_alone(raft: &Raft) -> Result<(), RaftStartError> {
     }
 }
 
-/// Whether the node is the only voter. Asks the core: metrics may not be out yet.
+/// Whether the node is the only voter. Asks the core, because the metrics may not be published yet.
 async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
     let id = raft.status.id;
     let is_alone = raft.core.with_raft_state(move |state| {
@@ -223,7 +223,7 @@ async fn is_alone(raft: &Raft) -> Result<bool, Fatal<TypeConfig>> {
     is_alone.await
 }
 
-/// Gives the cluster a name and its first feature level, if it has no name and may have one.
+/// Gives the cluster its id and its first feature level, if it has no id and may get one.
 pub(super) async fn name_cluster(raft: &Raft) -> Result<(), ProposeError> {
     if !raft.applied.is_named() && raft.naming.is_due() {
         // A member that supports only the initial level could not decode the command.
@@ -250,7 +250,7 @@ fn core_config(timing: Timing, options: MasterOptions) -> Result<Config, String>
     }
     let timeout_ms = milliseconds(timing.election_timeout);
     let snapshot_entries = u64::from(options.snapshot_entries.get());
-    // For followers that are only a little late.
+    // For followers that lag only a little.
     let entries_kept = snapshot_entries / 5;
     let config = Config {
         cluster_name: "dulse".to_owned(),

@@ -1,10 +1,11 @@
-//! The redb database `raft.redb`: what a node must not forget.
+//! The redb database `raft.redb`, which holds a node's vote, log and snapshot.
 //!
-//! Invariants: a change is durable when [`Database::commit`] returns; changes of one call are
-//! made all or not at all; the log has no holes. After a failed commit nothing is written any
-//! more, because what reached the disk is then unknown: the next start reads what did. That these
-//! hold over power cuts and failing disks with redb as it is, whose commit is one sync, is tested
-//! on a simulated one. Who calls when is the storage thread's business.
+//! Invariants: the changes of one [`Database::commit`] are atomic, and durable when it returns. The
+//! log has no holes. After a failed commit nothing more is written, because the state of the disk
+//! is unknown until the next start reads it.
+//!
+//! A redb commit takes one sync. Tests on a simulated disk check that the invariants survive power
+//! cuts and I/O errors. The storage thread orders the calls.
 
 use std::{
     collections::BTreeMap,
@@ -40,7 +41,7 @@ const CACHE_BYTES: usize = 8 << 20;
 
 /// Index to [`EntryJson`].
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// Everything of which there is one.
+/// The single values: header, vote, positions and snapshot.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 const HEADER: &str = "header";
 const VOTE: &str = "vote";
@@ -48,14 +49,14 @@ const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
 const SNAPSHOT: &str = "snapshot";
 
-/// An open database; while it is, no other process can open it.
+/// An open database. No other process can open it meanwhile.
 pub(super) struct Database {
     path: PathBuf,
     redb: redb::Database,
     pub(super) retries: Retries,
     node: NodeId,
     failed: bool,
-    /// How far the stored snapshot is.
+    /// The last entry that the stored snapshot includes.
     snapshot: Option<LogIdJson>,
 }
 
@@ -84,7 +85,7 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    /// How many masters have a vote, as far as this one had heard.
+    /// The number of voters in the latest stored membership.
     pub(super) fn voters(&self) -> usize {
         let of_entry = |entry: &Entry| match &entry.payload {
             EntryPayload::Membership(membership) => Some(membership.voter_ids().count()),
@@ -104,7 +105,7 @@ impl Contents {
 pub(super) enum DatabaseError {
     #[error(transparent)]
     Redb(#[from] redb::Error),
-    /// It holds something else than it should.
+    /// Its contents are invalid.
     #[error(transparent)]
     Format(#[from] FormatError),
     /// An earlier commit failed.
@@ -116,7 +117,8 @@ pub(super) enum DatabaseError {
 }
 
 impl Database {
-    /// Opens the database in `dir`, or makes directory and database. A new one gets a new node.
+    /// Opens the database in `dir`, and creates both if necessary. A new database gets a new node
+    /// id.
     pub(super) fn open(dir: &Path) -> Result<Self, RaftStartError> {
         let unwritable =
             |path: &Path, source| RaftStartError::Unwritable { path: path.into(), source };
@@ -127,7 +129,7 @@ impl Database {
         Self::open_on(backend, path)
     }
 
-    /// Opens the database on a file, or makes it if that is empty. `path` is where it lies.
+    /// Opens the database in `file`, or creates it if that is empty. `path` is for messages.
     pub(super) fn open_on(
         file: impl StorageBackend,
         path: PathBuf,
@@ -156,7 +158,7 @@ impl Database {
         self.node
     }
 
-    /// Reads everything; the first thing to do with an open database.
+    /// Reads everything. Call it first after opening.
     pub(super) fn load(&mut self) -> Result<Contents, RaftStartError> {
         let loaded = self.load_contents();
         let contents = loaded.map_err(|error| RaftStartError::NotOurs {
@@ -200,7 +202,7 @@ impl Database {
         Ok(snapshot.map(SnapshotJson::into_parts).transpose()?)
     }
 
-    /// Makes the changes in their order, durably. After an error every further call fails.
+    /// Applies the changes in order, durably. After an error, every further call fails.
     pub(super) fn commit(&mut self, changes: &[Change]) -> Result<(), DatabaseError> {
         if self.failed {
             return Err(DatabaseError::Failed);
@@ -222,7 +224,7 @@ impl Database {
         let write = self.redb.begin_write().map_err(redb::Error::from)?;
         for change in changes {
             if let Change::Snapshot(snapshot) = change {
-                // One that was being built while a later one was installed comes too late: the
+                // A snapshot that was being built while a later one was installed is dropped: the
                 // entries after it may be purged already.
                 if snapshot.last_applied < self.snapshot {
                     continue;
@@ -252,7 +254,7 @@ fn refused(path: &Path, error: redb::DatabaseError) -> RaftStartError {
     }
 }
 
-/// The header; none in a database without tables, which is one whose maker was interrupted.
+/// Reads the header. `None` if the database has no tables, because its creation was interrupted.
 fn read_header(redb: &redb::Database) -> Result<Option<HeaderJson>, String> {
     let read = redb.begin_read().map_err(|error| error.to_string())?;
     let tables = read.list_tables().map_err(|error| error.to_string())?;

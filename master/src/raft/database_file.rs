@@ -1,7 +1,7 @@
-//! The file beneath the database: its name made durable, its bytes read from the disk.
+//! Opens the database's file.
 //!
-//! Invariants: no name that leads to the file can be lost once it is open; what is read is what
-//! the disk has. What the file holds is the database's business.
+//! Invariants: once it is open, the directory entries that lead to it are durable, and reads return
+//! what is on the disk.
 
 use std::{
     fs::{File, OpenOptions},
@@ -12,19 +12,19 @@ use std::{
 use dulse_shared::disk::{fsync_dir, parent};
 use rustix::fs::{Advice, fadvise};
 
-/// Opens or makes the file. Its directory is there.
+/// Opens or creates the file. Its directory must exist.
 pub(super) fn open_file(path: &Path) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
-    // Whoever made them may have been killed before it made them durable.
+    // The process that created them may have been killed before it synced them.
     let dir = parent(path);
     fsync_dir(dir)?;
     match fsync_dir(parent(dir)) {
-        // Then somebody else made the directory there, before.
+        // Then somebody else created the directory, earlier.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         synced => synced?,
     }
-    // After a sync that failed the kernel takes for written what the disk lacks, and shows it to
-    // the next process: what is built on that is lost with it.
+    // After a failed sync, the kernel marks the pages as clean and shows them to the next process,
+    // although the disk lacks them. Drop them, or whatever builds on them would be lost too.
     file.sync_data()?;
     fadvise(&file, 0, None, Advice::DontNeed)?;
     Ok(file)

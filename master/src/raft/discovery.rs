@@ -1,7 +1,7 @@
-//! Discovery of the other masters: a new master asks its peers until a cluster is founded or takes it
-//! in; a member asks them now and then, so that one that moved is found again, and new ones are added.
+//! Discovers the other masters. A new master polls its peers until a cluster is founded or admits
+//! it. A member polls them periodically, to find masters that have moved and to add new ones.
 //!
-//! What to do is decided in [`super::founding`]; here it is asked and done.
+//! [`super::founding`] decides, and this file does the I/O.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use super::{
     sole_voter, timeline,
 };
 
-/// Being taken in may need a snapshot.
+/// Joining may include the transfer of a snapshot.
 const JOIN_LIMIT: Duration = Duration::from_secs(45);
 /// A learner that has the snapshot and still no vote after this long asks for it.
 const LEARNER_LIMIT: Duration = Duration::from_secs(4);
@@ -32,7 +32,6 @@ const SHORT_PAUSE: Duration = Duration::from_millis(500);
 /// Between two rounds of a member otherwise.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// One master's side of it.
 pub(super) struct Discovery {
     raft: Raft,
     clock: Clock,
@@ -40,12 +39,11 @@ pub(super) struct Discovery {
 }
 
 impl Discovery {
-    /// Of a node that has just been opened.
     pub(super) fn new(raft: Raft) -> Self {
         Self { raft, clock: Clock::default(), learner_since: None }
     }
 
-    /// Asks the others for as long as the node runs; returns why it must not go on.
+    /// Polls the other masters while the node runs. Returns the reason why it must stop.
     pub(super) async fn run(mut self) -> String {
         loop {
             let Ok(me) = self.raft.peers.introduction().await else {
@@ -124,8 +122,8 @@ impl Discovery {
         if has_leader && !expects_masters { PAUSE } else { SHORT_PAUSE }
     }
 
-    /// A learner is one for as long as it takes to get the log. If it still is one later, the
-    /// request that added it timed out, or the leader changed.
+    /// A master is a learner only until it has the log. If it still is one later, the request that
+    /// added it timed out, or the leader changed.
     async fn ask_for_vote(&mut self, me: &Introduction) {
         let now = self.clock.boot();
         if self.raft.status.membership().voter_ids().any(|voter| voter == me.node) {
@@ -140,7 +138,7 @@ impl Discovery {
         }
     }
 
-    /// The leader's part: has moves agreed on, and ends a change that was left half done.
+    /// On the leader: commits changed addresses, and completes an interrupted membership change.
     async fn update_members(&self, me: &Introduction, responses: &Responses) {
         let membership = self.raft.status.membership();
         for Introduction { node, address, .. } in responses.values().flatten().chain([me]) {
@@ -158,7 +156,7 @@ impl Discovery {
     }
 }
 
-/// Where another process has the id of this node, which a copy of its directory has.
+/// The address of another process with this node id, which must run on a copy of this directory.
 fn same_node<'a>(me: &Introduction, responses: &'a Responses) -> Option<&'a String> {
     let same = |introduction: &Introduction| {
         introduction.node == me.node && introduction.address != me.address
@@ -169,8 +167,8 @@ fn same_node<'a>(me: &Introduction, responses: &'a Responses) -> Option<&'a Stri
         .map(|(at, _)| at)
 }
 
-/// Whether another master of the same cluster, which knows the leader, does not count this one in; or
-/// of any cluster, if the one that this master founded got no name.
+/// Whether another master that knows a leader omits this one from the membership. It must be of the
+/// same cluster, unless this master's cluster has no id.
 fn is_expelled(me: &Introduction, responses: &Responses) -> bool {
     let MasterState::Member { cluster: ours, .. } = &me.state else {
         return false;

@@ -7,10 +7,10 @@ use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError,
 
 use super::type_config::TypeConfig;
 
-/// Why a master cannot take part. The text names the path and what to do.
+/// Why a master cannot start its node. The message names the path and the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
-    /// The directory cannot be made or written.
+    /// The directory cannot be created or written.
     #[error(
         "cannot use {path} for the master's state: {source}; \
          make it writable for this user, or choose another directory"
@@ -24,13 +24,13 @@ pub enum RaftStartError {
     /// Another process has the database open.
     #[error("{path} is in use by another dulse master: stop it, or choose another directory")]
     InUse { path: PathBuf },
-    /// A file of that name which no dulse master wrote, or a newer one, or a damaged one.
+    /// The file is not a master's database, is damaged, or was written by a newer version.
     #[error(
         "{path} is not a valid master database: {reason}; move it away if another program created \
          it or this master's first start was interrupted, otherwise restore it from a backup"
     )]
     NotOurs { path: PathBuf, reason: String },
-    /// The database was opened, but the node did not get going.
+    /// The database was opened, but the node did not start.
     #[error("cannot start the master from {path}: {reason}")]
     Failed { path: PathBuf, reason: String },
 }
@@ -41,11 +41,10 @@ pub enum ProposeError {
     /// Another master leads, or none; nothing was changed.
     #[error("this master is not the leader: {}", ask(.leader))]
     NotLeader {
-        /// Whom to ask instead.
+        /// The leader, if one is known.
         leader: Option<ServerAddress>,
     },
-    /// Leadership or the connection to the other masters was lost on the way: the change may
-    /// have been made or may still be made.
+    /// Leadership or the quorum was lost meanwhile. The change may be committed, now or later.
     #[error("the change may or may not have been made: {reason}")]
     Unknown { reason: String },
     /// Too many changes are under way; nothing was changed.

@@ -1,8 +1,8 @@
-//! How votes, log entries and snapshots are written: JSON, each with a version of its own.
+//! The formats of votes, log entries and snapshots: JSON, each with its own version.
 //!
-//! These shapes are what lies in `raft.redb` and, inside the bodies of [`super::rpc`], what goes
-//! over the wire. A reader refuses a version it does not know and ignores fields it does not
-//! know, so fields may be added and nothing else changed. Golden tests hold the exact bytes.
+//! They are stored in `raft.redb`, and sent in the bodies of [`super::rpc`]. A reader refuses an
+//! unknown version and ignores unknown fields, so the only compatible change is a new field. Golden
+//! tests pin the exact bytes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,17 +21,16 @@ use crate::cluster_state::{
     desired::{DesiredChange, DesiredState, Proposal, ReplicatedState},
 };
 
-/// The version that every shape but the snapshot has today.
+/// The current version of every format but the snapshot's.
 const VERSION: u32 = 1;
 
-/// Bytes that are not what this program writes.
+/// Data that cannot be encoded or decoded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FormatError {
-    /// Not the JSON that belongs there, or of a version that only a newer program knows.
+    /// Invalid JSON, or a version that only a newer release knows.
     #[error("invalid Raft data in {what}: {source}")]
     Json {
         what: &'static str,
-        /// What is wrong with it.
         #[source]
         source: serde_json::Error,
     },
@@ -40,13 +39,12 @@ pub(super) enum FormatError {
     Membership,
 }
 
-/// Encodes a shape of this module.
 pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, FormatError> {
     let what = "a value to be written";
     serde_json::to_vec(value).map_err(|source| FormatError::Json { what, source })
 }
 
-/// Decodes a shape of this module; `what` names it in the error.
+/// `what` names the value in the error.
 pub(super) fn decode<T: DeserializeOwned>(
     what: &'static str,
     bytes: &[u8],
@@ -81,7 +79,7 @@ fn supported_level<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Feature
     Ok(level)
 }
 
-/// What a database says about itself, written once when it is made.
+/// The database's header, written when it is created.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct HeaderJson {
     pub(super) version: Version,
@@ -103,13 +101,13 @@ pub(super) struct PositionJson {
     pub(super) at: Option<LogIdJson>,
 }
 
-/// For whom a node voted last.
+/// A node's latest vote.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct VoteJson {
     pub(super) version: Version,
     pub(super) term: u64,
     pub(super) node: NodeId,
-    /// A quorum voted for it: it leads.
+    /// A quorum has granted it, so that node leads.
     pub(super) leads: bool,
 }
 
@@ -131,11 +129,11 @@ pub(super) enum PayloadJson {
     Command(Command),
     /// Changes the desired state.
     Desired(DesiredChange),
-    /// Changes who the masters are.
+    /// Changes the Raft membership.
     Membership(MembershipJson),
 }
 
-/// Who the masters are.
+/// The Raft membership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct MembershipJson {
     /// The voters; two sets while changing from one to the other.

@@ -1,9 +1,9 @@
-//! What a new master that was given peers does next: found a cluster with them, take the place of
-//! the member that it was before it lost its directory, or wait. Pure.
+//! Decides the next step of an empty master that has peers: found a cluster with them, replace the
+//! member that it was before it lost its directory, or wait. Pure.
 //!
-//! A cluster is founded only when *all* peers answer that they are new and name the same peers. A
+//! A cluster is founded only when *all* peers respond that they are new and list the same peers. A
 //! majority is not enough: two of three masters that lost their directories would found a second
-//! cluster beside the one that the third remembers, and hand out its ids again.
+//! cluster beside the one that the third remembers, and allocate its ids again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,22 +14,22 @@ use super::{
     type_config::{NodeId, Peer},
 };
 
-/// What the others said, by the address they were asked at; none of one that did not answer.
+/// Each peer's introduction, by the address that was called. `None` if it did not respond.
 pub(super) type Responses = BTreeMap<String, Option<Introduction>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Step {
     /// Found a cluster of these.
     Found(BTreeMap<NodeId, ServerAddress>),
-    /// Ask this leader for the place of the member that has this master's address.
+    /// Ask this leader to replace the member that has this master's address.
     Join { leader: ServerAddress },
-    /// Ask again in a moment: the text says what goes on.
+    /// Poll again shortly. The message says what is awaited.
     Wait(String),
-    /// Ask again in a moment, though it takes what this text says.
+    /// Poll again shortly, but an operator must do what the message says.
     NeedsOperator(String),
 }
 
-/// The next step of a new master that says `me`, after its peers said `answers`.
+/// The next step of the new master `me`, given its peers' `responses`.
 pub(super) fn next_step(me: &Introduction, responses: &Responses) -> Step {
     let introduction: Vec<(&String, &Introduction)> = responses
         .iter()

@@ -1,7 +1,8 @@
-//! What masters say of themselves before, and beside, Raft: `POST /raft/hello` with an
-//! [`Introduction`] is answered by the other's; `POST /raft/join` asks the leader to be taken in.
+//! The messages that masters exchange outside Raft. `POST /raft/hello` exchanges an
+//! [`Introduction`], and `POST /raft/join` asks the leader for admission.
 //!
-//! Unlike Raft's own messages these are for whoever is at an address: that is what is asked.
+//! Unlike Raft's messages, these name no recipient, because their purpose is to learn who is at an
+//! address.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +17,9 @@ use super::{
     type_config::{NodeId, Peer},
 };
 
-/// `POST` an [`Introduction`], answered by one.
+/// `POST` an [`Introduction`]. Returns the receiver's.
 pub(super) const HELLO: &str = "/raft/hello";
-/// `POST` a [`JoinRequest`] to the leader, answered by a [`Joined`] once that is agreed on.
+/// `POST` a [`JoinRequest`] to the leader. Returns [`Joined`] once the change is committed.
 pub(super) const JOIN: &str = "/raft/join";
 
 /// Who a master is and what it knows.
@@ -28,7 +29,7 @@ pub(super) struct Introduction {
     pub(super) node: NodeId,
     /// Where others reach it.
     pub(super) address: Peer,
-    /// The masters it was told to found a cluster with, itself included; sorted.
+    /// Its `--peers`, including itself, sorted.
     pub(super) peers: Vec<Peer>,
     pub(super) state: MasterState,
     /// The highest level of its build. Builds below level 3 omit it.
@@ -52,7 +53,7 @@ pub(super) enum MasterState {
     New,
     /// It is, or was.
     Member {
-        /// The cluster, once it has a name.
+        /// `None` until the cluster has an id.
         cluster: Option<ClusterId>,
         members: BTreeMap<NodeId, Peer>,
         /// The leader, if one is known.

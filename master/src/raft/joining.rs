@@ -30,8 +30,8 @@ pub(super) struct Joining {
     applicant: Mutex<Option<(Introduction, BootTime)>>,
 }
 
-/// Decides on one round of answers, and takes the step if this master leads. Returns whether masters are
-/// still expected.
+/// Decides on one round of responses, and takes the step if this master leads. Returns whether
+/// masters are still expected.
 pub(super) async fn advance(raft: &Raft, me: &Introduction, responses: &Responses) -> bool {
     let current = Current {
         cluster: raft.applied.read(|state| state.cluster),

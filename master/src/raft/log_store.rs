@@ -1,9 +1,9 @@
-//! The log as Raft reads and writes it: a mirror in memory before the storage thread.
+//! The Raft log store: an in-memory mirror in front of the storage thread.
 //!
-//! The mirror holds every entry that is not purged (some thousands, see the snapshot policy), so
-//! that reading never touches the disk and an entry can be read as soon as it is appended. It
-//! runs ahead of the disk only by entries that nobody was told are durable; votes and truncations
-//! enter it once they are.
+//! The mirror holds every entry that is not purged, usually a few thousand. Reads therefore never
+//! touch the disk, and an entry is readable as soon as it is appended. The mirror is ahead of the
+//! disk only by entries that have not been reported as durable. Votes and truncations enter it
+//! after they are durable.
 
 use std::{
     collections::BTreeMap,

@@ -1,7 +1,6 @@
-//! How the leader changes who the masters are: one change at a time, each agreed on by the masters
-//! there were and those there will be.
+//! Changes the Raft membership on the leader: one change at a time, each by joint consensus.
 //!
-//! A master that comes in is a learner first, so that it has the log before its vote counts.
+//! A new master is a learner first, so that it has the log before its vote counts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,14 +30,13 @@ use crate::cluster_state::desired::DesiredChange;
 
 /// How long a request waits for a learner to catch up. One that needs longer asks for its vote itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(30);
-/// A change that is not agreed on by then lacks a quorum.
+/// A change that is not committed by then lacks a quorum.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);
 /// How long a change waits for another one, such as a step of automatic joining.
 const TURN_LIMIT: Duration = Duration::from_secs(3);
 
-/// The masters, as their leader changes them.
 pub(crate) struct Members {
-    /// Held while the masters change.
+    /// Held during a membership change.
     change: Mutex<()>,
     core: Core,
     proposals: Proposals,
@@ -52,8 +50,8 @@ impl Members {
         Self { change: Mutex::default(), core, proposals, status, peers }
     }
 
-    /// Takes in the new master at `address`. One that is a master already may be asked for once more,
-    /// because the answer was lost.
+    /// Adds the new master at `address`. Succeeds if it is already a voter, because a response may
+    /// have been lost.
     pub(crate) async fn add(&self, address: &ServerAddress) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
         if voter_at(&self.status.membership(), address).is_some() {
@@ -69,8 +67,8 @@ impl Members {
         Ok(())
     }
 
-    /// Takes the master at `address` out. If that is this one, another one leads afterwards, which
-    /// has to be asked.
+    /// Removes the master at `address`. If that is this one, it transfers leadership and fails, so
+    /// that the caller asks the new leader.
     pub(crate) async fn remove(&self, address: &ServerAddress) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
         let membership = self.status.membership();
@@ -119,8 +117,7 @@ impl Members {
         Err(Problem::new(Code::NotReady, message))
     }
 
-    /// Puts the new master `node` into the place of the member that had its address, and lost its
-    /// directory.
+    /// Replaces the member at `address`, which lost its directory, with the new `node`.
     pub(super) async fn replace(
         &self,
         node: NodeId,
@@ -133,7 +130,7 @@ impl Members {
             return Ok(());
         }
         let Some(old) = old else {
-            // A learner alone is one whose addition nobody ended.
+            // A learner that replaces nobody is left from an unfinished addition.
             if !membership.learner_ids().any(|learner| learner == node) {
                 return Err(not_a_member(&membership, address));
             }
@@ -214,7 +211,7 @@ impl Members {
         Ok(())
     }
 
-    /// Has it agreed on that a member moved.
+    /// Commits a member's new address.
     pub(super) async fn move_to(
         &self,
         node: NodeId,
@@ -227,14 +224,14 @@ impl Members {
         Ok(())
     }
 
-    /// Ends a change that a leader left half done.
+    /// Completes a joint membership that a previous leader left.
     pub(super) async fn finish_change(&self) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
         self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await
     }
 
-    /// Makes another master lead if this one does: `successor`, or the one that has most of the
-    /// log. Whether one is known to.
+    /// If this master leads, transfers leadership to `successor`, or else to the voter with the
+    /// longest log. Returns whether that one is known to lead.
     pub(super) async fn hand_over(&self, successor: Option<NodeId>) -> bool {
         let Some(successor) = self.successor(successor) else {
             return false;
@@ -254,7 +251,8 @@ impl Members {
         taken_over
     }
 
-    /// The other voter that has most of the log, or `wanted`, if this node leads.
+    /// `wanted`, or else the other voter with the longest log, if it is responsive and this node
+    /// leads.
     fn successor(&self, wanted: Option<NodeId>) -> Option<NodeId> {
         self.status.confirmed_term()?;
         let membership = self.status.membership();
@@ -264,7 +262,7 @@ impl Members {
         others.max_by_key(|voter| self.status.replicated(*voter))
     }
 
-    /// Held while the masters change: a second change waits briefly, and is then refused.
+    /// Serializes membership changes. A second one waits briefly, and is then refused.
     async fn begin_change(&self) -> Result<MutexGuard<'_, ()>, Problem> {
         let change =
             tokio::time::timeout(TURN_LIMIT, self.change.lock()).await.map_err(|_| busy())?;
@@ -278,7 +276,7 @@ impl Members {
         ProposeError::NotLeader { leader: self.status.leadership().leader }
     }
 
-    /// The node at `address`, if it is in no cluster, or was about to be taken into this one.
+    /// The node at `address`, if it is in no cluster or was being added to this one.
     async fn new_master_at(&self, address: &ServerAddress) -> Result<NodeId, Problem> {
         let me = self.peers.introduction().await?;
         let there = self.peers.ask(address, &me).await.map_err(|_| {
@@ -294,7 +292,7 @@ impl Members {
         }
         let is_voter = || self.status.membership().voter_ids().any(|voter| voter == there.node);
         match there.state {
-            // One that was about to be taken in knows this cluster already.
+            // A master that was being added already knows this cluster.
             MasterState::Member { cluster, .. }
                 if cluster.is_none()
                     || cluster != self.status.applied.read(|state| state.cluster)
@@ -311,8 +309,8 @@ impl Members {
         }
     }
 
-    /// Refuses a change after which those that answer would be no majority: nothing could be agreed
-    /// on any more, not even another change. Who comes in answered a moment ago.
+    /// Refuses a change after which the responsive voters would not be a majority: nothing could be
+    /// committed any more, not even another change. The nodes in `more` have just responded.
     fn require_quorum(&self, more: &[NodeId], fewer: &[NodeId]) -> Result<(), Problem> {
         let membership = self.status.membership();
         let mut voters: BTreeSet<NodeId> =
@@ -343,7 +341,7 @@ impl Members {
         if !replaced.is_empty() {
             self.change(ChangeMembers::RemoveNodes(replaced)).await?;
         }
-        // What the library counts as caught up may be thousands of entries late.
+        // openraft regards a learner as caught up while it may still lag by thousands of entries.
         let caught_up = async {
             let added = self.core.add_learner(node, peer, false).await?.log_id.index;
             Ok(self.await_position(node, added).await)
@@ -363,7 +361,7 @@ impl Members {
                 return Err(Problem::new(Code::NotReady, message));
             }
         };
-        // Left in, it would only be sent a log that nobody needs there.
+        // Otherwise the leader would keep sending it a log that nobody needs.
         let _ = self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await;
         Err(error)
     }
@@ -411,7 +409,7 @@ fn busy() -> Problem {
     Problem::new(Code::Overloaded, message)
 }
 
-/// Who answers there says it is somewhere else, or is not the one that asked.
+/// The master at `address` advertises another address, or is not the one that asked.
 fn another_there(address: &ServerAddress) -> Problem {
     let message = format!(
         "the master at {address} has an unexpected node ID: check that each master has a unique \

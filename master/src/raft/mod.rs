@@ -1,7 +1,7 @@
-//! How the masters agree: a replicated log on disk, elections, and the handle to both.
+//! Consensus among the masters: the replicated log on disk, elections and membership.
 //!
-//! [`Raft`] is all that the rest of the master sees. No type of the consensus library leaves this
-//! directory, and what lies on disk is in formats of our own ([`format`]), each with a version.
+//! The rest of the master sees only [`Raft`]. No type of the consensus library leaves this
+//! directory, and the stored formats are our own ([`format`]), each with a version.
 
 mod address_book;
 mod admission;

@@ -14,7 +14,7 @@ use crate::finding::{Finding, Verdict};
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 /// A follower is stalled if it lacks an entry that the leader had this many rounds ago.
 const STALL_ROUNDS: usize = 3;
-/// A master answers from memory.
+/// A master responds from memory.
 const REPORT_LIMIT: Duration = Duration::from_secs(2);
 
 /// What a master reports about its catalog and its disk.

@@ -1,7 +1,8 @@
-//! When a new cluster gets its id: not while volume servers report that belong to another one, whose
-//! masters must have lost their directories. That cluster is then recovered, or they are sent away.
+//! Decides when a new cluster gets its id.
 //!
-//! The masters have a leader before, which names the cluster; without a name nothing is assigned.
+//! It gets none while volume servers of another cluster report to it, because that cluster's
+//! masters must have lost their directories. The operator then recovers that cluster, or points the
+//! servers elsewhere. The masters elect a leader meanwhile, but nothing is assigned without an id.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,33 +18,34 @@ use parking_lot::Mutex;
 
 use crate::config::VolumesBeside;
 
-/// They report twice a second: one that fell silent was stopped, or has found its own masters.
+/// Servers report twice a second. One that is silent for this long has stopped, or has found its
+/// own masters.
 const REMEMBER_HEARD: Duration = Duration::from_secs(10);
-/// Volume servers of other clusters that are remembered: one would do, and all are named.
+/// Servers of other clusters that are remembered. One would suffice, but the message lists them
+/// all.
 const MAX_HEARD: usize = 32;
-/// Masters with peers name no cluster before volume servers, which report each half second and try
-/// every tenth of one when they cannot, had the time to say that they belong to one.
+/// Masters with peers wait this long before they name a cluster, so that volume servers can report
+/// an existing one. Servers report twice a second, and retry every 100 ms.
 const LISTEN_FIRST: Duration = Duration::from_millis(1_500);
 
-/// What a master without a named cluster knows of the clusters of volume servers.
+/// What a master without a cluster id knows about the volume servers' clusters.
 #[derive(Debug)]
 pub(crate) struct Naming {
     dir: PathBuf,
     beside: Option<VolumesBeside>,
-    /// Since when reports could come, if that matters.
+    /// When this master began to receive reports, if it has peers.
     listens_since: Option<BootTime>,
     /// The cluster of each volume server, and when it reported.
     heard: Mutex<BTreeMap<String, (ClusterId, BootTime)>>,
 }
 
 impl Naming {
-    /// Of a master that keeps its state in `dir`, beside these volumes.
     pub(super) fn new(dir: PathBuf, beside: Option<VolumesBeside>, has_peers: bool) -> Self {
         let listens_since = has_peers.then(|| Clock::default().boot());
         Self { dir, beside, listens_since, heard: Mutex::default() }
     }
 
-    /// A volume server reported that belongs to `cluster`.
+    /// Notes that a volume server of `cluster` has reported.
     pub(crate) fn hear_cluster(&self, server: &str, cluster: ClusterId) {
         let now = Clock::default().boot();
         let mut heard = self.heard.lock();
@@ -53,7 +55,7 @@ impl Naming {
         }
     }
 
-    /// Whether a new cluster may be named now. The log hears why it may not.
+    /// Whether a new cluster may get its id now. Logs a lost cluster that prevents it.
     pub(super) fn is_due(&self) -> bool {
         let now = Clock::default().boot();
         if let Some(lost) = self.lost_cluster() {
@@ -63,7 +65,8 @@ impl Naming {
         self.listens_since.is_none_or(|since| now.since(since) >= LISTEN_FIRST)
     }
 
-    /// That volume servers belong to a cluster which these masters do not know, and what to do.
+    /// A message with the remedy, if volume servers belong to a cluster that these masters do not
+    /// know.
     pub(super) fn lost_cluster(&self) -> Option<String> {
         let now = Clock::default().boot();
         let heard = self.heard.lock();

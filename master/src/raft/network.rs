@@ -1,7 +1,7 @@
-//! Calls to the other masters, as Raft asks for them.
+//! Sends Raft's requests to the other masters.
 //!
-//! Connections are kept by the shared HTTP client. An append's deadline grows with its size. Failures are
-//! told apart as Raft needs it: unreachable (it then backs off), too slow, or broken.
+//! The shared HTTP client pools the connections. An append's deadline grows with its size. Failures
+//! are classified as Raft needs them: unreachable, which makes it back off, timed out, or broken.
 
 use std::{future::Future, time::Duration};
 
@@ -40,7 +40,7 @@ type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 /// Between two offers of a snapshot to a follower that is still receiving the catalog.
 const OFFER_PAUSE: Duration = Duration::from_millis(200);
 
-/// Makes the connections of one node.
+/// Creates the connections of one node.
 #[derive(Clone)]
 pub(super) struct Network {
     pub(super) from: NodeId,
@@ -62,7 +62,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(super) struct Connection {
     network: Network,
     to: NodeId,
-    /// Where the membership has it.
+    /// Its address in the membership.
     member_address: ServerAddress,
 }
 
@@ -110,7 +110,7 @@ impl Connection {
     }
 
     fn classify(&self, error: PeerError, action: RPCTypes, timeout: Duration) -> RpcError {
-        // It does not pass by itself.
+        // Retries will not fix this.
         if matches!(
             error,
             PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. }
@@ -130,7 +130,7 @@ impl Connection {
                 RPCError::Network(NetworkError::new(&error))
             }
             PeerError::Unreadable { .. } => RPCError::Network(NetworkError::new(&error)),
-            // A peer that refuses is stopping, or is not the node it is taken for.
+            // A peer that refuses is stopping, or is another node than expected.
             _ => RPCError::Unreachable(Unreachable::new(&error)),
         }
     }

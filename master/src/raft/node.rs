@@ -1,4 +1,4 @@
-//! One master's node: its parts, its start and its end.
+//! One master's Raft node: its parts, its start and its shutdown.
 
 use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
@@ -41,21 +41,20 @@ use crate::{
 /// How often an unnamed cluster is checked for whether it may be named.
 const NAMING_PAUSE: Duration = Duration::from_millis(200);
 
-/// The node's metrics change several times per log entry, and each look at them wakes a thread.
+/// The node's metrics change several times per log entry, and each check wakes a thread.
 const WATCH_PAUSE: Duration = Duration::from_millis(20);
 
 /// Where a master keeps its state and who the masters are.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftConfig {
-    /// The directory of its database; made if it is not there.
+    /// The database's directory. It is created if it is missing.
     pub(crate) dir: PathBuf,
     /// This master, as the others reach it.
     pub(crate) address: ServerAddress,
-    /// All masters, this one included; empty for a master by itself.
+    /// All masters, including this one. Empty for a single master.
     pub(crate) peers: Vec<ServerAddress>,
-    /// How it calls them.
     pub(crate) client: PeerClient,
-    /// What lies beside it already.
+    /// The volumes in the same process.
     pub(crate) beside: Option<VolumesBeside>,
     pub(crate) options: MasterOptions,
 }
@@ -64,17 +63,16 @@ pub(crate) struct RaftConfig {
 #[derive(Clone)]
 pub(crate) struct Raft(pub(super) Arc<Node>);
 
-/// What a node is made of.
 pub(crate) struct Node {
     /// Who leads, and who the masters are.
     pub(crate) status: Arc<Status>,
-    /// The state that was agreed on.
+    /// The applied state.
     pub(crate) applied: Applied,
-    /// Rows that were agreed on.
+    /// The applied rows of the catalog.
     pub(crate) catalog: Catalog,
     pub(crate) proposals: Proposals,
     pub(crate) members: Members,
-    /// Says when a new cluster gets its name.
+    /// Decides when a new cluster gets its id.
     pub(crate) naming: Naming,
     pub(super) joining: Joining,
     pub(super) sole_voter: SoleVoterGuard,
@@ -87,11 +85,11 @@ pub(crate) struct Node {
     pub(super) resync: Resync,
     pub(super) observations: Mutex<Observations>,
     pub(super) counters: Counters,
-    /// What keeps the masters from founding a cluster, or this one from being taken in.
+    /// What prevents the founding of a cluster, or this master's admission.
     pub(super) obstacle: Mutex<Option<String>>,
     /// The volume servers that a survivor's recovery waits for.
     pub(super) recovery_obstacle: Mutex<Option<String>>,
-    /// [`Raft::stop`] was called: that the node ends is no failure.
+    /// [`Raft::stop`] was called, so the node's end is no failure.
     pub(super) stopping: CancellationToken,
 }
 
@@ -104,9 +102,9 @@ impl Deref for Raft {
 }
 
 impl Raft {
-    /// Opens or makes the database and starts the node. By itself it leads the cluster before this
-    /// returns, which takes milliseconds; with peers it has to find them first. A failure of the
-    /// node later on stops `tasks`. A full disk is no failure: the node waits for space.
+    /// Opens or creates the database, and starts the node. A single master leads before this
+    /// returns, within milliseconds. One with peers must find them first. A later failure of the
+    /// node stops `tasks`. A full disk is no failure: the node waits for space.
     pub(crate) async fn start(config: RaftConfig, tasks: &Tasks) -> Result<Self, RaftStartError> {
         let (is_lone, scrub_interval) = (config.peers.is_empty(), config.options.scrub_interval);
         let raft = bootstrap::open(config).await?;
@@ -126,12 +124,13 @@ impl Raft {
         routes::routes(self.clone())
     }
 
-    /// Makes sure that this master leads still, and has applied all that anybody was told of.
+    /// Confirms that this master still leads and has applied every acknowledged entry, for a
+    /// linearizable read.
     pub(crate) async fn confirm_leadership(&self) -> Result<(), ProposeError> {
         if self.status.is_elected() && self.status.leads_nobody() {
             return Ok(());
         }
-        // Others are asked if they have not answered for that long.
+        // The followers are contacted only if no quorum has responded within the lease.
         let heard_lately = LinearizerOption::new(Some(LEASE), true);
         Box::pin(self.core.ensure_linearizable(heard_lately)).await?;
         Ok(())
@@ -142,18 +141,18 @@ impl Raft {
         self.peers.probe_all().await
     }
 
-    /// The threads on which the node runs, and its port should.
+    /// Raft's threads, which should also serve the cluster port.
     pub(crate) fn runtime(&self) -> &Handle {
         self.runtime.handle()
     }
 
-    /// Hands leadership to another master, if this one leads and there is one. Whoever is about to
-    /// stop does this first, while the others still reach it.
+    /// Transfers leadership, if this master leads and has a successor. Call it before stopping,
+    /// while the others can still reach this master.
     pub(crate) async fn leave(&self) {
         self.members.hand_over(None).await;
     }
 
-    /// Leaves, ends the node and closes the database. Later calls fail.
+    /// Transfers leadership, shuts the node down and closes the database. Later calls fail.
     pub(crate) async fn stop(&self) {
         self.stopping.cancel();
         self.leave().await;
@@ -248,7 +247,6 @@ impl Raft {
         }
     }
 
-    /// Takes note of what keeps the masters from coming together, if something does.
     pub(super) fn note_obstacle(&self, obstacle: Option<String>) {
         *self.obstacle.lock() = obstacle;
     }
@@ -257,8 +255,8 @@ impl Raft {
         *self.recovery_obstacle.lock() = obstacle;
     }
 
-    /// What keeps this master from taking part, or the masters from coming together or naming their
-    /// cluster, as far as this one knows.
+    /// What prevents this master from taking part, or the masters from founding their cluster, if
+    /// this one knows.
     pub(crate) fn obstacle(&self) -> Option<String> {
         if self.status.leader().is_none()
             && let Some(full) = monitor::full_disks(self)

@@ -1,4 +1,4 @@
-//! The other masters: where they are, and what they say of themselves.
+//! Exchanges introductions with the other masters, and learns their addresses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +26,6 @@ use super::{
     type_config::{Core, Peer},
 };
 
-/// An answer that takes longer is none.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(2);
 /// A status page waits for the probes.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
@@ -41,7 +40,6 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    /// What this master says of itself.
     pub(super) async fn introduction(&self) -> Result<Introduction, ProposeError> {
         // One that has heard a leader but still waits for its first snapshot is new, and may join again.
         let is_member = self.core.with_raft_state(|state| {
@@ -79,7 +77,7 @@ impl Peers {
         peers
     }
 
-    /// Asks whoever is at `address` who it is, telling it who asks.
+    /// Exchanges introductions with the master at `address`.
     pub(super) async fn ask(
         &self,
         address: &ServerAddress,
@@ -88,7 +86,8 @@ impl Peers {
         self.client.post(&address.cluster(), HELLO, me, RESPONSE_LIMIT).await
     }
 
-    /// Asks the given masters and the members, where they were last and where they should be.
+    /// Exchanges introductions with all listed masters and members, at their committed and their
+    /// last known addresses.
     pub(super) async fn ask_all(&self, me: &Introduction) -> Responses {
         let mut addresses: BTreeSet<String> = self.given.iter().map(ToString::to_string).collect();
         let membership = self.status.membership();

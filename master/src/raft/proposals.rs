@@ -1,4 +1,4 @@
-//! Commands on their way into the log: how many at a time, how large, and for how long.
+//! Proposes commands, with limits on their number, their size and their duration.
 
 use std::time::Duration;
 
@@ -7,14 +7,13 @@ use tokio::sync::Semaphore;
 use super::{error::ProposeError, type_config::Core};
 use crate::cluster_state::{Outcome, desired::Proposal};
 
-/// Commands under way at a time; each holds its place in memory until it is applied.
+/// Concurrent proposals. Each stays in memory until it is applied.
 const MAX_PROPOSALS: usize = 1_024;
 /// The largest command, as JSON.
 const MAX_COMMAND_BYTES: usize = 512 << 10;
-/// A command that is not committed by then lacks a quorum; its caller has better things to do.
+/// A command that is not committed by then lacks a quorum.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// What one node proposes.
 pub(crate) struct Proposals {
     core: Core,
     places: Semaphore,
@@ -25,8 +24,8 @@ impl Proposals {
         Self { core, places: Semaphore::new(MAX_PROPOSALS) }
     }
 
-    /// Commits and applies `command` and tells what it did. Only the leader can; a refusal by the
-    /// state is an outcome, not an error.
+    /// Commits and applies `command`, and returns its outcome. Fails unless this master leads. A
+    /// refusal by the state machine is an outcome, not an error.
     pub(crate) async fn propose(
         &self,
         command: impl Into<Proposal>,

@@ -1,7 +1,7 @@
 //! The routes under `/raft/` on the cluster port, by which the other masters reach this node.
 //!
-//! A handler decodes, checks that the caller means this very node, and asks the core; it decides
-//! nothing. Bodies are bounded before they are read.
+//! A handler decodes the request, checks that it is addressed to this node, and passes it to the
+//! core. Bodies are bounded before they are read.
 
 use axum::{
     Json, Router,
@@ -42,17 +42,16 @@ use crate::cluster_state::desired::ReplicatedState;
 
 /// Votes and the like: a few hundred bytes.
 const MAX_SMALL_BYTES: usize = 64 << 10;
-/// Entries: as many as are sent at once, each as large as it may be, and what JSON adds.
+/// The most entries of one append, each of the largest size, plus JSON overhead.
 const MAX_APPEND_BYTES: usize = 48 << 20;
 /// A snapshot: about half a million volumes. It is decoded in memory.
 const MAX_SNAPSHOT_BYTES: usize = 256 << 20;
 
-/// More elections than a master that was away can have missed.
+/// More elections than an absent master can have missed.
 const MAX_LEAP: u64 = 1 << 32;
 
 type JsonResult<T> = Result<Json<T>, Problem>;
 
-/// The routes of a node.
 pub(super) fn routes(raft: Raft) -> Router {
     Router::new()
         .route(rpc::VOTE, post(vote))
@@ -111,7 +110,8 @@ fn require_participation(raft: &Raft) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Terms rise by one an election. After the highest there is none: nobody could lead ever again.
+/// Refuses a term that is implausibly far ahead. Terms rise by one per election, and after the
+/// highest no leader could ever be elected.
 fn check_term(raft: &Raft, vote: &Vote) -> Result<(), Problem> {
     let (term, known) = (vote.leader_id.term, raft.status.leadership().term);
     if term <= known.saturating_add(MAX_LEAP) {
@@ -214,7 +214,7 @@ async fn transfer_leader(
     raft.core.handle_transfer_leader(request(&raft, &body)?).await.map(Json).map_err(fatal)
 }
 
-/// For whoever is here: that is what is asked.
+/// Not addressed to a node, because the caller wants to learn who is here.
 async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introduction>, Problem> {
     let other: Introduction = decode("a discovery request", &body).map_err(unreadable)?;
     let me = raft.peers.introduction().await?;

@@ -1,8 +1,8 @@
-//! What masters say to each other: the JSON bodies of `POST /raft/...` on the cluster port.
+//! The JSON bodies of `POST /raft/...` on the cluster port.
 //!
-//! Each request names the node it is from and the node it is for, because an address can be taken
-//! over by a node that has forgotten everything its predecessor promised. What is inside is as the
-//! consensus library writes it; a test tells if a release of it writes something else.
+//! Each request names its sender and its recipient, because a node that has forgotten all of its
+//! predecessor's promises can take over an address. The payload is in the consensus library's own
+//! format, and a test fails if a release of the library changes it.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::{
 /// Entries, or a heartbeat.
 pub(super) const APPEND: &str = "/raft/append";
 pub(super) const VOTE: &str = "/raft/vote";
-/// The same; asks how a vote would end, and changes nothing.
+/// Asks how a vote would end, and changes nothing.
 pub(super) const PRE_VOTE: &str = "/raft/pre-vote";
 /// `POST` a [`SnapshotRequest`].
 pub(super) const SNAPSHOT: &str = "/raft/snapshot";

@@ -1,14 +1,14 @@
-//! Threads of Raft's own: its core, its calls and the port by which the others reach it run on
-//! them, so that no upload and no report of 100,000 volumes delays a heartbeat.
+//! Raft's own threads. They run its core, its requests and the cluster port, so that neither an
+//! upload nor a report of 100,000 volumes delays a heartbeat.
 
 use std::io;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// One for the core, one for what encodes and decodes large messages meanwhile.
+/// One for the core, and one to encode and decode large messages meanwhile.
 const THREADS: usize = 2;
 
-/// The threads; they end when this is dropped. What still runs on them is dropped with them.
+/// Dropping it ends the threads, and drops their tasks.
 #[derive(Debug)]
 pub(super) struct RaftRuntime {
     /// Taken when this is dropped, and only then.
@@ -23,7 +23,6 @@ impl RaftRuntime {
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 
-    /// Where to run something.
     pub(super) fn handle(&self) -> &Handle {
         &self.handle
     }
@@ -32,7 +31,8 @@ impl RaftRuntime {
 impl Drop for RaftRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // The last clone of a node may go in a task of another runtime, which must not block.
+            // The last clone of a node may be dropped in a task of another runtime, which must not
+            // block.
             runtime.shutdown_background();
         }
     }

@@ -70,7 +70,7 @@ impl SoleVoterGuard {
     }
 }
 
-/// Checks one round of answers, and calls the first election once they allow it.
+/// Checks one round of responses, and calls the first election once they allow it.
 pub(super) async fn check_responses(raft: &Raft, responses: &Responses) {
     let guard = &raft.sole_voter;
     for introduction in responses.values().flatten() {
@@ -120,8 +120,8 @@ pub(super) async fn check_introduction(raft: &Raft, other: &Introduction) {
     }
 }
 
-/// The log index of the membership, if it has this master as the only voter. Asks the core, because its
-/// metrics may be older than the answer that they are compared with.
+/// The log index of the membership, if it has this master as the only voter. Asks the core, because
+/// the metrics may be older than the response that they are compared with.
 async fn sole_voter_since(raft: &Raft) -> Option<u64> {
     let id = raft.status.id;
     let since = raft.core.with_raft_state(move |state| {
@@ -132,7 +132,7 @@ async fn sole_voter_since(raft: &Raft) -> Option<u64> {
     since.await.ok().flatten()
 }
 
-/// Says so if the peers that neither respond nor are known to be down could be a quorum.
+/// A message, if the peers that neither respond nor are known to be down could be a quorum.
 async fn hidden_quorum(raft: &Raft, responses: &Responses) -> Option<String> {
     // Removals are not recorded yet, so the silent peers may have been removed long ago.
     if raft.applied.feature_level() < FeatureLevel::CONVERGENCE {

@@ -1,9 +1,8 @@
-//! Applies committed entries to the cluster's state, and takes and installs snapshots of it.
+//! Applies committed entries to the replicated state, and builds and installs its snapshots.
 //!
-//! The state lives in memory and is made anew at start from the last snapshot and the log after
-//! it. Entries are applied one by one in log order, each before its proposer hears of it.
-//! Readers hold the lock only as long as they look. The catalog has files of its own: a snapshot says how
-//! far they are at least.
+//! The state is in memory, and is rebuilt at start from the last snapshot and the log after it.
+//! Entries are applied one at a time in log order, each before its proposer gets the outcome. The
+//! catalog has its own file, and a snapshot records the entry that this file must at least include.
 
 use std::{
     io,
@@ -39,15 +38,15 @@ use crate::{
 
 type Snapshot = alias::SnapshotOf<TypeConfig, ReplicatedState>;
 
-/// The state and how far it is; clones share it.
+/// The applied state and its log position. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Applied {
     inner: Arc<RwLock<Inner>>,
     /// The index of the last applied entry, 0 before the first.
     index: watch::Sender<u64>,
-    /// Whether the cluster has a name: asked with every assign, without the lock.
+    /// Whether the cluster has an id. Every assignment checks it, so it needs no lock.
     is_named: Arc<AtomicBool>,
-    /// Whether a survivor has yet to catch up from the volume servers. Asked as often.
+    /// Whether a survivor has yet to catch up from the volume servers. Checked as often.
     is_recovering: Arc<AtomicBool>,
 }
 
@@ -68,7 +67,7 @@ impl Applied {
         Self { inner: Arc::new(RwLock::new(inner)), index, is_named, is_recovering }
     }
 
-    /// Looks at the state; `read` must be quick, nothing is applied meanwhile.
+    /// Runs `read` on the state. It must be quick, because nothing is applied meanwhile.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&ClusterState) -> R) -> R {
         let inner = self.inner.read();
         read(&inner.state.cluster)
@@ -88,7 +87,7 @@ impl Applied {
         self.inner.read().membership.clone()
     }
 
-    /// Whether the cluster has a name.
+    /// Whether the cluster has an id.
     pub(super) fn is_named(&self) -> bool {
         self.is_named.load(Ordering::Acquire)
     }
@@ -102,8 +101,8 @@ impl Applied {
         *self.index.borrow()
     }
 
-    /// Waits until more than the entries up to `seen` are applied; the new index. On a node that
-    /// has ended it waits for ever.
+    /// Waits until the applied index exceeds `seen`, and returns it. On a stopped node it waits
+    /// forever.
     pub(crate) async fn after(&self, seen: u64) -> u64 {
         let mut index = self.index.subscribe();
         let grown = index.wait_for(|index| *index > seen).await;
@@ -111,7 +110,7 @@ impl Applied {
         grown.map_or(seen, |index| *index)
     }
 
-    /// The catalog has an entry: nothing else has changed, and nobody has to look.
+    /// Records a catalog entry. It changes nothing else, so no subscriber is woken.
     fn note_catalog(&self, log_id: LogId, changed_last: u64) {
         let mut inner = self.inner.write();
         inner.last = Some(log_id);
@@ -270,7 +269,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let (meta, mut snapshot) = self.applied.snapshot();
-        // The log that it was made from may go afterwards.
+        // The log entries before the snapshot may be purged afterwards.
         let flushed = flush(&self.catalog, &self.storage).await?;
         // A transfer may have begun during the flush.
         let Some(flushed) = flushed.filter(|_| !self.retention.is_held()) else {

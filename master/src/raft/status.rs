@@ -1,9 +1,11 @@
-//! What a node knows of its cluster: who leads, and who the masters are.
+//! A node's view of the leadership and the membership.
 //!
 //! Invariant: [`Leadership::is_leader`] holds only while a quorum has confirmed this leader within
-//! its election timeout, everything committed before its term is applied here, and the
-//! cluster has a name: before, it may turn out to be one that goes on far above its first ids. It is
-//! about freshness; that nothing is granted twice rests on committed commands alone.
+//! its election timeout, it has applied all entries of earlier terms, and the cluster has an id.
+//! Before it has one, a recovery may still move its ids far ahead.
+//!
+//! This only keeps a leader's decisions fresh. That nothing is granted twice rests on committed
+//! commands alone.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -26,9 +28,9 @@ use crate::storage::full_disk::FullDisk;
 /// Who leads, as far as this master knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// This master leads, a quorum confirmed it within the election timeout (a master by itself is
-    /// its own quorum), it has applied everything its predecessors committed, the cluster has a
-    /// name, and no recovery from a survivor is pending.
+    /// This master leads, a quorum confirmed it within the election timeout (a single master is its
+    /// own quorum), it has applied everything that its predecessors committed, the cluster has an
+    /// id, and no recovery from a survivor is pending.
     pub is_leader: bool,
     /// The current term; each has at most one leader.
     pub term: u64,
@@ -51,7 +53,7 @@ pub(crate) struct Status {
     pub(super) applied: Applied,
     pub(super) timing: Timing,
     pub(super) metrics: WatchReceiverOf<TypeConfig, Metrics>,
-    /// When the leader was heard last.
+    /// When the last message from a leader arrived.
     pub(super) heard_leader: Mutex<Option<BootTime>>,
     pub(super) full_disk: FullDisk,
     /// The last leader whose entries were refused because the disk is full. The core may not know of it.
@@ -68,13 +70,13 @@ impl Status {
         Leadership { is_leader: self.is_confirmed(&metrics), term, leader }
     }
 
-    /// Where another master is to be reached.
     pub(super) fn address_of(&self, node: NodeId) -> Option<ServerAddress> {
         let member_address = || Some(self.membership().get_node(&node)?.address.clone());
         self.address_book.address(node).or_else(member_address)
     }
 
-    /// The node that leads. A leader that nobody confirms may have a successor.
+    /// The current leader. One that is unconfirmed or silent does not count, because it may have a
+    /// successor.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let metrics = self.metrics.borrow_watched();
         if let Some(leader) = self.newer_leader(&metrics) {
@@ -96,7 +98,7 @@ impl Status {
         self.metrics.borrow_watched().current_leader
     }
 
-    /// Whether this node leads a cluster of itself, without even a learner.
+    /// Whether this node leads and has no other member, not even a learner.
     pub(crate) fn leads_nobody(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let mut nodes = metrics.membership_config.membership().nodes();
@@ -108,19 +110,20 @@ impl Status {
         self.metrics.borrow_watched().membership_config.membership().voter_ids().eq([self.id])
     }
 
-    /// A leader sent something.
+    /// Notes a message from a leader.
     pub(super) fn hear_leader(&self) {
         *self.heard_leader.lock() = Some(Clock::default().boot());
     }
 
-    /// A leader sent something that this master cannot store. Requests can still be forwarded to it.
+    /// Notes a leader whose entries this master cannot store. Requests can still be forwarded to
+    /// it.
     pub(super) fn hear_refused_leader(&self, leader: LeaderId) {
         self.hear_leader();
         *self.refused_leader.lock() = Some(leader);
     }
 
-    /// Whether the last leader that is known can still be one: a master that was restarted, or is
-    /// cut off, remembers one for ever.
+    /// Whether the last known leader may still lead. A master that has restarted or is partitioned
+    /// would otherwise remember it forever.
     fn heard_leader_lately(&self) -> bool {
         self.leader_silence().is_some_and(|silence| silence < self.timing.election_timeout * 2)
     }
@@ -164,7 +167,7 @@ impl Status {
         self.is_confirmed(&metrics).then_some(metrics.current_term)
     }
 
-    /// Whether this master leads, though the cluster may have no name yet.
+    /// Whether this master leads, even if the cluster has no id yet or is still recovering.
     pub(crate) fn is_elected(&self) -> bool {
         self.is_elected_by(&self.metrics.borrow_watched())
     }
@@ -187,7 +190,8 @@ impl Status {
         has_quorum_within(metrics, self.timing.election_timeout)
     }
 
-    /// Waits until `is_so`, looking whenever something changed; `false` when the node has ended.
+    /// Waits until `is_so` holds, checking after every change. Returns `false` if the node has
+    /// stopped.
     pub(crate) async fn wait_until(&self, is_so: impl Fn(&Self) -> bool) -> bool {
         let mut metrics = self.metrics.clone();
         while !is_so(self) {
@@ -198,12 +202,12 @@ impl Status {
         true
     }
 
-    /// The masters that were agreed on.
+    /// The effective membership, which may not be committed yet.
     pub(super) fn membership(&self) -> Membership {
         self.metrics.borrow_watched().membership_config.membership().clone()
     }
 
-    /// Whether a follower answered within the time after which it would be missed.
+    /// Whether a follower has responded within two election timeouts.
     pub(super) fn was_heard(&self, node: NodeId) -> bool {
         let metrics = self.metrics.borrow_watched();
         let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(&node)?.as_ref());
@@ -221,7 +225,7 @@ impl Status {
         self.was_heard(node) && self.replicated(node) >= membership.map(|log_id| log_id.index)
     }
 
-    /// All masters, as this one knows them; the leader knows how far each is.
+    /// All masters as this one knows them. Only the leader knows their progress.
     pub(crate) fn masters(&self) -> Vec<MasterReport> {
         let (leader, membership) = (self.leader(), self.membership());
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();

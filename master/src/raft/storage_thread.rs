@@ -1,10 +1,10 @@
 //! The thread that owns the database and writes to it.
 //!
-//! Everything to be written goes through one queue, so that votes and entries reach the disk in
-//! the order in which they were decided. What waits in the queue when a commit begins becomes
-//! one transaction and one flush; nothing is answered before that flush. The thread ends, and
-//! the file is let go, on [`Storage::close`] or when nobody can send any more. A write that fails
-//! ends the node, but one that lacks space waits for it ([`FullDisk`]).
+//! All writes pass one queue, so votes and entries reach the disk in the order in which they were
+//! decided. The writes that wait when a commit begins share one transaction and one sync, and none
+//! is acknowledged before that sync. The thread ends and closes the file on [`Storage::close`], or
+//! when all senders are dropped. A failed write stops the node, but one that lacks space waits for
+//! it ([`FullDisk`]).
 
 use std::{io, thread};
 
@@ -18,8 +18,7 @@ use super::{
 };
 use crate::{cluster_state::desired::ReplicatedState, storage::full_disk::FullDisk};
 
-/// Writes that may wait. Raft itself waits for most of its writes, so this is never near full;
-/// past it, appending waits too.
+/// Raft awaits most of its writes, so the queue stays short. If it is full, appends wait too.
 const QUEUE: usize = 1024;
 /// Writes that share a transaction: enough to keep up under load, few enough that the first is
 /// not kept waiting while thousands are encoded.
@@ -41,9 +40,9 @@ enum Request {
     Close(oneshot::Sender<()>),
 }
 
-/// Who is told that a write is durable, or has failed.
+/// Who is notified when a write is durable or has failed.
 enum Done {
-    /// Nobody: losing it costs nothing but work, and a failure shows with the next write.
+    /// Losing the write only costs work, and a failure shows with the next one.
     Nobody,
     Waiting(oneshot::Sender<io::Result<()>>),
     Raft(IOFlushed<TypeConfig>),
@@ -62,7 +61,7 @@ impl Storage {
         Ok(Self { queue, full_disk })
     }
 
-    /// Appends entries; `flushed` hears when they are durable.
+    /// Appends entries, and notifies `flushed` when they are durable.
     pub(super) async fn append(
         &self,
         entries: Vec<Entry>,
@@ -81,14 +80,13 @@ impl Storage {
         self.write(Change::Truncate(last)).await
     }
 
-    /// Removes the entries up to `log_id`, some time.
+    /// Removes the entries up to `log_id`, without waiting.
     pub(super) async fn purge(&self, log_id: LogId) -> io::Result<()> {
         self.send(Request::Write(Change::Purge(log_id), Done::Nobody)).await
     }
 
-    /// Notes how far entries are committed. It is written along with the next other write: a
-    /// flush of its own would double the price of every command, and what it says is found out
-    /// again from the other masters.
+    /// Notes the commit index. It is written with the next other write: its own sync would double
+    /// the cost of every command, and a lost value is learned again from the other masters.
     pub(super) async fn note_committed(&self, log_id: Option<LogId>) -> io::Result<()> {
         self.send(Request::Write(Change::Committed(log_id), Done::Nobody)).await
     }
@@ -149,7 +147,7 @@ impl Worker {
                     Request::Write(change, done) => self.collect(change, done, &mut requests),
                     Request::ReadSnapshot(reply) => {
                         self.flush();
-                        // The asker may have gone.
+                        // The caller may be gone.
                         let _ = reply.send(self.read_snapshot());
                         None
                     }
@@ -161,7 +159,8 @@ impl Worker {
         self.write_committed();
     }
 
-    /// Takes in a write; the request to look at next, unless the batch is full or none waits.
+    /// Adds a write to the batch. Returns the next request, unless the batch is full or the queue
+    /// is empty.
     fn collect(
         &mut self,
         change: Change,
@@ -178,7 +177,7 @@ impl Worker {
         if self.changes.len() < MAX_BATCH { requests.try_recv().ok() } else { None }
     }
 
-    /// Commits what was collected, then answers.
+    /// Commits the batch, and then acknowledges its writes.
     fn flush(&mut self) {
         if self.changes.is_empty() {
             return;
@@ -214,7 +213,7 @@ impl Worker {
         self.flush();
         self.write_committed();
         drop(self);
-        // The asker may have gone.
+        // The caller may be gone.
         let _ = closed.send(());
     }
 }
@@ -224,7 +223,7 @@ impl Done {
         match self {
             Self::Nobody => {}
             Self::Waiting(waiting) => {
-                // The asker may have gone.
+                // The caller may be gone.
                 let _ = waiting.send(result);
             }
             Self::Raft(flushed) => flushed.io_completed(result),

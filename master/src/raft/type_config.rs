@@ -1,7 +1,7 @@
-//! The one place that fills in the consensus library's generic parameters.
+//! The consensus library's type parameters.
 //!
-//! A term has at most one leader (the textbook order of votes), so that a term by itself names a
-//! leader and can fence what it handed out.
+//! Votes are ordered as in the Raft paper, so a term has at most one leader. A term alone therefore
+//! identifies a leader, and can fence what it granted.
 
 use dulse_shared::{net::address::ServerAddress, random_id};
 use openraft::{alias, impls::leader_id_std};
@@ -33,12 +33,13 @@ pub(super) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 pub(super) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 random_id! {
-    /// One data directory of a master: drawn when its database is made, never reused. A master that lost its
-    /// disk comes back under another one, because it has forgotten its votes.
+    /// Identifies one data directory of a master. It is drawn when the database is created, and
+    /// never reused. A master that lost its disk returns under a new id, because it has forgotten
+    /// its votes.
     NodeId(u64)
 }
 
-/// Where a member is to be reached; in JSON its address as people write it.
+/// A member's address, serialized as in `--peers`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub(super) struct Peer {

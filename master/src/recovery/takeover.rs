@@ -1,8 +1,8 @@
-//! Recovers the agreed state from what volume servers hold, when all masters have lost it.
+//! Recovers the cluster state from the volume servers, after all masters have lost it.
 //!
-//! Any master says what it would take over. The leader gives the cluster, if it has no volumes yet, the name of the lost
-//! one and ids far above its old ones, and takes the volumes over, a few hundred with each command.
-//! Nothing is ever replaced, so what was interrupted is repeated.
+//! Any master can do a dry run. The leader of a cluster without volumes takes the lost cluster's
+//! id, resumes allocation far above its ids, and commits the volumes in batches of a few hundred.
+//! Nothing is ever replaced, so an interrupted recovery can be repeated.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -30,12 +30,12 @@ use crate::{
 
 /// A volume server reads a file for each of its volumes.
 pub(crate) const HELD_LIMIT: Duration = Duration::from_secs(60);
-/// Each volume server of the cluster has reported by then: twice a second, and more often before.
+/// Every running volume server has sent a heartbeat by then.
 const REPORT_WAIT: Duration = Duration::from_millis(700);
-/// Bytes of configurations in one command: half of what a command may have.
+/// The bytes of configurations in one command: half the limit for a log entry.
 const MAX_BYTES_AT_ONCE: usize = 256 << 10;
 
-/// Recovers, if this master leads, or only says what that would be.
+/// Recovers the cluster if this master leads. A dry run only reports what would be recovered.
 pub(crate) async fn recover(
     cluster: &Cluster,
     assigner: &Assigner,
@@ -52,7 +52,7 @@ pub(crate) async fn recover(
     }
     // First, so that the recovered cluster is never at a lower level.
     restore_level(cluster, peers, level).await?;
-    // Foreign volumes could take the numbers of those that are recovered.
+    // Foreign volumes could otherwise take the ids of those that are being recovered.
     let _admissions = cluster.admissions.write().await;
     if timeline > cluster.log.desired().timeline {
         // In one entry: a master of this cluster on a lower timeline would stop.
@@ -63,7 +63,7 @@ pub(crate) async fn recover(
     if coding == CodingDefault::Restored {
         propose(cluster, Command::CodeByDefault).await?;
     }
-    // What this master has in hand may be old ids, if it was of another cluster until now.
+    // This master's key range may be from the cluster that it belonged to until now.
     let granted = cluster.log.read(|state| state.next_key);
     assigner.keys.keep_above(granted.saturating_sub(1));
     // Volume servers of earlier releases have no catalog position that would show this.
@@ -91,8 +91,8 @@ pub(crate) async fn recover(
     Ok(outcome)
 }
 
-/// Volume servers of the cluster that were not asked: those that hold what was found, and those that
-/// report to this master.
+/// The servers that `--from` omits: members of the recovered volumes, and servers that report to
+/// this master.
 fn absent(cluster: &Cluster, report: &RecoveryReport) -> Vec<AbsentServer> {
     let asked: Vec<ServerId> = report.servers.iter().map(|asked| asked.server).collect();
     cluster.read(|_, topology| {
@@ -166,7 +166,7 @@ async fn held_by(
     })
 }
 
-/// Commits a command; how many volumes it made known.
+/// Commits a command, and returns how many volumes it added.
 async fn propose(cluster: &Cluster, command: Command) -> Result<u64, Problem> {
     match cluster.log.propose(command).await? {
         Outcome::Volumes { configs } => Ok(configs.len() as u64),
@@ -186,7 +186,7 @@ pub(crate) fn batches(mut rest: &[Arc<VolumeConfig>]) -> Vec<&[Arc<VolumeConfig>
     batches
 }
 
-/// How many of the first ones fit into one command.
+/// How many of the first volumes fit into one command.
 fn fitting(volumes: &[Arc<VolumeConfig>]) -> usize {
     let mut bytes = 0;
     let fits = |config: &&Arc<VolumeConfig>| {

@@ -1,22 +1,22 @@
-//! Why a master does not start. Each text names the thing and the remedy.
+//! Why a master cannot start. Each message names the cause and the remedy.
 
 use dulse_shared::net::port::BindError;
 
 use crate::raft::RaftStartError;
 
-/// Why a master does not start.
+/// Why a master cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterStartError {
-    /// A port cannot be listened on.
+    /// A port cannot be bound.
     #[error(transparent)]
     Bind(#[from] BindError),
-    /// The address that others are told does not work as one.
+    /// The advertised address is invalid.
     #[error("invalid advertised address {address:?}: pass --advertise with a host name")]
     Advertise {
         /// What was passed.
         address: String,
     },
-    /// The list of masters does not have this one.
+    /// `--peers` does not list this master.
     #[error(
         "this master's address {here} is not in --peers {peers}: set --ip (or --advertise) and \
          the port to match its entry"
@@ -27,7 +27,7 @@ pub enum MasterStartError {
         /// The list.
         peers: String,
     },
-    /// The agreed state cannot be opened.
+    /// The replicated state cannot be opened.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
 }

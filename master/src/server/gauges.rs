@@ -1,5 +1,5 @@
-//! The master's gauges in `/metrics`: how many volumes stand how, which servers are alive, and
-//! whether this master leads. They are set on every tick; what is wrong is judged when somebody asks.
+//! The master's gauges in `/metrics`. Counts of volumes and servers, and leadership, are set on
+//! every tick. Health is assessed for each scrape.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ use crate::{
 
 type Count = Gauge<u64, AtomicU64>;
 
-/// What is counted on every tick.
+/// The gauges that every tick sets.
 pub(crate) struct Gauges {
     is_leader: Count,
     servers_live: Count,
@@ -74,7 +74,6 @@ impl Gauges {
         }
     }
 
-    /// Sets them to what is so now.
     pub(crate) fn update(&self, cluster: &Cluster) {
         let layouts = cluster.layouts();
         self.is_leader.set(u64::from(cluster.log.leadership().is_leader));
@@ -102,7 +101,7 @@ impl Gauges {
 /// The metrics of the assessment. It is made for each scrape, because it looks at every volume.
 struct Assessed {
     assessor: Arc<Assessor>,
-    /// How often each code was found; one that is not found any more stays, with a zero.
+    /// The count of each code. One that is no longer found stays, with a zero.
     found: Mutex<BTreeMap<String, u64>>,
     /// The same for notices.
     noticed: Mutex<BTreeMap<String, u64>>,

@@ -1,4 +1,5 @@
-//! What all volume servers answered together, and the uploads that never reached one, for the graphs.
+//! The data for the graphs: the traffic of all volume servers, plus the uploads that never reached
+//! one.
 
 use std::collections::HashMap;
 
@@ -6,19 +7,19 @@ use dulse_shared::{history::Look, id::ServerId, traffic::Traffic};
 
 use crate::{cluster::Cluster, health::Assessor, topology::Topology};
 
-/// Adds up what heartbeats tell.
+/// Sums the counters in heartbeats.
 #[derive(Default)]
 pub(crate) struct ClusterTraffic {
     seen: HashMap<ServerId, Traffic>,
     total: Traffic,
-    /// The assignments that this master had refused at the last look.
+    /// The assignments that this master had refused at the last sample.
     refused_here: u64,
     /// The same for the leader, with its term, while this master follows.
     refused_by_leader: Option<(u64, u64)>,
 }
 
 impl ClusterTraffic {
-    /// What is so now.
+    /// Takes a sample.
     pub(crate) fn look(&mut self, cluster: &Cluster, assessor: &Assessor) -> Look {
         self.add_refusals(cluster, assessor);
         let free_bytes = cluster.layouts().capacity.free_disk_bytes;
@@ -51,7 +52,7 @@ impl ClusterTraffic {
 
     fn add_up(&mut self, topology: &Topology) -> Traffic {
         for server in topology.servers() {
-            // What was answered before this master heard of the server is not new.
+            // Traffic from before this master first saw the server is not new.
             if let Some(before) = self.seen.insert(server.id, server.traffic) {
                 self.total = self.total.and(&server.traffic.since(&before));
             }

@@ -1,4 +1,4 @@
-//! A running master: two listeners, Raft, and the loops that act on what time and other masters bring.
+//! [`Master`]: opens the two ports, starts Raft, and spawns the background loops.
 
 use std::{
     net::SocketAddr,
@@ -41,17 +41,17 @@ use crate::{
     recovery::continuation,
 };
 
-/// How often silence is noticed: a server that fell silent counts as dead at most this much late.
+/// How often heartbeat timeouts are checked, and so the most by which one is detected late.
 const TICK: Duration = Duration::from_millis(500);
-/// How often interrupted creations and expired volumes are looked for.
+/// How often the leader checks for interrupted creations and expired volumes.
 const UNFINISHED_TICK: Duration = Duration::from_secs(1);
-/// How often a master that just started looks whether somebody leads.
+/// How often a starting master checks for a leader.
 const READY_PAUSE: Duration = Duration::from_millis(20);
-/// Between two pictures made of what was applied: a follower's lookups are late by this much, and
-/// many changes in a row make one picture.
+/// The pause between two rebuilds for applied entries. It batches changes, and delays a follower's
+/// lookups by as much.
 const APPLIED_PAUSE: Duration = Duration::from_millis(20);
 
-/// A master that serves until the tasks it was started with stop.
+/// A master, which serves until its `Tasks` stop.
 pub struct Master {
     public_address: SocketAddr,
     cluster_address: SocketAddr,
@@ -63,7 +63,7 @@ pub struct Master {
 }
 
 impl Master {
-    /// Takes the ports and the data directory, opens the agreed state and serves.
+    /// Binds the ports, opens the replicated state in the data directory, and starts to serve.
     pub async fn start(
         config: MasterConfig,
         clock: Clock,
@@ -92,7 +92,8 @@ impl Master {
             dir: config.dir.clone(),
             address,
             peers: config.peers.clone(),
-            // Of its own: connections belong to the threads that opened them.
+            // Raft needs its own client, because connections belong to the threads that opened
+            // them.
             client: PeerClient::new(identity),
             beside: config.beside.clone(),
             options,
@@ -101,7 +102,8 @@ impl Master {
         let raft = Raft::start(raft_config, tasks).await?;
         raft.register_metrics(&metrics);
         let http = serving(config, options, &raft, client, clock, metrics, tasks);
-        // Its own connections, which then live on the threads that use them.
+        // The catalog service has its own client too, so that its connections live on the threads
+        // that use them.
         let (agreed, peers) = (http.cluster.clone(), forwarding);
         let catalog = CatalogService::start(raft.clone(), agreed, peers, tasks);
         spawn_loops(&http, tasks);
@@ -146,18 +148,18 @@ impl Master {
         convergence::record_default(&self.http.cluster, &self.http.peers).await;
     }
 
-    /// Tells the page for files where this process answers S3.
+    /// Tells the file browser on which port this process serves S3.
     pub fn note_s3(&self, port: u16) {
         let _ = self.http.s3_port.set(port);
     }
 
-    /// Which object is where.
+    /// The embedded S3 catalog.
     pub fn catalog(&self) -> &CatalogService {
         &self.catalog
     }
 
-    /// Resolves once a master leads the cluster, this one or another; not before all peers are there,
-    /// if it has to be founded.
+    /// Resolves once the cluster has a leader. A new cluster has none until all its peers are
+    /// running.
     pub async fn ready(&self) {
         while !self.is_ready() {
             tokio::time::sleep(READY_PAUSE).await;
@@ -171,19 +173,19 @@ impl Master {
         has_leader && self.raft.applied.read(|state| state.cluster.is_some())
     }
 
-    /// Lets another master lead, before this one stops.
+    /// Transfers leadership, before this master stops.
     pub async fn leave(&self) {
         self.raft.leave().await;
         self.catalog.await_witness().await;
     }
 
-    /// Closes the agreed state. The tasks were stopped and drained before.
+    /// Closes the replicated state. Stop and drain the tasks first.
     pub async fn stop(&self) {
         self.raft.stop().await;
     }
 }
 
-/// What others are told: ports that were picked included.
+/// The address for other servers, with the ports that were actually bound.
 fn advertised(
     host: &str,
     public: SocketAddr,
@@ -193,7 +195,8 @@ fn advertised(
     address.parse().map_err(|_| MasterStartError::Advertise { address: host.to_owned() })
 }
 
-/// What answers requests, once Raft runs; the loop that keeps copies whole begins.
+/// Assembles what the routes share, and starts the loops of replication, erasure coding,
+/// convergence and recovery.
 fn serving(
     config: MasterConfig,
     options: MasterOptions,
@@ -266,8 +269,8 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     });
 }
 
-/// Lookups are answered from this master's own picture, so what was agreed on enters it as soon as it
-/// is applied.
+/// Every master serves lookups from its own layouts, so they are rebuilt as soon as an entry is
+/// applied.
 fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
     let inner = tasks.clone();
     tasks.spawn("applied changes", async move {
@@ -285,8 +288,8 @@ fn spawn_follower(cluster: Arc<Cluster>, raft: Raft, tasks: &Tasks) {
     });
 }
 
-/// Begins to answer. The cluster port is served by Raft's threads, which have nothing else to do; what
-/// takes longer there goes on in the background. Returns that port's routes without Raft's.
+/// Starts to serve both ports. Raft's threads serve the cluster port and must stay responsive, so
+/// its other routes run in the background. Returns those routes.
 fn serve(
     http: HttpState,
     (public, public_routes): (Port, Router),
@@ -311,7 +314,7 @@ async fn in_background(State(tasks): State<Tasks>, request: Request, next: Next)
     tasks.done_in_background(next.run(request)).await
 }
 
-/// Others have to reach this master by what it calls itself.
+/// Other masters must reach this one at the address that it advertises.
 fn check_peers(peers: &[ServerAddress], here: &ServerAddress) -> Result<(), MasterStartError> {
     if peers.is_empty() || peers.contains(here) {
         return Ok(());

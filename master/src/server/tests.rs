@@ -1,4 +1,4 @@
-//! A whole master on ports of its own, asked over HTTP.
+//! A whole master on its own ports, tested over HTTP.
 
 use std::time::Duration;
 

@@ -5,17 +5,17 @@
 /// A rule that is broken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
-    /// A volume's last copy goes to the server of its first one.
+    /// A volume's last replica goes to the server of its first.
     TwoReplicasOnOneServer,
-    /// Copies go to any servers with room, whatever the replica placement says.
+    /// Replicas go to any servers with capacity, whatever the replica placement.
     AnyServerWillDo,
     /// A placement that exists is given up as impossible.
     GivesUpPlacing,
-    /// A master restored from an older copy hands out volume ids again.
+    /// A master restored from an old directory reuses volume ids.
     VolumeIdsAgain,
     /// The same for needle keys.
     KeysAgain,
-    /// Reports are taken in whatever they build on.
+    /// Deltas are applied whatever their base.
     GapsAreIgnored,
     /// A report that comes twice counts twice: it makes the first master forget the server's other
     /// volumes.
@@ -24,7 +24,7 @@ pub(super) enum Flaw {
     MissedCommand,
     /// A snapshot leaves out which ids were deleted.
     SnapshotForgetsDeleted,
-    /// The layouts are not made anew when servers are lost.
+    /// The layouts are not rebuilt when servers are lost.
     StaleLayouts,
     /// Contradictions are not shown.
     ContradictionsHidden,

@@ -1,4 +1,5 @@
-//! What must hold after every step. Each is a function by name that says what is wrong.
+//! The invariants that must hold after every step. Each is a named function that describes a
+//! violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,8 +46,8 @@ pub(super) fn replicas_are_on_different_servers(state: &ClusterState) -> Checked
     Ok(())
 }
 
-/// What was placed keeps the rules, the wish and the slots; what was not cannot be placed, and the
-/// error says why.
+/// A placement satisfies the rules, the location filter and the slots. A refusal is correct, and
+/// gives the right cause.
 pub(super) fn placement_is_right(
     placement: ReplicaPlacement,
     location: &LocationFilter,
@@ -107,18 +108,18 @@ pub(super) fn keys_are_granted_once(granted: &mut Vec<(u64, u64)>, new: (u64, u6
     Ok(())
 }
 
-/// Whoever applies the same commands, through a snapshot or not, has the same state.
+/// The same commands give the same state, with or without a snapshot.
 pub(super) fn machines_agree(machines: &[ClusterState]) -> Checked {
     let differs = machines.iter().position(|machine| *machine != machines[0]);
     holds("machines_agree", differs.is_none(), || format!("machine {differs:?} has another state"))
 }
 
-/// A topology that heard everything twice equals the one that heard it once.
+/// A topology that received every heartbeat twice equals the one that received it once.
 pub(super) fn repeats_change_nothing(once: &Topology, twice: &Topology) -> Checked {
     holds("repeats_change_nothing", once == twice, || "a repeated report changed it".to_owned())
 }
 
-/// Once everybody was heard, every master has what the servers have, however it came.
+/// Once all servers have reported, every master's topology matches them.
 pub(super) fn topologies_show_what_is(topology: &Topology, servers: &[SimServer]) -> Checked {
     let name = "topologies_show_what_is";
     for server in servers {
@@ -153,7 +154,7 @@ fn confirms(server: Option<&VolumeServer>, config: &VolumeConfig, limit_bytes: u
     })
 }
 
-/// Exactly those volumes are writable that every member confirms at the agreed epoch.
+/// Exactly those volumes are writable that every member confirms at the committed epoch.
 pub(super) fn writable_is_confirmed(
     state: &ClusterState,
     topology: &Topology,
@@ -176,7 +177,7 @@ pub(super) fn writable_is_confirmed(
     holds("writable_is_confirmed", listed == due, || format!("{listed:?} for {due:?}"))
 }
 
-/// What a report and the agreed state disagree on, read off the definition.
+/// How a report contradicts the cluster state, by the definition.
 fn disagreement(
     state: &ClusterState,
     server: &VolumeServer,
@@ -198,7 +199,7 @@ fn disagreement(
     }
 }
 
-/// A report that contradicts the agreed state is shown, and nobody is sent there.
+/// A report that contradicts the cluster state is shown, and no client is sent to that replica.
 pub(super) fn contradictions_are_shown_and_not_believed(
     state: &ClusterState,
     topology: &Topology,

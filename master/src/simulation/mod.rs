@@ -1,9 +1,8 @@
-//! Random clusters, step by step, from one seed each: what the masters decide, against what must
-//! hold whatever happens.
+//! Seeded random histories of a cluster, which check the masters' decisions against invariants.
 //!
-//! The pure parts run here as they are: cluster state, topology, placement, layouts and plans.
-//! Simulated are volume servers, the network between them and two masters, and time. A seed that
-//! fails is printed and replays exactly. What is not simulated: consensus, clients, disks.
+//! The pure layers run unchanged: cluster state, topology, placement, layouts and plans. The volume
+//! servers, their network to two masters, and time are simulated. Consensus, clients and disks are
+//! not. A failing seed is printed, and replays exactly.
 
 mod flaw;
 mod invariants;

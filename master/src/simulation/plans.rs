@@ -1,4 +1,4 @@
-//! The leader at work: what the plans ask for is agreed on and done, as the executor would do it.
+//! The simulated leader, which commits and executes the plans as the control loops would.
 
 use std::collections::BTreeSet;
 
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// Grows all layouts, creating what was agreed on, until there are so many volumes or no room.
+    /// Grows all layouts until there are this many volumes, or no capacity.
     pub(super) fn fill(&mut self, volumes: usize) -> Result<(), Violation> {
         let mut has_capacity = true;
         while has_capacity && self.state().volumes.len() < volumes {
@@ -156,7 +156,7 @@ impl World {
         Ok(planned)
     }
 
-    /// Begins the next epoch of volumes with several copies.
+    /// Begins the next epoch of replicated volumes.
     fn replicate(&mut self) -> Result<usize, Violation> {
         let (state, topology) = (self.state(), &self.topologies[LEADER]);
         let is_made = |config: &&VolumeConfig| !state.unmade.contains(&config.id);
@@ -170,7 +170,7 @@ impl World {
         Ok(planned)
     }
 
-    /// Grows a layout; how many volumes were agreed on.
+    /// Grows a layout. Returns how many volumes were committed.
     pub(super) fn grow(
         &mut self,
         key: &LayoutKey,

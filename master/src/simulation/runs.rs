@@ -9,7 +9,7 @@ use super::{
     world::{Size, World},
 };
 
-/// Steps between two times at which faults cease and everybody is heard.
+/// Steps between two quiet periods, in which faults cease and all servers report.
 const STEPS_BETWEEN_SETTLING: usize = 12;
 
 fn run(seed: u64, size: Size, flaw: Option<Flaw>) -> Checked {

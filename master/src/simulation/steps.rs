@@ -17,7 +17,7 @@ use crate::{
     testing::{LIMIT, foreign, report, report_of, volume},
 };
 
-/// Ids that are in use nowhere, for reports of volumes that nobody agreed on.
+/// Unused ids, for reports of volumes that the masters never committed.
 const UNKNOWN_IDS: u32 = 4_000_000_000;
 
 impl World {

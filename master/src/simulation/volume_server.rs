@@ -1,4 +1,4 @@
-//! A simulated volume server: what it has, what it says, and to whom it said what.
+//! A simulated volume server: its volumes, and what it has reported to each master.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ pub(super) struct SimServer {
     /// Its volumes and the directory of each.
     pub(super) volumes: BTreeMap<VolumeId, (VolumeReport, usize)>,
     pub(super) foreign: Vec<ForeignVolume>,
-    /// What it says instead of the truth, or beside it.
+    /// False reports, which replace or supplement the true ones.
     pub(super) lies: View,
     links: Vec<Link>,
 }
@@ -108,7 +108,7 @@ impl SimServer {
         }
     }
 
-    /// A master's answer arrived.
+    /// Records a master's response.
     pub(super) fn acknowledge(&mut self, master: usize, acknowledged: u64) {
         let link = &mut self.links[master];
         link.acknowledged = acknowledged;
@@ -140,7 +140,7 @@ impl SimServer {
         })
     }
 
-    /// Makes a volume, if the run that was asked is this one and there is room.
+    /// Creates a volume, if the request is for this run and there is capacity.
     pub(super) fn create(
         &mut self,
         config: &VolumeConfig,

@@ -23,7 +23,7 @@ use crate::{
     volume_layout::{LayoutKey, Layouts, ServerLocation},
 };
 
-/// The master that leads, and one that follows and hears the servers in its own way.
+/// The leader, and a follower that receives its own heartbeats.
 pub(super) const MASTERS: usize = 2;
 pub(super) const LEADER: usize = 0;
 
@@ -42,7 +42,7 @@ pub(super) struct World {
     pub(super) now: BootTime,
     pub(super) servers: Vec<SimServer>,
     pub(super) topologies: Vec<Topology>,
-    /// Hears everything that the leader hears twice.
+    /// Receives each of the leader's heartbeats twice.
     pub(super) echo: Topology,
     /// Reports on their way for longer.
     pub(super) late: Vec<(usize, Heartbeat)>,
@@ -240,7 +240,7 @@ impl World {
         self.deliver(master, report);
     }
 
-    /// What the answer to a report tells its server.
+    /// Applies the response to a heartbeat to its server.
     fn configure(&mut self, index: usize, master: usize) {
         let id = self.servers[index].id;
         let Some(known) = self.topologies[master].server(id) else {
@@ -256,7 +256,7 @@ impl World {
         }
     }
 
-    /// Time passes, servers that are silent are given up, and the layouts are made anew.
+    /// Advances time, declares silent servers dead, and rebuilds the layouts.
     pub(super) fn tick(&mut self) {
         for topology in self.topologies.iter_mut().chain([&mut self.echo]) {
             topology.expire(self.now);
@@ -316,7 +316,7 @@ impl World {
         invariants::capacity_adds_up(topology, &self.layouts, LIMIT)
     }
 
-    /// What has to hold once everybody was heard.
+    /// The invariants that hold once all servers have reported.
     pub(super) fn check_settled(&self) -> Checked {
         for topology in &self.topologies {
             invariants::topologies_show_what_is(topology, &self.servers)?;

@@ -1,13 +1,13 @@
-//! A file in memory, beneath redb, whose disk forgets, tears and fails as its seed says.
+//! An in-memory file beneath redb, whose disk loses, tears and fails writes as its seed decides.
 //!
-//! What was not synced is kept apart from what was. A power cut keeps of the former, for each
-//! sector of 512 bytes, what some of its writes had made of it, oldest first, whatever became of
-//! its neighbours: writes are lost, torn and reordered. A sector by itself is whole, as on real
-//! disks, which write one or do not. The length is one of those the file had since its last sync.
+//! Unsynced writes are kept apart from synced data. After a power cut, each 512-byte sector has the
+//! result of some prefix of its unsynced writes, independently of its neighbours. Writes are thus
+//! lost, torn and reordered, but a single sector is atomic, as on real disks. The length is any
+//! that the file has had since its last sync.
 //!
-//! A sync that fails leaves as little for certain, but the kernel takes all of it for written:
-//! reads see what the disk may lack, and later syncs succeed. What is not simulated is a disk
-//! that lies about a sync, and the file's name, which is the directory's matter.
+//! A failed sync guarantees no more than that, but the kernel marks the pages as clean: reads see
+//! what the disk may lack, and later syncs succeed. Disks that lie about syncs, and directory
+//! entries, are not simulated.
 
 use std::{io, sync::Arc};
 
@@ -219,7 +219,7 @@ impl Change {
                     bytes[from - start..to - start].copy_from_slice(written);
                 }
             }
-            // What lies behind the end is zeros if the file grows again.
+            // Bytes beyond the end read as zeros if the file grows again.
             Self::SetLen(len) => {
                 bytes[len.saturating_sub(start).min(SECTOR_BYTES)..].fill(0);
             }

@@ -1,7 +1,7 @@
-//! Where what a volume server reports and what the masters agreed on cannot both be right.
+//! Finds the heartbeat reports that contradict the cluster state. Pure.
 //!
-//! Pure. Nothing is repaired here: the cluster state is the authority, and people are told, on the
-//! page and by the leader's answer to the server itself.
+//! Nothing is repaired here. The cluster state is authoritative, and operators learn of a
+//! contradiction from the status pages of the masters and of that server.
 
 use std::fmt;
 
@@ -13,13 +13,13 @@ use dulse_shared::{
 use super::{Topology, VolumeServer};
 use crate::cluster_state::ClusterState;
 
-/// Listed at most; more are of the same kind, and a page has an end.
+/// More would be of the same kind, and a page must end.
 const MAX_LISTED: usize = 1_000;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Contradiction {
     pub(crate) server: ServerId,
-    /// Where that server is.
+    /// The server's address.
     pub(crate) url: String,
     pub(crate) volume: VolumeId,
     pub(crate) what: Disagreement,
@@ -30,16 +30,15 @@ pub(crate) struct Contradiction {
 pub(crate) enum Disagreement {
     /// The cluster state has no such volume.
     UnknownVolume,
-    /// The volume is elsewhere, and never was here.
+    /// The volume's members are other servers, and this one cannot have a former replica.
     NotAMember,
-    /// The server follows a configuration that was never agreed on.
+    /// The server reports an epoch that the masters never committed.
     EpochAhead {
-        /// What the server reports.
         reported: Epoch,
-        /// What was agreed on.
+        /// The committed epoch.
         agreed: Epoch,
     },
-    /// Collection or ttl differ.
+    /// The collection or the TTL differs.
     OtherKind,
 }
 
@@ -73,19 +72,18 @@ impl fmt::Display for Contradiction {
     }
 }
 
-/// All disagreements with servers that are alive.
+/// The contradictions of all live servers.
 pub(crate) fn find_contradictions(state: &ClusterState, topology: &Topology) -> Vec<Contradiction> {
     topology.alive().flat_map(|server| contradictions_of(state, server)).take(MAX_LISTED).collect()
 }
 
-/// All disagreements with one server.
 fn contradictions_of<'a>(
     state: &'a ClusterState,
     server: &'a VolumeServer,
 ) -> impl Iterator<Item = Contradiction> + 'a {
     server.volumes.values().filter_map(move |report| {
         let what = match state.volume(report.id) {
-            // The answer to its heartbeat tells the server.
+            // The heartbeat's response tells the server to delete it.
             None if state.deleted.contains(report.id) => return None,
             None => Disagreement::UnknownVolume,
             Some(c)
@@ -103,8 +101,8 @@ fn contradictions_of<'a>(
     })
 }
 
-/// Whether what a server reports, which is no member, can be a replica of this very volume. That includes the
-/// empty one of a move that was given up.
+/// Whether the file that a non-member reports can be a replica of this same volume. That includes
+/// the empty replica of an aborted move.
 pub(crate) fn may_be_former_replica(
     state: &ClusterState,
     config: &VolumeConfig,
@@ -115,7 +113,7 @@ pub(crate) fn may_be_former_replica(
     state.may_have_had(config, server) || (was_move_target && report.epoch <= config.epoch)
 }
 
-/// Whether the file that is reported can be the volume that was agreed on.
+/// Whether the reported file has the volume's collection and TTL.
 pub(crate) fn is_same_kind(config: &VolumeConfig, report: &VolumeReport) -> bool {
     (&report.collection, report.ttl) == (&config.collection, config.ttl)
 }

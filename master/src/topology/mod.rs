@@ -1,8 +1,11 @@
-//! What the volume servers say about themselves: who is there, with which volumes and how much
-//! room. Soft state: rebuilt from heartbeats within a second of a start, never persisted, never
-//! an authority on who holds a volume (that is the cluster state).
+//! What the volume servers report: which are alive, their replicas and their free space.
 //!
-//! Pure: time is passed in, nothing here does I/O.
+//! This is soft state. Each master rebuilds it from heartbeats within a second of starting, and
+//! never persists it. Only the cluster state says who is a member of a volume.
+//!
+//! A *run*, or incarnation, is one lifetime of a server's process. A restart begins a new one.
+//!
+//! Pure: time is passed in, and nothing here performs I/O.
 
 pub(crate) mod contradiction;
 mod roster;

@@ -1,9 +1,9 @@
-//! All volume servers that were heard, and which of them are alive.
+//! All volume servers that have reported, and which of them are alive.
 //!
-//! A report is taken in only if it is full or builds on exactly the one before: a replay changes
-//! nothing, anything else is answered by asking for a full report. A server is dead after
-//! [`SILENCE_LIMIT`] without a word; its entry stays, so that pages can say who is missing, until
-//! it is of no interest.
+//! A heartbeat is a full report, or a delta on the previous one. A replayed heartbeat changes
+//! nothing, and a delta on any other base makes the master ask for a full report. A server is dead
+//! after [`SILENCE_LIMIT`] without a heartbeat. Its entry stays for a day, so that status pages can
+//! name it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -15,11 +15,11 @@ use dulse_shared::{
 
 use super::server::{Change, Loss, VolumeServer};
 
-/// A server that says nothing for this long is dead. Four heartbeats fit in.
+/// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
-/// A dead server is shown this long, so that somebody looking the next morning still sees it.
+/// Long enough that an operator still sees a dead server the next morning.
 const REMEMBER_DEAD: Duration = Duration::from_secs(24 * 3600);
-/// Servers in all, dead ones included. A stranger on the cluster port cannot fill the memory.
+/// Including dead ones. It bounds the memory that a stranger on the cluster port can take.
 const MAX_SERVERS: usize = 10_000;
 
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -27,15 +27,15 @@ pub(crate) struct Topology {
     servers: BTreeMap<ServerId, VolumeServer>,
 }
 
-/// What became of a heartbeat.
+/// The result of recording a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Received {
-    /// The report the topology now stands at; 0 asks for a full one.
+    /// The sequence number of the last applied report. 0 asks for a full one.
     pub(crate) acknowledged: u64,
     pub(crate) change: Change,
 }
 
-/// Why a heartbeat was turned away.
+/// Why a heartbeat was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum Rejection {
     /// Another run of the same server is alive.
@@ -44,18 +44,16 @@ pub(crate) enum Rejection {
          directory or a copy of one; stop one of them, or give it an empty directory"
     )]
     Twin {
-        /// The id both carry.
         server: ServerId,
-        /// Where the other one is.
+        /// The address of the other run.
         url: String,
     },
-    /// There is no place for another server.
     #[error("cannot register the volume server: the limit of {MAX_SERVERS} servers is reached")]
     TooMany,
 }
 
 impl Topology {
-    /// Takes in a heartbeat.
+    /// Records a heartbeat.
     pub(crate) fn receive(
         &mut self,
         heartbeat: Heartbeat,
@@ -88,7 +86,7 @@ impl Topology {
         Ok(received)
     }
 
-    /// Takes in the answer to a creation, if the server still is the one that was asked.
+    /// Records the response to a creation, unless the server has restarted since.
     pub(crate) fn record_creation(
         &mut self,
         member: Member,
@@ -101,8 +99,8 @@ impl Topology {
         }
     }
 
-    /// Declares servers dead that were silent for too long and forgets those dead for a day;
-    /// the newly dead.
+    /// Declares silent servers dead, and returns them. Drops the entries of those that have been
+    /// dead for a day.
     pub(crate) fn expire(&mut self, now: BootTime) -> Vec<ServerId> {
         self.servers
             .retain(|_, server| server.is_alive || now.since(server.last_seen) < REMEMBER_DEAD);
@@ -118,7 +116,7 @@ impl Topology {
             .collect()
     }
 
-    /// Declares a run of a server dead: its process was looked for and is not there.
+    /// Declares one run of a server dead, because a probe found its process gone.
     pub(crate) fn declare_dead(&mut self, server: ServerId, incarnation: Incarnation) -> Change {
         match self.servers.get_mut(&server) {
             Some(known) if known.incarnation == incarnation && known.is_alive => {
@@ -129,7 +127,7 @@ impl Topology {
         }
     }
 
-    /// Takes in the devices that came with a heartbeat, if there is one for each directory.
+    /// Records the device numbers that came with a heartbeat, if there is one for each directory.
     pub(crate) fn note_file_systems(&mut self, server: ServerId, devices: Vec<u64>) -> Change {
         let Some(server) = self.servers.get_mut(&server) else { return Change::None };
         let devices = if devices.len() == server.dirs.len() { devices } else { Vec::new() };
@@ -143,7 +141,7 @@ impl Topology {
         self.servers.get(&id)
     }
 
-    /// Where a server is, or its id if that is not known.
+    /// A server's address, or its id if the address is unknown.
     pub(crate) fn name_of(&self, id: ServerId) -> String {
         let known = self.server(id).filter(|server| !server.url.is_empty());
         known.map_or_else(|| id.to_string(), |server| server.url.clone())
@@ -159,7 +157,7 @@ impl Topology {
         self.servers.values()
     }
 
-    /// The servers that are shown, by data center, rack and address.
+    /// The selected servers, sorted by data center, rack and address.
     pub(crate) fn by_place(&self, is_shown: impl Fn(&VolumeServer) -> bool) -> Vec<&VolumeServer> {
         let mut servers: Vec<_> = self.servers().filter(|server| is_shown(server)).collect();
         servers.sort_by(|a, b| {
@@ -168,7 +166,6 @@ impl Topology {
         servers
     }
 
-    /// The servers that were heard lately.
     pub(crate) fn alive(&self) -> impl Iterator<Item = &VolumeServer> {
         self.servers().filter(|server| server.is_alive)
     }
@@ -183,7 +180,7 @@ impl Topology {
         Some((server, server.volumes.get(&volume)?))
     }
 
-    /// The reports of a volume's members, as far as they are alive and have it.
+    /// The reports of the live members that have a replica.
     pub(crate) fn reports_of(
         &self,
         config: &VolumeConfig,
@@ -191,7 +188,8 @@ impl Topology {
         config.members.iter().filter_map(|member| self.live_report(member.server, config.id))
     }
 
-    /// What was last told of a volume; by members that are alive, if there are any.
+    /// The best known report of a volume: from a live member if possible, and with the most
+    /// needles.
     pub(crate) fn last_report_of(&self, config: &VolumeConfig) -> Option<&VolumeReport> {
         let servers = config.members.iter().filter_map(|member| self.server(member.server));
         let reports = servers.filter_map(|server| {
@@ -203,7 +201,7 @@ impl Topology {
             .map(|(.., report)| report)
     }
 
-    /// Whether a member that is alive has its copy of a volume.
+    /// Whether any live member has a replica.
     pub(crate) fn has_replica(&self, config: &VolumeConfig) -> bool {
         self.reports_of(config).next().is_some()
     }
@@ -215,9 +213,11 @@ impl Received {
     }
 }
 
-/// A new run of a server knows nothing of what the old one reported. An older run, or one at another
-/// address, is taken for a new one only once the present one is silent: a clock went back, or it runs
-/// on a copy of the directory.
+/// Resets a server's entry when a new run reports, because its deltas do not build on the old
+/// run's.
+///
+/// An older run, or one at another address, is accepted only once the current one is silent. Either
+/// a clock went back, or a second process runs on a copy of the directory.
 fn begin_incarnation(
     server: &mut VolumeServer,
     heartbeat: &Heartbeat,
@@ -237,7 +237,7 @@ fn begin_incarnation(
 
 fn mark_seen(server: &mut VolumeServer, now: BootTime) -> Change {
     server.last_seen = now;
-    // Nothing is known of a server that awaits its full report: it is not used before.
+    // A server is not used until its first full report has been applied.
     if server.is_alive || server.seq == 0 {
         return Change::None;
     }

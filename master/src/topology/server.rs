@@ -1,8 +1,8 @@
-//! One volume server as its heartbeats describe it.
+//! One volume server, as its heartbeats describe it.
 //!
-//! Reports are numbered and state absolute facts, so applying one twice changes nothing. What
-//! this server was told to create and answered with a report is known at once, and stays known
-//! when a heartbeat that was written before the creation arrives after it.
+//! Reports are numbered and carry absolute values, so applying one twice changes nothing. A new
+//! volume is recorded as soon as the server confirms its creation, and stays recorded if a
+//! heartbeat from before the creation arrives later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,80 +17,78 @@ use dulse_shared::{
     },
 };
 
-/// The data center of a server that names none.
 const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
-/// The rack of a server that names none.
 const DEFAULT_RACK: &str = "DefaultRack";
 
 /// The larger of the two formats.
 const INDEX_ENTRY_BYTES: u64 = 17;
 
-/// How much of the picture a report changed.
+/// What a report has changed, which decides how soon the layouts are rebuilt.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Change {
     None,
-    /// Sizes and counts of volumes, and the room of directories.
+    /// Only sizes, needle counts and free space.
     Sizes,
-    /// Who holds what, where it is reached, or whether it takes writes.
+    /// Replicas, their epochs and conditions, addresses, or whether a server accepts writes.
     Layout,
 }
 
-/// Why a server is taken for dead.
+/// Why a server was declared dead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
-    /// Its process is not there any more.
+    /// A probe found its process gone.
     Died,
-    /// Nothing was heard of it.
+    /// Its heartbeats timed out.
     Silent,
 }
 
 /// A volume server that has reported at least once.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct VolumeServer {
-    /// Who it is, whatever its address.
+    /// Its identity, which does not change with its address.
     pub(crate) id: ServerId,
     pub(crate) incarnation: Incarnation,
     pub(crate) version: String,
     /// `host:port` of its public listener, for the cluster.
     pub(crate) url: String,
-    /// The same for clients outside.
+    /// The address for clients.
     pub(crate) public_url: String,
     /// `host:port` of its cluster listener.
     pub(crate) cluster_url: String,
-    /// Its data center, never empty.
+    /// Never empty.
     pub(crate) data_center: String,
-    /// Its rack, never empty.
+    /// Never empty.
     pub(crate) rack: String,
-    /// The last report taken in; 0 until this run's first full report.
+    /// The sequence number of the last applied report. 0 until this run's first full report.
     pub(crate) seq: u64,
     pub(crate) dirs: Vec<DirReport>,
     /// The device number of each directory's file system. Empty if the server does not report them.
     pub(crate) file_systems: Vec<u64>,
     pub(crate) volumes: BTreeMap<VolumeId, VolumeReport>,
-    /// Volume files of no cluster.
+    /// Volume files that belong to no cluster.
     pub(crate) foreign: Vec<ForeignVolume>,
-    /// Volumes that have files there and cannot be served.
+    /// Volumes whose files it has but cannot serve.
     pub(crate) unserved: Vec<UnservedVolume>,
-    /// What it noticed of its clock and its disks.
+    /// Its warnings about its clock and its disks.
     pub(crate) warnings: Vec<Warning>,
-    /// All requests that it answered.
+    /// Its request counters.
     pub(crate) traffic: Traffic,
-    /// It is about to stop.
+    /// It is shutting down.
     pub(crate) stopping: bool,
-    /// When it was last heard.
+    /// When its last heartbeat arrived.
     pub(crate) last_seen: BootTime,
-    /// It was heard within `SILENCE_LIMIT`, and its full report was taken in.
+    /// Its full report was applied, and it has not been declared dead since its last heartbeat.
     pub(crate) is_alive: bool,
-    /// Why it is not alive, once it was.
+    /// Why it was declared dead.
     pub(crate) loss: Option<Loss>,
-    /// Volumes known from the answer to their creation that no heartbeat has mentioned yet.
+    /// Volumes whose creation it has confirmed, and that no heartbeat has listed yet.
     unmentioned: BTreeMap<VolumeId, BootTime>,
-    /// Volumes that this run of the server had and has no more.
+    /// Volumes that this run once reported, and no longer has.
     withdrawn: BTreeSet<VolumeId>,
 }
 
 impl VolumeServer {
-    /// A server with nothing, that the first report is then applied to.
+    /// An empty entry, to which the first report is then applied.
     pub(super) fn new(heartbeat: &Heartbeat, now: BootTime) -> Self {
         Self {
             id: heartbeat.server,
@@ -118,7 +116,7 @@ impl VolumeServer {
         }
     }
 
-    /// Takes in a report whose number and base were found to fit.
+    /// Applies a report. The caller has checked its sequence number and its base.
     pub(super) fn apply(&mut self, heartbeat: Heartbeat, now: BootTime) -> Change {
         let (was_stalled, about_server) = (self.is_stalled(), self.describe(&heartbeat));
         let Heartbeat {
@@ -142,7 +140,7 @@ impl VolumeServer {
         about_server.max(about_stall).max(about_foreign).max(about_space).max(about_volumes)
     }
 
-    /// Name, addresses and place.
+    /// Updates the version, addresses and location.
     fn describe(&mut self, heartbeat: &Heartbeat) -> Change {
         let before = self.clone_identity();
         self.version.clone_from(&heartbeat.version);
@@ -169,10 +167,11 @@ impl VolumeServer {
         (texts, self.stopping)
     }
 
-    /// A full report lists everything, but for what was created while it was under way.
+    /// A full report lists all volumes, except those that were created while it was in transit.
     fn replace_volumes(&mut self, volumes: Vec<VolumeReport>, now: BootTime) -> Change {
         if self.volumes.is_empty() && !volumes.is_empty() {
-            // Made in one go the map is packed; one by one, half of its room would stay empty.
+            // A map that is collected at once is packed. Single inserts would leave its nodes half
+            // empty.
             self.volumes = volumes.into_iter().map(|report| (report.id, report)).collect();
             return Change::Layout;
         }
@@ -186,8 +185,8 @@ impl VolumeServer {
         self.update_volumes(volumes, &vanished)
     }
 
-    /// What was created and is in no report by now was lost before it could be reported: no later
-    /// report would say that it is gone.
+    /// Drops new volumes that no heartbeat has listed in time. They were lost before their first
+    /// report, so no delta will ever remove them.
     fn forget_unmentioned(&mut self, now: BootTime) -> Change {
         let ids: Vec<VolumeId> = self.unmentioned.keys().copied().collect();
         let lost: Vec<VolumeId> =
@@ -225,7 +224,7 @@ impl VolumeServer {
         change
     }
 
-    /// Takes in the answer to a creation, so that the volume is used before the next heartbeat.
+    /// Records the response to a creation, so that the volume is usable before the next heartbeat.
     pub(super) fn record_creation(&mut self, report: VolumeReport, now: BootTime) -> Change {
         if self.volumes.contains_key(&report.id) {
             return Change::None;
@@ -234,8 +233,8 @@ impl VolumeServer {
         self.put_report(report)
     }
 
-    /// A report on its way for longer than the silence after which a server is given up does not
-    /// exist: what is unmentioned after that is not there.
+    /// Whether a heartbeat from before the volume's creation may still arrive. None is in transit
+    /// for longer than the heartbeat timeout.
     fn is_trusted_unmentioned(&self, id: VolumeId, now: BootTime) -> bool {
         self.unmentioned.get(&id).is_some_and(|since| now.since(*since) < super::SILENCE_LIMIT)
     }
@@ -250,7 +249,7 @@ impl VolumeServer {
         self.volumes.contains_key(&id) || self.withdrawn.contains(&id)
     }
 
-    /// Why it does not serve a volume that it has files of, if so.
+    /// Why it does not serve a volume whose files it has.
     pub(crate) fn unserved_reason(&self, id: VolumeId) -> Option<&str> {
         let volume = self.unserved.iter().find(|volume| volume.id == id)?;
         Some(&volume.reason)
@@ -277,12 +276,12 @@ impl VolumeServer {
             && self.file_systems.iter().any(|device| other.file_systems.contains(device))
     }
 
-    /// Volumes it may hold, over all directories.
+    /// The volume limit, over all directories.
     pub(crate) fn max_volumes(&self) -> u64 {
         self.dirs.iter().map(|dir| u64::from(dir.max_volumes)).sum()
     }
 
-    /// Volume slots that are empty in directories of this kind which have room, or of any kind.
+    /// The empty volume slots in directories that are not low on space, of one disk type or of all.
     pub(crate) fn empty_slots(&self, disk: Option<&DiskType>) -> u64 {
         self.dirs_with_space(disk)
             .map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes)))
@@ -295,7 +294,7 @@ impl VolumeServer {
         dirs.map(|dir| u64::from(dir.max_volumes.saturating_sub(dir.volumes))).sum()
     }
 
-    /// Free bytes in directories of this kind which have room.
+    /// The free bytes in the directories of this type that are not low on space.
     pub(crate) fn free_bytes(&self, disk: &DiskType) -> u64 {
         self.dirs_with_space(Some(disk)).map(|dir| dir.free_bytes).sum()
     }
@@ -341,7 +340,7 @@ pub(crate) fn host_of(url: &str) -> &str {
     url.rsplit_once(':').map_or(url, |(host, _)| host)
 }
 
-/// A server that says too much cannot fill the memory.
+/// Bounds the memory that one server's report can take.
 fn bounded(unserved: Vec<UnservedVolume>) -> Vec<UnservedVolume> {
     let short = |volume: UnservedVolume| UnservedVolume {
         reason: bounded_sentence(&volume.reason),
@@ -354,6 +353,8 @@ fn or_default(text: &str, default: &str) -> String {
     if text.is_empty() { default } else { text }.to_owned()
 }
 
+/// Whether a server last reported a replica that is neither damaged, failed nor deleted. It may
+/// still have corrupt needles, and the server may be dead.
 pub(crate) fn has_healthy_replica(server: &VolumeServer, id: VolumeId) -> bool {
     server.volumes.get(&id).is_some_and(|report| {
         !matches!(report.condition, Condition::Damaged | Condition::Failed | Condition::Deleted)

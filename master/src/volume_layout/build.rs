@@ -1,7 +1,8 @@
-//! The picture made from cluster state and topology, in one go.
+//! Builds the layouts from the cluster state and the topology.
 //!
-//! Work in proportion to the number of volumes: each is looked at once, and each of its members'
-//! reports once.
+//! This is where a failure takes effect: a volume with a dead or lagging member is no longer
+//! writable, and no longer in sync. The cost is linear, since each volume and each member's report
+//! is visited once.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -23,12 +24,12 @@ use crate::{
     },
 };
 
-/// A volume filled to this share of the limit, in percent, counts as nearly full.
+/// A volume counts as nearly full from this percentage of the size limit.
 pub(crate) const NEARLY_FULL_PERCENT: u64 = 90;
-/// The length of needles in a layout that has none yet.
+/// The expected needle size in a layout that has none yet.
 const UNSEEN_NEEDLE_BYTES: u64 = 8 << 10;
-/// No needle is expected to fill more than this part of a volume, so that a few fids that nobody
-/// uses change nothing.
+/// The expected needle size is at most the volume size divided by this, so that a few unused fids
+/// change nothing.
 const MAX_NEEDLE_SHARE: u64 = 100;
 
 impl Layouts {
@@ -55,23 +56,23 @@ impl Layouts {
     }
 }
 
-/// A server, and its address as the layouts share it.
+/// What is computed once per server, and shared by all its volumes.
 struct ServerEntry<'a> {
     server: &'a VolumeServer,
     place: Arc<ServerLocation>,
-    /// The holders of a volume that it alone holds.
+    /// The holder list of a volume that has only this member.
     alone: Arc<[Arc<ServerLocation>]>,
-    /// What can be written there at most, by kind of disk.
+    /// The free bytes above the reserve, by disk type.
     free_bytes: HashMap<&'a str, u64>,
 }
 
-/// A member of a volume and what it reports of it.
+/// A member of a volume, and its report.
 struct MemberView<'a> {
     id: ServerId,
     seen: Option<&'a ServerEntry<'a>>,
-    /// If it is alive and has the volume.
+    /// Only if the server is alive and has this volume.
     report: Option<&'a VolumeReport>,
-    /// It reports another one under the same id.
+    /// It reports a different volume under this id.
     is_other_kind: bool,
 }
 
@@ -82,10 +83,10 @@ struct Builder<'a> {
     built: Layouts,
 }
 
-/// What a [`LayoutKey`] has, as a configuration lends it.
+/// A [`LayoutKey`] that borrows from a configuration.
 type BorrowedKey<'a> = (&'a Collection, ReplicaPlacement, Ttl, &'a DiskType);
 
-/// A layout while volumes are added.
+/// A layout under construction.
 #[derive(Default)]
 struct Draft {
     writable: Vec<(WritableVolume, DiskId, Arc<ServerLocation>)>,
@@ -223,7 +224,7 @@ fn holders(members: &[MemberView<'_>]) -> Arc<[Arc<ServerLocation>]> {
     }
 }
 
-/// How much fits in, and where its first copy is; nothing unless all members have it.
+/// How much a volume can still take, and where its primary is. `None` unless all members report it.
 fn writable_volume(
     config: &VolumeConfig,
     members: &[MemberView<'_>],
@@ -246,13 +247,13 @@ fn writable_volume(
     Some((volume, DiskId { server: first.id, device }, first.seen?.place.clone()))
 }
 
-/// Needles in the file, those that nobody can read any more included, and the bytes they take.
+/// The number and size of the needles in a file, including garbage.
 fn needles_in(report: &VolumeReport) -> (u64, u64) {
     let needles = report.live_needles.saturating_add(report.garbage_needles);
     (needles, report.live_bytes.saturating_add(report.garbage_bytes))
 }
 
-/// The gravest of what the configuration and each member say.
+/// The most severe status that the configuration or any member gives.
 fn status_of(
     state: &ClusterState,
     config: &VolumeConfig,
@@ -260,7 +261,7 @@ fn status_of(
     limit_bytes: u64,
 ) -> VolumeStatus {
     let by_members = members.iter().map(|member| member.status(state, config, limit_bytes)).max();
-    // A configuration without members does not exist; if it did, nobody would have it.
+    // A configuration always has a member. Without one, no server would have the volume.
     let by_members = by_members.unwrap_or(VolumeStatus::ServerGone);
     let by_config = match config.state {
         VolumeState::ReadOnly { .. } | VolumeState::Repairing { .. } => VolumeStatus::MissingCopies,
@@ -275,7 +276,7 @@ fn status_of(
     by_members.max(by_config)
 }
 
-/// Whether two copies that counted the same records found different needles.
+/// Whether two replicas have different digests at the same log position.
 fn have_diverged(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
     let reports = || members.iter().filter_map(|member| member.report);
     let counted = || reports().filter(|report| report.epoch == config.epoch);
@@ -319,7 +320,8 @@ fn is_in_sync(config: &VolumeConfig, members: &[MemberView<'_>]) -> bool {
         && members.iter().all(|member| member.report.is_some_and(takes_part))
 }
 
-/// Whether the volume has all its copies and will be written again in a moment.
+/// Whether all replicas are present, and only a new epoch is missing before the volume is writable
+/// again.
 fn is_returning(config: &VolumeConfig, members: &[MemberView<'_>], status: VolumeStatus) -> bool {
     matches!(status, VolumeStatus::Behind | VolumeStatus::MissingCopies)
         && members.len() >= config.log_copies()
@@ -331,7 +333,7 @@ fn reported_status(report: &VolumeReport, limit_bytes: u64) -> VolumeStatus {
         Condition::Writable if report.size_bytes >= limit_bytes => {
             VolumeStatus::OnServer(Condition::Full)
         }
-        // Of a sealed volume the configuration says why.
+        // For a sealed volume, the configuration gives the reason.
         Condition::Writable | Condition::Sealed => VolumeStatus::Writable,
         condition => VolumeStatus::OnServer(condition),
     }

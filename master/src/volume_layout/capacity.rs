@@ -1,7 +1,7 @@
-//! How much is left in the cluster: slots for new volumes, and bytes in those that take writes.
+//! The cluster's free capacity: slots for new volumes, and bytes in writable ones.
 //!
-//! As of the last heartbeats. Of disks that are low on space, and of servers that stop or are not
-//! there, nothing counts.
+//! The figures are those of the last heartbeats. Disks that are low on space do not count, nor do
+//! servers that are stopping or dead.
 
 use std::{collections::HashMap, hash::Hash};
 
@@ -15,24 +15,23 @@ use crate::{
     topology::{Topology, VolumeServer, host_of, usable_bytes},
 };
 
-/// What is left, over everything that takes writes.
+/// The totals over all servers that accept writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub(crate) struct Capacity {
-    /// Volumes that servers may hold, whether they have room or not.
+    /// The volume limits of all live servers, whatever their free space.
     pub(crate) max_volumes: u64,
     /// Volumes that can still be created; never more than `max_volumes`.
     pub(crate) free_slots: u64,
-    /// Bytes on the disks of directories with room above the marks below which nothing is created.
-    /// Directories on one file system count once.
+    /// Free bytes above the reserve, in directories that are not low on space. Directories on one
+    /// file system count once.
     pub(crate) free_disk_bytes: u64,
     /// Bytes that still fit into the writable volumes.
     pub(crate) writable_bytes: u64,
-    /// Volumes that assign picks from.
+    /// The volumes that assignments pick from.
     pub(crate) writable_volumes: u64,
 }
 
 impl Capacity {
-    /// That of the whole cluster.
     pub(crate) fn of(topology: &Topology, layouts: &HashMap<LayoutKey, VolumeLayout>) -> Self {
         let mut capacity = Self::default();
         for server in topology.alive() {

@@ -1,27 +1,27 @@
-//! Bytes that were assigned and that no volume server has reported yet.
+//! Estimates the bytes that were assigned to a volume but are not in its reported size yet.
 //!
-//! A heartbeat tells twice a second how large a volume is; a burst of assigns in between could
-//! overfill it. So each fid is counted with the size that needles of its layout have, and forgotten
-//! by halves, because it is either in the reported size soon or is not used at all. What is
-//! expected steers assign and lets a layout grow sooner; it never makes a volume read-only.
+//! Heartbeats report sizes twice a second, and a burst of assignments in between could overfill a
+//! volume. So each fid adds its expected size to a counter. The counter decays exponentially,
+//! because a fid is either used and reported soon, or never used. The estimate steers assignments
+//! and lets a layout grow earlier, but never makes a volume read-only.
 //!
-//! Volumes whose ids are equal modulo [`SLOTS`] share a counter. Those of one layout that gets many
-//! assigns have ids in sequence, and of more than [`SLOTS`] volumes none gets many.
+//! Volumes whose ids are equal modulo [`SLOTS`] share a counter. That is harmless: a busy layout
+//! has consecutive ids, and among more than [`SLOTS`] volumes none gets many assignments.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dulse_shared::{clock::BootTime, id::VolumeId};
 
-/// Counters; a power of two.
+/// The number of counters, a power of two.
 const SLOTS: usize = 4_096;
-/// What is expected halves so often: a heartbeat comes twice within.
+/// Two heartbeat intervals.
 const HALF_LIFE_MILLIS: u64 = 1_000;
-/// A counter keeps the time of its last change in its upper bits…
+/// A counter has the time of its last change in its upper bits.
 const TIME_SHIFT: u32 = 44;
-/// …and bytes in the lower ones, up to 16 TiB.
+/// The lower bits hold the bytes, up to 16 TiB.
 const BYTES_MASK: u64 = (1 << TIME_SHIFT) - 1;
 
-/// What is expected of each volume.
+/// The estimate for each volume.
 pub(crate) struct ExpectedBytes {
     slots: Box<[AtomicU64]>,
 }
@@ -33,18 +33,18 @@ impl Default for ExpectedBytes {
 }
 
 impl ExpectedBytes {
-    /// Counts what was assigned in a volume.
+    /// Counts bytes that were assigned to a volume.
     pub(crate) fn add(&self, volume: VolumeId, bytes: u64, now: BootTime) {
         let period = period_of(now);
         let added = |counter: u64| {
             let sum = bytes_at(counter, period).saturating_add(bytes).min(BYTES_MASK);
             Some(period << TIME_SHIFT | sum)
         };
-        // It always succeeds: `added` always gives a value.
+        // It cannot fail, because `added` always returns `Some`.
         let _ = self.slot(volume).fetch_update(Ordering::Relaxed, Ordering::Relaxed, added);
     }
 
-    /// What is still expected of a volume.
+    /// The current estimate for a volume.
     pub(crate) fn of(&self, volume: VolumeId, now: BootTime) -> u64 {
         bytes_at(self.slot(volume).load(Ordering::Relaxed), period_of(now))
     }
@@ -55,14 +55,14 @@ impl ExpectedBytes {
     }
 }
 
-/// The half-life that `now` lies in, cut to the bits that a counter has for it.
+/// The number of half-lives until `now`, truncated to a counter's time bits.
 fn period_of(now: BootTime) -> u64 {
     let millis = now.since(BootTime::default()).as_millis();
     let periods = u64::try_from(millis).unwrap_or(u64::MAX) / HALF_LIFE_MILLIS;
     periods & (u64::MAX >> TIME_SHIFT)
 }
 
-/// What a counter amounts to in a later period.
+/// A counter's value after its decay until `period`.
 fn bytes_at(counter: u64, period: u64) -> u64 {
     let passed = period.wrapping_sub(counter >> TIME_SHIFT) & (u64::MAX >> TIME_SHIFT);
     (counter & BYTES_MASK).checked_shr(u32::try_from(passed).unwrap_or(u32::MAX)).unwrap_or(0)

@@ -14,46 +14,44 @@ use serde::{Deserialize, Serialize};
 use super::{Capacity, Writable};
 use crate::topology::contradiction::Contradiction;
 
-/// What tells layouts apart.
+/// The identity of a layout.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct LayoutKey {
     pub(crate) collection: Collection,
-    /// How many copies, how far apart.
+    /// The number of replicas, and how far apart they are.
     pub(crate) placement: ReplicaPlacement,
-    /// The ttl of their needles.
     pub(crate) ttl: Ttl,
-    /// The kind of disk.
     pub(crate) disk: DiskType,
 }
 
-/// Whether assign picks a volume, and if not, why.
+/// Whether assignments may pick a volume, and if not, why. Later variants are more severe.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug)]
 pub(crate) enum VolumeStatus {
     Writable,
-    /// Admitted from elsewhere: reads, deletes and overwrites work.
+    /// Imported: it gets no new fids, but reads, deletes and overwrites work.
     Closed,
-    /// It was agreed on and is being made.
+    /// Committed, but not yet created on every member.
     Creating,
-    /// Its server is about to stop.
+    /// A member is shutting down, or its disk has stalled.
     Stopping,
-    /// A member serves an older configuration.
+    /// A member reports another epoch than the current one.
     Behind,
-    /// Fewer copies exist than its placement asks for.
+    /// It has too few replicas, or is sealed or under repair.
     MissingCopies,
-    /// What a member says of it.
+    /// The condition that a member reports.
     OnServer(Condition),
-    /// Two copies of the same log hold different needles.
+    /// Two replicas at the same log position have different contents.
     Diverged,
-    /// A member has something else under its id.
+    /// A member has a file with this id but another collection or TTL.
     OtherKind,
-    /// A member is there but does not have it.
+    /// A live member lacks its replica.
     NotThere,
-    /// A member is not there.
+    /// A member is unreachable.
     ServerGone,
 }
 
 impl VolumeStatus {
-    /// One word for programs.
+    /// The name in JSON responses.
     pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Writable => "writable",
@@ -70,7 +68,7 @@ impl VolumeStatus {
         }
     }
 
-    /// A sentence for people: what it means and what to do, if anything.
+    /// A message for operators: what it means, and what to do.
     pub(crate) const fn sentence(self) -> &'static str {
         match self {
             Self::Writable => "accepts new needles",
@@ -107,32 +105,31 @@ impl VolumeStatus {
     }
 }
 
-/// Where a server is reached.
+/// A server's addresses, data center and rack.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct ServerLocation {
     pub(crate) server: ServerId,
     /// `host:port` for the cluster.
     pub(crate) url: String,
-    /// The same for clients outside.
+    /// The address for clients.
     pub(crate) public_url: String,
     pub(crate) data_center: String,
     pub(crate) rack: String,
 }
 
-/// A volume as clients may use it.
+/// One volume's status and location.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct PlacedVolume {
-    /// The number of its configuration.
     pub(crate) epoch: Epoch,
-    /// Whether assign picks it.
     pub(crate) status: VolumeStatus,
-    /// Live members that have it.
+    /// The live members that have a replica.
     pub(crate) holders: Arc<[Arc<ServerLocation>]>,
-    /// Whether every copy is there and takes part in the newest epoch, in which it is written.
+    /// Whether the current epoch is writable and has all its members, and each is healthy and
+    /// reports that epoch. If not, the replication loop attends to a replicated volume.
     pub(crate) is_in_sync: bool,
 }
 
-/// How far copies are that are being made.
+/// The progress of the running repairs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub(crate) struct Repairs {
     pub(crate) copies: usize,
@@ -143,19 +140,19 @@ pub(crate) struct Repairs {
 /// The volumes of one layout.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct VolumeLayout {
-    /// Those that assign picks from.
+    /// The volumes that assignments pick from.
     pub(crate) writable: Writable,
-    /// Bytes that still fit into them.
+    /// The bytes that still fit into them.
     pub(crate) remaining_bytes: u64,
-    /// How long needles of this layout are, as records; what assign expects of a fid.
+    /// The mean record size, which an assignment of unknown size is expected to take.
     pub(crate) needle_bytes: u64,
-    /// Volumes with a member that was never heard since this master started.
+    /// The number of volumes with a member that has not reported since this master started.
     pub(crate) unreported: usize,
-    /// Volumes that are written again in a moment: a member was restarted.
+    /// The number of volumes that will be writable again shortly, after a member's restart.
     pub(crate) returning: usize,
 }
 
-/// Everything about all volumes, as of one moment.
+/// An immutable snapshot of all volumes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Layouts {
     /// Every volume of the cluster state.
@@ -164,11 +161,10 @@ pub(crate) struct Layouts {
     pub(crate) layouts: HashMap<LayoutKey, VolumeLayout>,
     /// Where heartbeats and cluster state disagree.
     pub(crate) contradictions: Vec<Contradiction>,
-    /// How many volumes stand how.
+    /// The number of volumes with each status.
     pub(super) status_counts: BTreeMap<VolumeStatus, usize>,
-    /// How many never had a needle.
+    /// The number of volumes that were never written.
     pub(crate) unused: usize,
-    /// Copies that are being made.
     pub(crate) repairs: Repairs,
     /// The replica placement of collections that have one of their own.
     pub(crate) placements: BTreeMap<Collection, ReplicaPlacement>,
@@ -176,12 +172,11 @@ pub(crate) struct Layouts {
     pub(crate) default_disk: DiskType,
     /// The size at which a volume is full.
     pub(crate) volume_size_limit_bytes: u64,
-    /// How much is left.
     pub(crate) capacity: Capacity,
 }
 
 impl Layouts {
-    /// How many volumes stand so.
+    /// The number of volumes whose status is selected.
     pub(crate) fn count(&self, is_counted: impl Fn(VolumeStatus) -> bool) -> usize {
         let counted = self.status_counts.iter().filter(|(status, _)| is_counted(**status));
         counted.map(|(_, count)| count).sum()

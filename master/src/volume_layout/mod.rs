@@ -1,9 +1,9 @@
-//! Which volumes a new needle may go to, and where every volume is.
+//! Where every volume is, and which volumes can take a new needle.
 //!
-//! A layout is all volumes of one collection, replica placement, ttl and disk type. The whole
-//! picture is built from the cluster state and the topology in one go and never changed
-//! afterwards, so that readers share it without a lock. A volume is in a layout's writable list
-//! only if its configuration says so and every member is alive and confirms it at that epoch.
+//! A layout is the set of volumes with the same collection, replication, TTL and disk type.
+//! [`Layouts`] is built from the cluster state and the topology in one pass and is then immutable,
+//! so readers share it without a lock. A volume is writable only if its configuration says so, and
+//! every member is alive and reports that epoch.
 
 mod build;
 mod capacity;

@@ -1,11 +1,13 @@
-//! The volumes that assign picks from, and whose turn it is.
+//! The writable volumes of a layout, and how an assignment picks one.
 //!
-//! Writes to one volume share a sync, writes to two cost a sync each, and two syncs of one disk wait
-//! for each other. So all that a layout assigns within a [`Turn`] on one disk goes to one volume
-//! there, and the volumes take turns, each as often as its share of the room left on the disk: they
-//! become full together. A large upload, which takes longer than a turn to arrive, is seldom written
-//! to the volume that small ones go to at that moment. Disks are picked at random, by their share of
-//! the room left. A disk is a file system: two data directories on one count as one.
+//! Writes to one volume share a sync, while writes to two volumes on one disk need two syncs that
+//! wait for each other. So within one [`Turn`], all of a layout's assignments on a disk go to the
+//! same volume. Volumes get turns in proportion to their remaining space, so they fill up together.
+//! A large upload takes longer than a turn to arrive, so it is rarely written to the volume that
+//! small ones are using at that moment.
+//!
+//! The disk is picked at random, weighted by its remaining space. A disk is a file system: two data
+//! directories on one count as one.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -22,46 +24,44 @@ use rand::{Rng, RngExt};
 use super::ServerLocation;
 use crate::placement::LocationFilter;
 
-/// How long a disk's volume has its turn: many times what it takes to use a fid, and short beside
-/// the upload of a large needle.
+/// The length of a turn: much longer than it takes to use a fid, and short compared with a large
+/// upload.
 const TURN: Duration = Duration::from_millis(20);
-/// Volumes looked at for one that is not expected to be full by now. If all of so many are, a burst
-/// is under way that the layout grows for, and the next heartbeats tell what is so.
+/// How many volumes a pick examines for one that is not expected to be full. If all are, the layout
+/// is already growing for a burst, and the next heartbeats bring the real sizes.
 const MAX_LOOKED_AT: usize = 16;
-/// 2⁶⁴ divided by the golden ratio. Multiples of it, modulo 2⁶⁴, lie evenly however many there are.
+/// 2⁶⁴ divided by the golden ratio. Any number of its multiples are evenly spread modulo 2⁶⁴.
 const GOLDEN: u64 = 0x9E37_79B9_7F4A_7C15;
-/// Room is weighed in units of so many bytes, so that sums of it never overflow.
+/// Weights count space in this unit, so that their sums cannot overflow.
 const WEIGHT_UNIT: u64 = 1 << 10;
 
-/// A number that goes up by one each [`TURN`].
+/// A number that increases by one every [`TURN`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Turn(pub(crate) u64);
 
-/// A disk of the cluster: a server and one of its file systems.
+/// One file system of one server.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct DiskId {
     pub(crate) server: ServerId,
-    /// As its reports number it.
+    /// The device number in its reports.
     pub(crate) device: u64,
 }
 
-/// A volume that takes writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct WritableVolume {
     pub(crate) id: VolumeId,
-    /// Bytes that still fit.
     pub(crate) remaining_bytes: u64,
-    /// Bytes until it counts as nearly full; 0 if it does.
+    /// 0 if it is nearly full already.
     pub(crate) until_nearly_full_bytes: u64,
 }
 
 /// The writable volumes of a layout.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Writable {
-    /// Sorted as they were added.
+    /// In insertion order.
     ids: Vec<VolumeId>,
     disks: Vec<Disk>,
-    /// For each disk, its weight and that of those before it.
+    /// The cumulative weights of `disks`.
     weight_up_to: Vec<u64>,
     counts: VolumeCounts,
 }
@@ -71,44 +71,39 @@ pub(crate) struct Writable {
 struct Disk {
     place: Arc<ServerLocation>,
     volumes: Vec<WritableVolume>,
-    /// For each volume, its weight and that of those before it.
+    /// The cumulative weights of `volumes`.
     weight_up_to: Vec<u64>,
-    /// How many are nearly full.
     nearly_full: usize,
 }
 
-/// How many volumes there are to pick from.
+/// The number of writable volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct VolumeCounts {
     pub(crate) volumes: usize,
-    /// Those that are nearly full.
     pub(crate) nearly_full: usize,
 }
 
-/// What is wanted of a pick, beside the layout.
+/// The constraints on a pick within a layout.
 pub(crate) struct Wanted<'a> {
-    /// Volumes that just refused a write.
+    /// Volumes that have just refused a write.
     pub(crate) avoid: &'a [VolumeId],
-    /// Where the first copy is to be.
+    /// Where the primary must be.
     pub(crate) location: &'a LocationFilter,
-    /// Whose turn it is.
     pub(crate) turn: Turn,
-    /// What was assigned in a volume and is not in its size yet.
+    /// The bytes that were assigned to a volume and are not in its size yet.
     pub(crate) expected_bytes: &'a dyn Fn(VolumeId) -> u64,
 }
 
 impl Turn {
-    /// Whose turn it is at `now`.
     pub(crate) fn at(now: BootTime) -> Self {
         let turns = now.since(BootTime::default()).as_millis() / TURN.as_millis();
-        // It fits for as long as machines run; any other number would do as well.
+        // It fits for any real uptime, and any other number would do as well.
         Self(u64::try_from(turns).unwrap_or_default())
     }
 }
 
 impl Writable {
-    /// Those of `volumes`, each with its disk and where that is; of several copies, where the first
-    /// of its members has it.
+    /// Collects `volumes`, each with the disk and the location of its primary.
     pub(crate) fn of(
         volumes: impl IntoIterator<Item = (WritableVolume, DiskId, Arc<ServerLocation>)>,
     ) -> Self {
@@ -130,7 +125,7 @@ impl Writable {
         writable
     }
 
-    /// Those that order the writes of some of them.
+    /// The servers that are the primary of any of these volumes.
     pub(crate) fn servers(&self) -> HashSet<ServerId> {
         self.disks.iter().map(|disk| disk.place.server).collect()
     }
@@ -139,12 +134,12 @@ impl Writable {
         &self.ids
     }
 
-    /// All of them, disk by disk.
     pub(crate) fn volumes(&self) -> impl Iterator<Item = &WritableVolume> {
         self.disks.iter().flat_map(|disk| &disk.volumes)
     }
 
-    /// How many have their first copy as wished; counted beforehand if any place will do.
+    /// Counts the volumes whose primary matches `location`. Without a filter the counts are
+    /// precomputed.
     pub(crate) fn counts(&self, location: &LocationFilter) -> VolumeCounts {
         match location.is_none() {
             true => self.counts,
@@ -152,9 +147,9 @@ impl Writable {
         }
     }
 
-    /// The volume of a random disk that has its turn, and where its first copy is. If that one is to
-    /// be avoided, or may be full by now, another one, of the same disk if possible. In logarithmic
-    /// time if any place will do.
+    /// Picks a random disk, and returns its current volume with the primary's location. If that
+    /// volume must be avoided or may be full, takes another, on the same disk if possible. Without
+    /// a location filter this takes logarithmic time.
     pub(crate) fn pick(
         &self,
         wanted: &Wanted<'_>,
@@ -184,7 +179,7 @@ impl Disk {
         self.volumes.push(volume);
     }
 
-    /// That of all its volumes.
+    /// The total weight of its volumes.
     fn weight(&self) -> u64 {
         self.weight_up_to.last().copied().unwrap_or(0)
     }
@@ -194,7 +189,7 @@ impl Disk {
         location.matches(data_center, rack, url)
     }
 
-    /// All volumes, from the one that has its turn on.
+    /// All volumes, starting with the one whose turn it is.
     fn in_turn(&self, Turn(turn): Turn) -> impl Iterator<Item = &WritableVolume> {
         let (before, from) = self.volumes.split_at(at_share(&self.weight_up_to, spread(turn)));
         from.iter().chain(before)
@@ -208,7 +203,7 @@ fn total_counts<'a>(disks: impl Iterator<Item = &'a Disk>) -> VolumeCounts {
     })
 }
 
-/// The first volume that will do, in the order of the disks.
+/// The first acceptable volume, in the order of `disks`.
 fn pick_among<'a>(
     disks: impl Iterator<Item = &'a Disk>,
     wanted: &Wanted<'_>,
@@ -226,21 +221,21 @@ fn pick_among<'a>(
     first
 }
 
-/// A place in sums of weights, each as often as its weight.
+/// Draws an index from cumulative weights.
 fn draw(weight_up_to: &[u64], rng: &mut impl Rng) -> Option<usize> {
     let total = weight_up_to.last()?;
     let drawn = rng.random_range(0..(*total).max(1));
     Some(weight_up_to.partition_point(|sum| *sum <= drawn))
 }
 
-/// The place in sums of weights at a share of the whole, given in 2⁻⁶⁴.
+/// The index in cumulative weights at the fraction `share` / 2⁶⁴ of the total.
 fn at_share(weight_up_to: &[u64], share: u64) -> usize {
     let total = weight_up_to.last().copied().unwrap_or(0);
     let at = (u128::from(total) * u128::from(share)) >> 64;
     weight_up_to.partition_point(|sum| u128::from(*sum) <= at)
 }
 
-/// Shares of successive turns, evenly spread.
+/// Maps successive turns to evenly spread fractions.
 const fn spread(turn: u64) -> u64 {
     turn.wrapping_mul(GOLDEN)
 }
@@ -263,7 +258,7 @@ mod tests {
     use super::*;
     use crate::testing::{place, server, volume};
 
-    /// Volumes, each with its room, its server and its disk there.
+    /// Volumes, each with its remaining space, its server and its disk.
     fn writable(volumes: &[(u32, u64, u128, u64)]) -> Writable {
         Writable::of(volumes.iter().map(|(n, remaining_bytes, of, device)| {
             let (id, remaining_bytes) = (volume(*n), *remaining_bytes);
@@ -273,7 +268,8 @@ mod tests {
         }))
     }
 
-    /// Volumes 1 to 6 on two disks of one server, 7 to 9 on one of another, all with as much room.
+    /// Volumes 1 to 6 on two disks of one server, and 7 to 9 on one disk of another, all with the
+    /// same space.
     fn three_disks() -> Writable {
         let volumes =
             (1..=9).map(|n| if n > 6 { (n, GB, 2, 0) } else { (n, GB, 1, u64::from(n % 2)) });
@@ -321,7 +317,7 @@ mod tests {
 
     #[test]
     fn volumes_and_disks_are_picked_by_their_share_of_the_space_left() {
-        // 12 parts of room: 1 and 3 on one disk, 2 and 6 on another.
+        // 12 parts of space: 1 and 3 on one disk, 2 and 6 on another.
         let capacities = [(1, GB, 1, 0), (2, 3 * GB, 1, 0), (3, 2 * GB, 1, 1), (4, 6 * GB, 2, 0)];
         let anywhere = LocationFilter::default();
         let picks = picks(&writable(&capacities), &[], &anywhere, 0..1200, &|_| 0);

@@ -41,7 +41,7 @@ fn needs_target(state: &ClusterState, config: &VolumeConfig) -> bool {
     staying.count() < config.log_copies() && !matches!(config.state, VolumeState::Repairing { .. })
 }
 
-/// Tries the placement again with one limit after another.
+/// Finds the cause by lifting one constraint of the placement after another.
 fn why_no_target(state: &ClusterState, topology: &Topology, config: &VolumeConfig) -> String {
     let mut targets = capacities(topology, state, &config.disk).unwrap_or_default();
     targets.retain(|capacity| config.holders().all(|holder| holder.server != capacity.server));

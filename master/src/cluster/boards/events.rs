@@ -1,7 +1,7 @@
-//! The last thousand events of this master, oldest first. Each has a line in the log.
+//! The last thousand events of this master, oldest first. Each is also logged.
 //!
-//! An event is named by its time, which is later than that of the one before: whoever follows asks
-//! for what came after the last one it has, at this run of the master or another.
+//! Timestamps increase strictly and identify the events, so a client can ask for those after its
+//! last one, even across a restart of the master.
 
 use std::collections::VecDeque;
 
@@ -11,7 +11,6 @@ use serde::Serialize;
 
 use crate::{cluster::events::Observer, raft::Leadership, topology::Topology};
 
-/// Events that are remembered.
 const MAX_EVENTS: usize = 1_000;
 
 #[derive(Clone, Serialize)]
@@ -29,17 +28,17 @@ pub(crate) struct EventBoard {
 }
 
 impl EventBoard {
-    /// What happened to the volume servers since the last look. The caller tells it, in order.
+    /// The events of the volume servers since the last call. The caller records them, in order.
     pub(crate) fn observe_servers(&self, topology: &Topology) -> Vec<ClusterEvent> {
         self.observer.lock().observe_servers(topology)
     }
 
-    /// The same of the leadership.
+    /// The same for the leadership.
     pub(crate) fn observe_leader(&self, leadership: &Leadership) -> Vec<ClusterEvent> {
         self.observer.lock().observe_leader(leadership).into_iter().collect()
     }
 
-    /// Takes note of what happened at a time, in milliseconds since 1970.
+    /// Records events at `at_ms`, in Unix milliseconds.
     pub(crate) fn record(&self, new: Vec<ClusterEvent>, at_ms: u64) {
         let mut events = self.events.lock();
         for mut event in new {
@@ -54,7 +53,7 @@ impl EventBoard {
         }
     }
 
-    /// What happened after a time, oldest first.
+    /// The events after `at_ms`, oldest first.
     pub(crate) fn since(&self, at_ms: u64) -> Vec<NumberedEvent> {
         let events = self.events.lock();
         let first = events.partition_point(|numbered| numbered.event.at_ms <= at_ms);

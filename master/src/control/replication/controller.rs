@@ -1,7 +1,13 @@
-//! Keeps volumes with several copies whole, and moves copies: the leader's loop.
+//! The leader's loop that fails over, repairs and moves replicas.
 //!
-//! It tells servers the newest configurations, asks how far logs go, and has Raft begin the epochs that
-//! follow from that. Which those are is decided by [`RepairPlanner`].
+//! Each round:
+//! 1. [`RepairPlanner`] selects the volumes that are degraded or being moved.
+//! 2. Their servers receive the latest configuration. A server that accepts an epoch refuses all
+//!    older ones, so this fences the previous primary. It responds with its log position.
+//! 3. The planner derives each volume's next epoch from these positions, and Raft commits it.
+//!
+//! A failover takes several rounds, one for each epoch. The loop keeps nothing that a new leader
+//! needs: that one polls again, and continues from the committed epochs.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -22,16 +28,18 @@ use crate::{
     finding::named,
 };
 
-/// Between two looks while epochs follow each other, and otherwise.
+/// The pause between rounds while a failover or repair is recent. `PAUSE` applies to older ones,
+/// and on followers.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(500);
-/// While all are whole: new layouts end it.
+/// The pause while no volume needs work. A change of the layouts ends any pause.
 const IDLE_PAUSE: Duration = Duration::from_secs(2);
-/// Epochs that wait for longer than this wait for something that takes its time.
+/// A volume that has been degraded for longer waits for something slow, such as a transfer or an
+/// operator.
 const BUSY: Duration = Duration::from_secs(30);
-/// Answers are waited for so long; what comes later counts the next time.
+/// How long a round waits for responses. Later ones count in a later round.
 const RESPONSE_WAIT: Duration = Duration::from_millis(50);
-/// A server syncs each volume that it is told of.
+/// The deadline of a poll. A server syncs each volume whose configuration it receives.
 const LIMIT: Duration = Duration::from_secs(10);
 
 type Polled = (ServerId, Vec<VolumeId>, Result<Vec<CopyReport>, PeerError>);
@@ -40,7 +48,7 @@ pub(crate) struct ReplicationController {
     cluster: Arc<Cluster>,
     peers: PeerClient,
     planner: RepairPlanner,
-    /// Servers that have not answered yet.
+    /// The servers with a poll in flight. They get no second one.
     in_flight: HashSet<ServerId>,
     responses: JoinSet<Polled>,
 }
@@ -63,7 +71,7 @@ impl ReplicationController {
         }
     }
 
-    /// Asks, plans and commits once; how long to wait before the next time.
+    /// Polls, plans and commits once. Returns the pause before the next round.
     async fn round(&mut self) -> Duration {
         let (cluster, due) = match self.planner.begin_round() {
             Round::Follower => return PAUSE,
@@ -91,8 +99,8 @@ impl ReplicationController {
         Duration::ZERO
     }
 
-    /// Tells every server with a copy, or that is given one, the newest configuration, and takes note of
-    /// how far its log goes.
+    /// Sends the latest configuration to every server that has or receives a replica, and records
+    /// the log positions that they return.
     async fn poll_servers(&mut self, cluster: ClusterId, due: &[VolumeId]) {
         for (server, (address, request)) in self.planner.requests(cluster, due) {
             if self.in_flight.insert(server) {
@@ -110,7 +118,7 @@ impl ReplicationController {
                 self.record_response(polled);
             }
         };
-        // Those that are slow hold nobody up.
+        // A slow server must not delay the failover of other volumes.
         drop(timeout(RESPONSE_WAIT, collect).await);
     }
 

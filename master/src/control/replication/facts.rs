@@ -1,4 +1,4 @@
-//! What the cluster state and the topology say about the replicas of one volume.
+//! Predicates on the replicas of one volume, from the cluster state and the topology. Pure.
 
 use dulse_shared::{
     capacity::Work,
@@ -12,19 +12,19 @@ use crate::{
     topology::{Topology, VolumeServer, has_healthy_replica, replica_bytes},
 };
 
-/// Whether a member's copy is to be moved to another server.
+/// Whether any member's replica is to move to another server.
 pub(super) fn has_leaving(state: &ClusterState, config: &VolumeConfig) -> bool {
     config.members.iter().any(|member| state.is_leaving(config.id, member.server))
 }
 
-/// Whether a copy is gone from where it was.
+/// Whether a move's source is no longer a member, and has deleted its replica.
 pub(crate) fn is_move_complete(moved: &Move, config: &VolumeConfig, topology: &Topology) -> bool {
     let is_gone =
         topology.server(moved.from).is_some_and(|server| lacks_replica(server, config.id));
     is_gone && !config.has_member(moved.from)
 }
 
-/// Whether there is no room for a copy where it was to go.
+/// Whether a move is not under way, and its target has no capacity for the replica.
 pub(super) fn is_move_impossible(
     moved: &Move,
     config: &VolumeConfig,
@@ -34,7 +34,7 @@ pub(super) fn is_move_impossible(
     is_idle && config.has_member(moved.from) && replacement == ReplicaTarget::Nowhere
 }
 
-/// Whether its first files are still on their way.
+/// Whether a new volume is still being created, on members that are all alive. It needs no repair.
 pub(crate) fn is_being_created(
     state: &ClusterState,
     topology: &Topology,
@@ -44,13 +44,13 @@ pub(crate) fn is_being_created(
     state.unmade.contains(&config.id) && config.members.iter().all(|m| is_alive(m.server))
 }
 
-/// Whether a running server has nothing of the volume that it could answer with.
+/// Whether a running server has reported that it has no replica. It then cannot serve a stale read.
 pub(super) fn lacks_replica(server: &VolumeServer, id: VolumeId) -> bool {
     server.is_alive && server.seq > 0 && !server.volumes.contains_key(&id)
 }
 
-/// Whether a server has the replica of an unfinished repair, and still lacks the space for the rest. To
-/// resume that repair would only fail again.
+/// Whether a server has the partial replica of an aborted repair, and still lacks the space for the
+/// rest. Resuming that repair would only fail again.
 pub(super) fn cannot_resume(
     server: &VolumeServer,
     config: &VolumeConfig,
@@ -62,7 +62,8 @@ pub(super) fn cannot_resume(
         && is_new_and_lacks_space(server, own.size_bytes, config, topology)
 }
 
-/// Whether a server was no member lately, and has no space for a replica beyond the `held_bytes` of it.
+/// Whether a server is not a current or recent member, and lacks the space for a replica of which
+/// it already has `held_bytes`.
 fn is_new_and_lacks_space(
     server: &VolumeServer,
     held_bytes: u64,
@@ -78,7 +79,8 @@ fn is_new_and_lacks_space(
         })
 }
 
-/// The servers that have a copy of a volume, or are given one.
+/// The servers, dead or alive, that report a replica of the volume or are named by its
+/// configuration.
 pub(super) fn replica_servers<'a>(
     config: &'a VolumeConfig,
     topology: &'a Topology,
@@ -88,8 +90,8 @@ pub(super) fn replica_servers<'a>(
     topology.servers().filter(is_concerned)
 }
 
-/// The servers of a volume, and where they are reached. One that had it when it was last writable may have
-/// intact records in its trash.
+/// The addresses of a volume's servers, which its members need to reach each other. Members of the
+/// last writable epoch are included, because their trash may hold intact records.
 pub(crate) fn neighbours<'a>(
     config: &'a VolumeConfig,
     topology: &'a Topology,
@@ -107,7 +109,8 @@ pub(crate) fn neighbours<'a>(
     })
 }
 
-/// Whether a member waits in vain for another.
+/// Whether the current epoch cannot progress: a replica reports that it waits for another without
+/// success, or a repair cannot fit.
 pub(super) fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
     let mut reports =
         replica_servers(config, topology).filter_map(|server| server.volumes.get(&config.id));
@@ -115,8 +118,8 @@ pub(super) fn is_stuck(config: &VolumeConfig, topology: &Topology) -> bool {
         || cannot_replace_damaged(config, topology)
 }
 
-/// Whether the target of a repair lacks the space to replace its damaged replica, which cannot also report that it
-/// is stuck.
+/// Whether the target of a repair lacks the space to replace its damaged replica. A report has only
+/// one condition, so that replica cannot also report that it is stuck.
 fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
     let VolumeState::Repairing { target } = config.state else { return false };
     topology.live_report(target, config.id).is_some_and(|(server, report)| {
@@ -125,8 +128,9 @@ fn cannot_replace_damaged(config: &VolumeConfig, topology: &Topology) -> bool {
     })
 }
 
-/// Whether an operator said that a server of the volume comes back. Copying a stub is cheaper than refusing
-/// deletes until then.
+/// Whether an unreachable member is in a maintenance period, so that its replica is not replaced.
+/// This does not apply to stubs: copying one is cheaper than refusing deletes until the server
+/// returns.
 pub(super) fn is_in_maintenance(
     config: &VolumeConfig,
     state: &ClusterState,
@@ -140,21 +144,22 @@ pub(super) fn is_in_maintenance(
         })
 }
 
-/// Whether it lacks members only because its code or its replication was raised. Then no server is worth waiting for.
+/// Whether a volume lacks members only because its code or its replication was raised. No server is
+/// missing, so the repair delay does not apply.
 pub(super) fn is_growing_its_log(config: &VolumeConfig, topology: &Topology) -> bool {
     let is_running = |holder: Member| {
         let replica = topology.live_report(holder.server, config.id);
         config.members.contains(&holder)
             && replica.is_some_and(|(at, _)| at.incarnation == holder.run)
     };
-    // A replicated volume that has lost a member is never writable with too few.
+    // A replicated volume that has lost a member is never writable with too few members.
     (config.coding.is_some() || config.state == VolumeState::Writable)
         && config.members.len() < config.log_copies()
         && config.holders().all(is_running)
 }
 
-/// Whether it has enough members and all of them run. It may still need a replica for one that is leaving, but no
-/// server is worth waiting for.
+/// Whether a volume has enough members, all running and healthy. It may still need a replacement
+/// for one that is leaving, but no server is missing, so the repair delay does not apply.
 pub(super) fn has_all_members(config: &VolumeConfig, topology: &Topology) -> bool {
     let is_running = |member: &Member| {
         let replica = topology.live_report(member.server, config.id);

@@ -1,6 +1,9 @@
-//! What the leader remembers of volumes that lack replicas or are being moved, and which epochs follow from it.
+//! Tracks the volumes that are degraded or being moved, and plans their next epochs.
 //!
-//! It performs no I/O: [`super::ReplicationController`] sends its requests and commits its changes.
+//! [`plan_epoch`] holds the safety rules, and knows no time. This file supplies what depends on
+//! time and on other volumes: the repair delay, leases, the choice of a target, and targets that
+//! failed. It performs no I/O: [`super::ReplicationController`] sends its requests and commits its
+//! changes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,41 +32,44 @@ use crate::{
     topology::{Topology, has_healthy_replica},
 };
 
-/// Volumes that are looked after at a time; then it is the turn of others.
+/// Volumes in one round. More are served round-robin.
 const MAX_AT_ONCE: usize = 256;
-/// A copy that was stuck so often is made on another server: this one cannot reach the others, or cannot
-/// store what they send.
+/// After this many stuck repair epochs, another target is chosen. This one cannot reach the
+/// members, or cannot store what they send.
 const MAX_STUCK: usize = 3;
-/// A server that could not make a copy is not asked to for so long.
+/// How long a target that failed is excluded from the volume's repair.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
 
-/// It forgets everything when another master leads.
+/// The leader's soft state for repairs. It is discarded whenever the term changes.
 pub(crate) struct RepairPlanner {
     cluster: Arc<Cluster>,
-    /// How long a lost copy is waited for before another one is made.
+    /// How long a lost member is waited for before its replica is replaced.
     repair_delay: Duration,
     /// The term in which this master leads, and since when.
     tenure: Option<(u64, BootTime)>,
     degraded: BTreeMap<VolumeId, Degraded>,
-    /// The last volume whose turn it was.
+    /// The round-robin cursor: the last volume of the previous round.
     last: Option<VolumeId>,
 }
 
-/// What a turn begins with.
+/// What a round has to do.
 pub(crate) enum Round {
     Follower,
-    /// Servers that have not reported since this master started are not lost.
+    /// This master has just started, and members that have not reported yet must not be treated as
+    /// lost.
     AwaitsServers,
     Due(ClusterId, Vec<VolumeId>),
 }
 
-/// A volume that is not whole, or not written.
+/// A volume that is degraded, read-only or being moved.
 struct Degraded {
+    /// When it was found. The repair delay counts from here.
     since: BootTime,
+    /// Each server's latest log position.
     reports: BTreeMap<ServerId, LogReport>,
-    /// Servers that made no copy when they were to.
+    /// The targets that failed to create or fill a replica, and when.
     refused: BTreeMap<ServerId, BootTime>,
-    /// Repairs that came to nothing.
+    /// The repair epochs that got stuck.
     stuck: BTreeSet<Epoch>,
 }
 
@@ -72,6 +78,7 @@ impl RepairPlanner {
         Self { cluster, repair_delay, tenure: None, degraded: BTreeMap::new(), last: None }
     }
 
+    /// Selects this round's volumes, if this master leads.
     pub(crate) fn begin_round(&mut self) -> Round {
         let now = self.cluster.clock.boot();
         let leadership = self.cluster.log.leadership();
@@ -89,7 +96,7 @@ impl RepairPlanner {
         Round::Due(cluster, self.next_due())
     }
 
-    /// The next epochs, and the volumes whose move is finished or impossible.
+    /// Returns the next epochs, and the volumes whose move is complete or impossible.
     pub(crate) fn end_round(&mut self, due: &[VolumeId]) -> (Vec<VolumeChange>, Vec<VolumeId>) {
         let now = self.cluster.clock.boot();
         self.note_stuck(due, now);
@@ -108,7 +115,7 @@ impl RepairPlanner {
         let layouts = self.cluster.layouts();
         let found: BTreeSet<VolumeId> = self.cluster.log.read(|state| {
             let are_some_moved = !state.leaving.is_empty() || !state.moves.is_empty();
-            // One that is whole is only of interest if it is moved.
+            // A volume that is in sync matters only if it is being moved.
             let doubtful = layouts.volumes.iter().filter(|(_, v)| are_some_moved || !v.is_in_sync);
             let degraded = doubtful.filter_map(|(id, volume)| {
                 let config = state.volume(*id)?;
@@ -122,7 +129,7 @@ impl RepairPlanner {
             if !is_degraded {
                 degraded.since = now;
             }
-            // Who refused a copy is not asked again at once.
+            // Keep the entry while it excludes a failed target.
             is_degraded || degraded.is_refused(now)
         });
         for id in found {
@@ -130,8 +137,9 @@ impl RepairPlanner {
         }
     }
 
-    /// The steps of erasure coding follow each other before any heartbeat shows the volume whole. A member that
-    /// is lost after one of them gets the full repair delay all the same.
+    /// The steps of erasure coding follow each other before any heartbeat shows the volume in sync,
+    /// so its entry never ends. Restarting the timer gives a member that is lost after such a step
+    /// the full repair delay.
     fn restart_delays(&mut self, changes: &[VolumeChange], now: BootTime) {
         for change in changes.iter().filter(|change| change.to == NextEpoch::Open) {
             let is_in_sync = |config: &VolumeConfig| {
@@ -145,7 +153,7 @@ impl RepairPlanner {
         }
     }
 
-    /// The volumes whose turn it is.
+    /// The next volumes in round-robin order.
     fn next_due(&mut self) -> Vec<VolumeId> {
         let behind = self.degraded.keys().filter(|id| Some(**id) > self.last);
         let first = self.degraded.keys().filter(|id| Some(**id) <= self.last);
@@ -154,7 +162,8 @@ impl RepairPlanner {
         due
     }
 
-    /// The newest configurations for every server that has or receives a replica, with its cluster address.
+    /// The latest configurations for every live server that has or receives a replica, with its
+    /// cluster address.
     pub(crate) fn requests(
         &self,
         cluster: ClusterId,
@@ -178,7 +187,8 @@ impl RepairPlanner {
         })
     }
 
-    /// Takes in a server's response about the volumes `asked`.
+    /// Records a server's response for the volumes `polled`. A repair target that omits a volume
+    /// has failed to create the replica.
     pub(crate) fn take_reports(
         &mut self,
         server: ServerId,
@@ -202,7 +212,7 @@ impl RepairPlanner {
         }
     }
 
-    /// Gives up copies that are never ready.
+    /// Counts stuck repair epochs, and excludes a target after [`MAX_STUCK`] of them.
     fn note_stuck(&mut self, due: &[VolumeId], now: BootTime) {
         let degraded = &mut self.degraded;
         self.cluster.read(|state, topology| {
@@ -218,20 +228,21 @@ impl RepairPlanner {
         });
     }
 
-    /// The next epochs, and the volumes of which a copy was moved, or cannot be.
     fn plan(&self, due: &[VolumeId]) -> (Vec<VolumeChange>, Vec<VolumeId>) {
         let (layouts, mut ended) = (self.cluster.layouts(), Vec::new());
         let (now, now_secs) = (self.cluster.clock.boot(), self.cluster.clock.wall_secs());
         let changes = self.cluster.read(|state, topology| {
-            // A volume that needs a further replica keeps its finished target until it has the next one. If those
-            // counted, such volumes would wait for each other for ever.
+            // Only running transfers count against a server's limit. A volume that needs a further
+            // replica keeps its finished target until it gets the next one, and if those counted,
+            // such volumes would wait for each other forever.
             let degraded = self.degraded.iter().filter_map(|(id, degraded)| {
                 state.volume(*id).filter(|config| !degraded.has_caught_up(config))
             });
             let mut finder = TargetFinder::new(state, topology, degraded);
             let mut due: Vec<&VolumeConfig> =
                 due.iter().filter_map(|id| state.volume(*id)).collect();
-            // Those under repair have a server already.
+            // Volumes without a target choose first, those with the fewest members before the
+            // others.
             let is_target =
                 |config: &VolumeConfig| matches!(config.state, VolumeState::Repairing { .. });
             due.sort_by_key(|config| (is_target(config), config.members.len()));
@@ -243,7 +254,8 @@ impl RepairPlanner {
                 let moved = state.moves.get(&config.id);
                 let is_in_sync =
                     layouts.volumes.get(&config.id).is_some_and(|volume| volume.is_in_sync);
-                // Nothing can come back of a volume that was never made, or was admitted with one replica.
+                // Wait for a lost member to return, but only if one can: not for a volume that was
+                // never created, was admitted with one replica, or has lost nobody.
                 let is_early = !is_in_sync
                     && config.last_writable.is_some()
                     && now.since(degraded.since) < self.repair_delay
@@ -275,7 +287,8 @@ impl RepairPlanner {
                     ended.push(config.id);
                 }
                 let change = change?;
-                // One that no heartbeat has mentioned yet would count as lost the next moment.
+                // Open only once heartbeats list every member's replica. Otherwise the next round
+                // would treat that member as lost.
                 let is_known = |server| topology.live_report(server, config.id).is_some();
                 let is_ready = change.to != NextEpoch::Open
                     || change.members.iter().all(|member| is_known(member.server));
@@ -286,7 +299,7 @@ impl RepairPlanner {
         (changes, ended)
     }
 
-    /// What is known of every server that has a copy or had one when the volume was written last.
+    /// The state of every server that has a replica, or had one in the last writable epoch.
     fn views(
         &self,
         config: &VolumeConfig,
@@ -295,6 +308,7 @@ impl RepairPlanner {
         degraded: &Degraded,
         now: BootTime,
     ) -> BTreeMap<ServerId, CopyView> {
+        // The previous leader's leases are unknown, so any server may hold one for this long.
         let is_new_leader = self.tenure.is_none_or(|(_, since)| now.since(since) < LEASE);
         let view = |id: ServerId| {
             let server = topology.server(id);
@@ -326,7 +340,8 @@ impl Degraded {
         Self { since, reports, refused, stuck }
     }
 
-    /// Whether the target of a repair has the whole log. Heartbeats do not say: they count committed records.
+    /// Whether the target of a repair has the whole log. Only the poll shows this, because
+    /// heartbeats count committed records.
     fn has_caught_up(&self, config: &VolumeConfig) -> bool {
         let VolumeState::Repairing { target } = config.state else { return false };
         let tip =

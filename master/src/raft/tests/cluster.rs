@@ -37,7 +37,7 @@ use crate::{
     },
 };
 
-/// Pairs (from, to) of nodes that do not hear each other.
+/// Pairs (from, to) of nodes whose messages are dropped.
 type Cuts = Arc<Mutex<BTreeSet<(String, String)>>>;
 
 struct Member {
@@ -236,7 +236,7 @@ async fn a_leader_that_is_cut_off_stops_believing_in_itself_and_hands_out_nothin
     let old = cluster.leader().await;
     let before = cluster.members[old].keys.take(1).await.unwrap();
     cluster.isolate(old);
-    // Proposed where nobody hears of it: it is not made, and the proposer is not told that it is.
+    // Proposed in a minority: it is not committed, and is not reported as committed.
     let lonely = cluster.members[old].raft.proposals.propose(grant(1_000_000));
     let (lonely, ()) = tokio::join!(lonely, others_go_on(&cluster, old, before));
     assert!(matches!(lonely, Err(ProposeError::Unknown { .. })), "{lonely:?}");

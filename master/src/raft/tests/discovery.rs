@@ -76,7 +76,7 @@ struct ServerLocation {
 }
 
 impl ServerLocation {
-    /// Room for so many masters.
+    /// Addresses for this many masters.
     fn new(count: usize) -> Self {
         let address =
             |_| ServerAddress { host: "127.0.0.1".to_owned(), port: 1, cluster_port: free_port() };

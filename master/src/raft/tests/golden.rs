@@ -356,8 +356,8 @@ fn a_snapshot_with_deleted_volumes_is_written_and_read_as_it_ever_was() {
     assert_eq!(json.into_parts().unwrap(), (meta, state.into()));
 }
 
-/// What masters say to each other is the consensus library's; an update that says it otherwise cannot be
-/// rolled out master by master.
+/// The message format is the consensus library's. An update that changes it cannot be rolled out
+/// one master at a time.
 #[test]
 fn masters_ask_each_other_as_they_ever_did() {
     let addressed = Addressed {

@@ -1,6 +1,5 @@
-//! Tests of the parts together: the storage by the library's own suite and against a model, on a
-//! real disk and on one that loses power; the formats byte by byte; one node over restarts; three
-//! nodes over the loopback network.
+//! Tests of the parts together: the storage against the library's suite and a model, on a real and
+//! a simulated disk; the exact formats; one node across restarts; and three nodes over loopback.
 
 mod admission;
 mod cluster;

@@ -38,7 +38,7 @@ struct Life {
     changes: Changes,
     node: Option<NodeId>,
     kept: Kept,
-    /// What the commit that was not acknowledged would have made of it.
+    /// The contents if the unacknowledged commit took effect.
     tried: Option<Kept>,
     tally: Tally,
 }

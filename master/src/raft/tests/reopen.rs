@@ -1,4 +1,4 @@
-//! What was acknowledged is there when the database is opened again, whatever was done to it.
+//! Every acknowledged change is present when the database is reopened.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ fn operation() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// What the store must say.
+/// The expected contents of the store.
 #[derive(Default)]
 struct Model {
     term: u64,

@@ -1,4 +1,4 @@
-//! One master by itself: first start, restarts, what it refuses to start on.
+//! A single master: its first start, restarts, and the directories that it refuses.
 
 use dulse_shared::{clock::Clock, net::tasks::Tasks};
 

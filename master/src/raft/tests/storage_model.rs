@@ -1,4 +1,4 @@
-//! What the masters' storage has to hold, and random changes such as Raft makes to it.
+//! A model of the masters' storage, and random changes like Raft's.
 
 use std::collections::BTreeMap;
 

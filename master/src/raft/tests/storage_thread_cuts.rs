@@ -1,10 +1,9 @@
-//! What the storage thread acknowledged survives power cuts, whoever waited for it and in which batch.
+//! What the storage thread acknowledged survives power cuts, whichever batch it was in.
 //!
-//! Changes are sent as Raft sends them, several at a time. How the thread makes batches of them is
-//! a matter of timing, so a seed here need not replay; that a batch is kept whole is tested on
-//! the database alone. After a cut the database has to hold the changes in the order in which they
-//! were sent, up to some point: the last acknowledged one or a later one. How far entries are
-//! committed travels apart, with any of the writes after it.
+//! Changes are sent as Raft sends them, several at a time. Batching depends on timing, so a seed
+//! need not replay. The atomicity of a batch is tested on the database alone. After a cut the
+//! database must hold a prefix of the changes, up to the last acknowledged one or further. The
+//! commit index is written separately, with any later write.
 
 use std::io;
 
@@ -32,7 +31,7 @@ use crate::{
 const SEEDS: u64 = 80;
 const STARTS: usize = 8;
 
-/// Whether a change was acknowledged; `None` if nobody is told.
+/// Whether a change was acknowledged. `None` if it has no acknowledgement.
 type Acknowledgement = Option<io::Result<()>>;
 
 /// Sends `change` when it is first polled.
@@ -160,8 +159,8 @@ impl Life {
         self.file.power_cut();
     }
 
-    /// Closes in an orderly way, after which everything that was sent is durable, unless a change
-    /// failed of which nobody is told.
+    /// Closes cleanly. Everything that was sent is then durable, unless a change without
+    /// acknowledgement failed.
     async fn close(&mut self, storage: &Storage) {
         self.file.disarm();
         let vote = self.changes.vote();

@@ -76,7 +76,7 @@ impl Interrupted {
         *self.open.lock() = opened;
     }
 
-    /// The same after changes of which nobody is told when they are durable.
+    /// The same after changes that have no acknowledgement.
     async fn close_and_cut_power(&self) {
         let (_, storage) = self.open.lock().clone();
         storage.close().await;

@@ -279,7 +279,7 @@ fn the_flags_are_met(world: &World) -> Checked {
     Ok(())
 }
 
-/// Does what the gravest finding says, until the cluster is healthy.
+/// Applies the remedy of the most severe finding, until the cluster is healthy.
 pub(super) fn remedies_work(world: &mut World) -> Checked {
     let mut tried: Vec<Finding> = Vec::new();
     while let Some(finding) = world.assess().health.findings.into_iter().next() {
@@ -294,7 +294,7 @@ pub(super) fn remedies_work(world: &mut World) -> Checked {
     Ok(())
 }
 
-/// Whether the sentence names something to do.
+/// Whether the message names a remedy.
 fn apply_remedy(world: &mut World, sentence: &str) -> bool {
     let is_old = world.cluster().feature_level() < FeatureLevel::HIGHEST;
     if sentence.contains("finalize-upgrade") && is_old {

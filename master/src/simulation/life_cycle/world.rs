@@ -189,7 +189,7 @@ impl World {
         self.observe();
     }
 
-    /// Brings the leader's picture up to date.
+    /// Brings the leader's topology up to date.
     pub(super) fn observe(&mut self) {
         self.exchange_heartbeats();
         self.exchange_heartbeats();

@@ -1,5 +1,5 @@
-//! What a large cluster costs: measured, printed, and held to limits that leave room for slow
-//! machines. Run with `cargo test -p dulse-master --lib scale -- --ignored --nocapture`.
+//! The cost of a large cluster, measured and held to limits that allow for slow machines. Run with
+//! `cargo test -p dulse-master --lib scale -- --ignored --nocapture`.
 
 use std::{hint::black_box, time::Duration};
 
@@ -24,7 +24,7 @@ fn resident_bytes() -> u64 {
     statm.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
 }
 
-/// Volumes of one copy, `each` on every server, as a log entry and a snapshot would bring them.
+/// Unreplicated volumes, `each` on every server, as a log entry and a snapshot would bring them.
 fn agreed(servers: u128, each: usize) -> ClusterState {
     let mut state = ClusterState::default();
     let key = plain_layout();
