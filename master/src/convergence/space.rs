@@ -56,7 +56,7 @@ struct Search<'a> {
     key: &'a LayoutKey,
     wanted_bytes: i64,
     capacities: Vec<ServerCapacity>,
-    /// By the index in `rooms`.
+    /// By the index in `capacities`.
     balances: Vec<Balance>,
 }
 
