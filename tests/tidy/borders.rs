@@ -1,16 +1,10 @@
 //! Which part may know which: `shared ← catalog ← master, volume, client, s3, postgres ← dulse`, and the names that stay
 //! behind one door.
 
-use std::collections::BTreeSet;
-
-use proc_macro2::{TokenStream, TokenTree};
-use syn::{
-    Item, UseTree,
-    spanned::Spanned,
-    visit::{self, Visit},
+use crate::{
+    paths::{lines_naming, named_paths},
+    source::RustFile,
 };
-
-use crate::source::RustFile;
 
 /// Each crate's directory and the crates of ours that it may name.
 const LAYERS: [(&str, &[&str]); 8] = [
@@ -64,6 +58,9 @@ const DOORS: [Door; 2] = [
 const RAFT_CRATE: &str = "openraft";
 const RAFT_HOME: &str = "master/src/raft/";
 
+pub(crate) const RULES: [fn(&RustFile) -> Vec<String>; 3] =
+    [layers_in_code, doors, raft_stays_home];
+
 /// A crate names only the crates below it.
 fn layers_in_code(file: &RustFile) -> Vec<String> {
     let Some((dir, allowed)) = LAYERS.iter().find(|(dir, _)| in_crate(&file.path, dir)) else {
@@ -74,7 +71,7 @@ fn layers_in_code(file: &RustFile) -> Vec<String> {
         let first = path.0.split("::").next().unwrap_or_default();
         OURS.contains(&first) && first != own && !allowed.contains(&first)
     };
-    let named = named_paths(&file.whole);
+    let named = named_paths(file.items());
     let violation = |(path, line): &(String, usize)| {
         format!("{}:{line}: `{path}`: {dir} may not know it", file.path)
     };
@@ -125,24 +122,10 @@ fn raft_stays_home(file: &RustFile) -> Vec<String> {
     if file.path.starts_with(RAFT_HOME) || file.path.starts_with("tests/tidy/") {
         return Vec::new();
     }
-    let tokens: TokenStream = file.text.parse().unwrap();
-    let mut lines = BTreeSet::new();
-    lines_naming(tokens, RAFT_CRATE, &mut lines);
+    let lines = lines_naming(file, RAFT_CRATE);
     let violation =
         |line| format!("{}:{line}: {RAFT_CRATE} is named in {RAFT_HOME} only", file.path);
     lines.into_iter().map(violation).collect()
-}
-
-pub(crate) fn lines_naming(tokens: TokenStream, name: &str, lines: &mut BTreeSet<usize>) {
-    for token in tokens {
-        match token {
-            TokenTree::Group(group) => lines_naming(group.stream(), name, lines),
-            TokenTree::Ident(ident) if ident == name => {
-                lines.insert(ident.span().start().line);
-            }
-            _ => {}
-        }
-    }
 }
 
 fn in_crate(path: &str, dir: &str) -> bool {
@@ -153,59 +136,13 @@ fn is_below(path: &str, prefix: &str) -> bool {
     path.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-/// Every path that the items name, `use` trees spelled out, with its line.
-pub(crate) fn named_paths(file: &syn::File) -> Vec<(String, usize)> {
-    struct Paths(Vec<(String, usize)>);
-    impl<'ast> Visit<'ast> for Paths {
-        fn visit_path(&mut self, path: &'ast syn::Path) {
-            let segments: Vec<String> =
-                path.segments.iter().map(|segment| segment.ident.to_string()).collect();
-            self.0.push((segments.join("::"), path.span().start().line));
-            visit::visit_path(self, path);
-        }
-        fn visit_item(&mut self, item: &'ast Item) {
-            if let Item::Use(item) = item {
-                spell_out(&item.tree, "", &mut self.0);
-            }
-            visit::visit_item(self, item);
-        }
-    }
-    let mut paths = Paths(Vec::new());
-    paths.visit_file(file);
-    paths.0
-}
-
-pub(crate) fn spell_out(tree: &UseTree, before: &str, found: &mut Vec<(String, usize)>) {
-    let joined = |name: &syn::Ident| {
-        let name = name.to_string();
-        match before {
-            "" => name,
-            _ if name == "self" => before.to_owned(),
-            _ => format!("{before}::{name}"),
-        }
-    };
-    let line = tree.span().start().line;
-    match tree {
-        UseTree::Path(path) => spell_out(&path.tree, &joined(&path.ident), found),
-        UseTree::Name(name) => found.push((joined(&name.ident), line)),
-        UseTree::Rename(rename) => found.push((joined(&rename.ident), line)),
-        UseTree::Glob(_) => found.push((before.to_owned(), line)),
-        UseTree::Group(group) => group.items.iter().for_each(|item| spell_out(item, before, found)),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
         assert_tidy,
-        source::{parse, root, rust_files},
+        source::{parse, root},
     };
-
-    #[test]
-    fn a_crate_names_only_the_crates_below_it() {
-        assert_tidy(rust_files().iter().flat_map(layers_in_code).collect());
-    }
 
     #[test]
     fn a_crate_that_looks_up_or_aside_is_found() {
@@ -237,11 +174,6 @@ mod tests {
     }
 
     #[test]
-    fn files_and_frameworks_are_reached_through_their_doors() {
-        assert_tidy(rust_files().iter().flat_map(doors).collect());
-    }
-
-    #[test]
     fn file_access_beside_the_door_is_found_unless_a_test_does_it() {
         let bad = "use std::{fs::File, io};\nfn a() { std::fs::read(\"b\"); }\nuse rustix::fs as f;\n#[cfg(test)]\nmod tests { use std::fs; }\n";
         assert_eq!(doors(&parse("volume/src/store.rs", bad)).len(), 3);
@@ -252,11 +184,6 @@ mod tests {
             doors(&parse("volume/src/format/a.rs", "use tokio_util::io::A;")),
             Vec::<String>::new()
         );
-    }
-
-    #[test]
-    fn raft_names_stay_in_their_directory() {
-        assert_tidy(rust_files().iter().flat_map(raft_stays_home).collect());
     }
 
     #[test]

@@ -144,7 +144,7 @@ fn defined_names(file: &RustFile) -> BTreeSet<String> {
         }
     }
     let mut names = Names(BTreeSet::new());
-    names.visit_file(&file.production);
+    file.production.iter().for_each(|item| names.visit_item(item));
     names.0
 }
 
@@ -176,11 +176,11 @@ mod tests {
     use super::*;
     use crate::{
         assert_tidy,
-        source::{parse, root, rust_files, text_files},
+        source::{parse, root, text_files},
     };
 
     fn markdown() -> Vec<TextFile> {
-        text_files().into_iter().filter(|file| file.path.ends_with(".md")).collect()
+        text_files(".md")
     }
 
     fn page(text: &str) -> TextFile {
@@ -218,8 +218,16 @@ mod tests {
 
     #[test]
     fn names_of_code_in_documents_exist() {
-        let code = rust_files();
-        assert_tidy(markdown().iter().flat_map(|file| names_exist(file, &code)).collect());
+        let pages = markdown();
+        let names = pages.iter().flat_map(|page| code_names(&page.text));
+        let searched: BTreeSet<_> =
+            names.filter(|name| name.name.is_some()).map(|name| name.path).collect();
+        // Where only a file is named, its contents do not matter.
+        let parse_if_searched = |TextFile { path, text }: &TextFile| {
+            parse(path, if searched.contains(path) { text } else { "" })
+        };
+        let code: Vec<_> = text_files(".rs").iter().map(parse_if_searched).collect();
+        assert_tidy(pages.iter().flat_map(|file| names_exist(file, &code)).collect());
     }
 
     #[test]

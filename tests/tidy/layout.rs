@@ -18,6 +18,9 @@ const MIN_HEADER_WORDS: usize = 4;
 /// Names that say nothing, so that everything ends up there.
 const EMPTY_NAMES: [&str; 7] = ["utils", "util", "common", "helpers", "helper", "types", "misc"];
 
+pub(crate) const RULES: [fn(&RustFile) -> Vec<String>; 6] =
+    [headers, file_length, function_length, getters, module_names, declarations_only];
+
 /// Every file opens with `//!` and at least one full sentence.
 fn headers(file: &RustFile) -> Vec<String> {
     let header = file.text.lines().take_while(|line| line.starts_with("//!"));
@@ -35,7 +38,7 @@ fn headers(file: &RustFile) -> Vec<String> {
 
 /// No file is longer than [`MAX_FILE_LINES`] without its test code.
 fn file_length(file: &RustFile) -> Vec<String> {
-    let lines = file.text.lines().count() - file.test_lines;
+    let lines = file.text.lines().count() - file.test_lines();
     if file.is_test || lines <= MAX_FILE_LINES {
         return Vec::new();
     }
@@ -45,14 +48,13 @@ fn file_length(file: &RustFile) -> Vec<String> {
 /// No function is longer than [`MAX_FUNCTION_LINES`], from its signature to its closing brace.
 fn function_length(file: &RustFile) -> Vec<String> {
     let mut found = Vec::new();
-    each_function(file, |signature, whole, _| {
-        let lines = whole.end().line + 1 - signature.span().start().line;
+    each_function(file, |signature, end, _| {
+        let line = signature.fn_token.span.start().line;
+        let lines = end.end().line + 1 - line;
         if lines > MAX_FUNCTION_LINES {
             found.push(format!(
-                "{}:{}: {} has {lines} lines, {MAX_FUNCTION_LINES} allowed: split it",
-                file.path,
-                signature.span().start().line,
-                signature.ident,
+                "{}:{line}: {} has {lines} lines, {MAX_FUNCTION_LINES} allowed: split it",
+                file.path, signature.ident,
             ));
         }
     });
@@ -80,7 +82,7 @@ fn getters(file: &RustFile) -> Vec<String> {
 fn module_names(file: &RustFile) -> Vec<String> {
     let mut names: Vec<String> =
         file.path.trim_end_matches(".rs").split('/').map(str::to_owned).collect();
-    for item in &file.whole.items {
+    for item in file.items() {
         if let Item::Mod(module) = item {
             names.push(module.ident.to_string());
         }
@@ -109,7 +111,7 @@ fn declarations_only(file: &RustFile) -> Vec<String> {
             item.span().start().line
         )
     };
-    file.production.items.iter().filter(is_logic).map(violation).collect()
+    file.production.iter().filter(is_logic).map(violation).collect()
 }
 
 /// Who chose a function's name.
@@ -120,7 +122,7 @@ enum NameOwner {
     Trait,
 }
 
-/// Calls `each` with every function's signature, the span of the whole and who named it.
+/// Calls `each` with every function's signature, the span of its last token and who named it.
 fn each_function(file: &RustFile, each: impl FnMut(&Signature, Span, NameOwner)) {
     struct Functions<F> {
         each: F,
@@ -134,11 +136,11 @@ fn each_function(file: &RustFile, each: impl FnMut(&Signature, Span, NameOwner))
             self.owner = outer;
         }
         fn visit_item_fn(&mut self, function: &'ast syn::ItemFn) {
-            (self.each)(&function.sig, function.span(), NameOwner::Us);
+            (self.each)(&function.sig, function.block.brace_token.span.close(), NameOwner::Us);
             visit::visit_item_fn(self, function);
         }
         fn visit_impl_item_fn(&mut self, function: &'ast syn::ImplItemFn) {
-            (self.each)(&function.sig, function.span(), self.owner);
+            (self.each)(&function.sig, function.block.brace_token.span.close(), self.owner);
             visit::visit_impl_item_fn(self, function);
         }
         fn visit_trait_item_fn(&mut self, function: &'ast syn::TraitItemFn) {
@@ -146,25 +148,14 @@ fn each_function(file: &RustFile, each: impl FnMut(&Signature, Span, NameOwner))
             visit::visit_trait_item_fn(self, function);
         }
     }
-    Functions { each, owner: NameOwner::Us }.visit_file(&file.whole);
+    let mut functions = Functions { each, owner: NameOwner::Us };
+    file.items().for_each(|item| functions.visit_item(item));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        assert_tidy,
-        source::{parse, rust_files},
-    };
-
-    fn everywhere(rule: fn(&RustFile) -> Vec<String>) {
-        assert_tidy(rust_files().iter().flat_map(rule).collect());
-    }
-
-    #[test]
-    fn every_file_opens_with_a_sentence_that_says_what_it_owns() {
-        everywhere(headers);
-    }
+    use crate::source::parse;
 
     #[test]
     fn a_missing_or_empty_header_is_found() {
@@ -181,21 +172,11 @@ mod tests {
     }
 
     #[test]
-    fn no_file_is_longer_than_500_lines_without_tests() {
-        everywhere(file_length);
-    }
-
-    #[test]
     fn a_file_of_501_lines_is_found_and_its_tests_are_not_counted() {
         let long = "const A: u8 = 1;\n".repeat(501);
         assert_eq!(file_length(&parse("a/src/b.rs", &long)).len(), 1);
         let tests = format!("#[cfg(test)]\nmod tests {{\n{}}}\n", "const A: u8 = 1;\n".repeat(600));
         assert_eq!(file_length(&parse("a/src/b.rs", &tests)), Vec::<String>::new());
-    }
-
-    #[test]
-    fn no_function_is_longer_than_70_lines() {
-        everywhere(function_length);
     }
 
     #[test]
@@ -212,11 +193,6 @@ mod tests {
     }
 
     #[test]
-    fn no_function_is_called_get() {
-        everywhere(getters);
-    }
-
-    #[test]
     fn a_getter_is_found() {
         let bad = "struct S;\nimpl S {\n    fn get_name(&self) {}\n    fn get(&self) {}\n}\n\
                    impl Foreign for S {\n    fn get_state(&self) {}\n}\n";
@@ -227,22 +203,12 @@ mod tests {
     }
 
     #[test]
-    fn no_module_has_a_name_that_says_nothing() {
-        everywhere(module_names);
-    }
-
-    #[test]
     fn an_empty_name_is_found_as_file_directory_and_module() {
         for (path, text) in
             [("a/src/utils.rs", ""), ("a/src/common/b.rs", ""), ("a/src/b.rs", "mod types { }")]
         {
             assert_eq!(module_names(&parse(path, text)).len(), 1, "{path}");
         }
-    }
-
-    #[test]
-    fn mod_rs_and_lib_rs_only_declare() {
-        everywhere(declarations_only);
     }
 
     #[test]

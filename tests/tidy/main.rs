@@ -1,9 +1,9 @@
 //! The repository's own rules, held by a test: what every source file looks like, which part may
 //! know which, and that the documents say what is there.
 //!
-//! Each rule is a function from files to violations, with two tests: one over the repository, and
-//! one on a made-up bad input, which shows that the rule bites. A violation is one line that names
-//! the file, the line and the remedy.
+//! Each rule is a function from files to violations. It runs over the repository, and has a test on
+//! a made-up bad input, which shows that it can fail. A violation is one line that names the file,
+//! the line and the remedy.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,6 +17,7 @@ mod documents;
 mod layout;
 mod licences;
 mod methods;
+mod paths;
 mod s3_layers;
 mod source;
 
@@ -29,4 +30,16 @@ fn assert_tidy(violations: Vec<String>) {
         violations.len(),
         violations.join("\n")
     );
+}
+
+/// One test runs all rules for Rust files, because parsing takes most of the time.
+#[test]
+fn the_code_follows_every_rule() {
+    assert_tidy(source::check_each_directory(|files| {
+        let rules = layout::RULES.iter().chain(&borders::RULES);
+        let mut found: Vec<String> = rules.flat_map(|rule| files.iter().flat_map(rule)).collect();
+        found.extend(methods::violations(files));
+        found.extend(s3_layers::violations(files));
+        found
+    }));
 }

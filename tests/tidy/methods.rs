@@ -17,15 +17,15 @@ const EXEMPT: [(&str, &str); 2] = [
 
 /// No type has more than [`MAX_METHODS`] methods over all its `impl` blocks; those of traits are not
 /// counted.
-fn methods(files: &[RustFile]) -> Vec<String> {
+pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
     let product = || files.iter().filter(|file| !file.is_test);
     let definitions: Vec<(&str, String)> = product()
-        .flat_map(|file| file.production.items.iter().map(move |item| (&*file.path, item)))
+        .flat_map(|file| file.production.iter().map(move |item| (&*file.path, item)))
         .filter_map(|(path, item)| Some((path, defined_type(item)?)))
         .collect();
     let mut counts: BTreeMap<(&str, String), usize> = BTreeMap::new();
     for file in product() {
-        for (name, count) in file.production.items.iter().filter_map(inherent_methods) {
+        for (name, count) in file.production.iter().filter_map(inherent_methods) {
             let home = home_of(&file.path, &name, &definitions);
             *counts.entry((home, name)).or_default() += count;
         }
@@ -75,15 +75,7 @@ fn home_of<'a>(path: &'a str, name: &str, definitions: &[(&'a str, String)]) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        assert_tidy,
-        source::{parse, rust_files},
-    };
-
-    #[test]
-    fn no_type_has_more_than_40_methods() {
-        assert_tidy(methods(&rust_files()));
-    }
+    use crate::source::parse;
 
     #[test]
     fn methods_in_several_files_are_added_up_and_those_of_traits_are_not() {
@@ -99,7 +91,7 @@ mod tests {
                 parse("a/src/big/more.rs", &other(count)),
                 parse("b/src/big.rs", &one),
             ];
-            methods(&files)
+            violations(&files)
         };
         assert_eq!(found(10), Vec::<String>::new());
         assert_eq!(found(11).len(), 1);

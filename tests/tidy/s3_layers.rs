@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use syn::Item;
 
 use crate::{
-    borders::{lines_naming, named_paths, spell_out},
-    source::RustFile,
+    paths::{imports, lines_naming, named_paths},
+    source::{RustFile, lines_of},
 };
 
 const ROOT: &str = "s3/src/";
@@ -22,7 +22,7 @@ type Modules<'a> = BTreeMap<Vec<String>, &'a RustFile>;
 /// The files that each file imports from.
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-fn violations(files: &[RustFile]) -> Vec<String> {
+pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
     let ours = files.iter().filter(|file| file.path.starts_with(ROOT));
     let modules: Modules = ours.map(|file| (module_path(&file.path), file)).collect();
     let (mut found, mut imports) = (Vec::new(), Imports::new());
@@ -50,12 +50,8 @@ fn violations(files: &[RustFile]) -> Vec<String> {
 
 /// By tokens, so that macro arguments count too.
 fn protocol_names(file: &RustFile) -> Vec<String> {
-    let mut lines = BTreeSet::new();
-    lines_naming(file.text.parse().unwrap(), PROTOCOL_CRATE, &mut lines);
-    lines.retain(|line| {
-        let mut spans = file.production.items.iter().map(syn::spanned::Spanned::span);
-        spans.any(|span| (span.start().line..=span.end().line).contains(line))
-    });
+    let mut lines = lines_naming(file, PROTOCOL_CRATE);
+    lines.retain(|line| !file.test_items.iter().any(|item| lines_of(item).contains(line)));
     let violation =
         |line| format!("{}:{line}: {PROTOCOL_CRATE} is named in {ROOT}api/ only", file.path);
     lines.into_iter().map(violation).collect()
@@ -103,12 +99,15 @@ fn resolve<'a>(
 
 fn import_of(file: &RustFile, name: &str) -> Option<String> {
     let mut imported = Vec::new();
-    for item in &file.production.items {
+    for item in &file.production {
         if let Item::Use(item) = item {
-            spell_out(&item.tree, "", &mut imported);
+            imported.extend(imports(item));
         }
     }
-    imported.into_iter().map(|(path, _)| path).find(|path| path.rsplit("::").next() == Some(name))
+    imported
+        .into_iter()
+        .map(|import| import.path)
+        .find(|path| path.rsplit("::").next() == Some(name))
 }
 
 /// The shortest cycle in which `first` sorts first, so that each is reported once.
@@ -131,15 +130,7 @@ fn cycle_from(imports: &Imports, first: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        assert_tidy,
-        source::{parse, rust_files},
-    };
-
-    #[test]
-    fn the_s3_layers_depend_one_way() {
-        assert_tidy(violations(&rust_files()));
-    }
+    use crate::{assert_tidy, source::parse};
 
     /// The violations of a small tidy crate, given the text of its lowest file.
     fn with_keys(text: &str) -> Vec<String> {

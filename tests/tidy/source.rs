@@ -2,16 +2,21 @@
 //!
 //! Test code is told apart once, here: a file is a test file when it lies under a `tests`
 //! directory or is declared by a module behind `#[cfg(test)]`; in other files the items behind
-//! `#[cfg(test)]` are taken out of [`RustFile::production`]. Which rule applies to test code is
-//! for the rules to say.
+//! `#[cfg(test)]` are moved from [`RustFile::production`] to [`RustFile::test_items`]. Which rule
+//! applies to test code is for the rules to say.
+//!
+//! These tests are not optimized, so avoid what is slow: parsing twice, cloning a tree, and
+//! `Spanned::span`, which converts a whole node back into tokens.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fs,
+    ops::RangeInclusive,
     path::{Path, PathBuf},
+    thread,
 };
 
-use syn::{Attribute, Item, spanned::Spanned};
+use syn::{AttrStyle, Attribute, Item, spanned::Spanned};
 
 /// A text file. `path` is relative to the repository, with forward slashes.
 #[derive(Clone, Debug)]
@@ -21,18 +26,39 @@ pub(crate) struct TextFile {
 }
 
 /// A parsed Rust file.
-#[derive(Clone)]
 pub(crate) struct RustFile {
     pub(crate) path: String,
     pub(crate) text: String,
-    /// Everything in the file.
-    pub(crate) whole: syn::File,
-    /// The file without its items behind `#[cfg(test)]`.
-    pub(crate) production: syn::File,
-    /// Lines taken by the items behind `#[cfg(test)]`.
-    pub(crate) test_lines: usize,
+    /// The items that are not behind `#[cfg(test)]`.
+    pub(crate) production: Vec<Item>,
+    /// The items behind `#[cfg(test)]`.
+    pub(crate) test_items: Vec<Item>,
     /// Whether all of the file is test code.
     pub(crate) is_test: bool,
+}
+
+impl RustFile {
+    /// Every item, test code included.
+    pub(crate) fn items(&self) -> impl Iterator<Item = &Item> {
+        self.production.iter().chain(&self.test_items)
+    }
+
+    /// The number of lines that the items behind `#[cfg(test)]` take.
+    pub(crate) fn test_lines(&self) -> usize {
+        self.test_items.iter().map(|item| lines_of(item).count()).sum()
+    }
+}
+
+/// The lines of an item, with its attributes.
+pub(crate) fn lines_of(item: &Item) -> RangeInclusive<usize> {
+    if let Item::Mod(module) = item
+        && let (Some(first), Some((braces, _))) = (module.attrs.first(), &module.content)
+        && matches!(first.style, AttrStyle::Outer)
+    {
+        return first.pound_token.span.start().line..=braces.span.close().end().line;
+    }
+    let span = item.span();
+    span.start().line..=span.end().line
 }
 
 /// The directory that holds the workspace's manifest.
@@ -40,48 +66,58 @@ pub(crate) fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Every text file of the repository, in order of path.
-pub(crate) fn text_files() -> Vec<TextFile> {
+/// The files of the repository whose names end in `extension`, in order of path.
+pub(crate) fn text_files(extension: &str) -> Vec<TextFile> {
     let mut found = Vec::new();
-    walk(&root(), "", &mut found);
+    walk(&root(), "", extension, &mut found);
     found.sort_by(|a, b| a.path.cmp(&b.path));
     assert!(found.len() > 20, "the repository was not found");
     found
 }
 
-/// Every Rust file of the repository, parsed, with its test code told apart.
-pub(crate) fn rust_files() -> Vec<RustFile> {
-    let texts = text_files();
-    let rust = texts.iter().filter(|file| file.path.ends_with(".rs"));
-    let mut files: Vec<RustFile> = rust.map(|file| parse(&file.path, &file.text)).collect();
-    mark_test_files(&mut files);
-    files
+/// Applies `rules` to the Rust files of each top-level directory, and collects the violations.
+///
+/// Directories are checked in parallel. Each thread parses its own, since syn's trees are not `Send`.
+pub(crate) fn check_each_directory(rules: fn(&[RustFile]) -> Vec<String>) -> Vec<String> {
+    let texts = text_files(".rs");
+    let mut directories: BTreeMap<_, Vec<&TextFile>> = BTreeMap::new();
+    for file in &texts {
+        directories.entry(file.path.split('/').next()).or_default().push(file);
+    }
+    let check = |texts: &[&TextFile]| {
+        let mut files: Vec<_> = texts.iter().map(|file| parse(&file.path, &file.text)).collect();
+        mark_test_files(&mut files);
+        rules(&files)
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> =
+            directories.values().map(|texts| scope.spawn(|| check(texts))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    })
 }
 
 /// Parses one file; a file that does not parse fails the test that asked for it.
 pub(crate) fn parse(path: &str, text: &str) -> RustFile {
-    let whole = syn::parse_file(text)
+    let file = syn::parse_file(text)
         .unwrap_or_else(|error| panic!("{path}:{}: {error}", error.span().start().line));
-    let mut production = whole.clone();
-    let test_lines = strip_tests(&mut production.items);
+    let mut production = file.items;
+    let test_items = take_tests(&mut production);
     RustFile {
         is_test: path.split('/').any(|part| part == "tests" || part == "benches"),
         path: path.to_owned(),
         text: text.to_owned(),
-        whole,
         production,
-        test_lines,
+        test_items,
     }
 }
 
 /// Marks the files that a module behind `#[cfg(test)]` declares, and what lies below them.
-pub(crate) fn mark_test_files(files: &mut [RustFile]) {
+fn mark_test_files(files: &mut [RustFile]) {
     let mut test_modules = BTreeSet::new();
     for file in files.iter() {
-        for item in &file.whole.items {
+        for item in &file.test_items {
             if let Item::Mod(module) = item
                 && module.content.is_none()
-                && is_test_only(&module.attrs)
             {
                 test_modules.insert(format!("{}/{}", child_dir(&file.path), module.ident));
             }
@@ -97,7 +133,7 @@ pub(crate) fn mark_test_files(files: &mut [RustFile]) {
 }
 
 /// Whether the attributes keep an item out of everything but test builds.
-pub(crate) fn is_test_only(attributes: &[Attribute]) -> bool {
+fn is_test_only(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         let syn::Meta::List(list) = &attribute.meta else {
             return false;
@@ -117,21 +153,16 @@ fn child_dir(path: &str) -> String {
     }
 }
 
-fn strip_tests(items: &mut Vec<Item>) -> usize {
-    let mut lines = 0;
-    items.retain_mut(|item| {
-        if is_test_only(attributes(item)) {
-            lines += item.span().end().line + 1 - item.span().start().line;
-            return false;
-        }
+fn take_tests(items: &mut Vec<Item>) -> Vec<Item> {
+    let mut tests: Vec<_> = items.extract_if(.., |item| is_test_only(attributes(item))).collect();
+    for item in items {
         if let Item::Mod(module) = item
             && let Some((_, inner)) = &mut module.content
         {
-            lines += strip_tests(inner);
+            tests.extend(take_tests(inner));
         }
-        true
-    });
-    lines
+    }
+    tests
 }
 
 fn attributes(item: &Item) -> &[Attribute] {
@@ -151,7 +182,7 @@ fn attributes(item: &Item) -> &[Attribute] {
     }
 }
 
-fn walk(dir: &Path, relative: &str, found: &mut Vec<TextFile>) {
+fn walk(dir: &Path, relative: &str, extension: &str, found: &mut Vec<TextFile>) {
     let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
     for entry in entries {
         let entry = entry.unwrap();
@@ -159,9 +190,9 @@ fn walk(dir: &Path, relative: &str, found: &mut Vec<TextFile>) {
         let path = if relative.is_empty() { name.clone() } else { format!("{relative}/{name}") };
         let kind = entry.file_type().unwrap();
         if kind.is_dir() && !is_left_out(&name) {
-            walk(&entry.path(), &path, found);
+            walk(&entry.path(), &path, extension, found);
         } else if kind.is_file()
-            && name != ".git"
+            && name.ends_with(extension)
             && let Ok(text) = fs::read_to_string(entry.path())
         {
             found.push(TextFile { path, text });
@@ -193,7 +224,7 @@ mod tests {
         mark_test_files(&mut files);
         let marks: Vec<bool> = files.iter().map(|file| file.is_test).collect();
         assert_eq!(marks, [false, true, true, false, true]);
-        assert_eq!(files[3].test_lines, 4);
-        assert_eq!(files[3].production.items.len(), 1);
+        assert_eq!(files[3].test_lines(), 4);
+        assert_eq!(files[3].production.len(), 1);
     }
 }
