@@ -9,11 +9,9 @@ use crate::source::RustFile;
 
 /// More than somebody can hold in mind: such a type is several.
 const MAX_METHODS: usize = 40;
-/// Types that may have more, and why.
-const EXEMPT: [(&str, &str); 2] = [
-    ("Client", "the public API, whose released methods can neither move nor go"),
-    ("State", "the replication protocol's pure state, whose steps the model in tests/model drives"),
-];
+/// The file and name of the one type that may have more. It is the public API, whose released
+/// methods can neither move nor go.
+const EXEMPT: (&str, &str) = ("client/src/client.rs", "Client");
 
 /// No type has more than [`MAX_METHODS`] methods over all its `impl` blocks; those of traits are not
 /// counted.
@@ -30,9 +28,9 @@ pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
             *counts.entry((home, name)).or_default() += count;
         }
     }
-    let is_exempt = |name: &str| EXEMPT.iter().any(|(exempt, _)| *exempt == name);
-    let too_many =
-        counts.into_iter().filter(|((_, name), count)| *count > MAX_METHODS && !is_exempt(name));
+    let too_many = counts
+        .into_iter()
+        .filter(|((home, name), count)| *count > MAX_METHODS && (*home, name.as_str()) != EXEMPT);
     let violation = |((home, name), count)| {
         format!(
             "{home}: {name} has {count} methods, {MAX_METHODS} allowed: make parts that each own something"
@@ -96,5 +94,16 @@ mod tests {
         assert_eq!(found(10), Vec::<String>::new());
         assert_eq!(found(11).len(), 1);
         assert!(found(11)[0].starts_with("a/src/big.rs: Big has 41 methods"), "{:?}", found(11));
+    }
+
+    #[test]
+    fn a_type_is_not_exempt_by_its_name_alone() {
+        let methods: String = (0..=MAX_METHODS).map(|n| format!("fn a{n}() {{}}\n")).collect();
+        let found = |path, name| {
+            violations(&[parse(path, &format!("struct {name}; impl {name} {{ {methods} }}"))]).len()
+        };
+        assert_eq!(found("client/src/client.rs", "Client"), 0);
+        assert_eq!(found("master/src/client.rs", "Client"), 1);
+        assert_eq!(found("volume/src/replica/state.rs", "State"), 1);
     }
 }
