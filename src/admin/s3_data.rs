@@ -1,0 +1,113 @@
+//! Connects to a cluster's S3 data, and scans it for needles that no object references.
+
+use std::cell::Cell;
+
+use dulse_client::{Client, S3Catalog};
+use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OrphanAction};
+use dulse_shared::id::VolumeId;
+
+use super::{
+    error::{failed, request_failed},
+    progress::with_progress,
+    remote,
+};
+use crate::{
+    flags::{S3AdminArgs, TokenArgs},
+    process::Exit,
+};
+
+/// The catalog and the needles of a cluster, through a gateway that serves no port.
+pub(crate) struct S3Data {
+    pub(crate) client: Client,
+    pub(crate) catalog: S3Catalog,
+    pub(crate) gateway: Gateway,
+    pub(crate) admin: Admin,
+}
+
+pub(crate) struct Scanned {
+    pub(crate) needles: usize,
+    pub(crate) orphans: u64,
+}
+
+/// Quarantines every needle that the catalog does not know, and returns their number.
+pub(crate) async fn quarantine_orphans(
+    tokens: &TokenArgs,
+    admin: &S3AdminArgs,
+) -> Result<u64, Exit> {
+    S3Data::connect(tokens, admin, None).await?.quarantine().await
+}
+
+impl S3Data {
+    pub(crate) async fn connect(
+        tokens: &TokenArgs,
+        admin: &S3AdminArgs,
+        key_file: Option<KeyFile>,
+    ) -> Result<Self, Exit> {
+        let client = admin.cluster.connect()?;
+        let mut config =
+            remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), None)
+                .await?;
+        config.catalog = admin.catalog()?;
+        config.tokens = tokens.keys("127.0.0.1")?;
+        config.key_file = key_file;
+        let gateway = Gateway::open(config);
+        Ok(Self {
+            catalog: client.clone().into(),
+            client,
+            admin: Admin::new(gateway.clone()),
+            gateway,
+        })
+    }
+
+    pub(crate) async fn quarantine(&self) -> Result<u64, Exit> {
+        Ok(self.scan(OrphanAction::Quarantine, drop).await?.orphans)
+    }
+
+    /// S3's volumes on running servers, each with the addresses of those.
+    pub(crate) async fn held_volumes(&self) -> Result<Vec<(VolumeId, Vec<String>)>, Exit> {
+        let collection = COLLECTION.parse().map_err(|_| {
+            Exit::Failed("internal error: the name of the S3 collection is invalid".to_owned())
+        })?;
+        self.catalog.held_volumes(&collection).await.map_err(failed)
+    }
+
+    /// Searches all needles of S3's collection for orphans, a page at a time.
+    pub(crate) async fn scan(
+        &self,
+        action: OrphanAction,
+        visit: impl FnMut(NeedleInfo),
+    ) -> Result<Scanned, Exit> {
+        // Masters without a cluster list no volumes, which must not pass for success.
+        self.catalog.rows(&[]).await.map_err(failed)?;
+        let volumes = self.held_volumes().await?;
+        let (position, needles) = (Cell::new(0), Cell::new(0));
+        let scan = async {
+            let mut orphans = self.admin.scan(action, visit);
+            for volume in &volumes {
+                position.set(position.get() + 1);
+                let mut first = None;
+                loop {
+                    let page =
+                        self.catalog.described_needles(volume, first).await.map_err(failed)?;
+                    needles.set(needles.get() + page.needles.len());
+                    orphans.add(page.needles).await.map_err(request_failed)?;
+                    first = page.next;
+                    if first.is_none() {
+                        break;
+                    }
+                }
+            }
+            let orphans = orphans.finish().await.map_err(request_failed)?;
+            Ok(Scanned { needles: needles.get(), orphans })
+        };
+        let describe = || {
+            format!(
+                "scanned {} needles so far, in volume {} of {}",
+                needles.get(),
+                position.get(),
+                volumes.len()
+            )
+        };
+        with_progress(scan, describe).await
+    }
+}

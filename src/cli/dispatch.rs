@@ -1,0 +1,54 @@
+//! Maps each command to the role or the code that runs it.
+
+use clap::CommandFactory;
+use dulse_shared::net::telemetry;
+
+use super::parser::{Cli, Command};
+use crate::{
+    commands::{benchmark, run_interruptible, run_with_signals},
+    process::Exit,
+    roles,
+};
+
+pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
+    telemetry::init(cli.log_format == "json");
+    match cli.command {
+        Command::Server(args) => roles::run_server(args),
+        Command::Master(args) => roles::run_master(args),
+        Command::Volume(args) => match args.command {
+            None => roles::run_volume(args.server),
+            Some(command) => run_interruptible(command.run()),
+        },
+        Command::S3(args) => match args.command {
+            None => roles::run_gateway(args.gateway),
+            Some(command) => run_interruptible(command.run()),
+        },
+        Command::Put(args) => run_with_signals(async |signals| args.run(signals).await),
+        Command::Get(args) => run_interruptible(args.run()),
+        Command::Delete(args) => run_interruptible(args.run()),
+        Command::Lookup(args) => run_interruptible(args.run()),
+        Command::Status(args) => run_interruptible(args.run()),
+        Command::Cluster(command) => run_interruptible(command.run()),
+        Command::Collection(command) => run_interruptible(command.run()),
+        Command::Benchmark(args) => benchmark::run(&args),
+        Command::Check(args) => args.run(),
+        Command::Export(args) => args.run(),
+        Command::ImportEc(args) => args.run(),
+        Command::Completions { shell } => {
+            clap_complete::generate(shell, &mut Cli::command(), "dulse", &mut std::io::stdout());
+            Ok(())
+        }
+        Command::Man { dir } => clap_mangen::generate_to(examples_last(Cli::command()), &dir)
+            .map_err(|error| Exit::Failed(format!("cannot write to {}: {error}", dir.display()))),
+    }
+}
+
+/// Man pages leave out what help has above its first line.
+fn examples_last(command: clap::Command) -> clap::Command {
+    let examples = command.get_before_help().cloned();
+    let command = command.mut_subcommands(examples_last);
+    match examples {
+        Some(examples) => command.after_help(examples),
+        None => command,
+    }
+}

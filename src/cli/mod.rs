@@ -1,0 +1,11 @@
+//! The command line: parses it together with the environment and the configuration file, and runs
+//! the command that it names.
+
+mod config_file;
+mod dispatch;
+mod parser;
+mod seaweedfs_flags;
+mod settings;
+
+pub(crate) use dispatch::run;
+pub(crate) use parser::Cli;

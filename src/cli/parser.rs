@@ -1,0 +1,146 @@
+//! The command line: the commands, and where their settings come from.
+//!
+//! A setting comes from its flag, else from `DULSE_…`, else from the file given with `--config`,
+//! else from its default; [`Cli::read`] is where the four meet. What a setting means is decided
+//! where the typed configurations are made.
+
+use std::{ffi::OsString, path::PathBuf};
+
+use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
+
+use super::{config_file, seaweedfs_flags, settings::Settings};
+use crate::{
+    commands::{
+        CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
+        ImportEcArgs, LookupArgs, PutArgs, S3GatewayArgs, StatusArgs, VolumeArgs,
+        benchmark::BenchmarkArgs, refuse_master_flag,
+    },
+    flags::{MasterArgs, ServerArgs, expand_in},
+    process::Exit,
+};
+
+/// A volume-based distributed object store.
+#[derive(Debug, Parser)]
+#[command(
+    name = "dulse",
+    version,
+    before_help = "Examples:\n  \
+        dulse server                            run a single-node store\n  \
+        dulse put README.md                     upload a file, print its fid\n  \
+        dulse get 3,01637037d6 -o README.md     download it\n  \
+        dulse status                            show cluster health",
+    subcommand_required = true,
+    arg_required_else_help = true
+)]
+pub(crate) struct Cli {
+    /// Read settings from a TOML file whose keys are flag names.
+    #[arg(long, global = true, value_name = "FILE", env = "DULSE_CONFIG")]
+    pub(crate) config: Option<PathBuf>,
+    /// Format of the log on standard error.
+    #[arg(long, global = true, env = "DULSE_LOG_FORMAT", default_value = "text", value_parser = ["text", "json"])]
+    pub(crate) log_format: String,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    Server(ServerArgs),
+    Master(MasterArgs),
+    Volume(VolumeArgs),
+    S3(Box<S3GatewayArgs>),
+    Put(PutArgs),
+    Get(GetArgs),
+    Delete(DeleteArgs),
+    Lookup(LookupArgs),
+    Status(StatusArgs),
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    #[command(subcommand)]
+    Collection(CollectionCommand),
+    Benchmark(BenchmarkArgs),
+    Check(CheckArgs),
+    Export(ExportArgs),
+    ImportEc(ImportEcArgs),
+    /// Print a shell completion script.
+    #[command(before_help = "Example:\n  dulse completions bash > /etc/bash_completion.d/dulse")]
+    Completions {
+        shell: clap_complete::Shell,
+    },
+    /// Write a man page for each command.
+    #[command(before_help = "Example:\n  dulse man /usr/local/share/man/man1")]
+    Man {
+        dir: PathBuf,
+    },
+}
+
+impl Cli {
+    /// Reads the arguments (program name first), the environment and the configuration file.
+    pub(crate) fn read(args: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
+        Self::from_arg_matches(&Self::merge(args)?).map_err(Exit::Clap)
+    }
+
+    /// Parses the arguments together with the settings that they leave open.
+    fn merge(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Exit> {
+        let args = seaweedfs_flags::rewrite(args);
+        let mut args = args.map_err(|reason| Exit::Usage(reason.to_owned()))?;
+        let mut parser = expand_in(Self::command());
+        let alone = parser.try_get_matches_from_mut(&args);
+        let matches = match alone {
+            Ok(ref matches) => matches.clone(),
+            // The environment or the file may have it.
+            Err(ref error) if error.kind() == ErrorKind::MissingRequiredArgument => {
+                let lenient = expand_in(Self::command()).ignore_errors(true);
+                lenient.try_get_matches_from(&args).map_err(Exit::Clap)?
+            }
+            Err(error) => return Err(Exit::Clap(error)),
+        };
+        let (name, given) = innermost(&matches);
+        refuse_master_flag(given)?;
+        let command = name.split(' ').skip(1).try_fold(&parser, clap::Command::find_subcommand);
+        let mut settings = Settings::new(command.unwrap_or(&parser), given);
+        let mut sources = settings.read_variables(&name).map_err(Exit::Usage)?;
+        if let Some(path) = matches.get_one::<PathBuf>("config") {
+            let source = format!("the configuration file {}", path.display());
+            config_file::read(path, &mut settings)
+                .map_err(|problem| Exit::Usage(format!("cannot use {source}: {problem}")))?;
+            sources.push(source);
+        }
+        let flags = settings.into_flags();
+        if flags.is_empty() {
+            return alone.map_err(Exit::Clap);
+        }
+        // Behind -- there are no flags.
+        let end = args.iter().position(|arg| arg == "--").unwrap_or(args.len());
+        args.splice(end..end, flags);
+        parser.try_get_matches_from(args).map_err(|error| match error.kind() {
+            ErrorKind::MissingRequiredArgument => Exit::Clap(error),
+            _ => Exit::Usage(format!(
+                "cannot use {}: {} ({name})",
+                sources.join(" or "),
+                reason(&error)
+            )),
+        })
+    }
+}
+
+/// What clap has to say, in one line, without what it says about help.
+fn reason(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let is_reason = |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more");
+    let lines = text.trim_start_matches("error: ").lines().map(str::trim).take_while(is_reason);
+    lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
+}
+
+/// The command that is run, as `dulse volume scrub`, and what was given to it.
+fn innermost(matches: &ArgMatches) -> (String, &ArgMatches) {
+    let (mut name, mut innermost) = ("dulse".to_owned(), matches);
+    while let Some((command, matches)) = innermost.subcommand() {
+        name = format!("{name} {command}");
+        innermost = matches;
+    }
+    (name, innermost)
+}
+
+#[cfg(test)]
+mod tests;

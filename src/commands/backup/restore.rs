@@ -1,0 +1,104 @@
+//! `dulse cluster restore`: claim an empty cluster → volumes → settings → catalog → quarantine.
+//!
+//! Every step can be repeated, so an interrupted restore resumes when it is run again.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use dulse_client::command::Outcome;
+use dulse_shared::{id::ReplicaPlacement, wire::RestoreVolume};
+
+use super::{
+    restore_volume::{request_for, send_volume},
+    verify::open_backup,
+};
+use crate::{
+    admin::{
+        ImportState, Restore, await_served, check_files, damaged, failed, gaps, quarantine_orphans,
+    },
+    flags::{S3AdminArgs, TokenArgs, parse_replication},
+    process::Exit,
+};
+
+/// Restore a backup into a new, empty cluster: its volumes, S3 catalog and access keys.
+///
+/// The backup's access keys replace those of the cluster. If it is interrupted, run it again.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse cluster restore /mnt/backup\n  \
+    dulse cluster restore /mnt/backup --replication 000")]
+pub(crate) struct RestoreArgs {
+    /// The backup directory.
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// Replication of all restored volumes, such as 000 on one server [default: as in the backup].
+    #[arg(long, value_name = "XYZ", value_parser = parse_replication)]
+    replication: Option<ReplicaPlacement>,
+    #[command(flatten)]
+    tokens: TokenArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+impl RestoreArgs {
+    pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
+        let (dir, manifest) = open_backup(&self.dir)?;
+        check_files(&manifest, dir.path()).map_err(damaged)?;
+        let restore = Restore::new(&self.admin, manifest, dir.path())?;
+        let mut gaps = gaps(&restore.manifest);
+        if restore.import().state().await? == ImportState::Finished {
+            let message = "nothing was restored: this cluster was already restored from this backup. To \
+                           return to it, restore into a new cluster; for a lost volume, use `dulse volume \
+                           restore`; if the restore was interrupted, run `dulse s3 check --quarantine`";
+            return Err(Exit::Failed(message.to_owned()));
+        }
+        let requests = self.requests(&restore).await?;
+        restore.begin().await?;
+        for (volume, request) in restore.manifest.volumes.iter().zip(&requests) {
+            send_volume(&restore.client, volume, dir.path(), request).await?;
+        }
+        for request in &requests {
+            await_served(&restore.client, request.volume.id).await?;
+        }
+        if self.replication.is_none() {
+            gaps.extend(restore.apply_replication().await);
+        }
+        let deleted = restore.import().complete().await?;
+        if deleted > 0 {
+            println!(
+                "the backup's access keys replace {deleted} of this cluster: see `dulse s3 keys`"
+            );
+        }
+        if restore.manifest.catalog.is_some() {
+            let orphans = quarantine_orphans(&self.tokens, &self.admin).await?;
+            println!("{orphans} needles that the catalog does not reference were quarantined");
+        }
+        println!(
+            "{} is restored, with {} volumes",
+            dir.path().display(),
+            restore.manifest.volumes.len()
+        );
+        gaps.iter().for_each(|gap| eprintln!("{gap}"));
+        Ok(if gaps.is_empty() { Outcome::Done } else { Outcome::Partial })
+    }
+
+    /// One for each volume, if the cluster has enough servers for their replicas.
+    async fn requests(&self, restore: &Restore) -> Result<Vec<RestoreVolume>, Exit> {
+        let servers = restore.client.health().await.map_err(failed)?.alive();
+        let requests = restore.manifest.volumes.iter().map(|volume| {
+            let mut request = request_for(volume, &restore.dir)?;
+            let placement = self.replication.unwrap_or(request.volume.placement);
+            request.volume.placement = placement;
+            if placement.copies() > servers {
+                return Err(Exit::Failed(format!(
+                    "volume {} needs {} volume servers for replication {placement}, and {servers} are \
+                     up: add servers, or pass --replication",
+                    volume.id,
+                    placement.copies()
+                )));
+            }
+            Ok(request)
+        });
+        requests.collect()
+    }
+}

@@ -1,0 +1,275 @@
+//! The subcommands of `dulse cluster`, and their flags.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{Args, Subcommand};
+use dulse_client::command;
+use dulse_shared::{
+    net::address::{ServerAddress, master_address},
+    wire::{ChangeCopies, ChangeMasters, StartRecovery},
+};
+
+use super::{
+    new_secret::NewSecretArgs,
+    survivor::{self, Consent},
+};
+use crate::{
+    commands::{
+        backup::{BackupArgs, RestoreArgs, VerifyArgs},
+        runtime::exit_of,
+    },
+    flags::{AdminArgs, Masters, OutputArgs, SureArgs, parse_interval},
+    process::Exit,
+};
+
+/// Inspect and administer the cluster.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Wait for a leader and the given conditions; exit code 1 on timeout.
+    #[command(before_help = "Example:\n  dulse cluster wait --healthy --servers 3 --timeout 60s")]
+    Wait {
+        /// Wait until the cluster is healthy.
+        #[arg(long)]
+        healthy: bool,
+        /// Wait until at least N volume servers are connected.
+        #[arg(long, value_name = "N", default_value_t = 0)]
+        servers: usize,
+        /// Maximum time to wait.
+        #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_interval)]
+        timeout: Duration,
+        #[command(flatten)]
+        master: Masters,
+    },
+    /// Show cluster events: servers joining and leaving, elections and volume changes.
+    #[command(
+        before_help = "Examples:\n  dulse cluster events\n  dulse cluster events --follow --json"
+    )]
+    Events {
+        /// Keep printing new events.
+        #[arg(long, short)]
+        follow: bool,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        master: Masters,
+    },
+    #[command(subcommand)]
+    Masters(MastersCommand),
+    /// Suspend replica repair for a volume server during planned downtime.
+    ///
+    /// Run this before stopping the server. Until it returns, its volumes are read-only and served by their
+    /// other replicas; new files go to other volumes.
+    #[command(before_help = "Examples:\n  \
+        dulse cluster maintenance 10.0.0.2:8080 --for 10m\n  \
+        dulse cluster maintenance 10.0.0.2:8080 --for 0s")]
+    Maintenance {
+        /// The volume server.
+        #[arg(value_name = "HOST:PORT")]
+        server: String,
+        /// Length of the maintenance window, at most 1d; 0s ends it.
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_interval)]
+        time: Duration,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Rebalance volumes across volume servers with as few moves as possible.
+    ///
+    /// New servers receive new files without this. Rebalancing continues if this command is interrupted;
+    /// run it again to see progress.
+    #[command(before_help = "Examples:\n  \
+        dulse cluster balance --dry-run\n  \
+        dulse cluster balance")]
+    Balance {
+        /// Show the plan without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Move all replicas off a volume server so that it can be decommissioned.
+    ///
+    /// The drain continues if this command is interrupted; run it again to see progress.
+    #[command(before_help = "Examples:\n  \
+        dulse cluster drain 10.0.0.2:8080\n  \
+        dulse cluster drain 10.0.0.2:8080 --cancel")]
+    Drain {
+        /// The volume server.
+        #[arg(value_name = "HOST:PORT")]
+        server: String,
+        /// Cancel the drain. Replicas that have moved are not moved back.
+        #[arg(long)]
+        cancel: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Remove a permanently lost volume server, and the volumes that have no other replica.
+    #[command(before_help = "Examples:\n  \
+        dulse cluster forget 10.0.0.2:8080\n  \
+        dulse cluster forget 10.0.0.2:8080 --yes")]
+    Forget {
+        /// The volume server.
+        #[arg(value_name = "HOST:PORT")]
+        server: String,
+        #[command(flatten)]
+        sure: SureArgs,
+    },
+    Backup(BackupArgs),
+    VerifyBackup(VerifyArgs),
+    Restore(RestoreArgs),
+    /// Recover a cluster that has lost a majority of its masters.
+    ///
+    /// If one master's directory is left, stop that master and name it with --survivor. It becomes the only
+    /// master and keeps its S3 catalog; empty masters then join it through --peers.
+    ///
+    /// If none is left, start the volume servers with their data and the masters with empty directories, then
+    /// use --from. All volumes are registered again, and new ids start far above the old ones. Masters that
+    /// have volumes of their own refuse. Repeat it to add volume servers that were offline.
+    #[command(before_help = "Examples:\n  \
+        dulse cluster recover --survivor /var/lib/dulse --yes\n  \
+        dulse cluster recover --from v1:8080,v2:8080,v3:8080 --dry-run\n  \
+        dulse cluster recover --from v1:8080,v2:8080,v3:8080 --master a:9333,b:9333,c:9333")]
+    Recover {
+        /// All volume servers of the cluster.
+        #[arg(
+            long,
+            value_name = "HOST:PORT[.CLUSTERPORT],…",
+            value_delimiter = ',',
+            value_parser = |text: &str| text.trim().parse::<ServerAddress>(),
+            required_unless_present = "survivor"
+        )]
+        from: Vec<ServerAddress>,
+        /// The --dir of a stopped master that is to continue alone.
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["from", "json"])]
+        survivor: Option<PathBuf>,
+        /// Declare the masters lost that are unreachable.
+        #[arg(long, requires = "survivor", conflicts_with = "from")]
+        yes: bool,
+        /// Show the plan without changing anything.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Turn on the formats and rules of this version, once every server and gateway runs it.
+    ///
+    /// It raises the cluster's feature level, and is refused while a master or volume server is older or
+    /// unreachable. It cannot be undone: older versions are refused afterwards.
+    #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
+    FinalizeUpgrade(ReachArgs),
+    NewSecret(NewSecretArgs),
+    /// Deprecated: use `dulse status`.
+    #[command(before_help = "Example:\n  dulse cluster status --json")]
+    Status {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        master: Masters,
+    },
+}
+
+impl ClusterCommand {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
+        exit_of(match self {
+            Self::Wait { healthy, servers, timeout, master } => {
+                let wanted = command::Wanted { healthy, servers, timeout };
+                command::cluster_wait(&master.connect(None)?, wanted).await
+            }
+            Self::Events { follow, output, master } => {
+                command::cluster_events(&master.connect(None)?, follow, output.json).await
+            }
+            Self::Masters(command) => return command.run().await,
+            Self::Maintenance { server, time, admin } => {
+                let change = ChangeCopies::WaitFor { server, secs: time.as_secs() };
+                command::change_copies(&admin.connect()?, &change).await
+            }
+            Self::Balance { dry_run, admin } => {
+                let change = ChangeCopies::Balance { is_dry_run: dry_run };
+                command::change_copies(&admin.connect()?, &change).await
+            }
+            Self::Drain { server, cancel, admin } => {
+                let change = ChangeCopies::Drain { server, stays: cancel };
+                command::change_copies(&admin.connect()?, &change).await
+            }
+            Self::Forget { server, sure } => {
+                let change = ChangeCopies::Forget { server, is_sure: sure.yes };
+                command::change_copies(&sure.admin.connect()?, &change).await
+            }
+            Self::Backup(args) => Ok(args.run().await?),
+            Self::VerifyBackup(args) => Ok(args.run().await?),
+            Self::Restore(args) => Ok(args.run().await?),
+            Self::Recover { survivor: Some(dir), yes, dry_run, admin, .. } => {
+                let consent = Consent::of(dry_run, yes);
+                return survivor::continue_alone(&dir, consent, &admin.peers()?).await;
+            }
+            Self::Recover { from, dry_run, output, admin, .. } => {
+                let from = from.iter().map(ToString::to_string).collect();
+                let request = StartRecovery { from, dry_run };
+                command::recover(&admin.connect()?, &request, output.json).await
+            }
+            Self::FinalizeUpgrade(reach) => {
+                command::finalize_upgrade(&reach.admin.connect()?, reach.output.json).await
+            }
+            Self::NewSecret(args) => return args.run(),
+            #[expect(deprecated, reason = "the command is deprecated too")]
+            Self::Status { output, master } => {
+                command::cluster_status(&master.connect(None)?, output.json).await
+            }
+        })
+    }
+}
+
+/// List, add or remove masters, or transfer leadership.
+#[derive(Debug, Subcommand)]
+#[command(before_help = "Examples:\n  \
+    dulse cluster masters list\n  \
+    dulse cluster masters add 10.0.0.4:9333 --cluster-secret-file secret\n  \
+    dulse cluster masters transfer")]
+pub(crate) enum MastersCommand {
+    /// List the masters with their roles and replication lag.
+    List(ReachArgs),
+    /// Add a master. It must be running, with --peers listing itself and the current masters.
+    Add(OneMasterArgs),
+    /// Remove a master; stop it afterwards.
+    Remove(OneMasterArgs),
+    /// Transfer leadership to another master.
+    Transfer {
+        /// The new leader [default: the most up-to-date follower].
+        #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", value_parser = master_address)]
+        to: Option<ServerAddress>,
+        #[command(flatten)]
+        reach: ReachArgs,
+    },
+}
+
+impl MastersCommand {
+    async fn run(self) -> Result<(), Exit> {
+        let (change, reach) = match self {
+            Self::List(reach) => (None, reach),
+            Self::Add(one) => (Some(ChangeMasters::Add(one.address)), one.reach),
+            Self::Remove(one) => (Some(ChangeMasters::Remove(one.address)), one.reach),
+            Self::Transfer { to, reach } => (Some(ChangeMasters::Transfer(to)), reach),
+        };
+        exit_of(command::masters(&reach.admin.connect()?, change.as_ref(), reach.output.json).await)
+    }
+}
+
+/// How the masters are reached.
+#[derive(Debug, Args)]
+pub(crate) struct ReachArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// One master.
+#[derive(Debug, Args)]
+pub(crate) struct OneMasterArgs {
+    /// The master's address, as in --peers.
+    #[arg(value_name = "HOST[:PORT[.CLUSTERPORT]]", value_parser = master_address)]
+    address: ServerAddress,
+    #[command(flatten)]
+    reach: ReachArgs,
+}

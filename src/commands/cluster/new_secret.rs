@@ -1,0 +1,77 @@
+//! `dulse cluster new-secret`: a new cluster secret in a file that only its owner can read.
+
+use std::{
+    fs::{File, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use dulse_shared::{
+    disk::{fsync_dir, parent},
+    net::cluster_secret::ClusterSecret,
+};
+
+use crate::process::{Exit, one_line};
+
+/// For its owner alone.
+const MODE: u32 = 0o600;
+
+/// Generate the cluster secret, with which servers authenticate each other.
+///
+/// Start every server with a copy of the file. Without it, cluster ports listen on loopback only.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse cluster new-secret\n  \
+    dulse cluster new-secret /etc/dulse/cluster.secret")]
+pub(crate) struct NewSecretArgs {
+    /// File to create; an existing file is never overwritten.
+    #[arg(value_name = "FILE", default_value = "cluster.secret")]
+    file: PathBuf,
+}
+
+impl NewSecretArgs {
+    /// Writes the file and prints what to do with it.
+    pub(crate) fn run(&self) -> Result<(), Exit> {
+        let secret = ClusterSecret::generate();
+        let secret = secret.map_err(|error| Exit::Failed(one_line(&error)))?;
+        let (path, fingerprint) = (self.file.display(), secret.fingerprint());
+        write_new(&self.file, secret.to_text().as_bytes()).map_err(|error| self.failed(&error))?;
+        let text = format!(
+            "wrote a new cluster secret to {path}; its fingerprint is {fingerprint}\n\
+             copy it to every server of the cluster over a secure channel,\n\
+             and start each one with --cluster-secret-file {path}\n"
+        );
+        // The file is there, whoever reads this.
+        let _ = io::stdout().write_all(text.as_bytes());
+        Ok(())
+    }
+
+    fn failed(&self, error: &io::Error) -> Exit {
+        let path = self.file.display();
+        Exit::Failed(match error.kind() {
+            io::ErrorKind::AlreadyExists => {
+                format!("{path} already exists and was not overwritten: choose another file name")
+            }
+            _ => format!("cannot create {path}: {error}; choose a writable location"),
+        })
+    }
+}
+
+/// Makes a file; one that cannot be written whole is removed.
+fn write_new(path: &Path, text: &[u8]) -> io::Result<()> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(path)?;
+    let written = write_durably(file, path, text);
+    if written.is_err() {
+        // The error says more than that this fails too.
+        let _ = std::fs::remove_file(path);
+    }
+    written
+}
+
+fn write_durably(mut file: File, path: &Path, text: &[u8]) -> io::Result<()> {
+    file.write_all(text)?;
+    file.sync_all()?;
+    fsync_dir(parent(path))
+}

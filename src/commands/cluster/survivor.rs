@@ -1,0 +1,96 @@
+//! `dulse cluster recover --survivor`: lets one stopped master continue without the others.
+
+use std::{path::Path, time::Duration};
+
+use clap::{ArgMatches, parser::ValueSource};
+use dulse_master::Survivor;
+use dulse_shared::{
+    net::{
+        address::ServerAddress,
+        peer::{PeerClient, PeerError},
+    },
+    wire::Masters,
+};
+
+use crate::process::Exit;
+
+const PROBE_LIMIT: Duration = Duration::from_secs(3);
+
+/// What the operator has allowed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Consent {
+    DryRun,
+    /// Only if every other master responds as empty, and no upgrade has to be finalized.
+    Implicit,
+    Explicit,
+}
+
+impl Consent {
+    pub(crate) fn of(is_dry_run: bool, is_sure: bool) -> Self {
+        match (is_dry_run, is_sure) {
+            (true, _) => Self::DryRun,
+            (false, false) => Self::Implicit,
+            (false, true) => Self::Explicit,
+        }
+    }
+}
+
+/// A conflict declared to clap would also refuse `DULSE_MASTER`, which operators export for all commands.
+pub(crate) fn refuse_master_flag(given: &ArgMatches) -> Result<(), Exit> {
+    let is_typed = |id| given.value_source(id) == Some(ValueSource::CommandLine);
+    if given.try_contains_id("survivor").unwrap_or(false) && is_typed("master") {
+        let message = "--survivor takes no --master: it finds the other masters in the directory";
+        return Err(Exit::Usage(message.to_owned()));
+    }
+    Ok(())
+}
+
+pub(crate) async fn continue_alone(
+    dir: &Path,
+    consent: Consent,
+    peers: &PeerClient,
+) -> Result<(), Exit> {
+    let survivor = Survivor::open(dir).map_err(|error| Exit::Failed(error.to_string()))?;
+    let ((term, index), cluster) = (survivor.last_entry(), survivor.cluster());
+    eprintln!("this master of cluster {cluster} has the log up to term {term}, entry {index}");
+    let mut needs_consent = survivor.finalizes_upgrade();
+    if needs_consent {
+        eprintln!("continuing finalizes the upgrade: all servers must run this version");
+    }
+    for master in survivor.others() {
+        needs_consent |= !is_empty(peers, master).await?;
+    }
+    match consent {
+        Consent::DryRun => return Ok(()),
+        Consent::Implicit if needs_consent => {
+            return Err(Exit::Failed(
+                "nothing was changed. If a majority of the masters can be started, do that instead: \
+                 changes that this one lacks would be lost. Otherwise add --yes"
+                    .to_owned(),
+            ));
+        }
+        Consent::Implicit | Consent::Explicit => {}
+    }
+    let copy = survivor.continue_alone().await.map_err(|error| Exit::Failed(error.to_string()))?;
+    eprintln!("it is now the only master; its previous files are in {}", copy.display());
+    eprintln!("start it with all volume servers, and the other masters with empty directories");
+    Ok(())
+}
+
+/// False if it is unreachable. An error if it has state, or refuses to say.
+async fn is_empty(peers: &PeerClient, master: &ServerAddress) -> Result<bool, Exit> {
+    let why = match peers.fetch(&master.cluster(), "/admin/masters", PROBE_LIMIT).await {
+        Ok(Masters { masters }) if masters.is_empty() => {
+            eprintln!("master {master} is empty");
+            return Ok(true);
+        }
+        Err(PeerError::Unreachable { .. }) => {
+            eprintln!("master {master} is unreachable, and would be given up");
+            return Ok(false);
+        }
+        Ok(_) => "it has a state of its own. Stop it, and recover the master with the longest log"
+            .to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Exit::Failed(format!("nothing was changed, because master {master} is running: {why}")))
+}

@@ -1,0 +1,58 @@
+//! The subcommands of `dulse collection`.
+
+use clap::Subcommand;
+use dulse_client::command;
+use dulse_shared::{
+    id::{Collection, ReplicaPlacement},
+    wire::ChangeCopies,
+};
+
+use super::runtime::exit_of;
+use crate::{
+    flags::{AdminArgs, SureArgs},
+    process::Exit,
+};
+
+/// Administer collections.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CollectionCommand {
+    /// Set the replication of a collection, including its existing volumes.
+    #[command(before_help = "Examples:\n  \
+        dulse collection replication pictures 001\n  \
+        dulse collection replication '' 001")]
+    Replication {
+        /// Collection name; '' is the default collection.
+        #[arg(value_name = "NAME")]
+        collection: Collection,
+        /// Replication, as in --default-replication: 001 is two replicas on two servers.
+        #[arg(value_name = "XYZ")]
+        placement: ReplicaPlacement,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Delete a collection: all its volumes and the files in them.
+    ///
+    /// They stay in the trash of the volume servers for a day.
+    #[command(before_help = "Example:\n  dulse collection delete pictures --yes")]
+    Delete {
+        /// Collection name; '' is the default collection.
+        #[arg(value_name = "NAME")]
+        collection: Collection,
+        #[command(flatten)]
+        sure: SureArgs,
+    },
+}
+
+impl CollectionCommand {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
+        let (change, admin) = match self {
+            Self::Replication { collection, placement, admin } => {
+                (ChangeCopies::Replicate { collection, placement }, admin)
+            }
+            Self::Delete { collection, sure } => {
+                (ChangeCopies::DeleteCollection { collection, is_sure: sure.yes }, sure.admin)
+            }
+        };
+        exit_of(command::change_copies(&admin.connect()?, &change).await)
+    }
+}

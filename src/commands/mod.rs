@@ -1,0 +1,23 @@
+//! Every command that is not a role: its own flags, and what it does.
+//!
+//! Doc comments on clap's items are the text of `--help`.
+
+mod backup;
+pub(crate) mod benchmark;
+mod cluster;
+mod collection;
+mod files;
+mod offline;
+mod runtime;
+mod s3;
+mod status;
+mod volume;
+
+pub(crate) use cluster::{ClusterCommand, refuse_master_flag};
+pub(crate) use collection::CollectionCommand;
+pub(crate) use files::{DeleteArgs, GetArgs, LookupArgs, PutArgs};
+pub(crate) use offline::{CheckArgs, ExportArgs, ImportEcArgs};
+pub(crate) use runtime::{run_interruptible, run_with_signals};
+pub(crate) use s3::S3GatewayArgs;
+pub(crate) use status::StatusArgs;
+pub(crate) use volume::VolumeArgs;

@@ -1,0 +1,48 @@
+//! Runs a command that is a client of a cluster, and turns its outcome into an exit status.
+
+use std::io::ErrorKind;
+
+use dulse_client::{ClientError, command::Outcome};
+
+use crate::process::{Exit, Signals, one_line};
+
+/// The signal that ends other programs when their output is closed.
+const SIGPIPE: i32 = 13;
+
+/// Runs a command until it ends or a signal arrives. Dropping it removes its unfinished files.
+pub(crate) fn run_interruptible(
+    command: impl Future<Output = Result<(), Exit>>,
+) -> Result<(), Exit> {
+    run_with_signals(async |mut signals| {
+        tokio::select! {
+            outcome = command => outcome,
+            code = signals.next() => Err(Exit::Interrupted(code)),
+        }
+    })
+}
+
+/// Runs a command that handles signals itself. A client needs only one thread.
+pub(crate) fn run_with_signals(
+    command: impl AsyncFnOnce(Signals) -> Result<(), Exit>,
+) -> Result<(), Exit> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Exit::Failed(format!("cannot start the async I/O runtime: {error}")))?;
+    let outcome = runtime.block_on(async { command(Signals::listen()?).await });
+    // A read from a terminal may block its thread indefinitely.
+    runtime.shutdown_background();
+    outcome
+}
+
+pub(super) fn exit_of(outcome: Result<Outcome, ClientError>) -> Result<(), Exit> {
+    match outcome {
+        Ok(Outcome::Done) => Ok(()),
+        Ok(Outcome::Partial) => Err(Exit::Told),
+        // The reader has closed the pipe, as `head` does.
+        Err(ClientError::Sink { source, .. }) if source.kind() == ErrorKind::BrokenPipe => {
+            Err(Exit::Interrupted(SIGPIPE))
+        }
+        Err(error) => Err(Exit::Failed(one_line(&error))),
+    }
+}

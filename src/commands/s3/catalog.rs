@@ -1,0 +1,200 @@
+//! `dulse s3 catalog`: shows and changes which back end has the catalog.
+
+use std::sync::Arc;
+
+use clap::{Subcommand, ValueEnum};
+use dulse_client::S3Catalog;
+use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
+
+use super::output::say;
+use crate::{
+    admin::request_failed,
+    flags::{OutputArgs, S3AdminArgs},
+    process::Exit,
+};
+
+/// Show where the catalog is, or move it between the masters and PostgreSQL.
+#[derive(Debug, Subcommand)]
+pub(crate) enum CatalogCommand {
+    /// Show which back end has the catalog, and whether a migration is unfinished.
+    #[command(before_help = "Example:\n  dulse s3 catalog status")]
+    Status {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Copy the catalog to the other back end, verify the copy, and make it current.
+    ///
+    /// Writes get 503 meanwhile, and reads go on. If it is interrupted, run it again. Afterwards, restart
+    /// every gateway with --catalog-url, or without it.
+    #[command(before_help = "Examples:\n  \
+        dulse s3 catalog migrate --to postgres --catalog-url postgres://dulse@db.example.com/dulse\n  \
+        dulse s3 catalog migrate --to embedded --catalog-url-file /etc/dulse/catalog-url\n  \
+        dulse s3 catalog migrate --abort")]
+    Migrate {
+        /// The back end to move it to.
+        #[arg(long, value_name = "BACKEND", required_unless_present = "abort")]
+        to: Option<BackendName>,
+        /// Cancel an unfinished migration, so that writes resume.
+        #[arg(long, conflicts_with = "to")]
+        abort: bool,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Delete the stale copy that a migration left in its source.
+    #[command(before_help = "Example:\n  dulse s3 catalog prune --yes")]
+    Prune {
+        /// Delete it, instead of naming it.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Give up a lost catalog, and make a back end current as it is: empty, or with an older copy.
+    ///
+    /// Prefer a backup of the database. Stop the clients first, and run `dulse s3 rebuild --replace`
+    /// afterwards: until then nothing is garbage collected.
+    ///
+    /// It also takes back a database that has diverged from the masters. Any other cluster that uses this
+    /// database is then refused, so never run it on a clone with the original's --catalog-url.
+    #[command(before_help = "Example:\n  dulse s3 catalog replace --with postgres --yes")]
+    Replace {
+        /// The back end to use from now on.
+        #[arg(long, value_name = "BACKEND")]
+        with: BackendName,
+        /// Confirm it.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum BackendName {
+    /// The masters.
+    Embedded,
+    /// The database of --catalog-url.
+    #[value(alias = "postgresql")]
+    Postgres,
+}
+
+impl From<BackendName> for Backend {
+    fn from(name: BackendName) -> Self {
+        match name {
+            BackendName::Embedded => Self::Embedded,
+            BackendName::Postgres => Self::Postgres,
+        }
+    }
+}
+
+pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
+    match command {
+        CatalogCommand::Status { output, admin } => {
+            let status = connect(&admin)?.status().await.map_err(request_failed)?;
+            match output.json {
+                true => say(&serde_json::json!(status).to_string()),
+                false => print_status(&status),
+            }
+        }
+        CatalogCommand::Migrate { to: Some(to), admin, .. } => {
+            migrate(&connect(&admin)?, to.into()).await?
+        }
+        CatalogCommand::Migrate { to: None, admin, .. } => {
+            match connect(&admin)?.abort().await.map_err(request_failed)? {
+                true => say("the migration was aborted, and writes resume"),
+                false => say("no migration is unfinished"),
+            }
+        }
+        CatalogCommand::Prune { yes, admin } => {
+            let migration = connect(&admin)?;
+            let retired = migration.retired().await.map_err(request_failed)?;
+            if !yes {
+                return Err(unconfirmed(&format!("delete the stale copy in {retired}")));
+            }
+            let rows = migration.prune(&print_progress).await.map_err(request_failed)?;
+            say(&format!("deleted {rows} rows from {retired}"));
+        }
+        CatalogCommand::Replace { with, yes, admin } => {
+            let with = Backend::from(with);
+            if !yes {
+                return Err(unconfirmed(&format!(
+                    "give up the current catalog and use {with} without a copy"
+                )));
+            }
+            connect(&admin)?.replace(with).await.map_err(request_failed)?;
+            say(&format!("{with} is current, and marked as outdated"));
+            eprintln!("{}, then run `dulse s3 rebuild --replace`", restart_advice(with));
+        }
+    }
+    Ok(())
+}
+
+fn connect(admin: &S3AdminArgs) -> Result<Migration, Exit> {
+    Ok(Migration::new(Arc::new(S3Catalog::from(admin.cluster.connect()?)), admin.url.database()?))
+}
+
+async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
+    match migration.migrate(to, &print_progress).await {
+        Ok(Some(migrated)) => {
+            say(&format!("migrated {} rows to {to}, digest {}", migrated.rows, migrated.digest));
+            eprintln!(
+                "{}; later, `dulse s3 catalog prune` deletes the stale copy",
+                restart_advice(to)
+            );
+            Ok(())
+        }
+        Ok(None) => {
+            say(&format!("nothing to migrate: the cluster uses {to}"));
+            Ok(())
+        }
+        Err(problem) if problem.code.status() < 500 => Err(request_failed(problem)),
+        Err(problem) => Err(Exit::Failed(format!(
+            "{problem}; if `dulse s3 catalog status` shows an unfinished migration, writes are paused until \
+             you run the command again, or with --abort"
+        ))),
+    }
+}
+
+fn restart_advice(current: Backend) -> &'static str {
+    match current {
+        Backend::Postgres => {
+            "restart every gateway with --catalog-url, unless it has this one already"
+        }
+        Backend::Embedded => "restart every gateway without --catalog-url",
+    }
+}
+
+fn unconfirmed(action: &str) -> Exit {
+    Exit::Failed(format!("nothing was changed: add --yes to {action}"))
+}
+
+fn print_progress(progress: Progress) {
+    eprintln!("{progress}");
+}
+
+fn print_status(status: &CatalogStatus) {
+    say(&format!("the cluster uses {}", status.current));
+    if let Some(target) = status.migrating_to {
+        say(&format!("a migration to {target} is unfinished, so writes are paused"));
+    }
+    let content = match status.database {
+        None => return,
+        Some(_) if status.has_diverged && status.current == Backend::Embedded => {
+            "a catalog from another history, which this cluster does not use"
+        }
+        Some(_) if status.has_diverged => {
+            "a history that the masters lack, because they are a clone or were rolled back: see `dulse s3 \
+             catalog replace --help`"
+        }
+        Some(DatabaseContent::Current) => "the current catalog",
+        Some(DatabaseContent::Outdated) => {
+            "the current catalog, which is outdated: run `dulse s3 rebuild --replace`"
+        }
+        Some(DatabaseContent::PartialCopy) => "the copy of an unfinished migration",
+        Some(DatabaseContent::StaleCopy) => "a catalog that is no longer current",
+        Some(DatabaseContent::Empty) => "no catalog",
+    };
+    say(&format!("the database of --catalog-url has {content}"));
+}

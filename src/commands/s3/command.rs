@@ -1,0 +1,243 @@
+//! What `dulse s3` does beside running a gateway.
+
+use std::{sync::Arc, time::Duration};
+
+use clap::{Args, Subcommand};
+use dulse_catalog::Catalog;
+use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_access_keys};
+use tokio::net::TcpStream;
+
+use super::{
+    catalog::{self, CatalogCommand},
+    keys::{self, KeyCommand},
+    maintenance::{DataArgs, RebuildArgs},
+    master_keys::{AddMasterKeyArgs, MasterKeysArgs},
+    output::say,
+    usage::{self, UsageCommand},
+    users::{self, UserCommand},
+};
+use crate::{
+    admin::request_failed,
+    flags::{AdminArgs, GatewayArgs, KeyFileArgs, S3AdminArgs},
+    process::Exit,
+};
+
+/// A gateway that runs takes a connection within this time.
+const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+/// A new cluster is healthy a moment before its gateway has registered and stored the first key.
+const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
+const POLL_PAUSE: Duration = Duration::from_millis(200);
+
+/// Run a standalone S3 gateway, or administer S3.
+///
+/// Every `dulse server` includes a gateway. A standalone one waits at start until a master is reachable.
+#[derive(Debug, Args)]
+#[command(
+    before_help = "Examples:\n  \
+        dulse s3 env\n  \
+        dulse s3 keys\n  \
+        dulse s3 --master 10.0.0.1:9333,10.0.0.2:9333 --ip 10.0.0.9",
+    args_conflicts_with_subcommands = true
+)]
+pub(crate) struct S3GatewayArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<S3Command>,
+    #[command(flatten)]
+    pub(crate) gateway: GatewayArgs,
+}
+
+/// Look after what S3 has.
+#[derive(Debug, Subcommand)]
+pub(crate) enum S3Command {
+    /// Print the endpoint and credentials as shell exports.
+    #[command(before_help = "Examples:\n  \
+        eval $(dulse s3 env)\n  \
+        aws s3 mb s3://photos")]
+    Env {
+        /// S3 endpoint [default: one of the cluster's gateways].
+        #[arg(long, value_name = "URL", value_parser = parse_endpoint)]
+        endpoint: Option<String>,
+        #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    #[command(flatten)]
+    Keys(KeyCommand),
+    #[command(flatten)]
+    Users(UserCommand),
+    #[command(flatten)]
+    Usage(UsageCommand),
+    AddMasterKey(AddMasterKeyArgs),
+    MasterKeys(MasterKeysArgs),
+    #[command(subcommand)]
+    Catalog(CatalogCommand),
+    /// Check that each object has its needles and each needle an object, and list the quarantine.
+    ///
+    /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
+    #[command(before_help = "Example:\n  dulse s3 check")]
+    Check {
+        /// Move unreferenced needles into quarantine first.
+        #[arg(long)]
+        quarantine: bool,
+        /// End the finding S3_DATA_LOST although objects still lack their data, such as locked versions.
+        #[arg(long)]
+        accept_loss: bool,
+        #[command(flatten)]
+        data: DataArgs,
+    },
+    /// Rebuild a lost, corrupt or outdated catalog from the volumes. Prefer a backup if there is one.
+    ///
+    /// It deletes nothing and can be repeated. Objects return private, with the tags and locks of their
+    /// upload. Objects whose deletion the catalog has lost may return. Bucket settings, delete markers and
+    /// access keys do not.
+    #[command(before_help = "Example:\n  dulse s3 rebuild")]
+    Rebuild {
+        #[command(flatten)]
+        options: RebuildArgs,
+        #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
+        data: DataArgs,
+    },
+    /// Delete the needles in quarantine permanently, except those under object lock.
+    #[command(before_help = "Examples:\n  dulse s3 purge\n  dulse s3 purge --yes")]
+    Purge {
+        /// Delete them, instead of listing them.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        data: DataArgs,
+    },
+    /// Set the trusted time of lifecycle rules and object lock to this machine's clock.
+    #[command(before_help = "Examples:\n  dulse s3 confirm-clock\n  dulse s3 confirm-clock --yes")]
+    ConfirmClock {
+        /// Set it, instead of showing the difference.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        data: DataArgs,
+    },
+}
+
+impl S3Command {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
+        match self {
+            S3Command::Env { endpoint, key_file, admin } => {
+                print_env(endpoint, &key_file, &admin).await?
+            }
+            S3Command::Keys(command) => keys::run(command).await?,
+            S3Command::Users(command) => users::run(command).await?,
+            S3Command::Usage(command) => usage::run(command).await?,
+            S3Command::AddMasterKey(args) => args.run()?,
+            S3Command::MasterKeys(args) => args.run().await?,
+            S3Command::Catalog(command) => catalog::run(command).await?,
+            S3Command::Check { quarantine, accept_loss, data } => {
+                let maintenance = data.connect().await?;
+                if quarantine {
+                    maintenance.data.quarantine().await?;
+                }
+                maintenance.check(accept_loss).await?;
+            }
+            S3Command::Rebuild { options, key_file, data } => {
+                data.connect_with(key_file.read()?).await?.rebuild(options).await?;
+            }
+            S3Command::Purge { yes: true, data } => data.connect().await?.purge().await?,
+            S3Command::Purge { yes: false, data } => data.connect().await?.preview_purge().await?,
+            S3Command::ConfirmClock { yes, data } => {
+                data.connect().await?.confirm_clock(yes).await?
+            }
+        }
+        Ok(())
+    }
+}
+
+async fn print_env(
+    endpoint: Option<String>,
+    key_file: &KeyFileArgs,
+    admin: &S3AdminArgs,
+) -> Result<(), Exit> {
+    let catalog = admin.catalog()?;
+    await_first_start(&*catalog, endpoint.is_none()).await;
+    let endpoint = match endpoint {
+        Some(endpoint) => endpoint,
+        None => find_endpoint(&*catalog, &admin.cluster).await?,
+    };
+    let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
+    say(&format!(
+        "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
+         AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1"
+    ));
+    Ok(())
+}
+
+/// Waits for a new cluster's first access key and gateway. The lookups report whatever is still missing.
+pub(crate) async fn await_first_start(catalog: &dyn Catalog, needs_gateway: bool) {
+    let first_start = async {
+        while list_access_keys(catalog).await.is_ok_and(|keys| keys.is_empty())
+            || (needs_gateway && matches!(gc_lease_holder(catalog).await, Ok(None)))
+        {
+            tokio::time::sleep(POLL_PAUSE).await;
+        }
+    };
+    let _ = tokio::time::timeout(FIRST_START_LIMIT, first_start).await;
+}
+
+/// The URL of a reachable gateway.
+pub(crate) async fn find_endpoint(
+    catalog: &dyn Catalog,
+    admin: &AdminArgs,
+) -> Result<String, Exit> {
+    let gateway = gc_lease_holder(catalog).await.map_err(request_failed)?;
+    let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
+    let gateway = gateway.ok_or_else(none)?;
+    check_that_it_answers(&gateway).await?;
+    Ok(admin.http()?.url(&gateway, ""))
+}
+
+/// The stored access key with every permission on every bucket that lasts longest. Never a named user's: its
+/// secret is that person's, and its requests would be logged under that name.
+pub(crate) async fn find_full_access_key(
+    catalog: Arc<dyn Catalog>,
+    key_file: &KeyFileArgs,
+) -> Result<Keys, Exit> {
+    let admin = AccessAdmin::new(catalog).with_key_file(key_file.read()?);
+    let mut keys = admin.keys().await.map_err(request_failed)?;
+    let everything = ("*".to_owned(), Permission::All);
+    keys.retain(|key| key.is_active && !key.has_named_user);
+    keys.retain(|key| key.rights.iter().flatten().any(|it| *it == everything));
+    keys.sort_by_key(|key| {
+        std::cmp::Reverse((key.secret_key.is_some(), key.expires_ms.unwrap_or(u64::MAX)))
+    });
+    let Some(KeyInfo { access_key, secret_key, .. }) = keys.into_iter().next() else {
+        let text = "no access key without a user has full permissions: create one with `dulse s3 \
+                    add-key --bucket '*' --right all`";
+        return Err(Exit::Failed(text.to_owned()));
+    };
+    let Some(secret_key) = secret_key else {
+        return Err(Exit::Failed(format!(
+            "the secret of access key {access_key} is encrypted: pass the complete key file with \
+             --s3-key-file"
+        )));
+    };
+    Ok(Keys { access_key, secret_key })
+}
+
+fn parse_endpoint(text: &str) -> Result<String, String> {
+    match text.starts_with("http://") || text.starts_with("https://") {
+        true => Ok(text.to_owned()),
+        false => Err("must begin with http:// or https://".to_owned()),
+    }
+}
+
+async fn check_that_it_answers(gateway: &str) -> Result<(), Exit> {
+    let connected = tokio::time::timeout(ANSWERS_WITHIN, TcpStream::connect(gateway)).await;
+    if matches!(connected, Ok(Ok(_))) {
+        return Ok(());
+    }
+    let text = format!(
+        "the gateway {gateway} is unreachable: pass another with --endpoint, or retry in 30 \
+         seconds"
+    );
+    Err(Exit::Failed(text))
+}

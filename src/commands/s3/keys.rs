@@ -1,0 +1,190 @@
+//! The commands for access keys.
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum};
+use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
+use serde_json::json;
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::output::say;
+use crate::{
+    admin::request_failed,
+    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_duration, parse_interval},
+    process::Exit,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyCommand {
+    /// List the access keys and their permissions.
+    Keys {
+        #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Create an access key: for a user, for the buckets that it creates, or for those given with --bucket.
+    #[command(before_help = "Examples:\n  \
+        dulse s3 add-key\n  \
+        dulse s3 add-key --bucket photos --bucket films --right read\n  \
+        dulse s3 add-key --bucket '*' --right all\n  \
+        dulse s3 add-key --user backup --expires-in 90d")]
+    AddKey {
+        #[command(flatten)]
+        rights: RightsArgs,
+        /// An existing user, whose permissions the key has.
+        #[arg(long, value_name = "NAME", conflicts_with_all = ["bucket", "right"])]
+        user: Option<String>,
+        /// How long the key works [default: until it is deleted].
+        #[arg(long, value_name = "TIME", value_parser = parse_interval)]
+        expires_in: Option<Duration>,
+        #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Replace an access key by a new one with the same permissions and buckets.
+    #[command(before_help = "Example:\n  dulse s3 rotate-key DULSE0123456789ABCDE --grace 1h")]
+    RotateKey {
+        #[arg(value_name = "ACCESS KEY")]
+        access_key: String,
+        /// How long the old key keeps working.
+        #[arg(long, value_name = "TIME", default_value = "1d", value_parser = parse_duration)]
+        grace: Duration,
+        /// How long the new key works; required if the old one expires [default: until it is deleted].
+        #[arg(long, value_name = "TIME", value_parser = parse_interval)]
+        expires_in: Option<Duration>,
+        #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Delete an access key. Its buckets are kept.
+    #[command(before_help = "Example:\n  dulse s3 delete-key DULSE0123456789ABCDE")]
+    DeleteKey {
+        #[arg(value_name = "ACCESS KEY")]
+        access_key: String,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+}
+
+/// Built-in permissions.
+#[derive(Debug, Args)]
+pub(crate) struct RightsArgs {
+    /// An existing or future bucket; * means all.
+    #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
+    bucket: Vec<String>,
+    /// Permission on those buckets.
+    #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
+    right: RightArg,
+}
+
+/// What a key may do in a bucket.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum RightArg {
+    /// Read and list objects.
+    Read,
+    /// Also upload and delete objects.
+    Write,
+    /// Also change bucket settings.
+    All,
+}
+
+impl RightsArgs {
+    pub(super) fn read(self) -> Vec<(String, Permission)> {
+        let right = match self.right {
+            RightArg::Read => Permission::Read,
+            RightArg::Write => Permission::Write,
+            RightArg::All => Permission::All,
+        };
+        self.bucket.into_iter().map(|bucket| (bucket, right)).collect()
+    }
+}
+
+fn parse_bucket(text: &str) -> Result<String, &'static str> {
+    let name = text.trim();
+    match name != "*" && name.contains(['/', '*']) {
+        true => Err("expected a bucket name or *; a prefix or a pattern requires a policy"),
+        false => Ok(name.to_owned()),
+    }
+}
+
+pub(super) fn connect(admin: &S3AdminArgs) -> Result<AccessAdmin, Exit> {
+    Ok(AccessAdmin::new(admin.catalog()?))
+}
+
+fn connect_with(admin: &S3AdminArgs, key_file: &KeyFileArgs) -> Result<AccessAdmin, Exit> {
+    Ok(connect(admin)?.with_key_file(key_file.read()?))
+}
+
+pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
+    match command {
+        KeyCommand::Keys { key_file, output, admin } => {
+            let keys = connect_with(&admin, &key_file)?.keys().await.map_err(request_failed)?;
+            keys.iter().for_each(|key| print_key(key, output.json));
+            if keys.iter().any(|key| key.secret_key.is_none()) {
+                eprintln!("secrets are encrypted: pass the complete key file with --s3-key-file");
+            }
+        }
+        KeyCommand::AddKey { rights, user, expires_in, key_file, output, admin } => {
+            let key = match user {
+                Some(user) => {
+                    connect_with(&admin, &key_file)?.create_user_key(&user, expires_in).await
+                }
+                None => {
+                    connect_with(&admin, &key_file)?.create_own_key(rights.read(), expires_in).await
+                }
+            };
+            print_key(&key.map_err(request_failed)?, output.json);
+        }
+        KeyCommand::RotateKey { access_key, grace, expires_in, key_file, output, admin } => {
+            let key =
+                connect_with(&admin, &key_file)?.rotate_key(&access_key, grace, expires_in).await;
+            print_key(&key.map_err(request_failed)?, output.json);
+        }
+        KeyCommand::DeleteKey { access_key, admin } => {
+            let catalog = admin.catalog()?;
+            if !delete_access_key(&*catalog, &access_key).await.map_err(request_failed)? {
+                return Err(Exit::Failed(format!(
+                    "access key {access_key} not found: see `dulse s3 keys`"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn describe_rights(rights: &[(String, Permission)]) -> String {
+    let rights: Vec<String> =
+        rights.iter().map(|(bucket, right)| format!("{bucket}:{right}").to_lowercase()).collect();
+    if rights.is_empty() { "its own buckets".to_owned() } else { rights.join(" ") }
+}
+
+fn print_key(key: &KeyInfo, is_json: bool) {
+    let KeyInfo { access_key, secret_key, user, rights, is_active, .. } = key;
+    let expires = key.expires_ms.and_then(|ms| {
+        OffsetDateTime::from_unix_timestamp((ms / 1_000).cast_signed()).ok()?.format(&Rfc3339).ok()
+    });
+    if is_json {
+        let rights = rights.as_deref().unwrap_or_default();
+        let key = json!({
+            "access_key": access_key, "secret_key": secret_key, "rights": rights,
+            "user": user, "expires": expires, "is_active": is_active,
+        });
+        return say(&key.to_string());
+    }
+    let secret_key = secret_key.as_deref().unwrap_or("(encrypted)");
+    let mut columns = vec![access_key.clone(), secret_key.to_owned()];
+    columns.extend(rights.as_deref().map(describe_rights));
+    columns.extend(user.as_ref().map(|user| format!("user {user}")));
+    columns.extend(expires.map(|time| format!("expires {time}")));
+    columns.extend((!is_active).then(|| "(not active)".to_owned()));
+    say(&columns.join("  "));
+}

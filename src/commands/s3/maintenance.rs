@@ -1,0 +1,351 @@
+//! The commands that check and repair S3's data: check, rebuild, purge and confirm-clock.
+
+use std::{collections::BTreeSet, slice};
+
+use clap::Args;
+use dulse_catalog::placement::DATA_LOSS_KEY;
+use dulse_client::backup::inventory;
+use dulse_s3::{KeyFile, OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
+use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
+
+use super::output::say;
+use crate::{
+    admin::{S3Data, Scanned, failed, request_failed, with_progress},
+    flags::{S3AdminArgs, TokenArgs},
+    process::Exit,
+};
+
+/// How the catalog and the needles are reached.
+#[derive(Debug, Args)]
+pub(crate) struct DataArgs {
+    #[command(flatten)]
+    tokens: TokenArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+impl DataArgs {
+    pub(super) async fn connect(&self) -> Result<Maintenance, Exit> {
+        self.connect_with(None).await
+    }
+
+    pub(super) async fn connect_with(
+        &self,
+        key_file: Option<KeyFile>,
+    ) -> Result<Maintenance, Exit> {
+        Ok(Maintenance { data: S3Data::connect(&self.tokens, &self.admin, key_file).await? })
+    }
+}
+
+/// What a rebuild restores.
+#[derive(Debug, Args)]
+pub(crate) struct RebuildArgs {
+    /// Also adopt uploads that conflict with the catalog's version, though they may never have been acknowledged.
+    #[arg(long)]
+    replace: bool,
+    /// Let this bucket receive the objects of another bucket that had its name. Its owner can then read them.
+    #[arg(long, value_name = "BUCKET")]
+    into_bucket: Vec<String>,
+    /// Also restore the deleted and overwritten uploads in quarantine whose keys begin with this prefix.
+    #[arg(long, value_name = "BUCKET[/PREFIX]", value_parser = parse_prefix)]
+    undelete: Vec<(String, String)>,
+    /// End the pause of an outdated catalog as it is. The uploads that it lacks stay in quarantine, as deleted.
+    #[arg(long, conflicts_with_all = ["replace", "into_bucket", "undelete"])]
+    restore_nothing: bool,
+}
+
+fn parse_prefix(text: &str) -> Result<(String, String), String> {
+    let (bucket, prefix) = text.split_once('/').unwrap_or((text, ""));
+    check_bucket_name(bucket)?;
+    Ok((bucket.to_owned(), prefix.to_owned()))
+}
+
+/// The commands, once they are connected.
+pub(super) struct Maintenance {
+    pub(super) data: S3Data,
+}
+
+impl Maintenance {
+    /// Prints the faulty rows. Returns the number of all rows, and of those. If there are none, or the loss
+    /// is accepted, that ends the finding of a volume that was lost before the check began.
+    async fn check_rows(&self, accepts_loss: bool) -> Result<(u64, u64), Exit> {
+        let key = DATA_LOSS_KEY.to_owned();
+        let loss = self.data.catalog.rows(slice::from_ref(&key)).await.map_err(failed)?;
+        let mut faults = 0;
+        let report = |finding: String| {
+            faults += 1;
+            say(&finding);
+        };
+        let rows = self
+            .over_rows("checked", check_rows(&self.data.gateway, report))
+            .await
+            .map_err(Exit::Failed)?;
+        if let [Some(loss)] = loss.as_slice()
+            && (faults == 0 || accepts_loss)
+        {
+            let (expect, rows) = (vec![(key.clone(), loss.revision)], vec![(key, None)]);
+            let commit = Commit { expect, rows, ..Commit::default() };
+            self.data.catalog.commit(&commit).await.map_err(failed)?;
+        }
+        Ok((rows, faults))
+    }
+
+    pub(super) async fn check(&self, accepts_loss: bool) -> Result<(), Exit> {
+        let (rows, mut faults) = self.check_rows(accepts_loss).await?;
+        let print = |needle| say(&format!("unreferenced: {needle}"));
+        let Scanned { needles, orphans } = self.data.scan(OrphanAction::Report, print).await?;
+        let quarantined = self.list_quarantine().await?;
+        faults += orphans;
+        say(&format!(
+            "checked {rows} objects, versions and parts, and {needles} needles: {faults} errors"
+        ));
+        if orphans + quarantined > 0 {
+            let first = if orphans > 0 { "`dulse s3 check --quarantine` followed by " } else { "" };
+            eprintln!(
+                "if objects are missing, `dulse s3 rebuild` restores them from these needles; \
+                 if none is, {first}`dulse s3 purge` frees the space"
+            );
+        }
+        if faults == 0 { Ok(()) } else { Err(Exit::Told) }
+    }
+
+    pub(super) async fn rebuild(&self, options: RebuildArgs) -> Result<(), Exit> {
+        if let Some(salvage) = self.data.catalog.salvage().await.map_err(failed)? {
+            say(&salvage.to_string());
+        }
+        let on_conflict = if options.replace { OnConflict::Replace } else { OnConflict::Keep };
+        let mut run = self.data.admin.begin_rebuild(on_conflict).await.map_err(request_failed)?;
+        let unavailable = self.unavailable_volumes().await?;
+        run.is_partial = !unavailable.is_empty();
+        run.into_buckets = options.into_bucket;
+        run.undelete = options.undelete;
+        run.restores_nothing = options.restore_nothing;
+        self.data.scan(OrphanAction::QuarantineForRebuild, drop).await?;
+        let report = self
+            .over_rows("rebuilt from", self.data.admin.finish_rebuild(&run))
+            .await
+            .map_err(request_failed)?;
+        if !run.undelete.is_empty() {
+            say(&format!(
+                "{} uploads that counted as deleted or overwritten match --undelete",
+                report.undeleted
+            ));
+            if report.undeleted + report.adopted == 0 && report.conflicts.is_empty() {
+                say(
+                    "--undelete restores only what is in quarantine, which `dulse s3 purge` lists; \
+                     an ordinary deletion puts nothing there",
+                );
+            }
+        }
+        print_objects(&report);
+        print_lost_settings(&report);
+        let (_, faults) = self.check_rows(false).await?;
+        let steps = remaining_steps(&report, &unavailable, faults);
+        steps.iter().for_each(|step| eprintln!("{step}"));
+        if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Told) }
+    }
+
+    /// The S3 volumes that no running server has. Fails if a server has one that the masters do not know.
+    async fn unavailable_volumes(&self) -> Result<Vec<VolumeId>, Exit> {
+        let Some(known) = inventory(&self.data.client).await.map_err(failed)? else {
+            return Ok(Vec::new());
+        };
+        let held: BTreeSet<VolumeId> =
+            self.data.held_volumes().await?.iter().map(|(id, _)| *id).collect();
+        if let Some(id) = known.unknown.iter().find(|id| held.contains(id)) {
+            return Err(Exit::Failed(format!(
+                "cannot rebuild the S3 catalog: volume {id} is unknown to the masters; run `dulse \
+                 cluster recover` first"
+            )));
+        }
+        let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());
+        Ok(of_s3.map(|volume| volume.id).filter(|id| !held.contains(id)).collect())
+    }
+
+    pub(super) async fn purge(&self) -> Result<(), Exit> {
+        let report =
+            self.over_rows("examined", self.data.admin.purge()).await.map_err(request_failed)?;
+        say(&format!("{} needles were released to garbage collection", report.released));
+        if report.locked > 0 {
+            say(&format!(
+                "{} needles stay in quarantine under object lock; `dulse s3 rebuild` restores their objects, \
+                 deleted ones with `--undelete BUCKET/PREFIX`",
+                report.locked
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn preview_purge(&self) -> Result<(), Exit> {
+        match self.list_quarantine().await? {
+            0 => say("the quarantine is empty"),
+            _ => eprintln!(
+                "nothing was deleted: add --yes to delete these needles permanently, or run \
+                 `dulse s3 rebuild` first if objects are missing"
+            ),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn confirm_clock(&self, is_sure: bool) -> Result<(), Exit> {
+        let (trusted_ms, wall_ms) = self.data.admin.clocks().await.map_err(request_failed)?;
+        let minutes = trusted_ms.abs_diff(wall_ms) / 60_000;
+        let direction = if wall_ms < trusted_ms { "behind" } else { "ahead of" };
+        let (days, hours, minutes) = (minutes / 1_440, minutes / 60 % 24, minutes % 60);
+        say(&format!(
+            "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
+        ));
+        if is_sure {
+            self.data.admin.confirm_clock().await.map_err(request_failed)?;
+            say("trusted time is now this machine's time");
+        } else {
+            eprintln!("nothing was changed: check this machine's `date`, then add --yes");
+        }
+        Ok(())
+    }
+
+    /// Prints the quarantined needles, and returns their number.
+    async fn list_quarantine(&self) -> Result<u64, Exit> {
+        let (mut count, mut bytes) = (0, 0);
+        let listed = self.data.admin.list_quarantine(|needle| {
+            (count, bytes) = (count + 1, bytes + needle.size);
+            let note = if needle.is_garbage { " (deleted or overwritten)" } else { "" };
+            say(&format!("quarantined: {needle}{note}"));
+        });
+        listed.await.map_err(request_failed)?;
+        if count > 0 {
+            say(&format!("{count} needles ({}) are in quarantine", ByteSize(bytes)));
+        }
+        Ok(count)
+    }
+
+    /// Runs work that goes through the catalog's rows, and shows how far it is.
+    async fn over_rows<T>(&self, verb: &str, work: impl Future<Output = T>) -> T {
+        let before = self.data.admin.examined_rows();
+        with_progress(work, || {
+            format!("{verb} {} rows so far", self.data.admin.examined_rows() - before)
+        })
+        .await
+    }
+}
+
+fn print_objects(report: &RebuildReport) {
+    for object in &report.conflicts {
+        say(&format!("kept in quarantine, conflicts with the catalog's version: {object}"));
+    }
+    for failure in &report.failures {
+        say(&format!("not restored: {failure}"));
+    }
+    if report.more_failures > 0 {
+        say(&format!("{} more objects were not restored", report.more_failures));
+    }
+    if report.overwritten > 0 {
+        say(&format!(
+            "{} uploads stay in quarantine, because the catalog has them or an upload that overwrote \
+             them: `--undelete` restores one only after that is deleted",
+            report.overwritten
+        ));
+    }
+    if report.skipped > report.overwritten {
+        say(&format!(
+            "{} uploads stay in quarantine, because they were never finished or part of their data is gone",
+            report.skipped - report.overwritten
+        ));
+    }
+    if report.declined > 0 {
+        say(&format!(
+            "{} uploads stay in quarantine as deleted: `dulse s3 rebuild --undelete BUCKET/PREFIX` \
+             restores them",
+            report.declined
+        ));
+    }
+    say(&format!("{} objects were restored", report.adopted));
+    if !report.conflicts.is_empty() {
+        eprintln!(
+            "{} conflicting uploads were not restored, because they may never have been \
+             acknowledged; if the catalog was outdated, `dulse s3 rebuild --replace` restores them",
+            report.conflicts.len() as u64 + report.more_conflicts
+        );
+    }
+}
+
+fn print_lost_settings(report: &RebuildReport) {
+    for bucket in &report.created_buckets {
+        say(&format!(
+            "bucket {bucket} was recreated without its owner, ACL, policy, quota, CORS and lifecycle \
+             rules, tags, default retention and default encryption"
+        ));
+    }
+    for bucket in &report.disabled_lifecycles {
+        say(&format!(
+            "the lifecycle rules of bucket {bucket} may be outdated and were disabled: review and enable them"
+        ));
+    }
+    if report.adopted > 0 {
+        say("restored objects are private, and have the tags and locks of their upload");
+    }
+    if report.quarantined_garbage > 0 {
+        say(&format!(
+            "{} deleted, overwritten or rejected uploads are in quarantine: `dulse s3 purge` frees \
+             their space, and `dulse s3 rebuild --undelete BUCKET/PREFIX` restores objects from them",
+            report.quarantined_garbage
+        ));
+    }
+    if report.was_outdated {
+        say(
+            "recent changes to access keys, bucket settings, ACLs, tags, locks and delete markers may be \
+             lost: review them, then back up into a new directory",
+        );
+    }
+}
+
+/// What the operator still has to do after a rebuild.
+fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64) -> Vec<String> {
+    let mut steps = Vec::new();
+    for (bucket, count) in &report.bucket_conflicts {
+        steps.push(format!(
+            "{count} objects stay in quarantine, because they belong to another bucket named {bucket}: if the current \
+             owner may read them, add `--into-bucket {bucket}`; to restore their own bucket, delete the current \
+             one first; to do without them, run `dulse s3 rebuild --restore-nothing`"
+        ));
+    }
+    for id in unavailable {
+        steps.push(format!(
+            "volume {id} is unavailable: start its server or restore it, or if it is lost for good run \
+             `dulse volume delete {id}`; then rebuild again"
+        ));
+    }
+    if faults > 0 {
+        steps.push(format!(
+            "{faults} objects, versions or parts lack their data, or cannot be read now. While `dulse \
+             status` reports a volume as unavailable or under-replicated, delete nothing: wait, and \
+             rebuild again. Otherwise upload again or delete those that \
+             `dulse s3 rebuild --replace` does not repair, or add `--undelete BUCKET/PREFIX` to go back \
+             to an overwritten version in quarantine"
+        ));
+    }
+    if report.skipped_open_batches {
+        let step = "recent uploads were skipped, because older gateways may still use them: run `dulse \
+                    cluster finalize-upgrade`, then rebuild again";
+        steps.push(step.to_owned());
+    }
+    if report.is_outdated {
+        steps.push(pause_step(report, unavailable).to_owned());
+    }
+    steps
+}
+
+fn pause_step(report: &RebuildReport, unavailable: &[VolumeId]) -> &'static str {
+    if report.skipped_open_batches || !unavailable.is_empty() {
+        "lifecycle rules and garbage collection stay paused until a rebuild has seen every upload"
+    } else if report.conflicts.is_empty()
+        && report.bucket_conflicts.is_empty()
+        && report.failures.is_empty()
+    {
+        "lifecycle rules and garbage collection stay paused, because a rollback was reported during \
+         this rebuild: rebuild again"
+    } else {
+        "lifecycle rules and garbage collection stay paused until a rebuild has restored these objects; \
+         `dulse s3 rebuild --restore-nothing` ends the pause without restoring or deleting any"
+    }
+}

@@ -1,0 +1,12 @@
+//! The subcommands of `dulse s3`.
+
+mod catalog;
+mod command;
+mod keys;
+mod maintenance;
+mod master_keys;
+mod output;
+mod usage;
+mod users;
+
+pub(crate) use command::{S3GatewayArgs, await_first_start, find_endpoint, find_full_access_key};

@@ -1,0 +1,174 @@
+//! The commands for users and their policies, and `can-i`.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use dulse_s3::{Question, UserInfo};
+use dulse_shared::{text_file, wire::Code};
+use serde_json::json;
+
+use super::{
+    keys::{RightsArgs, connect, describe_rights},
+    output::say,
+};
+use crate::{
+    admin::request_failed,
+    flags::{OutputArgs, S3AdminArgs},
+    process::Exit,
+};
+
+const DEFAULT_POLICY: &str = "default";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum UserCommand {
+    /// List the users and their policies.
+    Users {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Create a user. It may do nothing but what --bucket and its policies allow.
+    #[command(before_help = "Examples:\n  \
+        dulse s3 add-user backup --bucket backups --right write\n  \
+        dulse s3 add-user app --policy app.json\n  \
+        dulse s3 add-key --user app")]
+    AddUser {
+        name: String,
+        #[command(flatten)]
+        rights: RightsArgs,
+        /// A policy in AWS's JSON, which gets the name `default`.
+        #[arg(long, value_name = "FILE")]
+        policy: Option<PathBuf>,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Delete a user with its access keys and policies. Its buckets are kept.
+    #[command(before_help = "Example:\n  dulse s3 delete-user app")]
+    DeleteUser {
+        name: String,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Add or replace a policy of a user, or of an access key that has no user.
+    #[command(before_help = "Example:\n  dulse s3 set-policy app app.json")]
+    SetPolicy {
+        user: String,
+        /// The policy, in AWS's JSON.
+        file: PathBuf,
+        /// The policy's name.
+        #[arg(long, default_value = DEFAULT_POLICY)]
+        name: String,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Delete a policy of a user.
+    #[command(before_help = "Example:\n  dulse s3 delete-policy app")]
+    DeletePolicy {
+        user: String,
+        /// The policy's name.
+        #[arg(long, default_value = DEFAULT_POLICY)]
+        name: String,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Show whether a request would be allowed, and which statement decides.
+    ///
+    /// Exit code 1 if it would be denied.
+    #[command(before_help = "Examples:\n  \
+        dulse s3 can-i s3:GetObject photos/public/cat.jpg\n  \
+        dulse s3 can-i --user app s3:ListBucket photos/app/ --context aws:SourceIp=10.0.0.7")]
+    CanI(CanIArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CanIArgs {
+    /// An action as in a policy.
+    action: String,
+    /// BUCKET, BUCKET/KEY, or for a listing BUCKET/PREFIX; for an iam action, a user's name.
+    #[arg(default_value = "", hide_default_value = true)]
+    resource: String,
+    /// A user's name or a stored access key [default: an anonymous request].
+    #[arg(long, value_name = "NAME", visible_alias = "key")]
+    user: Option<String>,
+    /// A condition key of the request. The user's, the time and the object's tags are known.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_pair)]
+    context: Vec<(String, String)>,
+    /// The policy of the user's temporary credentials.
+    #[arg(long, value_name = "FILE", requires = "user")]
+    session_policy: Option<PathBuf>,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+pub(super) async fn run(command: UserCommand) -> Result<(), Exit> {
+    match command {
+        UserCommand::Users { output, admin } => {
+            let users = connect(&admin)?.users().await.map_err(request_failed)?;
+            users.iter().for_each(|user| print_user(user, output.json));
+            Ok(())
+        }
+        UserCommand::AddUser { name, rights, policy, admin } => {
+            let text = policy.as_deref().map(read_policy).transpose()?;
+            let policy = text.as_deref().map(|text| (DEFAULT_POLICY, text));
+            let rights = Some(rights.read()).filter(|rights| !rights.is_empty());
+            connect(&admin)?.create_user(&name, rights, policy).await.map_err(request_failed)
+        }
+        UserCommand::DeleteUser { name, admin } => {
+            connect(&admin)?.delete_user(&name).await.map_err(request_failed)
+        }
+        UserCommand::SetPolicy { user, file, name, admin } => {
+            let text = read_policy(&file)?;
+            connect(&admin)?.put_policy(&user, &name, &text).await.map_err(request_failed)
+        }
+        UserCommand::DeletePolicy { user, name, admin } => {
+            connect(&admin)?.delete_policy(&user, &name).await.map_err(request_failed)
+        }
+        UserCommand::CanI(args) => can_i(args).await,
+    }
+}
+
+async fn can_i(args: CanIArgs) -> Result<(), Exit> {
+    let mut question = Question::default();
+    question.session_policy = args.session_policy.as_deref().map(read_policy).transpose()?;
+    (question.caller, question.context) = (args.user, args.context);
+    (question.action, question.target) = (args.action, args.resource);
+    let verdict =
+        connect(&args.admin)?.can_i(&question).await.map_err(|problem| match problem.code {
+            Code::BadRequest => Exit::Usage(problem.message),
+            _ => request_failed(problem),
+        })?;
+    match args.output.json {
+        true => {
+            say(&json!({"is_allowed": verdict.is_allowed, "reason": verdict.reason}).to_string())
+        }
+        false => say(&verdict.reason),
+    }
+    if verdict.is_allowed { Ok(()) } else { Err(Exit::Told) }
+}
+
+fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) =
+        text.split_once('=').ok_or("expected KEY=VALUE, as in aws:SourceIp=10.0.0.1")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+fn read_policy(file: &Path) -> Result<String, Exit> {
+    text_file::read(file)
+        .map_err(|error| Exit::Usage(format!("cannot read {}: {error}", file.display())))
+}
+
+fn print_user(UserInfo { name, rights, policies, .. }: &UserInfo, is_json: bool) {
+    if is_json {
+        return say(&json!({"name": name, "rights": rights, "policies": policies}).to_string());
+    }
+    let mut columns = vec![name.clone()];
+    columns.extend(rights.as_deref().map(describe_rights));
+    columns.extend(policies.keys().map(|policy| format!("policy {policy}")));
+    if columns.len() == 1 {
+        columns.push("no permissions".to_owned());
+    }
+    say(&columns.join("  "));
+}

@@ -1,0 +1,26 @@
+//! `dulse status`: the health of a cluster.
+
+use clap::Args;
+use dulse_client::command;
+
+use super::runtime::exit_of;
+use crate::{
+    flags::{Masters, OutputArgs},
+    process::Exit,
+};
+
+/// Show cluster health, masters, volume servers and volume states.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  dulse status\n  dulse status --json --master a:9333,b:9333")]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    master: Masters,
+}
+
+impl StatusArgs {
+    pub(crate) async fn run(&self) -> Result<(), Exit> {
+        exit_of(command::status(&self.master.connect(None)?, self.output.json).await)
+    }
+}

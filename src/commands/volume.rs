@@ -1,0 +1,193 @@
+//! The subcommands of `dulse volume`, which administer the volumes of a running cluster.
+
+use clap::{Args, Subcommand};
+use dulse_client::command;
+use dulse_shared::{
+    id::VolumeId,
+    wire::{ChangeCoding, ChangeCopies, ErasureCode},
+};
+
+use super::{backup::RestoreVolumeArgs, runtime::exit_of};
+use crate::{
+    flags::{AdminArgs, OutputArgs, SureArgs, VolumeServerArgs, parse_garbage},
+    process::Exit,
+};
+
+/// Run a volume server, or administer volumes.
+#[derive(Debug, Args)]
+#[command(
+    before_help = "Examples:\n  \
+        dulse volume --dir /srv/disk1 --dir /srv/disk2:ssd --master 127.0.0.1:9333\n  \
+        dulse volume --dir ./second --port 8081\n  \
+        dulse volume scrub --volume 3",
+    args_conflicts_with_subcommands = true
+)]
+pub(crate) struct VolumeArgs {
+    /// Administer volumes instead of running a volume server.
+    #[command(subcommand)]
+    pub(crate) command: Option<VolumeCommand>,
+    #[command(flatten)]
+    pub(crate) server: VolumeServerArgs,
+}
+
+/// Administration of volumes: what a running cluster is told to do.
+#[derive(Debug, Subcommand)]
+pub(crate) enum VolumeCommand {
+    /// Verify the checksums of stored needles and report corruption.
+    #[command(before_help = "Examples:\n  \
+        dulse volume scrub\n  \
+        dulse volume scrub --volume 3 --json")]
+    Scrub {
+        /// Volume to scrub [default: all].
+        #[arg(long, value_name = "ID")]
+        volume: Option<VolumeId>,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Compact volumes to reclaim the space of deleted and overwritten needles.
+    #[command(before_help = "Examples:\n  \
+        dulse volume vacuum\n  \
+        dulse volume vacuum --volume 3 --garbage-threshold 0")]
+    Vacuum {
+        /// Volume to vacuum [default: all].
+        #[arg(long, value_name = "ID")]
+        volume: Option<VolumeId>,
+        /// Skip volumes at or below this garbage ratio [default: each server's own threshold].
+        #[arg(long, value_name = "RATIO", value_parser = parse_garbage)]
+        garbage_threshold: Option<f64>,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Compare the replicas of a volume, or choose the authoritative one.
+    ///
+    /// Missing replicas are replaced automatically. Use this command when replicas have diverged, or when
+    /// only a stale replica remains.
+    #[command(before_help = "Examples:\n  \
+        dulse volume repair 3\n  \
+        dulse volume repair 3 --from 10.0.0.2:8080\n  \
+        dulse volume repair 3 --from 10.0.0.2:8080 --may-lose")]
+    Repair {
+        #[arg(value_name = "ID")]
+        volume: VolumeId,
+        /// Volume server with the authoritative replica. The others are moved to the trash and replaced.
+        #[arg(long, value_name = "HOST:PORT")]
+        from: Option<String>,
+        /// Accept a stale replica. Writes that exist only on unreachable replicas are lost.
+        #[arg(long, requires = "from")]
+        may_lose: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    Restore(RestoreVolumeArgs),
+    /// Erasure-code volumes now, or change their code.
+    ///
+    /// A coded volume serves reads and deletes, and refuses uploads. The work continues if this command is
+    /// interrupted; run it again to see progress.
+    #[command(before_help = "Examples:\n  \
+        dulse volume encode 3 4 5\n  \
+        dulse volume encode 3 --code 4+2")]
+    Encode {
+        #[arg(value_name = "ID", required = true)]
+        volumes: Vec<VolumeId>,
+        /// Data and parity shards; with one parity shard, a second failure before the repair loses the volume
+        /// [default: that of --erasure-coding, or the automatic one].
+        #[arg(long, value_name = "K+M")]
+        code: Option<ErasureCode>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Turn erasure-coded volumes back into replicated ones, or cancel their encoding.
+    ///
+    /// They are then exempt from automatic coding until `dulse volume encode`.
+    #[command(before_help = "Example:\n  dulse volume decode 3")]
+    Decode {
+        #[arg(value_name = "ID", required = true)]
+        volumes: Vec<VolumeId>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// List the erasure-coded volumes, or the shards of one.
+    #[command(before_help = "Examples:\n  \
+        dulse volume shards\n  \
+        dulse volume shards 3 --json")]
+    Shards {
+        #[arg(value_name = "ID")]
+        volume: Option<VolumeId>,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Move a replica to another volume server.
+    ///
+    /// The move continues if this command is interrupted; run it again to see progress.
+    #[command(before_help = "Examples:\n  \
+        dulse volume move 3 --to 10.0.0.4:8080\n  \
+        dulse volume move 3 --from 10.0.0.2:8080 --to 10.0.0.4:8080")]
+    Move {
+        #[arg(value_name = "ID")]
+        volume: VolumeId,
+        /// Destination volume server.
+        #[arg(long, value_name = "HOST:PORT")]
+        to: String,
+        /// Source volume server [default: the only replica].
+        #[arg(long, value_name = "HOST:PORT")]
+        from: Option<String>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Delete a volume and all files in it.
+    ///
+    /// Its files stay in the trash of the volume servers for a day.
+    #[command(before_help = "Example:\n  dulse volume delete 3 --yes")]
+    Delete {
+        #[arg(value_name = "ID")]
+        volume: VolumeId,
+        #[command(flatten)]
+        sure: SureArgs,
+    },
+}
+
+impl VolumeCommand {
+    pub(crate) async fn run(self) -> Result<(), Exit> {
+        exit_of(match self {
+            Self::Scrub { volume, output, admin } => {
+                command::scrub(&admin.connect()?, volume, output.json).await
+            }
+            Self::Vacuum { volume, garbage_threshold, output, admin } => {
+                command::vacuum(&admin.connect()?, volume, garbage_threshold, output.json).await
+            }
+            Self::Repair { volume, from, may_lose, admin } => {
+                command::repair(&admin.connect()?, volume, from, may_lose).await
+            }
+            Self::Restore(args) => Ok(args.run().await?),
+            Self::Encode { volumes, code, admin } => {
+                let changes: Vec<_> = volumes
+                    .into_iter()
+                    .map(|volume| ChangeCoding::Encode { volume, code })
+                    .collect();
+                command::change_coding(&admin.connect()?, &changes).await
+            }
+            Self::Decode { volumes, admin } => {
+                let changes: Vec<_> =
+                    volumes.into_iter().map(|volume| ChangeCoding::Decode { volume }).collect();
+                command::change_coding(&admin.connect()?, &changes).await
+            }
+            Self::Shards { volume, output, admin } => {
+                command::shards(&admin.connect()?, volume, output.json).await
+            }
+            Self::Move { volume, to, from, admin } => {
+                let change = ChangeCopies::Move { volume, from, to };
+                command::change_copies(&admin.connect()?, &change).await
+            }
+            Self::Delete { volume, sure } => {
+                let change = ChangeCopies::DeleteVolume { volume, is_sure: sure.yes };
+                command::change_copies(&sure.admin.connect()?, &change).await
+            }
+        })
+    }
+}

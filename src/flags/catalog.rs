@@ -1,0 +1,97 @@
+//! The flags that select the catalog's back end.
+
+use std::{env, fmt, path::PathBuf, sync::Arc};
+
+use clap::Args;
+use dulse_catalog::Catalog;
+use dulse_client::S3Catalog;
+use dulse_postgres::{Database, DatabaseUrl, PostgresCatalog, SelectedCatalog};
+use dulse_shared::text_file;
+
+use super::AdminArgs;
+use crate::process::Exit;
+
+const URL_VARIABLE: &str = "DULSE_CATALOG_URL";
+const FILE_VARIABLE: &str = "DULSE_CATALOG_URL_FILE";
+
+/// Not validated by clap, whose errors repeat the value.
+#[derive(Clone, Args)]
+pub(crate) struct CatalogArgs {
+    /// PostgreSQL database of the S3 catalog, as postgres://USER:PASSWORD@HOST:PORT/DATABASE [default: the
+    /// catalog embedded in the masters].
+    #[arg(long, value_name = "URL", env = URL_VARIABLE, hide_env_values = true)]
+    catalog_url: Option<String>,
+    /// File containing the catalog URL, which keeps its password out of the process list.
+    #[arg(long, value_name = "FILE", env = FILE_VARIABLE)]
+    catalog_url_file: Option<PathBuf>,
+}
+
+impl fmt::Debug for CatalogArgs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CatalogArgs").finish_non_exhaustive()
+    }
+}
+
+impl CatalogArgs {
+    /// None for the embedded catalog. It does not connect yet.
+    pub(crate) fn database(&self) -> Result<Option<Arc<dyn Database>>, Exit> {
+        // Compose files leave an unset variable empty.
+        let given = self.catalog_url.as_deref().filter(|url| !url.trim().is_empty());
+        let mut file = self.catalog_url_file.as_ref();
+        // A flag overrides the other setting's variable.
+        let is_url_variable = given.is_some() && env::var(URL_VARIABLE).ok().as_deref() == given;
+        let is_file_variable =
+            file.is_some() && env::var_os(FILE_VARIABLE).map(PathBuf::from).as_ref() == file;
+        let given = given.filter(|_| !(is_url_variable && file.is_some() && !is_file_variable));
+        file.take_if(|_| is_file_variable && given.is_some() && !is_url_variable);
+        let (text, source) = match (given, file) {
+            (None, None) => return Ok(None),
+            (Some(url), None) => (url.to_owned(), "--catalog-url".to_owned()),
+            (None, Some(file)) => {
+                let source = format!("--catalog-url-file {}", file.display());
+                let unreadable = |error| Exit::Usage(format!("cannot read {source}: {error}"));
+                (text_file::read(file).map_err(unreadable)?, source)
+            }
+            (Some(_), Some(_)) => {
+                let message = "--catalog-url and --catalog-url-file cannot be combined, nor can their variables";
+                return Err(Exit::Usage(message.to_owned()));
+            }
+        };
+        let invalid = |cause: String| Exit::Usage(format!("invalid {source}: {cause}"));
+        let url = parse(&text).map_err(invalid)?;
+        // A pipe can be read only once.
+        let database = match file.filter(|file| file.is_file()).cloned() {
+            Some(file) => PostgresCatalog::with_reload(url, move || {
+                let text = text_file::read(&file).map_err(|error| error.to_string());
+                text.and_then(|text| parse(&text))
+            }),
+            None => PostgresCatalog::new(url),
+        };
+        Ok(Some(Arc::new(database.map_err(invalid)?)))
+    }
+
+    /// The catalog of the cluster that `admin` reaches.
+    pub(crate) fn connect(&self, admin: &AdminArgs) -> Result<Arc<dyn Catalog>, Exit> {
+        let masters = Arc::new(S3Catalog::from(admin.connect()?));
+        Ok(Arc::new(SelectedCatalog::new(masters, self.database()?)))
+    }
+}
+
+fn parse(text: &str) -> Result<DatabaseUrl, String> {
+    DatabaseUrl::parse(text, |name| env::var(name).ok())
+}
+
+/// What a command needs to reach the masters and the catalog.
+#[derive(Debug, Args)]
+pub(crate) struct S3AdminArgs {
+    #[command(flatten)]
+    pub(crate) cluster: AdminArgs,
+    #[command(flatten)]
+    pub(crate) url: CatalogArgs,
+}
+
+impl S3AdminArgs {
+    pub(crate) fn catalog(&self) -> Result<Arc<dyn Catalog>, Exit> {
+        self.url.connect(&self.cluster)
+    }
+}

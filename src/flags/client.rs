@@ -1,0 +1,92 @@
+//! The flags with which a command reaches a cluster, confirms a deletion and formats its output.
+
+use clap::Args;
+use dulse_client::Client;
+use dulse_shared::net::{
+    address::ServerAddress, cluster_identity::ClusterIdentity, peer::PeerClient,
+};
+
+use super::{ListenArgs, secrets::SecretArgs, tls::AuthorityArgs};
+use crate::process::{Exit, one_line};
+
+/// Which masters a client asks.
+#[derive(Debug, Args)]
+pub(crate) struct Masters {
+    /// Comma-separated master addresses; a host name may resolve to several masters.
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        env = "DULSE_MASTER",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:9333"
+    )]
+    pub(crate) master: Vec<String>,
+    #[command(flatten)]
+    pub(crate) tls: AuthorityArgs,
+}
+
+impl Masters {
+    /// A client; one that has an identity may administer a cluster with a secret.
+    pub(crate) fn connect(&self, identity: Option<&ClusterIdentity>) -> Result<Client, Exit> {
+        let authorities = self.tls.authorities()?;
+        let client = Client::with_trust(&self.master, identity, authorities.as_ref());
+        client.map_err(|error| Exit::Usage(one_line(&error)))
+    }
+}
+
+/// How results are printed.
+#[derive(Debug, Args)]
+pub(crate) struct OutputArgs {
+    /// Print JSON.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// What a command needs to reach cluster ports.
+#[derive(Debug, Args)]
+pub(crate) struct AdminArgs {
+    #[command(flatten)]
+    secret: SecretArgs,
+    #[command(flatten)]
+    master: Masters,
+}
+
+impl AdminArgs {
+    /// How a server with these flags administers its own cluster.
+    pub(crate) fn of_server(listen: &ListenArgs, masters: &[ServerAddress]) -> Self {
+        let master = masters.iter().map(ToString::to_string).collect();
+        Self {
+            secret: listen.secret.clone(),
+            master: Masters { master, tls: listen.tls.authority.clone() },
+        }
+    }
+
+    pub(crate) fn connect(&self) -> Result<Client, Exit> {
+        self.master.connect(self.secret.identity()?.as_ref())
+    }
+
+    /// For cluster ports.
+    pub(crate) fn peers(&self) -> Result<PeerClient, Exit> {
+        Ok(PeerClient::new(self.secret.identity()?.as_ref()))
+    }
+
+    /// For the ports of clients.
+    pub(crate) fn http(&self) -> Result<PeerClient, Exit> {
+        Ok(PeerClient::for_public_ports(self.master.tls.authorities()?.as_ref()))
+    }
+
+    /// Public ports of masters.
+    pub(crate) fn masters(&self) -> Vec<String> {
+        self.master.master.clone()
+    }
+}
+
+/// What every command needs that deletes.
+#[derive(Debug, Args)]
+pub(crate) struct SureArgs {
+    /// Confirm the deletion; without it, only show what would be deleted.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}

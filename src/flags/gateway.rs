@@ -1,0 +1,131 @@
+//! The flags of the S3 gateway, which `dulse server` and `dulse s3` share.
+
+use std::{net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+
+use clap::Args;
+use dulse_postgres::Database;
+use dulse_s3::{AccessLog, KeyFile, Keys, PortConfig, TrustedProxies, check_bucket_name};
+use dulse_shared::net::address::DEFAULT_S3_PORT;
+
+use super::{CatalogArgs, KeyFileArgs, parse_interval, root_key::RootKeyArgs};
+use crate::process::Exit;
+
+/// Where S3 is answered, and to whom.
+#[derive(Debug, Args)]
+pub(crate) struct S3Args {
+    /// S3 port; 0 picks a free port.
+    #[arg(long, value_name = "PORT", env = "DULSE_S3_PORT", default_value_t = DEFAULT_S3_PORT)]
+    s3_port: u16,
+    #[command(flatten)]
+    root_key: RootKeyArgs,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    pub(crate) catalog: CatalogArgs,
+    /// Comma-separated buckets to create at start, unless they exist.
+    #[arg(long, value_name = "BUCKET", env = "DULSE_S3_BUCKETS", value_delimiter = ',')]
+    s3_buckets: Vec<String>,
+    /// Comma-separated domains for virtual-hosted requests to BUCKET.DOMAIN; '' allows path style only.
+    #[arg(
+        long,
+        value_name = "DOMAIN",
+        env = "DULSE_S3_DOMAIN",
+        value_delimiter = ',',
+        default_value = "localhost"
+    )]
+    s3_domain: Vec<String>,
+    /// Append a JSON line for each S3 request to this file; - is standard output.
+    #[arg(long, value_name = "PATH", env = "DULSE_S3_ACCESS_LOG")]
+    s3_access_log: Option<PathBuf>,
+    /// Comma-separated addresses and CIDR blocks of reverse proxies. Their X-Forwarded-For and
+    /// X-Forwarded-Proto describe the client to S3 policies and the access log.
+    #[arg(long, value_name = "CIDR", env = "DULSE_TRUSTED_PROXIES", value_delimiter = ',')]
+    trusted_proxies: Vec<String>,
+    /// How long deleted or overwritten S3 data is kept before garbage collection; the same on all gateways.
+    #[arg(long, value_name = "TIME", env = "DULSE_S3_GC_GRACE", default_value = "15m", value_parser = parse_grace)]
+    s3_gc_grace: Duration,
+    /// Whether /metrics has each bucket's name, usage and quota [default: true, but false for `dulse s3`].
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "DULSE_S3_BUCKET_METRICS",
+        num_args = 0..=1,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
+    s3_bucket_metrics: Option<bool>,
+}
+
+/// What the flags name, read before anything is started.
+pub(crate) struct S3Settings {
+    pub(crate) port: u16,
+    pub(crate) keys: Option<Keys>,
+    pub(crate) key_file: Option<KeyFile>,
+    pub(crate) database: Option<Arc<dyn Database>>,
+    pub(crate) buckets: Vec<String>,
+    pub(crate) config: PortConfig,
+    pub(crate) gc_grace: Duration,
+    pub(crate) has_bucket_metrics: Option<bool>,
+}
+
+impl S3Args {
+    pub(crate) fn read(&self, data_dirs: &[PathBuf]) -> Result<S3Settings, Exit> {
+        let keys = self.root_key.read()?;
+        self.key_file.refuse_inside(data_dirs)?;
+        let key_file = self.key_file.read()?;
+        let buckets = read_list("--s3-buckets", &self.s3_buckets, |name| {
+            check_bucket_name(name).map(|()| name.to_owned())
+        })?;
+        let mut config = PortConfig::default();
+        config.domains = read_list("--s3-domain", &self.s3_domain, domain)?;
+        let proxies = self.trusted_proxies.iter().flat_map(|entry| entry.split_whitespace());
+        config.trusted_proxies = TrustedProxies::parse(proxies)
+            .map_err(|error| Exit::Usage(format!("--trusted-proxies: {error}")))?;
+        if let Some(path) = &self.s3_access_log {
+            let unusable = |error| {
+                Exit::Usage(format!("cannot open --s3-access-log {}: {error}", path.display()))
+            };
+            config.access_log = Some(AccessLog::open(path).map_err(unusable)?);
+        }
+        Ok(S3Settings {
+            port: self.s3_port,
+            keys,
+            key_file,
+            database: self.catalog.database()?,
+            buckets,
+            config,
+            gc_grace: self.s3_gc_grace,
+            has_bucket_metrics: self.s3_bucket_metrics,
+        })
+    }
+}
+
+/// Spaces and empty entries mean nothing.
+fn read_list(
+    flag: &str,
+    entries: &[String],
+    read: impl Fn(&str) -> Result<String, String>,
+) -> Result<Vec<String>, Exit> {
+    let names = entries.iter().flat_map(|entry| entry.split_whitespace());
+    names.map(|name| read(name).map_err(|error| Exit::Usage(format!("{flag}: {error}")))).collect()
+}
+
+/// Also as DNS records and certificates write it: `*.example.com.`
+fn domain(text: &str) -> Result<String, String> {
+    let name = text.trim_start_matches("*.").trim_matches('.').to_ascii_lowercase();
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+    };
+    if name.split('.').all(is_label) && name.parse::<IpAddr>().is_err() {
+        return Ok(name);
+    }
+    Err(format!("invalid domain {text:?}: expected a host name without scheme or port"))
+}
+
+fn parse_grace(text: &str) -> Result<Duration, String> {
+    let grace = parse_interval(text)?;
+    match grace.as_secs() {
+        1..=86_400 => Ok(grace),
+        _ => Err("it must be between 1s and 1d".to_owned()),
+    }
+}

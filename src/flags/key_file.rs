@@ -1,0 +1,49 @@
+//! The flag that names the key file of server-side encryption.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use dulse_s3::KeyFile;
+
+use crate::process::Exit;
+
+#[derive(Debug, Args)]
+pub(crate) struct KeyFileArgs {
+    /// File with the master keys of server-side encryption; see `dulse s3 add-master-key`.
+    #[arg(long, value_name = "PATH", env = "DULSE_S3_KEY_FILE", value_parser = parse_path)]
+    s3_key_file: Option<PathBuf>,
+}
+
+/// Compose passes an undefined `${NAME}` as an empty value, which clap's own parser refuses.
+fn parse_path(text: &str) -> Result<PathBuf, String> {
+    Ok(text.into())
+}
+
+impl KeyFileArgs {
+    fn path(&self) -> Option<&Path> {
+        self.s3_key_file.as_deref().filter(|path| !path.as_os_str().is_empty())
+    }
+
+    pub(crate) fn read(&self) -> Result<Option<KeyFile>, Exit> {
+        let Some(path) = self.path() else { return Ok(None) };
+        let unusable =
+            |error| Exit::Usage(format!("cannot read the key file {}: {error}", path.display()));
+        KeyFile::read(path).map(Some).map_err(unusable)
+    }
+
+    /// Whoever had a data directory or its copy would have the keys too.
+    pub(super) fn refuse_inside(&self, data_dirs: &[PathBuf]) -> Result<(), Exit> {
+        let Some(file) = self.path().and_then(|path| path.canonicalize().ok()) else {
+            return Ok(());
+        };
+        let mut dirs = data_dirs.iter().filter_map(|dir| dir.canonicalize().ok());
+        dirs.find(|dir| file.starts_with(dir)).map_or(Ok(()), |dir| {
+            Err(Exit::Usage(format!(
+                "the key file {} is inside the data directory {}: keep it on another disk than the \
+                 data that it protects",
+                file.display(),
+                dir.display()
+            )))
+        })
+    }
+}

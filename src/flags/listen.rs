@@ -1,0 +1,28 @@
+//! The flags that say where a server listens, and how it authenticates.
+
+use clap::Args;
+
+use super::{
+    secrets::{SecretArgs, TokenArgs},
+    tls::TlsArgs,
+};
+
+/// Where to listen and what others are told.
+#[derive(Debug, Default, Args)]
+pub(crate) struct ListenArgs {
+    /// Set both --bind and --advertise.
+    #[arg(long, value_name = "HOST", env = "DULSE_IP")]
+    pub(crate) ip: Option<String>,
+    /// Address to listen on [default: 127.0.0.1].
+    #[arg(long, value_name = "HOST", env = "DULSE_BIND")]
+    pub(crate) bind: Option<String>,
+    /// Host name or IP address advertised to clients and other servers [default: --bind].
+    #[arg(long, value_name = "HOST", env = "DULSE_ADVERTISE")]
+    pub(crate) advertise: Option<String>,
+    #[command(flatten)]
+    pub(crate) secret: SecretArgs,
+    #[command(flatten)]
+    pub(crate) tokens: TokenArgs,
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+}

@@ -1,0 +1,35 @@
+//! The flags of the roles, those that several commands share, and the parsers of their values.
+//!
+//! Doc comments on clap's items are the text of `--help`.
+
+mod catalog;
+mod client;
+mod coding;
+mod duration;
+mod fid_api;
+mod gateway;
+mod key_file;
+mod listen;
+mod paths;
+mod raft;
+mod roles;
+mod root_key;
+mod secrets;
+mod tls;
+mod values;
+
+pub(crate) use catalog::{CatalogArgs, S3AdminArgs};
+pub(crate) use client::{AdminArgs, Masters, OutputArgs, SureArgs};
+pub(crate) use duration::parse_duration;
+pub(crate) use fid_api::FidApiArgs;
+pub(crate) use gateway::S3Settings;
+pub(crate) use key_file::KeyFileArgs;
+pub(crate) use listen::ListenArgs;
+pub(crate) use paths::{data_dir, expand_in, server_dirs};
+pub(crate) use roles::{
+    ClusterArgs, GatewayArgs, MasterArgs, ServerArgs, StoreArgs, VolumeServerArgs,
+};
+pub(crate) use secrets::TokenArgs;
+pub(crate) use values::{
+    VolumeDir, parse_bytes, parse_fid, parse_garbage, parse_interval, parse_replication, parse_ttl,
+};

@@ -1,0 +1,235 @@
+//! The flags of `dulse server`, `dulse master`, `dulse volume` and `dulse s3`.
+
+use std::{num::NonZeroU64, path::PathBuf, time::Duration};
+
+use clap::Args;
+use dulse_shared::{
+    id::ReplicaPlacement,
+    net::address::{ServerAddress, master_address},
+};
+use dulse_volume::config::{MinFreeSpace, ReadMode, parse_max_volumes};
+
+use super::{
+    CatalogArgs, FidApiArgs, ListenArgs,
+    coding::CodingArgs,
+    gateway::S3Args,
+    raft::RaftArgs,
+    values::{
+        VolumeDir, parse_bytes, parse_dir, parse_interval, parse_part, parse_public_url,
+        parse_rate, parse_replication,
+    },
+};
+
+/// Run a master, a volume server and an S3 gateway in one process.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse server\n  \
+    dulse server --dir /srv/dulse --master-port 9333 --volume-port 8080\n  \
+    dulse server --dir /disk1 --dir /disk2 --dir /disk3 --dir /disk4")]
+pub(crate) struct ServerArgs {
+    /// Data directory; repeat for each disk, to survive the loss of one [default: dulse in $XDG_DATA_HOME or
+    /// ~/.local/share].
+    #[arg(long, env = "DULSE_DIR")]
+    pub(crate) dir: Vec<PathBuf>,
+    /// Client port of the master; 0 picks a free port.
+    #[arg(long, value_name = "PORT", env = "DULSE_MASTER_PORT", default_value_t = 9333)]
+    pub(crate) master_port: u16,
+    /// Cluster port of the master [default: client port + 10000].
+    #[arg(long, value_name = "PORT", env = "DULSE_MASTER_CLUSTER_PORT")]
+    pub(crate) master_cluster_port: Option<u16>,
+    /// Client port of the volume server; 0 picks a free port.
+    #[arg(long, value_name = "PORT", env = "DULSE_VOLUME_PORT", default_value_t = 8080)]
+    pub(crate) volume_port: u16,
+    /// Cluster port of the volume server [default: client port + 10000].
+    #[arg(long, value_name = "PORT", env = "DULSE_VOLUME_CLUSTER_PORT")]
+    pub(crate) volume_cluster_port: Option<u16>,
+    #[command(flatten)]
+    pub(crate) listen: ListenArgs,
+    #[command(flatten)]
+    pub(crate) fid_api: FidApiArgs,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+    #[command(flatten)]
+    pub(crate) store: StoreArgs,
+    #[command(flatten)]
+    pub(crate) s3: S3Args,
+}
+
+/// Run a master.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse master --dir /srv/dulse/master")]
+pub(crate) struct MasterArgs {
+    /// Directory for cluster metadata [default: dulse/master in $XDG_DATA_HOME or ~/.local/share].
+    #[arg(long, env = "DULSE_DIR")]
+    pub(crate) dir: Option<PathBuf>,
+    /// Client port; 0 picks a free port.
+    #[arg(long, visible_alias = "master-port", env = "DULSE_PORT", default_value_t = 9333)]
+    pub(crate) port: u16,
+    /// Cluster port, for traffic between servers [default: client port + 10000].
+    #[arg(
+        long,
+        visible_alias = "master-cluster-port",
+        value_name = "PORT",
+        env = "DULSE_CLUSTER_PORT"
+    )]
+    pub(crate) cluster_port: Option<u16>,
+    #[command(flatten)]
+    pub(crate) listen: ListenArgs,
+    #[command(flatten)]
+    pub(crate) fid_api: FidApiArgs,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+/// The flags of `dulse volume` without a subcommand.
+#[derive(Debug, Args)]
+pub(crate) struct VolumeServerArgs {
+    /// Data directory; repeat for each disk [default: dulse in $XDG_DATA_HOME or ~/.local/share].
+    #[arg(long, value_name = "DIR[:DISKTYPE]", env = "DULSE_DIR", value_delimiter = ',', value_parser = parse_dir)]
+    pub(crate) dir: Vec<VolumeDir>,
+    /// Client port; 0 picks a free port.
+    #[arg(long, visible_alias = "volume-port", env = "DULSE_PORT", default_value_t = 8080)]
+    pub(crate) port: u16,
+    /// Cluster port, for traffic between servers [default: client port + 10000].
+    #[arg(
+        long,
+        visible_alias = "volume-cluster-port",
+        value_name = "PORT",
+        env = "DULSE_CLUSTER_PORT"
+    )]
+    pub(crate) cluster_port: Option<u16>,
+    /// Comma-separated master addresses; a host name may resolve to several masters.
+    #[arg(
+        long,
+        value_name = "HOST[:PORT[.CLUSTERPORT]]",
+        env = "DULSE_MASTER",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:9333",
+        value_parser = master_address
+    )]
+    pub(crate) master: Vec<ServerAddress>,
+    #[command(flatten)]
+    pub(crate) listen: ListenArgs,
+    #[command(flatten)]
+    pub(crate) fid_api: FidApiArgs,
+    #[command(flatten)]
+    pub(crate) store: StoreArgs,
+    // For a directory that is a copy of a backup, whose catalog is restored at the start.
+    #[command(flatten)]
+    pub(crate) catalog: CatalogArgs,
+}
+
+/// The flags of `dulse s3` without a subcommand.
+#[derive(Debug, Args)]
+pub(crate) struct GatewayArgs {
+    #[command(flatten)]
+    pub(crate) s3: S3Args,
+    /// Comma-separated master addresses.
+    #[arg(
+        long,
+        value_name = "HOST[:PORT[.CLUSTERPORT]]",
+        env = "DULSE_MASTER",
+        value_delimiter = ',',
+        default_value = "127.0.0.1:9333"
+    )]
+    pub(crate) master: Vec<String>,
+    #[command(flatten)]
+    pub(crate) listen: ListenArgs,
+}
+
+/// What a master decides for the cluster.
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArgs {
+    /// Maximum volume size [default: 1% of the smallest disk, at most 30GB].
+    #[arg(long, value_name = "SIZE", env = "DULSE_VOLUME_SIZE_LIMIT", value_parser = parse_bytes)]
+    pub(crate) volume_size_limit: Option<NonZeroU64>,
+    /// Default replication: X extra replicas in other data centers, Y in other racks, Z on other servers of
+    /// the rack [default: 001 with --peers or several --dir, else 000].
+    #[arg(long, value_name = "XYZ", env = "DULSE_DEFAULT_REPLICATION", value_parser = parse_replication)]
+    pub(crate) default_replication: Option<ReplicaPlacement>,
+    /// Delay before a missing replica is replaced.
+    #[arg(long, value_name = "TIME", env = "DULSE_REPAIR_DELAY", default_value = "10s",
+        value_parser = parse_interval)]
+    pub(crate) repair_delay: Duration,
+    /// Comma-separated addresses of all masters, including this one; use three or five, and the same list
+    /// on each [default: a single master].
+    #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", env = "DULSE_PEERS", value_delimiter = ',', value_parser = master_address)]
+    pub(crate) peers: Vec<ServerAddress>,
+    #[command(flatten)]
+    pub(crate) coding: CodingArgs,
+    #[command(flatten)]
+    pub(crate) raft: RaftArgs,
+}
+
+/// How a volume server keeps volumes.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct StoreArgs {
+    /// Address advertised to external clients.
+    #[arg(long, value_name = "HOST:PORT", env = "DULSE_PUBLIC_URL", value_parser = parse_public_url)]
+    pub(crate) public_url: Option<String>,
+    /// Maximum number of volumes: one value for every directory, or one per directory [default: auto,
+    /// limited by free space].
+    #[arg(long, value_name = "N[,N]", env = "DULSE_MAX_VOLUMES", value_delimiter = ',', value_parser = parse_max_volumes)]
+    pub(crate) max_volumes: Vec<Option<u32>>,
+    /// Use 5-byte offsets in new volumes, which allows 8 TB per volume instead of 32 GB.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        env = "DULSE_LARGE_VOLUMES",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        default_value = "false",
+        value_parser = clap::builder::BoolishValueParser::new(),
+        action = clap::ArgAction::Set
+    )]
+    pub(crate) large_volumes: bool,
+    /// Space that a disk reserves for deletes and vacuums, such as 10GB or 5%; it should hold two
+    /// volumes. One value for every directory, or one per directory [default: auto, 2% of the disk,
+    /// at most 60GB].
+    #[arg(
+        long,
+        value_name = "SIZE|PERCENT%[,...]",
+        env = "DULSE_MIN_FREE_SPACE",
+        value_delimiter = ','
+    )]
+    pub(crate) min_free_space: Vec<MinFreeSpace>,
+    /// Rate limit for outgoing replica repair, in bytes per second.
+    #[arg(long, value_name = "SIZE", env = "DULSE_REPAIR_RATE", default_value = "100MB", value_parser = parse_bytes)]
+    pub(crate) repair_rate: NonZeroU64,
+    /// How to serve reads of volumes on other servers: proxy, redirect or local.
+    #[arg(long, value_name = "MODE", env = "DULSE_READ_MODE", default_value = "proxy")]
+    pub(crate) read_mode: ReadMode,
+    /// Interval at which every volume is scrubbed; 0 disables scrubbing.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "DULSE_SCRUB_INTERVAL",
+        default_value = "14d",
+        value_parser = parse_interval
+    )]
+    pub(crate) scrub_interval: Duration,
+    /// Scrub rate limit per disk, in bytes per second.
+    #[arg(long, value_name = "SIZE", env = "DULSE_SCRUB_RATE", default_value = "20MB", value_parser = parse_rate)]
+    pub(crate) scrub_rate: NonZeroU64,
+    /// Garbage ratio above which a volume is vacuumed; 1 disables automatic vacuum.
+    #[arg(
+        long,
+        value_name = "RATIO",
+        env = "DULSE_GARBAGE_THRESHOLD",
+        default_value_t = 0.3,
+        value_parser = parse_part
+    )]
+    pub(crate) garbage_threshold: f64,
+    /// Data center of this server.
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "DULSE_DATA_CENTER",
+        default_value = "DefaultDataCenter"
+    )]
+    pub(crate) data_center: String,
+    /// Rack of this server.
+    #[arg(long, value_name = "NAME", env = "DULSE_RACK", default_value = "DefaultRack")]
+    pub(crate) rack: String,
+}

@@ -1,0 +1,102 @@
+//! The access key that a gateway is started with: from our own settings, else from MinIO's variables.
+//!
+//! Both halves come from the same family. The secret has no flag, because other users can read arguments.
+
+use std::{
+    env::{self, VarError},
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use dulse_s3::Keys;
+use dulse_shared::text_file;
+
+use crate::process::Exit;
+
+#[derive(Debug, Args)]
+pub(super) struct RootKeyArgs {
+    /// An access key with full permissions, in addition to those of `dulse s3 keys`; its secret comes from
+    /// DULSE_S3_SECRET_KEY or --s3-secret-key-file [default: MINIO_ROOT_USER with MINIO_ROOT_PASSWORD].
+    #[arg(long, value_name = "KEY", env = "DULSE_S3_ACCESS_KEY")]
+    s3_access_key: Option<String>,
+    /// File containing the secret key; overrides DULSE_S3_SECRET_KEY.
+    #[arg(long, value_name = "FILE", env = "DULSE_S3_SECRET_KEY_FILE")]
+    s3_secret_key_file: Option<PathBuf>,
+}
+
+impl RootKeyArgs {
+    pub(super) fn read(&self) -> Result<Option<Keys>, Exit> {
+        let secret_key = match &self.s3_secret_key_file {
+            Some(file) => Some(read_file(file)?),
+            None => variable("DULSE_S3_SECRET_KEY")?,
+        };
+        let problem = match (self.s3_access_key.as_deref().map(str::trim), secret_key) {
+            (None | Some(""), None) => return minio_keys(),
+            (Some(""), _) => "--s3-access-key is empty",
+            (None, _) => "an S3 secret key requires --s3-access-key or DULSE_S3_ACCESS_KEY",
+            (_, None) => "--s3-access-key requires DULSE_S3_SECRET_KEY or --s3-secret-key-file",
+            (Some(access_key), Some(secret_key)) => {
+                return Ok(Some(Keys { access_key: access_key.to_owned(), secret_key }));
+            }
+        };
+        Err(Exit::Usage(problem.to_owned()))
+    }
+}
+
+fn minio_keys() -> Result<Option<Keys>, Exit> {
+    match (minio_setting("MINIO_ROOT_USER")?, minio_setting("MINIO_ROOT_PASSWORD")?) {
+        (Some(access_key), Some(secret_key)) => {
+            tracing::info!("using MINIO_ROOT_USER and MINIO_ROOT_PASSWORD as the S3 root key");
+            Ok(Some(Keys { access_key, secret_key }))
+        }
+        (None, None) => {
+            // Applications use this name for their own keys, which must not gain full permissions.
+            if env::var_os("MINIO_ACCESS_KEY").is_some() {
+                tracing::warn!(
+                    "the environment variable MINIO_ACCESS_KEY is ignored: set MINIO_ROOT_USER \
+                     and MINIO_ROOT_PASSWORD"
+                );
+            }
+            Ok(None)
+        }
+        _ => Err(Exit::Usage(
+            "MINIO_ROOT_USER and MINIO_ROOT_PASSWORD must be set together".to_owned(),
+        )),
+    }
+}
+
+/// The variable `name`, or the file in `name_FILE`, which may be the name of a Docker secret.
+fn minio_setting(name: &str) -> Result<Option<String>, Exit> {
+    match variable(&format!("{name}_FILE"))?.map(PathBuf::from) {
+        Some(file) if file.exists() => read_file(&file).map(Some),
+        Some(file) => read_file(&Path::new("/run/secrets").join(file)).map(Some),
+        None => variable(name),
+    }
+}
+
+/// Compose passes an undefined `${NAME}` as an empty value, so that counts as unset.
+fn variable(name: &str) -> Result<Option<String>, Exit> {
+    match env::var(name) {
+        Ok(value) => Ok(Some(value.trim().to_owned()).filter(|value| !value.is_empty())),
+        Err(VarError::NotPresent) => Ok(None),
+        Err(VarError::NotUnicode(_)) => {
+            Err(Exit::Usage(format!("the environment variable {name} is not valid UTF-8")))
+        }
+    }
+}
+
+fn read_file(file: &Path) -> Result<String, Exit> {
+    let name = file.display();
+    let text = text_file::read(file)
+        .map_err(|error| Exit::Usage(format!("cannot read {name}: {error}")))?;
+    let key = text.trim();
+    if key.is_empty() {
+        return Err(Exit::Usage(format!("{name} is empty: write the S3 key into it")));
+    }
+    if key.contains(char::is_control) {
+        tracing::warn!(
+            "{name} contains line breaks or control characters, which count as part of the key: remove them if clients cannot authenticate"
+        );
+    }
+    Ok(key.to_owned())
+}

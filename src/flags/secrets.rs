@@ -1,0 +1,141 @@
+//! `--cluster-secret-file`: the file, checked and made into what a process shows other servers; and the
+//! keys of what clients show.
+//!
+//! A secret is named by its file only, never by itself: arguments and environments are seen by
+//! others. That a file is not its owner's alone is a warning, because what mounts secrets into
+//! containers often leaves them so.
+
+use std::{
+    io,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use dulse_shared::{
+    net::{
+        address::is_loopback, cluster_identity::ClusterIdentity, cluster_secret::ClusterSecret,
+        token::TokenKeys,
+    },
+    text_file,
+};
+
+use crate::process::{Exit, one_line};
+
+/// More of a file than this is not part of the key: a secret is one line.
+const MAX_BYTES: usize = 4 << 10;
+/// What lets others than the owner read or write a file.
+const OTHERS: u32 = 0o066;
+
+/// Which cluster the process belongs to.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct SecretArgs {
+    /// File containing the secret from `dulse cluster new-secret`; enables mutual TLS on cluster ports.
+    #[arg(long, value_name = "FILE", env = "DULSE_CLUSTER_SECRET_FILE")]
+    pub(crate) cluster_secret_file: Option<PathBuf>,
+}
+
+impl SecretArgs {
+    /// What the process shows on cluster ports, if it was given a secret.
+    pub(crate) fn identity(&self) -> Result<Option<ClusterIdentity>, Exit> {
+        let Some(path) = &self.cluster_secret_file else { return Ok(None) };
+        let secret = read(path).map_err(Exit::Usage)?;
+        let identity = ClusterIdentity::new(&secret);
+        identity.map(Some).map_err(|error| Exit::Failed(one_line(&error)))
+    }
+
+    /// The same for a server that listens on `bind`; the log hears what follows.
+    pub(crate) fn server_identity(&self, bind: &str) -> Result<Option<ClusterIdentity>, Exit> {
+        let identity = self.identity()?;
+        match &identity {
+            Some(identity) => tracing::info!(
+                "cluster ports use mutual TLS; the cluster secret has the fingerprint {}",
+                identity.fingerprint()
+            ),
+            None if !is_loopback(bind) => tracing::info!(
+                "no --cluster-secret-file: the cluster port is on loopback only, so other \
+                 machines cannot join; generate a secret with `dulse cluster new-secret`"
+            ),
+            None => {}
+        }
+        Ok(identity)
+    }
+}
+
+/// What clients have to show.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct TokenArgs {
+    /// File containing the JWT signing key for fid API writes, the same on every server [default: no
+    /// authentication].
+    #[arg(long, value_name = "FILE", env = "DULSE_JWT_SIGNING_KEY_FILE")]
+    jwt_signing_key_file: Option<PathBuf>,
+    /// File containing the JWT signing key for fid API reads [default: no authentication].
+    #[arg(long, value_name = "FILE", env = "DULSE_JWT_READ_SIGNING_KEY_FILE")]
+    jwt_read_signing_key_file: Option<PathBuf>,
+}
+
+impl TokenArgs {
+    /// The keys, for a server that listens on `bind`.
+    pub(crate) fn keys(&self, bind: &str) -> Result<TokenKeys, Exit> {
+        let key = |path: &Option<PathBuf>| {
+            let Some(path) = path else { return Ok(None) };
+            match read_file(path) {
+                Ok(text) if !text.trim().is_empty() => Ok(Some(text.trim().to_owned())),
+                Ok(_) => Err(Exit::Usage(format!("the JWT key file {} is empty", path.display()))),
+                Err(error) => Err(Exit::Usage(format!("cannot read {}: {error}", path.display()))),
+            }
+        };
+        let (write, read) =
+            (key(&self.jwt_signing_key_file)?, key(&self.jwt_read_signing_key_file)?);
+        if write.is_some() && write == read {
+            return Err(Exit::Usage(
+                "the JWT read and write key files have the same key, so a read token could \
+                 delete files: use different keys"
+                    .to_owned(),
+            ));
+        }
+        if write.is_none() && !is_loopback(bind) {
+            tracing::warn!(
+                "the fid API on {bind} accepts unauthenticated writes unless --s3-only is set: \
+                 pass --jwt-signing-key-file, or restrict network access"
+            );
+        }
+        Ok(TokenKeys::new(write.as_deref(), read.as_deref()))
+    }
+}
+
+fn read(path: &Path) -> Result<ClusterSecret, String> {
+    let name = path.display();
+    let text = read_file(path).map_err(|error| {
+        format!(
+            "cannot read the cluster secret file {name}: {error}: copy it from another server, or \
+             generate one with `dulse cluster new-secret`"
+        )
+    })?;
+    text.parse().map_err(|error| format!("the cluster secret file {name}: {error}"))
+}
+
+fn read_file(path: &Path) -> io::Result<String> {
+    let mut text = text_file::read(path)?;
+    if path.metadata()?.permissions().mode() & OTHERS != 0 {
+        let name = path.display();
+        tracing::warn!("the secret file {name} is accessible to other users: run chmod 600 {name}");
+    }
+    text.truncate(text.floor_char_boundary(MAX_BYTES));
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_machine_is_loopback() {
+        for host in ["127.0.0.1", "127.0.0.2", "::1", "[::1]", "localhost"] {
+            assert!(is_loopback(host), "{host}");
+        }
+        for host in ["0.0.0.0", "::", "10.0.0.1", "storage.example"] {
+            assert!(!is_loopback(host), "{host}");
+        }
+    }
+}

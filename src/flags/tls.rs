@@ -1,0 +1,64 @@
+//! `--tls-…-file`: what the ports for clients need to speak TLS, and what clients need to trust them.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
+
+use crate::process::{Exit, one_line};
+
+/// Whom a client trusts.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct AuthorityArgs {
+    /// PEM file with the CA certificates that verify the servers' client ports [default: plain HTTP].
+    #[arg(long, value_name = "FILE", env = "DULSE_TLS_CA_FILE")]
+    tls_ca_file: Option<PathBuf>,
+}
+
+impl AuthorityArgs {
+    pub(crate) fn authorities(&self) -> Result<Option<Authorities>, Exit> {
+        self.tls_ca_file.as_deref().map(Authorities::read).transpose().map_err(|e| unusable(&e))
+    }
+
+    /// The command by which curl trusts them too.
+    pub(crate) fn curl(&self) -> String {
+        let file = self.tls_ca_file.as_ref().map(|file| format!(" --cacert {}", file.display()));
+        format!("curl{}", file.unwrap_or_default())
+    }
+}
+
+/// How a server speaks TLS with clients.
+#[derive(Debug, Default, Args)]
+pub(crate) struct TlsArgs {
+    /// PEM file with the TLS certificate chain for client ports; set it on all servers or none [default:
+    /// plain HTTP].
+    #[arg(long, value_name = "FILE", env = "DULSE_TLS_CERT_FILE")]
+    tls_cert_file: Option<PathBuf>,
+    /// PEM file with the certificate's private key.
+    #[arg(long, value_name = "FILE", env = "DULSE_TLS_KEY_FILE")]
+    tls_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) authority: AuthorityArgs,
+}
+
+impl TlsArgs {
+    /// For a server that others call by this name.
+    pub(crate) fn read(&self, name: &str) -> Result<Option<PublicTls>, Exit> {
+        match (&self.tls_cert_file, &self.tls_key_file, self.authority.authorities()?) {
+            (None, None, None) => Ok(None),
+            (Some(chain), Some(key), Some(authorities)) => {
+                let files = (chain.clone(), key.clone());
+                let tls = PublicTls::read(files, name.to_owned(), authorities);
+                tls.map(Some).map_err(|e| unusable(&e))
+            }
+            _ => Err(Exit::Usage(
+                "a server needs all of --tls-cert-file, --tls-key-file and --tls-ca-file, or none"
+                    .to_owned(),
+            )),
+        }
+    }
+}
+
+fn unusable(error: &CertificateError) -> Exit {
+    Exit::Usage(one_line(error))
+}

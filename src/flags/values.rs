@@ -1,0 +1,119 @@
+//! Values of flags that are more than a word or a number: how they are written, and what is wrong
+//! with those that cannot be read.
+
+use std::{num::NonZeroU64, path::PathBuf, time::Duration};
+
+use dulse_master::check_copies;
+use dulse_shared::{
+    id::{Fid, ParseFidError, ParseTtlError, ReplicaPlacement, Ttl},
+    size::{ByteSize, ParseByteSizeError},
+    wire::DiskType,
+};
+
+use super::{parse_duration, paths::listed_dir};
+
+/// A data directory and its kind of disk.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct VolumeDir {
+    pub(crate) path: PathBuf,
+    pub(crate) disk: DiskType,
+}
+
+/// A disk type is a short word; what else follows a colon belongs to the path.
+pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
+    let is_word = |text: &str| {
+        !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-".contains(&b))
+    };
+    let (path, disk) = match text.trim_end().rsplit_once(':') {
+        Some((path, disk)) if is_word(disk) => (path, DiskType(disk.to_ascii_lowercase())),
+        _ => (text, DiskType::default()),
+    };
+    Ok(VolumeDir { path: listed_dir(path)?, disk })
+}
+
+/// A fid, as it is or at the end of a URL.
+pub(crate) fn parse_fid(text: &str) -> Result<Fid, String> {
+    let name = text.trim().rsplit('/').next().unwrap_or_default();
+    let fid = name.split_once('.').map_or(name, |(fid, _extension)| fid);
+    fid.parse().map_err(|error: ParseFidError| error.to_string())
+}
+
+/// What stands between the scheme of a URL and its path.
+pub(crate) fn parse_public_url(text: &str) -> Result<String, &'static str> {
+    if text.contains('/') {
+        Err("expected HOST:PORT without a scheme or path")
+    } else {
+        Ok(text.to_owned())
+    }
+}
+
+/// A duration of whole seconds.
+pub(crate) fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = Some(parse_duration(text)?).filter(|interval| interval.subsec_nanos() == 0);
+    interval.ok_or_else(|| "must be a whole number of seconds".to_owned())
+}
+
+/// A ttl as the fid API writes it, or any duration, rounded up to minutes.
+pub(crate) fn parse_ttl(text: &str) -> Result<Ttl, ParseTtlError> {
+    text.parse().or_else(|error| {
+        let minutes = parse_duration(text).map_err(|_| error)?.as_millis().div_ceil(60_000);
+        format!("{minutes}m").parse()
+    })
+}
+
+/// Bytes a second, above 0.
+pub(crate) fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
+    let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
+    let none = "must be greater than 0; use --scrub-interval=0 to disable scrubbing";
+    NonZeroU64::new(size.0).ok_or_else(|| none.to_owned())
+}
+
+/// Bytes, above 0.
+pub(crate) fn parse_bytes(text: &str) -> Result<NonZeroU64, String> {
+    let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
+    NonZeroU64::new(size.0).ok_or_else(|| "must be greater than 0".to_owned())
+}
+
+/// No more copies than are kept.
+pub(crate) fn parse_replication(text: &str) -> Result<ReplicaPlacement, String> {
+    let placement = text.parse::<ReplicaPlacement>().map_err(|error| error.to_string())?;
+    check_copies(placement).map(|()| placement)
+}
+
+/// A part of a volume, above 0.
+pub(crate) fn parse_part(text: &str) -> Result<f64, String> {
+    let above = |part: &f64| *part > 0.0;
+    let part = Some(parse_garbage(text)?).filter(above);
+    part.ok_or_else(|| "must be greater than 0, such as 0.3".to_owned())
+}
+
+/// A part of a volume, or nothing of it.
+pub(crate) fn parse_garbage(text: &str) -> Result<f64, String> {
+    let text = text.trim();
+    let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
+    let part =
+        number.trim().parse::<f64>().map_err(|_| format!("`{text}` is not a number"))? / whole;
+    if (0.0..=1.0).contains(&part) {
+        return Ok(part);
+    }
+    Err("expected a ratio from 0 to 1, such as 0.3 or 30%".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_could_store_nothing_is_refused() {
+        assert!(parse_bytes("0").is_err() && parse_replication("009").is_err());
+        assert_eq!(parse_replication("004").unwrap().copies(), 5);
+    }
+
+    #[test]
+    fn ratios_and_ttls_have_several_spellings() {
+        assert_eq!(parse_part("30%"), parse_part("0.3"));
+        assert_eq!(parse_ttl("1h30m"), "90m".parse());
+        assert_eq!(parse_ttl("1M"), "30d".parse());
+        assert!(parse_interval("500ms").is_err());
+    }
+}

@@ -1,0 +1,11 @@
+//! What every command and role needs from the operating system: exit codes, signals, threads and limits.
+
+mod exit;
+mod resources;
+mod signals;
+
+pub(crate) use exit::{Exit, one_line};
+pub(crate) use resources::{
+    background_runtime, connection_threads, keep_files_private, raise_open_files,
+};
+pub(crate) use signals::{Signals, listen_for};

@@ -1,0 +1,152 @@
+//! The files by which a disk is recognized and tested. Everything here blocks.
+//!
+//! A mount point without its disk is an empty directory on another file system. Nothing is created there.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use dulse_shared::disk::fsync_dir;
+use dulse_volume::{
+    DirConfig,
+    disk::{
+        DataDir, Disk, IDENTITY_FILE, Identity, RealDisk, durable_replace, identity_of,
+        open_data_dirs, read_small_file, write_file,
+    },
+};
+
+use super::roster::{ROSTER_FILE, Roster};
+use crate::roles::mounts::{self, REPLACEMENT_FILE};
+
+/// A master's directory on its disk.
+pub(super) const MASTER_DIR: &str = "master";
+const PROBE_FILE: &str = "disks.probe";
+
+/// What a directory says about itself.
+#[derive(Clone, Debug)]
+pub(super) struct Contents {
+    pub(super) identity: Identity,
+    pub(super) device: u64,
+    pub(super) roster: Option<Roster>,
+}
+
+/// `None` if the directory has no identity.
+pub(super) fn read(dir: &Path) -> Result<Option<Contents>, String> {
+    let Some(identity) = identity_of(dir).map_err(|error| error.to_string())? else {
+        return Ok(None);
+    };
+    let room = RealDisk.room(dir).map_err(|error| format!("cannot access it: {error}"))?;
+    if room.is_read_only {
+        return Err("it is mounted read-only".to_owned());
+    }
+    let stored = read_small_file(&RealDisk, &dir.join(ROSTER_FILE));
+    let stored = stored.map_err(|error| format!("cannot read {ROSTER_FILE}: {error}"))?;
+    let roster = stored.map(|bytes| Roster::decode(&bytes)).transpose()?.flatten();
+    Ok(Some(Contents { identity, device: room.device, roster }))
+}
+
+/// Gives a directory a new identity.
+pub(super) fn initialize(dir: &Path) -> Result<Contents, String> {
+    let files: Arc<dyn Disk> = Arc::new(RealDisk);
+    let opened =
+        open_data_dirs(&files, &[DirConfig::at(dir)]).map_err(|error| error.to_string())?;
+    let contents =
+        |dir: &DataDir| Contents { identity: dir.identity(), device: dir.device(), roster: None };
+    opened.first().map(contents).ok_or_else(|| format!("cannot open {}", dir.display()))
+}
+
+/// Takes a directory without an identity for a new disk, if it is one. No role may run on it.
+pub(super) fn adopt(
+    dir: &Path,
+    all: &[PathBuf],
+    last_mount_point: Option<&Path>,
+) -> Result<Contents, String> {
+    let names = list(dir).map_err(|error| format!("cannot list it: {error}"))?;
+    if names.iter().any(|name| name == IDENTITY_FILE) {
+        return Err("it has just been mounted".to_owned());
+    }
+    if let Some(name) = names.iter().find(|name| !holds_no_data(name)) {
+        return Err(format!(
+            "{IDENTITY_FILE} is missing, but the directory is not empty ({name}); empty it to have it \
+             refilled"
+        ));
+    }
+    check_own_file_system(dir, all)?;
+    mounts::check(dir, last_mount_point)?;
+    for name in names {
+        fs::remove_file(dir.join(&name))
+            .map_err(|error| format!("cannot remove {name}: {error}"))?;
+    }
+    initialize(dir)
+}
+
+/// Refuses an empty directory that looks like a mount point without its disk.
+pub(super) fn check_own_file_system(dir: &Path, all: &[PathBuf]) -> Result<(), String> {
+    let is_empty = list(dir).is_ok_and(|names| names.iter().all(|name| holds_no_data(name)));
+    match shares_file_system(dir, all) {
+        Some(other) if is_empty && !dir.join(REPLACEMENT_FILE).exists() => Err(format!(
+            "it is empty and on the same file system as {}; {}",
+            other.display(),
+            mounts::remedy(dir)
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The file system that holds `path`, or would hold it.
+pub(super) fn device_of(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|path| fs::metadata(path).ok()).map(|found| found.dev())
+}
+
+fn list(dir: &Path) -> io::Result<Vec<String>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    names.filter(|name| !matches!(name.as_deref(), Ok("lost+found"))).collect()
+}
+
+/// Whether it is one of the small files that a server rewrites, and so may leave in a directory that was
+/// emptied while it ran.
+fn holds_no_data(name: &str) -> bool {
+    let name = name.strip_suffix(".new").unwrap_or(name);
+    let own = [REPLACEMENT_FILE, PROBE_FILE, ROSTER_FILE, IDENTITY_FILE];
+    own.contains(&name)
+        || ["catalog.lineage", "catalog.position", "scrub.json"].contains(&name)
+        || name.ends_with(".dulse")
+}
+
+/// Another of the directories, or one above it, on the file system of `dir`. The root is always among those.
+fn shares_file_system<'a>(dir: &Path, all: &'a [PathBuf]) -> Option<&'a Path> {
+    let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+    let own = device_of(dir);
+    let others = all.iter().filter(|other| *other != dir).flat_map(|other| other.ancestors());
+    others.filter(|path| device(path) == own).last()
+}
+
+pub(super) fn store_roster(dir: &Path, roster: &Roster) -> io::Result<()> {
+    durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
+}
+
+/// Writes and syncs a few bytes: a dead disk can answer reads from the kernel's cache for long.
+pub(super) fn probe(dir: &Path) -> io::Result<()> {
+    write_file(&RealDisk, &dir.join(PROBE_FILE), b"dulse\n")
+}
+
+/// Makes way for a new master. The directory of one that was replaced is kept under another name.
+pub(super) fn set_master_aside(dir: &Path, now_secs: u64) -> io::Result<()> {
+    let aside = dir.join(format!("{MASTER_DIR}.unused-{now_secs}"));
+    match fs::rename(dir.join(MASTER_DIR), &aside) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        renamed => renamed?,
+    }
+    tracing::warn!(
+        "moved the state of a former master to {}: delete it once the cluster is healthy",
+        aside.display()
+    );
+    fsync_dir(dir)
+}

@@ -1,0 +1,62 @@
+//! What the tasks of a server with several disks share.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use dulse_master::{MasterConfig, MasterOptions};
+use dulse_shared::net::{address::ServerAddress, metrics::Metrics};
+use dulse_volume::VolumeServerConfig;
+use parking_lot::Mutex;
+
+use super::{
+    routing::LiveRoles,
+    state::{Condition, State},
+};
+use crate::flags::FidApiArgs;
+
+/// Between two looks at the state.
+pub(super) const TICK: Duration = Duration::from_millis(100);
+
+pub(super) struct Machine {
+    /// Absolute, in the order of `--dir`.
+    pub(super) dirs: Vec<PathBuf>,
+    /// One for each directory.
+    pub(super) volumes: Vec<VolumeServerConfig>,
+    /// Their directories are chosen whenever they start.
+    pub(super) masters: Vec<MasterConfig>,
+    pub(super) master_options: MasterOptions,
+    pub(super) fid_api: FidApiArgs,
+    pub(super) metrics: Metrics,
+    pub(super) state: Mutex<State>,
+    pub(super) live: Arc<LiveRoles>,
+}
+
+impl Machine {
+    pub(super) fn master_address(&self, master: usize) -> ServerAddress {
+        let MasterConfig { listening, port, cluster_port, .. } = &self.masters[master];
+        ServerAddress {
+            host: listening.advertise.clone(),
+            port: *port,
+            cluster_port: *cluster_port,
+        }
+    }
+
+    /// Why a disk, or a role on it, does not work.
+    pub(super) fn failure(&self, disk: usize) -> Option<String> {
+        let state = self.state.lock();
+        let disk = &state.disks[disk];
+        match &disk.condition {
+            Condition::Failed(why) => Some(why.clone()),
+            _ => disk.volume_failure.clone().or_else(|| disk.master_failure.clone()),
+        }
+    }
+
+    /// A message for each such disk.
+    pub(super) fn failures(&self) -> Vec<String> {
+        let message = |(disk, dir): (usize, &PathBuf)| {
+            let (why, config) = (self.failure(disk)?, &self.volumes[disk]);
+            let (host, port) = (&config.listening.advertise, config.port);
+            Some(format!("disk {} ({host}:{port}) has failed: {why}", dir.display()))
+        };
+        self.dirs.iter().enumerate().filter_map(message).collect()
+    }
+}

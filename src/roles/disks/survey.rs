@@ -1,0 +1,210 @@
+//! The directories at start: which disks they hold, and whether those are one server's.
+//!
+//! A combination that is refused is refused before anything is written. A known disk that cannot be read is
+//! no obstacle, nor is a new one that is not mounted: the server starts without it.
+
+use std::{
+    fs::File,
+    io,
+    path::{Path, PathBuf},
+};
+
+use dulse_client::backup::BackupDir;
+use dulse_shared::{disk::lock_dir, id::ServerId};
+use dulse_volume::disk::DataDirError;
+
+use super::{
+    directory::{self, Contents, MASTER_DIR},
+    ownership::{Claim, Rivals, own_roster},
+    roster::{ROSTER_FILE, Roster},
+    state::State,
+};
+use crate::{process::Exit, roles::mounts};
+
+/// The directories that could be read.
+type Found<'a> = Vec<(&'a Path, Contents)>;
+
+/// Identifies the disks, and initializes those that were never seen. `masters` is the number in this process.
+pub(super) fn survey(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
+    let locks = lock_all(dirs)?;
+    let (mut found, mut absent) = (Found::new(), Vec::new());
+    for dir in dirs {
+        refuse_backup(dir)?;
+        match directory::read(dir) {
+            Ok(Some(contents)) => found.push((dir, contents)),
+            other => absent.push((dir, other.err())),
+        }
+    }
+    refuse_mixture(&found)?;
+    let stored = stored_roster(&found)?;
+    check_masters(stored.as_ref(), &found, masters)?;
+    absent.retain(|(dir, _)| !stored.as_ref().is_some_and(|roster| roster.knows(&name_of(dir))));
+    let failed = |dir: &Path, why| Exit::Failed(format!("cannot use {}: {why}", dir.display()));
+    if let Some((dir, Some(why))) = absent.iter().find(|(_, why)| why.is_some()) {
+        return Err(failed(dir, why.clone()));
+    }
+    let (mut added, mut unmounted) = (Vec::new(), Vec::new());
+    for (dir, _) in absent {
+        match check_added(dir, dirs, &found) {
+            Ok(()) => added.push(dir),
+            Err(why) => unmounted.push(failed(dir, why)),
+        }
+    }
+    let is_first_start = stored.is_none();
+    if is_first_start && found.len() + added.len() < masters && !unmounted.is_empty() {
+        return Err(unmounted.remove(0));
+    }
+    drop(locks);
+    for dir in added {
+        found.push((dir, directory::initialize(dir).map_err(Exit::Failed)?));
+    }
+    warn_of_shared_file_systems(&found);
+    let mut roster = stored.unwrap_or_else(|| Roster::new(first_masters(&found, masters)));
+    roster.keep_only(&dirs.iter().map(|dir| name_of(dir)).collect::<Vec<_>>());
+    for (dir, contents) in &found {
+        roster.note_disk(&name_of(dir), contents.identity.server);
+    }
+    for (dir, _) in found.iter().filter(|_| is_first_start) {
+        let stored = directory::store_roster(dir, &roster);
+        stored.map_err(|error| failed(dir, format!("cannot write {ROSTER_FILE}: {error}")))?;
+    }
+    let cluster = found.iter().find_map(|(_, contents)| contents.identity.cluster);
+    Ok(State::new(roster, cluster, dirs.len()))
+}
+
+fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
+    let claims = found.iter().map(|(dir, Contents { identity, roster, .. })| Claim {
+        dir,
+        disk: identity.server,
+        roster: roster.as_ref(),
+        has_master: has_master(dir),
+    });
+    match own_roster(&claims.collect::<Vec<_>>()) {
+        Ok(roster) => Ok(roster.cloned()),
+        Err(Rivals(one, other)) => Err(Exit::Usage(format!(
+            "data directories {} and {} come from different machines, and either may be this \
+             one's: in each directory from another machine, delete {ROSTER_FILE} and move \
+             `{MASTER_DIR}` away; its volumes are then used here",
+            one.display(),
+            other.display()
+        ))),
+    }
+}
+
+/// Refuses a new directory whose disk seems to be missing. A first start, or a trial with all directories on
+/// one file system, has nothing to compare it with.
+fn check_added(dir: &Path, all: &[PathBuf], found: &Found<'_>) -> Result<(), String> {
+    mounts::check(dir, None)?;
+    let device = directory::device_of(dir);
+    match found.iter().all(|(_, contents)| Some(contents.device) == device) {
+        true => Ok(()),
+        false => directory::check_own_file_system(dir, all),
+    }
+}
+
+/// How the roster spells a directory.
+pub(super) fn name_of(dir: &Path) -> String {
+    dir.to_string_lossy().into_owned()
+}
+
+/// One disk of several has neither all data nor a quorum of masters.
+pub(crate) fn refuse_one_of_several(dir: &Path) -> Result<(), Exit> {
+    if !dir.join(ROSTER_FILE).exists() {
+        return Ok(());
+    }
+    Err(Exit::Usage(format!(
+        "{} is one of a server's several disks: pass a --dir for each of them, as listed in its \
+         {ROSTER_FILE}",
+        dir.display()
+    )))
+}
+
+fn lock_all(dirs: &[PathBuf]) -> Result<Vec<File>, Exit> {
+    let mut locks = Vec::new();
+    for (index, dir) in dirs.iter().enumerate() {
+        let locked = lock_dir(dir);
+        let is_held = locked.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+        if is_held || dirs[..index].contains(dir) {
+            return Err(Exit::Failed(DataDirError::InUse(dir.clone()).to_string()));
+        }
+        locks.extend(locked);
+    }
+    Ok(locks)
+}
+
+fn refuse_backup(dir: &Path) -> Result<(), Exit> {
+    if !BackupDir::is_at(dir) {
+        return Ok(());
+    }
+    Err(Exit::Usage(format!(
+        "{} holds a backup: start `dulse server` with only this --dir until it is ready, then add \
+         the others",
+        dir.display()
+    )))
+}
+
+fn refuse_mixture(found: &Found<'_>) -> Result<(), Exit> {
+    for (index, (second, Contents { identity: other, .. })) in found.iter().enumerate() {
+        for (first, Contents { identity, .. }) in &found[..index] {
+            let problem = match identity.cluster.zip(other.cluster) {
+                Some((one, other)) if one != other => "belong to different clusters: remove one",
+                _ if identity.server == other.server => {
+                    "belong to one volume server: run `dulse volume` on them, or remove one if it \
+                     is a copy"
+                }
+                _ => continue,
+            };
+            let (first, second) = (first.display(), second.display());
+            return Err(Exit::Usage(format!("data directories {first} and {second} {problem}")));
+        }
+    }
+    Ok(())
+}
+
+fn check_masters(stored: Option<&Roster>, found: &Found<'_>, wanted: usize) -> Result<(), Exit> {
+    let with_master = found.iter().filter(|(dir, _)| has_master(dir)).count();
+    let problem = match stored.map(|roster| roster.masters().len()) {
+        Some(had) if had > wanted => {
+            "these disks hold three masters of their own, so --peers cannot be added: add machines \
+             with `dulse volume`, or restore a backup into a new cluster"
+        }
+        Some(had) if had < wanted => "these disks were first started with --peers: pass it again",
+        None if with_master > wanted => {
+            "more of the directories hold a master's state than this server runs masters: move the \
+             subdirectory `master` of the surplus ones away"
+        }
+        _ => return Ok(()),
+    };
+    Err(Exit::Usage(problem.to_owned()))
+}
+
+fn has_master(dir: &Path) -> bool {
+    dir.join(MASTER_DIR).is_dir()
+}
+
+/// The master of a server that had one directory stays where it is.
+fn first_masters(found: &Found<'_>, masters: usize) -> Vec<ServerId> {
+    let mut disks: Vec<_> = found.iter().collect();
+    disks.sort_by_key(|(dir, _)| !has_master(dir));
+    disks.iter().take(masters).map(|(_, contents)| contents.identity.server).collect()
+}
+
+fn warn_of_shared_file_systems(found: &Found<'_>) {
+    for (index, (dir, contents)) in found.iter().enumerate() {
+        let mut earlier = found[..index].iter();
+        if let Some((other, _)) = earlier.find(|(_, other)| other.device == contents.device) {
+            tracing::warn!(
+                "{} and {} are on the same file system, and its loss can destroy every replica: \
+                 give each --dir a disk of its own, and check that the disks are mounted",
+                other.display(),
+                dir.display()
+            );
+        } else if mounts::mount_point(dir).is_some_and(|at| at == Path::new("/")) {
+            tracing::warn!(
+                "{} is on the root file system: if it has a disk of its own, stop the server and \
+                 mount that disk",
+                dir.display()
+            );
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! The watch over one disk: whether it works, and which one it is.
+//!
+//! A disk is touched only by its own watch, one call at a time, so one that hangs delays no other.
+
+use std::{io, path::Path, sync::Arc, time::Duration};
+
+use dulse_shared::{clock::Clock, id::ServerId, net::tasks::Tasks, wire::FeatureLevel};
+use dulse_volume::disk::IDENTITY_FILE;
+use tokio::{task::spawn_blocking, time::timeout};
+
+use super::{
+    directory::{self, Contents},
+    machine::Machine,
+    roster::Roster,
+    state::{Condition, Mount},
+    survey::name_of,
+};
+use crate::roles::mounts;
+
+/// Between two looks, which the kernel answers from its cache.
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// Between two test writes, each of which costs a sync.
+const PROBE_PAUSE: Duration = Duration::from_secs(2);
+/// A disk that takes longer is avoided. With the pause, that is known before a write to it times out.
+const STALL_LIMIT: Duration = Duration::from_secs(3);
+/// A disk that takes longer has failed. Linux gives a SCSI command as long.
+const HANG_LIMIT: Duration = Duration::from_secs(30);
+
+pub(super) async fn watch(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
+    let (clock, mut probed) = (Clock::System, None);
+    loop {
+        let is_probed = probed.is_none_or(|at| clock.since(at) >= PROBE_PAUSE);
+        let shared = machine.clone();
+        let mut look = spawn_blocking(move || examine(&shared, disk, is_probed));
+        let (began, mut has_stalled) = (clock.boot(), false);
+        let found = loop {
+            tokio::select! {
+                () = tasks.stopped() => return,
+                found = timeout(STALL_LIMIT, &mut look) => if let Ok(found) = found {
+                    break found.unwrap_or_else(|error| Err(error.to_string()));
+                }
+            }
+            has_stalled = true;
+            note_stall(&machine, disk, true);
+            if clock.since(began) >= HANG_LIMIT {
+                note(&machine, disk, Err(format!("it has not responded for {HANG_LIMIT:?}")));
+            }
+        };
+        // Only a test write in time ends a stall.
+        let is_sound = found.is_ok() && !has_stalled;
+        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| is_sound);
+        note_stall(&machine, disk, has_stalled);
+        note(&machine, disk, found);
+        if !tasks.pause(LOOK_PAUSE).await {
+            return;
+        }
+    }
+}
+
+/// Identifies the disk, and brings its copy of the roster up to date.
+fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, String> {
+    let dir = &machine.dirs[disk];
+    // Before the identity is read: a disk that is unmounted in between must not be recorded as moved.
+    let mount_point = mounts::mount_point(dir);
+    let contents = identify(machine, disk)?;
+    let mut state = machine.state.lock();
+    if let Some(theirs) = contents.identity.cluster
+        && *state.cluster.get_or_insert(theirs) != theirs
+    {
+        return Err(format!("it belongs to another cluster ({theirs}); mount the right disk"));
+    }
+    if let Some(stored) = &contents.roster {
+        state.roster.catch_up(stored);
+    }
+    if FeatureLevel(contents.identity.version) >= FeatureLevel::CONVERGENCE {
+        state.roster.upgrade(ServerId::random());
+    }
+    state.roster.note_disk(&name_of(dir), contents.identity.server);
+    if let Some(mount_point) = mount_point {
+        state.roster.note_mount_point(&name_of(dir), name_of(&mount_point));
+    }
+    let (roster, was_working) = (state.roster.clone(), state.seat(disk).is_some());
+    drop(state);
+    if !was_working {
+        mounts::record(dir);
+    }
+    let mut written = Ok(());
+    if contents.roster.as_ref() != Some(&roster) {
+        take_over_if_foreign(dir, &contents, &roster)?;
+        written = directory::store_roster(dir, &roster);
+    } else if is_probed {
+        unless_full(directory::probe(dir))?;
+    }
+    if written.is_ok() {
+        machine.state.lock().disks[disk].stored_masters = roster.masters().to_vec();
+    }
+    unless_full(written)?;
+    Ok(Mount { server: contents.identity.server, device: contents.device })
+}
+
+fn identify(machine: &Machine, disk: usize) -> Result<Contents, String> {
+    let dir = &machine.dirs[disk];
+    if let Some(contents) = directory::read(dir)? {
+        return Ok(contents);
+    }
+    let state = machine.state.lock();
+    if state.is_in_use(disk) {
+        return Err(format!("its {IDENTITY_FILE} is gone"));
+    }
+    let last_mount_point = state.roster.mount_point(&name_of(dir)).map(Path::to_owned);
+    drop(state);
+    let contents = directory::adopt(dir, &machine.dirs, last_mount_point.as_deref())?;
+    tracing::info!("{} is a new, empty disk", dir.display());
+    Ok(contents)
+}
+
+/// Makes sure that a disk from another machine does not bring that machine's master.
+fn take_over_if_foreign(dir: &Path, contents: &Contents, own: &Roster) -> Result<(), String> {
+    let Some(foreign) = contents.roster.as_ref().filter(|stored| !stored.has_same_owner(own))
+    else {
+        return Ok(());
+    };
+    tracing::warn!(
+        "{} comes from another machine: its volumes are served here, but not its master",
+        dir.display()
+    );
+    // It left this machine with a master, and has held the other machine's since.
+    if [own, foreign].iter().all(|roster| roster.masters().contains(&contents.identity.server)) {
+        directory::set_master_aside(dir, Clock::System.wall_secs())
+            .map_err(|error| format!("cannot rename `master`: {error}"))?;
+    }
+    Ok(())
+}
+
+/// A full disk still serves reads and deletes.
+fn unless_full(written: io::Result<()>) -> Result<(), String> {
+    written.or_else(|error| match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Ok(()),
+        _ => Err(format!("cannot write to it: {error}")),
+    })
+}
+
+fn note_stall(machine: &Machine, disk: usize, is_stalled: bool) {
+    let before = std::mem::replace(&mut machine.state.lock().disks[disk].is_stalled, is_stalled);
+    let dir = machine.dirs[disk].display();
+    match (before, is_stalled) {
+        (false, true) => tracing::warn!("disk {dir} has not responded for {STALL_LIMIT:?}"),
+        (true, false) => tracing::info!("disk {dir} responds again"),
+        _ => {}
+    }
+}
+
+fn note(machine: &Machine, disk: usize, found: Result<Mount, String>) {
+    let now = found.map_or_else(Condition::Failed, Condition::Working);
+    let mut state = machine.state.lock();
+    let before = std::mem::replace(&mut state.disks[disk].condition, now.clone());
+    state.disks[disk].has_refused_master &= before == now;
+    drop(state);
+    let dir = machine.dirs[disk].display();
+    match (&before, &now) {
+        _ if before == now => {}
+        (_, Condition::Failed(why)) => tracing::error!("disk {dir} is out of service: {why}"),
+        (Condition::Failed(_), _) => tracing::info!("disk {dir} is back in service"),
+        _ => {}
+    }
+}

@@ -1,0 +1,162 @@
+//! The S3 gateway: in `dulse server`, where it calls the master and the volume server of its own process, and
+//! as `dulse s3`.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use dulse_client::Client;
+use dulse_master::Master;
+use dulse_postgres::SelectedCatalog;
+use dulse_s3::{Gateway, GatewayConfig, S3Port};
+use dulse_shared::{
+    clock::Clock,
+    net::{
+        listening::Listening,
+        metrics::{Metrics, RequestMetrics},
+        peer::PeerClient,
+        port::Port,
+        tasks::Tasks,
+    },
+};
+use dulse_volume::server::VolumeServer;
+
+use super::{
+    lifetime::{Running, run},
+    listening::{from_args, url},
+    ready::ReadyText,
+};
+use crate::{
+    admin::wait_for_cluster,
+    flags::{GatewayArgs, S3Settings},
+    process::{Exit, one_line},
+};
+
+/// Between attempts to create a bucket while there is no leader.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// If its buckets take longer, a gateway opens its port without them.
+const START_LIMIT: Duration = Duration::from_secs(5);
+
+/// Starts to answer S3 in a server; where.
+pub(crate) async fn start_s3(
+    settings: S3Settings,
+    (master, volume): (&Master, &VolumeServer),
+    at: &Listening,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) -> Result<SocketAddr, Exit> {
+    let volumes = volume.door().ok_or_else(|| {
+        Exit::Failed(
+            "cannot start the S3 gateway: the local volume server is not running".to_owned(),
+        )
+    })?;
+    let mut cluster = GatewayConfig::new(
+        Arc::new(master.catalog().clone()),
+        Arc::new(master.door()),
+        Arc::new(volumes.clone()),
+    );
+    cluster.local_volumes = Some(Arc::new(volumes));
+    let address = start_s3_on(settings, cluster, at, metrics, tasks).await?;
+    master.note_s3(address.port());
+    Ok(address)
+}
+
+/// The same with whatever roles `cluster` leads to.
+pub(crate) async fn start_s3_on(
+    settings: S3Settings,
+    cluster: GatewayConfig,
+    at: &Listening,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) -> Result<SocketAddr, Exit> {
+    serve(settings, (cluster, true), at, metrics, tasks).await
+}
+
+/// Runs a gateway by itself until it is told to stop.
+pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
+    let (at, settings) = (from_args(&args.listen)?, args.s3.read(&[])?);
+    run(at.tls.clone(), async |tasks| {
+        let authorities = at.tls.as_ref().map(|tls| &tls.authorities);
+        let client = Client::with_trust(&args.master, at.identity.as_ref(), authorities);
+        let client = client.map_err(|error| Exit::Usage(one_line(&error)))?;
+        let http = PeerClient::for_public_ports(authorities);
+        let cluster = wait_for_cluster(client, http, args.master.clone(), tasks).await;
+        let address = serve(settings, (cluster, false), &at, &Metrics::default(), tasks).await?;
+        let mut ready = ReadyText::default();
+        ready.s3(&url(&at, address));
+        ready.print();
+        Ok(Running::default())
+    })
+}
+
+async fn serve(
+    settings: S3Settings,
+    (mut config, is_server): (GatewayConfig, bool),
+    at: &Listening,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) -> Result<SocketAddr, Exit> {
+    let port = Port::open_for_clients(at, settings.port, "--s3-port").await;
+    let port = port.map_err(|error| Exit::Failed(one_line(&error)))?;
+    config.name = format!("{}:{}", at.advertise, port.address.port());
+    // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.
+    config.has_unique_name = is_server;
+    config.keys = settings.keys;
+    config.key_file = settings.key_file;
+    config.tokens = at.tokens.clone();
+    config.gc_grace = settings.gc_grace;
+    // A standalone gateway serves its metrics to every S3 client.
+    config.has_bucket_metrics = settings.has_bucket_metrics.unwrap_or(is_server);
+    let catalog = Arc::new(SelectedCatalog::new(config.catalog, settings.database));
+    catalog.clone().spawn_watcher(config.name.clone(), tasks);
+    config.catalog = catalog;
+    let gateway = Gateway::open(config);
+    gateway.spawn_workers(metrics, tasks);
+    start(&gateway, settings.buckets, tasks).await?;
+    let (address, requests) = (port.address, RequestMetrics::register(metrics, "s3"));
+    let mut config = settings.config;
+    config.is_tls = at.tls.is_some();
+    config.tasks = tasks.clone();
+    config.metrics = metrics.clone();
+    // A server has them on ports that fewer people reach.
+    config.serves_metrics = !is_server;
+    port.serve(S3Port::with_config(gateway, config), requests, Clock::default(), tasks);
+    Ok(address)
+}
+
+/// Precedes the first answer, so that a passing health check implies the master keys and the buckets. If the
+/// catalog is unavailable, it goes on in the background, and requests get 503 meanwhile.
+async fn start(gateway: &Gateway, buckets: Vec<String>, tasks: &Tasks) -> Result<(), Exit> {
+    gateway.set_starting(true);
+    let gateway = gateway.clone();
+    let mut starting = Box::pin(async move {
+        gateway.started().await;
+        for name in &buckets {
+            create_bucket(&gateway, name).await?;
+        }
+        gateway.set_starting(false);
+        Ok(())
+    });
+    if let Ok(result) = tokio::time::timeout(START_LIMIT, &mut starting).await {
+        return result.map_err(Exit::Failed);
+    }
+    let inner = tasks.clone();
+    tasks.spawn_contained(async move {
+        tokio::select! {
+            () = inner.stopped() => {}
+            result = starting => result.unwrap_or_else(|reason| inner.fail(reason)),
+        }
+    });
+    Ok(())
+}
+
+async fn create_bucket(gateway: &Gateway, name: &str) -> Result<(), String> {
+    while let Err(problem) = gateway.ensure_bucket(name).await {
+        let text = format!("cannot create bucket {name}: {problem}");
+        // A conflict is another gateway that starts with the same list.
+        if !matches!(problem.code.status(), 409 | 500..) {
+            return Err(text);
+        }
+        tracing::warn!("{text}; retrying");
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,139 @@
+//! A server process from start to end: start, serve until a signal or a failure, stop accepting,
+//! drain, close.
+//!
+//! The first SIGTERM or SIGINT begins an orderly stop, the second ends the process at once. A
+//! task that the process cannot do without ends it as well, in the same order, with exit code 1.
+
+use std::time::Duration;
+
+use dulse_master::Master;
+use dulse_shared::net::{public_tls::PublicTls, tasks::Tasks};
+use dulse_volume::server::VolumeServer;
+use tokio::signal::unix::{Signal, SignalKind};
+
+use super::disks::Keepers;
+use crate::process::{
+    Exit, Signals, background_runtime, connection_threads, keep_files_private, listen_for,
+    raise_open_files,
+};
+
+/// Requests under way when the process stops have this long to finish.
+const DRAIN_LIMIT: Duration = Duration::from_secs(10);
+/// What was begun before a start failed ends within this time.
+const START_DRAIN_LIMIT: Duration = Duration::from_secs(2);
+/// What still blocks a thread after everything was closed is left behind.
+const LEFTOVER_LIMIT: Duration = Duration::from_millis(500);
+
+/// What was started, and has to be closed.
+#[derive(Default)]
+pub(crate) struct Running {
+    pub(crate) master: Option<Master>,
+    pub(crate) volume: Option<VolumeServer>,
+    pub(crate) disks: Option<Keepers>,
+}
+
+/// Runs what `start` starts until the process is told to stop.
+pub(crate) fn run(
+    tls: Option<PublicTls>,
+    start: impl AsyncFnOnce(&Tasks) -> Result<Running, Exit>,
+) -> Result<(), Exit> {
+    keep_files_private();
+    raise_open_files();
+    let runtime = background_runtime()?;
+    let connections = connection_threads()?;
+    let tasks = Tasks::placed(connections.clone(), runtime.handle().clone());
+    let outcome = runtime.block_on(async {
+        if let Some(tls) = tls {
+            let hangups = listen_for(SignalKind::hangup())?;
+            tasks.spawn("certificate", follow_certificate(tls, hangups, tasks.clone()));
+        }
+        live(&tasks, start).await
+    });
+    connections.end();
+    runtime.shutdown_timeout(LEFTOVER_LIMIT);
+    outcome
+}
+
+async fn live(
+    tasks: &Tasks,
+    start: impl AsyncFnOnce(&Tasks) -> Result<Running, Exit>,
+) -> Result<(), Exit> {
+    let mut signals = Signals::listen()?;
+    let running = tokio::select! {
+        started = start(tasks) => match started {
+            Ok(running) => running,
+            Err(exit) => {
+                // One role may serve already when the other one cannot.
+                tasks.stop();
+                tasks.drain(START_DRAIN_LIMIT).await;
+                return Err(exit);
+            }
+        },
+        _ = signals.next() => return Ok(()),
+        () = tasks.stopped() => return outcome(tasks),
+    };
+    tokio::select! {
+        code = signals.next() => tracing::info!(signal = code, "stopping; a second signal exits immediately"),
+        () = tasks.stopped() => {}
+    }
+    tokio::select! {
+        () = leave(&running) => {}
+        code = signals.next() => std::process::exit(128 + code),
+    }
+    tasks.stop();
+    tokio::select! {
+        () = wind_down(running, tasks) => outcome(tasks),
+        code = signals.next() => std::process::exit(128 + code),
+    }
+}
+
+/// Reads the certificate for clients again at each SIGHUP.
+async fn follow_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
+    let follow = async {
+        while hangups.recv().await.is_some() {
+            match tls.read_again() {
+                Ok(()) => tracing::info!("TLS certificate reloaded"),
+                Err(error) => tracing::error!(
+                    "cannot reload the TLS certificate, keeping the current one: {error}"
+                ),
+            }
+        }
+    };
+    tokio::select! {
+        () = follow => {}
+        () = tasks.stopped() => {}
+    }
+}
+
+/// Lets another master lead before this one stops.
+async fn leave(running: &Running) {
+    if let Some(master) = &running.master {
+        master.leave().await;
+    }
+    if let Some(disks) = &running.disks {
+        disks.leave().await;
+    }
+}
+
+/// The volume server goes first: it tells the master that it does.
+async fn wind_down(running: Running, tasks: &Tasks) {
+    if !tasks.drain(DRAIN_LIMIT).await {
+        tracing::warn!("aborting requests still in progress after {DRAIN_LIMIT:?}");
+    }
+    if let Some(volume) = running.volume {
+        volume.stop().await;
+    }
+    if let Some(master) = running.master {
+        master.stop().await;
+    }
+    if let Some(disks) = running.disks {
+        disks.stop().await;
+    }
+}
+
+fn outcome(tasks: &Tasks) -> Result<(), Exit> {
+    match tasks.failure() {
+        Some(reason) => Err(Exit::Failed(reason.to_owned())),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,191 @@
+//! Where a server listens, what it tells others, and where its data lies: flags and their
+//! defaults made into values.
+
+use std::{
+    net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
+    path::PathBuf,
+};
+
+use dulse_shared::net::{
+    address::{ServerAddress, bare, default_cluster_port},
+    listening::Listening,
+};
+
+use super::ready::reachable_host;
+use crate::{flags::ListenArgs, process::Exit};
+
+/// For a server by itself.
+pub(crate) fn from_args(args: &ListenArgs) -> Result<Listening, Exit> {
+    let bind = args.bind.as_ref().or(args.ip.as_ref());
+    let bind = bind.map_or("127.0.0.1", String::as_str);
+    let advertise = args.advertise.as_ref().or(args.ip.as_ref());
+    at(bind, advertise.map_or(bind, String::as_str), args)
+}
+
+/// For one of several masters: unless told otherwise it is the one of `peers` that has its port
+/// and whose host is this machine, so that the same command can be given on each machine.
+pub(crate) fn among(
+    peers: &[ServerAddress],
+    port: u16,
+    args: &ListenArgs,
+) -> Result<Listening, Exit> {
+    let is_told = args.ip.is_some() || args.bind.is_some() || args.advertise.is_some();
+    let candidates = peers.iter().filter(|peer| !is_told && peer.port == port);
+    let mut here = candidates.filter(|peer| is_this_machine(&peer.host));
+    let listening = match (here.next(), here.next()) {
+        (Some(peer), None) => at(bare(&peer.host), &peer.host, args)?,
+        _ => from_args(args)?,
+    };
+    match peers.iter().find(|peer| !resolves_to_loopback(&peer.host)) {
+        Some(peer) if listening.identity.is_none() => Err(Exit::Usage(format!(
+            "--peers includes the remote master {peer}, which requires a cluster secret: generate \
+             one with `dulse cluster new-secret FILE`, copy it to each machine, and pass \
+             --cluster-secret-file FILE"
+        ))),
+        _ => Ok(listening),
+    }
+}
+
+fn at(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Exit> {
+    if is_unspecified(advertise) {
+        return Err(Exit::Usage(format!(
+            "cannot advertise the wildcard address {advertise}: pass --advertise with the host \
+             name or IP address of this machine"
+        )));
+    }
+    let (identity, tokens) = (args.secret.server_identity(bind)?, args.tokens.keys(bind)?);
+    let (bind, advertise, tls) = (bind.to_owned(), bracketed(advertise), args.tls.read(advertise)?);
+    Ok(Listening { bind, advertise, identity, tokens, tls })
+}
+
+/// How a public port is called from this machine: with TLS by the name that its certificate is for.
+pub(crate) fn url(at: &Listening, public: SocketAddr) -> String {
+    match &at.tls {
+        Some(_) => format!("https://{}:{}", at.advertise, public.port()),
+        None => format!("http://{}:{}", reachable_host(public), public.port()),
+    }
+}
+
+/// Whether one of the addresses of `host` is one of this machine's: only those can be bound.
+fn is_this_machine(host: &str) -> bool {
+    let addresses = (bare(host), 0).to_socket_addrs();
+    addresses.is_ok_and(|mut addresses| addresses.any(|to| UdpSocket::bind(to).is_ok()))
+}
+
+fn is_unspecified(host: &str) -> bool {
+    bare(host).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
+}
+
+/// Whether all addresses of `host` are of this machine alone.
+fn resolves_to_loopback(host: &str) -> bool {
+    let addresses = (bare(host), 0).to_socket_addrs();
+    addresses.is_ok_and(|mut addresses| addresses.all(|address| address.ip().is_loopback()))
+}
+
+/// A host as it stands before `:port`.
+fn bracketed(host: &str) -> String {
+    match host.parse::<Ipv6Addr>() {
+        Ok(ip) => format!("[{ip}]"),
+        Err(_) => host.to_owned(),
+    }
+}
+
+/// The cluster port: the one asked for, else the one that goes with the public `port` of `role`.
+pub(crate) fn cluster_port(asked_for: Option<u16>, port: u16, role: &str) -> Result<u16, Exit> {
+    asked_for.or_else(|| default_cluster_port(port)).ok_or_else(|| {
+        Exit::Usage(format!(
+            "--{role}-port {port}: the cluster port is the port plus 10000 and would be above \
+                 65535: pass --{role}-cluster-port"
+        ))
+    })
+}
+
+/// The data directory when none is given: lasting, and the user's own.
+pub(crate) fn default_dir() -> Result<PathBuf, Exit> {
+    let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
+    // The XDG specification has relative paths ignored.
+    let data_home = variable("XDG_DATA_HOME").map(PathBuf::from);
+    let data_home = data_home.filter(|path| path.is_absolute());
+    let home = || variable("HOME").map(|home| PathBuf::from(home).join(".local/share"));
+    let base = data_home.or_else(home).ok_or_else(|| {
+        Exit::Usage("neither XDG_DATA_HOME nor HOME is set: pass --dir".to_owned())
+    })?;
+    Ok(base.join("dulse"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listening(
+        ip: Option<&str>,
+        bind: Option<&str>,
+        advertise: Option<&str>,
+    ) -> Option<(String, String)> {
+        let owned = |text: Option<&str>| text.map(str::to_owned);
+        let args = ListenArgs {
+            ip: owned(ip),
+            bind: owned(bind),
+            advertise: owned(advertise),
+            ..ListenArgs::default()
+        };
+        let listening = from_args(&args).ok()?;
+        Some((listening.bind, listening.advertise))
+    }
+
+    #[test]
+    fn ip_sets_both_and_the_more_particular_flag_wins() {
+        let pair = |a: &str, b: &str| Some((a.to_owned(), b.to_owned()));
+        assert_eq!(listening(None, None, None), pair("127.0.0.1", "127.0.0.1"));
+        assert_eq!(listening(Some("10.0.0.1"), None, None), pair("10.0.0.1", "10.0.0.1"));
+        assert_eq!(listening(Some("10.0.0.1"), Some("0.0.0.0"), None), pair("0.0.0.0", "10.0.0.1"));
+        assert_eq!(listening(None, Some("::1"), None), pair("::1", "[::1]"));
+        assert_eq!(listening(None, Some("0.0.0.0"), Some("a")), pair("0.0.0.0", "a"));
+    }
+
+    #[test]
+    fn a_master_finds_itself_among_its_peers_unless_it_is_told() {
+        let peers: Vec<ServerAddress> =
+            ["127.0.0.1:9334", "[::1]:9333", "127.0.0.2:9335"].map(|a| a.parse().unwrap()).into();
+        let among = |port, ip: Option<&str>| {
+            let args = ListenArgs { ip: ip.map(str::to_owned), ..ListenArgs::default() };
+            super::among(&peers, port, &args).unwrap().advertise
+        };
+        assert_eq!(among(9334, None), "127.0.0.1");
+        assert_eq!(among(9335, None), "127.0.0.2");
+        assert_eq!(among(9334, Some("127.0.0.3")), "127.0.0.3");
+        assert_eq!(among(1, None), "127.0.0.1", "as if there were no peers");
+        let twice: Vec<ServerAddress> =
+            ["127.0.0.3:9333", "127.0.0.2:9333"].map(|a| a.parse().unwrap()).into();
+        assert_eq!(
+            super::among(&twice, 9333, &ListenArgs::default()).unwrap().advertise,
+            "127.0.0.1"
+        );
+    }
+
+    #[test]
+    fn masters_of_several_machines_need_a_secret() {
+        let peers: Vec<ServerAddress> = vec!["192.0.2.1:9333".parse().unwrap()];
+        let Err(Exit::Usage(error)) = super::among(&peers, 9333, &ListenArgs::default()) else {
+            panic!("accepted");
+        };
+        assert!(error.contains("192.0.2.1:9333") && error.contains("--cluster-secret-file"));
+    }
+
+    #[test]
+    fn nobody_is_told_to_connect_to_every_address() {
+        for bind in ["0.0.0.0", "::", "[::]"] {
+            assert_eq!(listening(None, Some(bind), None), None, "{bind}");
+        }
+    }
+
+    #[test]
+    fn a_cluster_port_past_the_last_one_is_asked_for() {
+        assert_eq!(cluster_port(None, 9333, "master").unwrap(), 19333);
+        assert_eq!(cluster_port(Some(7), 60000, "master").unwrap(), 7);
+        let Err(Exit::Usage(error)) = cluster_port(None, 60000, "master") else {
+            panic!("accepted");
+        };
+        assert!(error.contains("--master-cluster-port"), "{error}");
+    }
+}

@@ -1,0 +1,113 @@
+//! `dulse master`: a master from its flags to its ready line.
+
+use std::{num::NonZeroU64, path::PathBuf};
+
+use dulse_master::{Master, MasterConfig, MasterOptions, MasterStartError};
+use dulse_shared::{
+    clock::Clock,
+    id::ReplicaPlacement,
+    net::{listening::Listening, metrics::Metrics, tasks::Tasks},
+};
+
+use super::{
+    lifetime::{self, Running},
+    listening::{self, cluster_port, default_dir},
+    mounts,
+    ready::ReadyText,
+    volume::MAX_NEEDLE_BYTES,
+};
+use crate::{
+    flags::{ClusterArgs, FidApiArgs, MasterArgs, data_dir},
+    process::{Exit, one_line},
+};
+
+/// Runs a master until it is told to stop.
+pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
+    let dir = match args.dir {
+        Some(dir) => data_dir(dir).map_err(Exit::Usage)?,
+        None => default_dir()?.join("master"),
+    };
+    let ports = MasterPorts {
+        port: args.port,
+        cluster_port: cluster_port(args.cluster_port, args.port, "master")?,
+    };
+    let listening = listening::among(&args.cluster.peers, args.port, &args.listen)?;
+    mounts::await_disks(std::slice::from_ref(&dir));
+    let config = master_config(dir, ports, &listening, &args.cluster);
+    let options = master_options(&args.cluster, args.fid_api);
+    lifetime::run(listening.tls.clone(), async |tasks| {
+        start(config, options, &listening, tasks).await
+    })
+}
+
+async fn start(
+    config: MasterConfig,
+    options: MasterOptions,
+    listening: &Listening,
+    tasks: &Tasks,
+) -> Result<Running, Exit> {
+    let (dir, replication) = (config.dir.clone(), config.default_replication);
+    let master = start_master(config, options, &Metrics::default(), tasks).await?;
+    master.ready().await;
+    let url = listening::url(listening, master.public_address());
+    let mut ready = ReadyText::default();
+    ready.listener("master", &url, master.cluster_address());
+    ready.state(&dir);
+    ready.copies(replication);
+    ready.attempt(&format!("curl {url}/cluster/status"));
+    ready.print();
+    Ok(Running { master: Some(master), ..Running::default() })
+}
+
+/// The two ports of a master; 0 lets the system choose.
+pub(super) struct MasterPorts {
+    pub(super) port: u16,
+    pub(super) cluster_port: u16,
+}
+
+pub(super) fn master_config(
+    dir: PathBuf,
+    ports: MasterPorts,
+    listening: &Listening,
+    args: &ClusterArgs,
+) -> MasterConfig {
+    MasterConfig {
+        dir,
+        listening: listening.clone(),
+        port: ports.port,
+        cluster_port: ports.cluster_port,
+        peers: args.peers.clone(),
+        beside: None,
+        volume_size_limit_bytes: args.volume_size_limit.map(NonZeroU64::get),
+        default_replication: replication(args),
+        repair_delay: args.repair_delay,
+        max_needle_bytes: MAX_NEEDLE_BYTES,
+    }
+}
+
+pub(super) fn master_options(args: &ClusterArgs, fid_api: FidApiArgs) -> MasterOptions {
+    let mut options = args.coding.apply(args.raft.options());
+    options.s3_only = fid_api.s3_only;
+    options.is_replication_implicit = args.default_replication.is_none();
+    options
+}
+
+/// Several machines mean several copies, unless somebody says otherwise.
+fn replication(args: &ClusterArgs) -> ReplicaPlacement {
+    let others = u8::from(!args.peers.is_empty());
+    args.default_replication.unwrap_or_else(|| ReplicaPlacement::from_byte(others))
+}
+
+pub(super) async fn start_master(
+    config: MasterConfig,
+    options: MasterOptions,
+    metrics: &Metrics,
+    tasks: &Tasks,
+) -> Result<Master, Exit> {
+    Master::start_with(config, options, Clock::System, metrics.clone(), tasks).await.map_err(
+        |error| match error {
+            MasterStartError::NotAmongPeers { .. } => Exit::Usage(one_line(&error)),
+            _ => Exit::Failed(one_line(&error)),
+        },
+    )
+}

@@ -1,0 +1,16 @@
+//! The roles a process can have, each from its flags to its ready line.
+
+mod disks;
+mod gateway;
+mod lifetime;
+mod listening;
+mod master;
+mod mounts;
+mod ready;
+mod server;
+mod volume;
+
+pub(crate) use gateway::run_gateway;
+pub(crate) use master::run_master;
+pub(crate) use server::run_server;
+pub(crate) use volume::run_volume;
