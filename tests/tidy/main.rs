@@ -14,9 +14,11 @@
 
 mod borders;
 mod documents;
+mod layers;
 mod layout;
 mod licences;
 mod methods;
+mod modules;
 mod paths;
 mod s3_layers;
 mod source;
@@ -39,6 +41,7 @@ fn the_code_follows_every_rule() {
         let rules = layout::RULES.iter().chain(&borders::RULES);
         let mut found: Vec<String> = rules.flat_map(|rule| files.iter().flat_map(rule)).collect();
         found.extend(methods::violations(files));
+        found.extend(layers::violations(files));
         found.extend(s3_layers::violations(files));
         found
     }));

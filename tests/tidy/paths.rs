@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proc_macro2::{TokenStream, TokenTree};
+use proc_macro2::{Spacing, TokenStream, TokenTree};
 use syn::{
     Ident, Item, ItemUse, UseTree,
     visit::{self, Visit},
@@ -19,7 +19,8 @@ pub(crate) struct Import {
     line: usize,
 }
 
-/// Every path that the items name, `use` trees spelled out, with its line.
+/// Every path that the items name, with its line: in `use` trees, in code, and in the arguments of
+/// macros and attributes.
 pub(crate) fn named_paths<'a>(items: impl IntoIterator<Item = &'a Item>) -> Vec<(String, usize)> {
     struct Paths(Vec<(String, usize)>);
     impl<'ast> Visit<'ast> for Paths {
@@ -34,10 +35,58 @@ pub(crate) fn named_paths<'a>(items: impl IntoIterator<Item = &'a Item>) -> Vec<
         fn visit_item_use(&mut self, item: &'ast ItemUse) {
             self.0.extend(imports(item).into_iter().map(|import| (import.path, import.line)));
         }
+        fn visit_macro(&mut self, call: &'ast syn::Macro) {
+            self.visit_path(&call.path);
+            paths_in_tokens(call.tokens.clone(), "", &mut self.0);
+        }
+        fn visit_meta_list(&mut self, attribute: &'ast syn::MetaList) {
+            paths_in_tokens(attribute.tokens.clone(), "", &mut self.0);
+        }
     }
     let mut paths = Paths(Vec::new());
     items.into_iter().for_each(|item| paths.visit_item(item));
     paths.0
+}
+
+/// Finds `a::b`, `a::{b, c}` and `a::*` in unparsed tokens, and serde's `"crate::a"`. `prefix` is what
+/// precedes the braces around them.
+fn paths_in_tokens(tokens: TokenStream, prefix: &str, found: &mut Vec<(String, usize)>) {
+    let tokens: Vec<TokenTree> = tokens.into_iter().collect();
+    let (mut rest, mut path) = (tokens.as_slice(), prefix.to_owned());
+    while let [token, after @ ..] = rest {
+        rest = after;
+        let segment = match token {
+            TokenTree::Ident(ident) => Some(ident.to_string()),
+            TokenTree::Punct(star) if star.as_char() == '*' => Some("*".to_owned()),
+            TokenTree::Literal(text) => {
+                let text = text.to_string().trim_matches('"').to_owned();
+                Some(text).filter(|text| text.starts_with("crate::") || text.starts_with("super::"))
+            }
+            TokenTree::Group(group) => {
+                paths_in_tokens(group.stream(), &path, found);
+                None
+            }
+            TokenTree::Punct(_) => None,
+        };
+        if let Some(segment) = segment {
+            path += &segment;
+            if let [TokenTree::Punct(first), TokenTree::Punct(second), after @ ..] = rest
+                && (first.as_char(), first.spacing(), second.as_char())
+                    == (':', Spacing::Joint, ':')
+            {
+                rest = after;
+                path += "::";
+                continue;
+            }
+            if path.contains("::") {
+                found.push((path.clone(), token.span().start().line));
+            }
+        } else if path.len() > prefix.len() && !matches!(token, TokenTree::Group(_)) {
+            // Generic arguments follow.
+            found.push((path.trim_end_matches(':').to_owned(), token.span().start().line));
+        }
+        path.truncate(prefix.len());
+    }
 }
 
 pub(crate) fn imports(item: &ItemUse) -> Vec<Import> {

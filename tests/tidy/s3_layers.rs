@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use syn::Item;
-
 use crate::{
-    paths::{imports, lines_naming, named_paths},
+    modules::{Module, Modules, Reference, Target},
+    paths::lines_naming,
     source::{RustFile, lines_of},
 };
 
@@ -14,33 +13,29 @@ const ROOT: &str = "s3/src/";
 const PROTOCOL_CRATE: &str = "s3s";
 const LOWER: [&str; 3] = ["auth", "metadata", "data"];
 const UPPER: [&str; 2] = ["api", "workers"];
-/// Longer chains of `use` are a name that imports itself, as in `use async_trait::async_trait`.
-const MAX_HOPS: usize = 8;
 
-/// The files by module path.
-type Modules<'a> = BTreeMap<Vec<String>, &'a RustFile>;
 /// The files that each file imports from.
 type Imports<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 pub(crate) fn violations(files: &[RustFile]) -> Vec<String> {
-    let ours = files.iter().filter(|file| file.path.starts_with(ROOT));
-    let modules: Modules = ours.map(|file| (module_path(&file.path), file)).collect();
-    let (mut found, mut imports) = (Vec::new(), Imports::new());
-    for (module, file) in modules.iter().filter(|(_, file)| !file.is_test) {
-        if !is_in(&file.path, &["api"]) {
-            found.extend(protocol_names(file));
-        }
-        for (path, line) in named_paths(&file.production) {
-            let target = path.contains("::").then(|| resolve(&modules, module.clone(), &path, 0));
-            let Some(target) = target.flatten().filter(|target| *target != file.path) else {
+    let is_outside_api = |file: &&RustFile| {
+        file.path.strip_prefix(ROOT).is_some_and(|name| !name.starts_with("api/"))
+    };
+    let outside_api = files.iter().filter(|file| !file.is_test).filter(is_outside_api);
+    let mut found: Vec<String> = outside_api.flat_map(protocol_names).collect();
+    let (modules, mut imports) = (Modules::new(ROOT, files), Imports::new());
+    for module in modules.production() {
+        let file = module.file.path.as_str();
+        for Reference { path, line, target, .. } in modules.references(module) {
+            let source = target.module().file.path.as_str();
+            // A directory's name alone is no dependency: the paths that continue from it are.
+            let is_directory = matches!(target, Target::Module(_)) && source.ends_with("/mod.rs");
+            if is_directory || source == file {
                 continue;
-            };
-            imports.entry(&file.path).or_default().insert(target);
-            if is_in(&file.path, &LOWER) && is_in(target, &UPPER) {
-                found.push(format!(
-                    "{}:{line}: `{path}`: this layer may not know {target}",
-                    file.path
-                ));
+            }
+            imports.entry(file).or_default().insert(source);
+            if is_in(module, &LOWER) && is_in(target.module(), &UPPER) {
+                found.push(format!("{file}:{line}: `{path}`: this layer may not know {source}"));
             }
         }
     }
@@ -57,57 +52,8 @@ fn protocol_names(file: &RustFile) -> Vec<String> {
     lines.into_iter().map(violation).collect()
 }
 
-fn module_path(file: &str) -> Vec<String> {
-    let parts = file[ROOT.len()..].trim_end_matches(".rs").split('/');
-    parts.filter(|part| !matches!(*part, "mod" | "lib")).map(str::to_owned).collect()
-}
-
-fn is_in(file: &str, layers: &[&str]) -> bool {
-    module_path(file).first().is_some_and(|layer| layers.contains(&layer.as_str()))
-}
-
-/// The file that defines what `path` names in `module`, through re-exports. A name that cannot be
-/// followed further, such as that of a glob, belongs to the last file reached.
-fn resolve<'a>(
-    modules: &Modules<'a>,
-    mut module: Vec<String>,
-    path: &str,
-    hops: usize,
-) -> Option<&'a str> {
-    let segments: Vec<&str> = path.split("::").collect();
-    for (index, segment) in segments.iter().enumerate() {
-        let child = [module.clone(), vec![segment.to_string()]].concat();
-        match *segment {
-            "crate" => module.clear(),
-            "super" => drop(module.pop()),
-            "self" => {}
-            _ if modules.get(&child).is_some_and(|file| file.is_test) => return None,
-            _ if modules.contains_key(&child) => module = child,
-            name => {
-                let file = *modules.get(&module)?;
-                let Some(import) = import_of(file, name).filter(|_| hops < MAX_HOPS) else {
-                    return Some(&file.path);
-                };
-                let path = [&[import.as_str()], &segments[index + 1..]].concat().join("::");
-                return resolve(modules, module, &path, hops + 1);
-            }
-        }
-    }
-    // A directory's name alone is no dependency: the paths that continue from it are.
-    Some(modules.get(&module)?.path.as_str()).filter(|file| !file.ends_with("/mod.rs"))
-}
-
-fn import_of(file: &RustFile, name: &str) -> Option<String> {
-    let mut imported = Vec::new();
-    for item in &file.production {
-        if let Item::Use(item) = item {
-            imported.extend(imports(item));
-        }
-    }
-    imported
-        .into_iter()
-        .map(|import| import.path)
-        .find(|path| path.rsplit("::").next() == Some(name))
+fn is_in(module: &Module<'_>, layers: &[&str]) -> bool {
+    module.top_level().is_some_and(|layer| layers.contains(&layer))
 }
 
 /// The shortest cycle in which `first` sorts first, so that each is reported once.
