@@ -4,7 +4,6 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use dulse_client::Client;
-use dulse_master::Master;
 use dulse_postgres::SelectedCatalog;
 use dulse_s3::{Gateway, GatewayConfig, S3Port};
 use dulse_shared::{
@@ -17,7 +16,6 @@ use dulse_shared::{
         tasks::Tasks,
     },
 };
-use dulse_volume::server::VolumeServer;
 
 use super::{
     lifetime::{Running, run},
@@ -35,32 +33,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// If its buckets take longer, a gateway opens its port without them.
 const START_LIMIT: Duration = Duration::from_secs(5);
 
-/// Starts to answer S3 in a server; where.
-pub(crate) async fn start_s3(
-    settings: S3Settings,
-    (master, volume): (&Master, &VolumeServer),
-    at: &Listening,
-    metrics: &Metrics,
-    tasks: &Tasks,
-) -> Result<SocketAddr, Exit> {
-    let volumes = volume.door().ok_or_else(|| {
-        Exit::Failed(
-            "cannot start the S3 gateway: the local volume server is not running".to_owned(),
-        )
-    })?;
-    let mut cluster = GatewayConfig::new(
-        Arc::new(master.catalog().clone()),
-        Arc::new(master.door()),
-        Arc::new(volumes.clone()),
-    );
-    cluster.local_volumes = Some(Arc::new(volumes));
-    let address = start_s3_on(settings, cluster, at, metrics, tasks).await?;
-    master.note_s3(address.port());
-    Ok(address)
-}
-
-/// The same with whatever roles `cluster` leads to.
-pub(crate) async fn start_s3_on(
+/// Starts the gateway of `dulse server`, and returns its address.
+pub(super) async fn start_in_server(
     settings: S3Settings,
     cluster: GatewayConfig,
     at: &Listening,
@@ -83,8 +57,15 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let mut ready = ReadyText::default();
         ready.s3(&url(&at, address));
         ready.print();
-        Ok(Running::default())
+        Ok(StandaloneGateway)
     })
+}
+
+/// It consists of tasks only, and has no files to close.
+struct StandaloneGateway;
+
+impl Running for StandaloneGateway {
+    async fn close(self) {}
 }
 
 async fn serve(

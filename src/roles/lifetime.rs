@@ -6,12 +6,9 @@
 
 use std::time::Duration;
 
-use dulse_master::Master;
 use dulse_shared::net::{public_tls::PublicTls, tasks::Tasks};
-use dulse_volume::server::VolumeServer;
 use tokio::signal::unix::{Signal, SignalKind};
 
-use super::disks::Keepers;
 use crate::process::{
     Exit, Signals, background_runtime, connection_threads, keep_files_private, listen_for,
     raise_open_files,
@@ -24,18 +21,19 @@ const START_DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// What still blocks a thread after everything was closed is left behind.
 const LEFTOVER_LIMIT: Duration = Duration::from_millis(500);
 
-/// What was started, and has to be closed.
-#[derive(Default)]
-pub(crate) struct Running {
-    pub(crate) master: Option<Master>,
-    pub(crate) volume: Option<VolumeServer>,
-    pub(crate) disks: Option<Keepers>,
+/// The roles that a process has started.
+pub(super) trait Running {
+    /// Called before the ports close, so that another master leads by then.
+    async fn hand_over_leadership(&self) {}
+
+    /// Called once the requests in progress have ended.
+    async fn close(self);
 }
 
 /// Runs what `start` starts until the process is told to stop.
-pub(crate) fn run(
+pub(super) fn run<R: Running>(
     tls: Option<PublicTls>,
-    start: impl AsyncFnOnce(&Tasks) -> Result<Running, Exit>,
+    start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
     keep_files_private();
     raise_open_files();
@@ -54,9 +52,9 @@ pub(crate) fn run(
     outcome
 }
 
-async fn live(
+async fn live<R: Running>(
     tasks: &Tasks,
-    start: impl AsyncFnOnce(&Tasks) -> Result<Running, Exit>,
+    start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
     let mut signals = Signals::listen()?;
     let running = tokio::select! {
@@ -77,7 +75,7 @@ async fn live(
         () = tasks.stopped() => {}
     }
     tokio::select! {
-        () = leave(&running) => {}
+        () = running.hand_over_leadership() => {}
         code = signals.next() => std::process::exit(128 + code),
     }
     tasks.stop();
@@ -105,30 +103,11 @@ async fn follow_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
     }
 }
 
-/// Lets another master lead before this one stops.
-async fn leave(running: &Running) {
-    if let Some(master) = &running.master {
-        master.leave().await;
-    }
-    if let Some(disks) = &running.disks {
-        disks.leave().await;
-    }
-}
-
-/// The volume server goes first: it tells the master that it does.
-async fn wind_down(running: Running, tasks: &Tasks) {
+async fn wind_down(running: impl Running, tasks: &Tasks) {
     if !tasks.drain(DRAIN_LIMIT).await {
         tracing::warn!("aborting requests still in progress after {DRAIN_LIMIT:?}");
     }
-    if let Some(volume) = running.volume {
-        volume.stop().await;
-    }
-    if let Some(master) = running.master {
-        master.stop().await;
-    }
-    if let Some(disks) = running.disks {
-        disks.stop().await;
-    }
+    running.close().await;
 }
 
 fn outcome(tasks: &Tasks) -> Result<(), Exit> {

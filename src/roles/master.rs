@@ -45,7 +45,7 @@ async fn start(
     options: MasterOptions,
     listening: &Listening,
     tasks: &Tasks,
-) -> Result<Running, Exit> {
+) -> Result<Master, Exit> {
     let (dir, replication) = (config.dir.clone(), config.default_replication);
     let master = start_master(config, options, &Metrics::default(), tasks).await?;
     master.ready().await;
@@ -56,7 +56,17 @@ async fn start(
     ready.copies(replication);
     ready.attempt(&format!("curl {url}/cluster/status"));
     ready.print();
-    Ok(Running { master: Some(master), ..Running::default() })
+    Ok(master)
+}
+
+impl Running for Master {
+    async fn hand_over_leadership(&self) {
+        self.leave().await;
+    }
+
+    async fn close(self) {
+        self.stop().await;
+    }
 }
 
 /// The two ports of a master; 0 lets the system choose.

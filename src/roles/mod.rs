@@ -1,6 +1,5 @@
 //! The roles a process can have, each from its flags to its ready line.
 
-mod disks;
 mod gateway;
 mod lifetime;
 mod listening;

@@ -66,7 +66,7 @@ async fn start(
     (listen, catalog): (&ListenArgs, &CatalogArgs),
     listening: &Listening,
     tasks: &Tasks,
-) -> Result<Running, Exit> {
+) -> Result<VolumeServer, Exit> {
     let restore = InPlaceRestore::find(&config.dirs)?;
     let restore = restore.begin(listen, &config.masters, catalog).await?;
     let volume = start_volume(config, fid_api, &Metrics::default(), tasks).await?;
@@ -78,7 +78,13 @@ async fn start(
     ready.room(&volume.room());
     ready.attempt(&format!("curl {url}/status"));
     ready.print();
-    Ok(Running { volume: Some(volume), ..Running::default() })
+    Ok(volume)
+}
+
+impl Running for VolumeServer {
+    async fn close(self) {
+        self.stop().await;
+    }
 }
 
 /// What differs between a volume server of its own and one beside its master.

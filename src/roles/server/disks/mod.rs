@@ -3,7 +3,7 @@
 //! Every disk has a volume server of its own, and three of them a master each (one, with `--peers`). These
 //! roles start and fail independently. The usual ports belong to the process, and lead to those that run.
 //!
-//! - [`survey`], [`ports`]: what is checked before anything starts.
+//! - [`plan`], [`ports`], [`survey`]: what is checked before anything starts.
 //! - [`roster`], [`ownership`], [`state`]: which disk is which, and where the masters belong. Pure.
 //! - [`directory`], [`watch`]: whether a disk works, and when an empty one is a replacement.
 //! - [`keepers`]: the life of a role.
@@ -16,6 +16,7 @@ mod evacuation;
 mod keepers;
 mod machine;
 mod ownership;
+mod plan;
 mod ports;
 mod roster;
 mod routing;
@@ -25,6 +26,6 @@ mod survey;
 mod upkeep;
 mod watch;
 
-pub(super) use keepers::Keepers;
-pub(super) use start::run_on_disks;
+pub(super) use plan::DiskPlan;
+pub(super) use start::SeveralDisks;
 pub(super) use survey::refuse_one_of_several;

@@ -193,10 +193,10 @@ mod tests {
         let mut roster = roster();
         roster.note_disk("/b", 3.into());
         roster.note_mount_point("/a", "/a".to_owned());
-        assert_stored(&roster, include_str!("../../../tests/fixtures/disks-format-1.json"));
+        assert_stored(&roster, include_str!("../../../../tests/fixtures/disks-format-1.json"));
         roster.upgrade(9.into());
         roster.note_mount_point("/a", "/a".to_owned());
-        assert_stored(&roster, include_str!("../../../tests/fixtures/disks-format-2.json"));
+        assert_stored(&roster, include_str!("../../../../tests/fixtures/disks-format-2.json"));
         assert!(Roster::decode(br#"{"version":3}"#).unwrap_err().contains("newer dulse"));
         assert_eq!(Roster::decode(b"{"), Ok(None));
     }

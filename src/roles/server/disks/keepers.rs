@@ -10,7 +10,7 @@ use dulse_shared::{
     clock::Clock,
     net::{address::ServerAddress, metrics::Metrics, tasks::Tasks},
 };
-use dulse_volume::VolumeServer;
+use dulse_volume::{VolumeServer, VolumeServerConfig};
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     process::Exit,
-    roles::{master::start_master, volume::start_volume},
+    roles::{master::start_master, server::plan, volume::start_volume},
 };
 
 /// Before a role that failed on a working disk starts again; it doubles with each failure.
@@ -43,7 +43,7 @@ const STOP_LIMIT: Duration = Duration::from_secs(30);
 const RETURN_DELAY: Duration = Duration::from_secs(3);
 
 /// The tasks that keep the roles running.
-pub(crate) struct Keepers {
+pub(super) struct Keepers {
     machine: Arc<Machine>,
     volumes: Tasks,
     masters: Tasks,
@@ -90,14 +90,14 @@ impl Keepers {
     }
 
     /// Lets another master lead, before the process stops.
-    pub(crate) async fn leave(&self) {
+    pub(super) async fn leave(&self) {
         if let Some(master) = self.machine.live.master() {
             master.leave().await;
         }
     }
 
     /// The volume servers go first: they tell the masters that they do.
-    pub(crate) async fn stop(&self) {
+    pub(super) async fn stop(&self) {
         for keepers in [&self.volumes, &self.masters] {
             keepers.stop();
             if !keepers.drain(STOP_LIMIT).await {
@@ -251,14 +251,13 @@ async fn settle(run: &Run<'_>, index: usize, master: &Master) -> bool {
     true
 }
 
-/// Keeps masters that have all lost their state from founding a new cluster beside these volumes.
 fn volumes_beside(machine: &Machine) -> Option<VolumesBeside> {
     let cluster = machine.state.lock().cluster?;
-    let addresses = machine.volumes.iter().map(|config| {
+    let address = |config: &VolumeServerConfig| {
         let host = config.listening.advertise.clone();
-        ServerAddress { host, port: config.port, cluster_port: config.cluster_port }.to_string()
-    });
-    Some(VolumesBeside { server: addresses.collect::<Vec<_>>().join(","), cluster })
+        ServerAddress { host, port: config.port, cluster_port: config.cluster_port }
+    };
+    Some(plan::volumes_beside(machine.volumes.iter().map(address), cluster))
 }
 
 /// `None` once the keeper is to stop.

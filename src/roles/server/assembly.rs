@@ -1,0 +1,113 @@
+//! Assembles `dulse server`: checks its directories, starts the storage on them and then the S3
+//! gateway, and prints the ready text.
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use dulse_shared::net::{metrics::Metrics, tasks::Tasks};
+use dulse_volume::config::check_volume_size_limit;
+
+use super::{
+    disks::{DiskPlan, SeveralDisks, refuse_one_of_several},
+    one_disk::OneDisk,
+    plan::{ServerPlan, dir_configs},
+    storage::Storage,
+};
+use crate::{
+    flags::{S3Settings, ServerArgs, server_dirs},
+    process::Exit,
+    roles::{
+        gateway::start_in_server,
+        lifetime,
+        listening::{self, default_dir},
+        mounts,
+        ready::ReadyText,
+        volume::MAX_NEEDLE_BYTES,
+    },
+};
+
+/// Runs a server until it is told to stop.
+pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
+    if let Some(limit) = args.cluster.volume_size_limit {
+        check_volume_size_limit(limit.get(), MAX_NEEDLE_BYTES, args.store.large_volumes)
+            .map_err(Exit::Usage)?;
+    }
+    let dirs = await_data_dirs(&args)?;
+    if let [dir] = dirs.as_slice() {
+        refuse_one_of_several(dir)?;
+        let configs = dir_configs(&dirs, &args)?;
+        let plan = ServerPlan::new(&args)?;
+        let s3 = args.s3.read(&dirs)?;
+        serve(&plan, s3, async |metrics, tasks| {
+            OneDisk::start(&plan, dir, configs, metrics, tasks).await
+        })
+    } else {
+        let dirs = absolute(&dirs)?;
+        let s3 = args.s3.read(&dirs)?;
+        let plan = DiskPlan::new(&args, dirs.len())?;
+        serve(&plan.server, s3, async |metrics, tasks| {
+            SeveralDisks::start(&plan, dirs, metrics, tasks).await
+        })
+    }
+}
+
+/// The data directories, once their disks are mounted.
+fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
+    let mut dirs = server_dirs(&args.dir).map_err(Exit::Usage)?;
+    if dirs.is_empty() {
+        dirs.push(default_dir()?);
+    }
+    mounts::await_disks(&dirs);
+    for dir in dirs.iter().filter(|dir| dir.join(".minio.sys").exists()) {
+        tracing::warn!(
+            "{} contains MinIO data, which is not imported: copy the objects with an S3 client",
+            dir.display()
+        );
+    }
+    Ok(dirs)
+}
+
+/// The roster identifies directories by these paths.
+fn absolute(dirs: &[PathBuf]) -> Result<Vec<PathBuf>, Exit> {
+    let absolute = |dir| std::path::absolute(dir).map(|dir| dir.components().collect());
+    let dirs: Result<Vec<PathBuf>, _> = dirs.iter().map(absolute).collect();
+    dirs.map_err(|error| Exit::Usage(format!("invalid --dir: {error}")))
+}
+
+fn serve<S: Storage>(
+    plan: &ServerPlan<'_>,
+    s3: S3Settings,
+    start_storage: impl AsyncFnOnce(&Metrics, &Tasks) -> Result<S, Exit>,
+) -> Result<(), Exit> {
+    lifetime::run(plan.listening.tls.clone(), async |tasks| {
+        let metrics = Metrics::default();
+        let storage = start_storage(&metrics, tasks).await?;
+        let gateway = storage.gateway_config()?;
+        let s3 = start_in_server(s3, gateway, &plan.listening, &metrics, tasks).await?;
+        storage.note_s3(s3.port());
+        announce(plan, &storage, s3);
+        Ok(storage)
+    })
+}
+
+fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: SocketAddr) {
+    let url = |address| listening::url(&plan.listening, address);
+    let (ports, mut ready) = (storage.ports(), ReadyText::default());
+    ready.listener("master", &url(ports.master), ports.master_cluster);
+    match ports.volume_cluster {
+        Some(cluster) => ready.listener("volume server", &url(ports.volume), cluster),
+        None => ready.line("volume server", &url(ports.volume)),
+    }
+    ready.s3(&url(s3));
+    storage.describe_data(&mut ready);
+    ready.attempt(&first_command(plan.args, &url(ports.master)));
+    ready.print();
+}
+
+/// A command to try, for the master at `url`.
+fn first_command(args: &ServerArgs, url: &str) -> String {
+    let curl = args.listen.tls.authority.curl();
+    match args.fid_api.s3_only {
+        true => format!("{curl} {url}/cluster/health"),
+        false => format!("{curl} -F file=@README.md {url}/submit"),
+    }
+}

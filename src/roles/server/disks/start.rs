@@ -1,0 +1,229 @@
+//! Starts the storage of a server with several disks: its ports, then its supervised roles.
+
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
+};
+
+use dulse_s3::GatewayConfig;
+use dulse_shared::{
+    clock::Clock,
+    id::ReplicaPlacement,
+    net::{
+        address::ServerAddress,
+        gateway::Caller,
+        metrics::{Metrics, RequestMetrics},
+        port::Port,
+        tasks::Tasks,
+    },
+};
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::{
+    keepers::Keepers,
+    machine::{Machine, TICK},
+    plan::DiskPlan,
+    ports::reserve,
+    routing::{AnyMaster, LiveRoles, LocalDisks, MasterFront, VolumeFront, cluster_front},
+    survey::survey,
+    upkeep,
+};
+use crate::{
+    admin::remote_masters,
+    flags::AdminArgs,
+    process::{Exit, one_line},
+    roles::{
+        lifetime::Running,
+        ready::ReadyText,
+        server::{
+            plan::ServerPlan,
+            storage::{BoundPorts, Storage},
+        },
+    },
+};
+
+/// The start waits this long for masters that are joining, and then goes on without them.
+const JOIN_WAIT: Duration = Duration::from_secs(10);
+const MASTER_FLAGS: [&str; 2] = ["--master-port", "--master-cluster-port"];
+const VOLUME_FLAGS: [&str; 2] = ["--volume-port", "--volume-cluster-port"];
+
+pub(in crate::roles::server) struct SeveralDisks {
+    machine: Arc<Machine>,
+    keepers: Keepers,
+    ports: BoundPorts,
+    replication: ReplicaPlacement,
+    /// What the S3 gateway calls.
+    any_master: Arc<AnyMaster>,
+    local_disks: Arc<LocalDisks>,
+}
+
+impl SeveralDisks {
+    /// Returns once the volume server of every working disk is ready.
+    pub(in crate::roles::server) async fn start(
+        plan: &DiskPlan<'_>,
+        dirs: Vec<PathBuf>,
+        metrics: &Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, Exit> {
+        let volumes = plan.volume_configs(&dirs)?;
+        let front = Front::open(plan).await?;
+        let admin = AdminArgs::of_server(&plan.server.args.listen, &plan.peers);
+        let (client, http) = (admin.connect()?, admin.http()?);
+        let machine = Arc::new(Machine {
+            state: Mutex::new(survey(&dirs, plan.own_masters.len())?),
+            live: Arc::new(LiveRoles::new(plan.own_masters.len(), dirs.len())),
+            dirs,
+            volumes,
+            masters: plan.master_configs(),
+            master_options: plan.server.master_options(),
+            fid_api: plan.server.args.fid_api,
+            metrics: metrics.clone(),
+        });
+        let keepers = Keepers::spawn(&machine, tasks);
+        upkeep::spawn(&machine, client.clone(), tasks);
+        let ports = front.addresses(&plan.server);
+        front.serve(&machine, tasks);
+        await_roles(&machine).await?;
+        let (remote_catalog, remote) = remote_masters(client, http, &plan.peers);
+        let any_master = Arc::new(AnyMaster { live: machine.live.clone(), remote_catalog, remote });
+        let local_disks = Arc::new(LocalDisks {
+            live: machine.live.clone(),
+            urls: plan.volumes.iter().map(ServerAddress::public).collect(),
+            turn: AtomicUsize::new(0),
+        });
+        Ok(Self {
+            machine,
+            keepers,
+            ports,
+            replication: plan.replication(),
+            any_master,
+            local_disks,
+        })
+    }
+}
+
+impl Storage for SeveralDisks {
+    fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
+        let volumes = Arc::new(VolumeFront(self.machine.live.clone(), Caller::Gateway));
+        let mut config =
+            GatewayConfig::new(self.any_master.clone(), self.any_master.clone(), volumes);
+        config.local_volumes = Some(self.local_disks.clone());
+        Ok(config)
+    }
+
+    fn note_s3(&self, port: u16) {
+        self.machine.live.note_s3(port);
+    }
+
+    fn ports(&self) -> BoundPorts {
+        self.ports
+    }
+
+    fn describe_data(&self, ready: &mut ReadyText) {
+        for (disk, dir) in self.machine.dirs.iter().enumerate() {
+            match self.machine.live.volume(disk) {
+                Some(live) => ready.room(&live.server.room()),
+                None => {
+                    let why = self.machine.failure(disk).unwrap_or_default();
+                    ready.line("data", &format!("{}   cannot be used: {why}", dir.display()));
+                }
+            }
+        }
+        ready.copies(self.replication);
+    }
+}
+
+impl Running for SeveralDisks {
+    async fn hand_over_leadership(&self) {
+        self.keepers.leave().await;
+    }
+
+    async fn close(self) {
+        self.keepers.stop().await;
+    }
+}
+
+/// The ports of the process, other than S3's.
+struct Front {
+    /// With `--peers` they are the master's own.
+    master: Option<(Port, Port)>,
+    volume: Port,
+}
+
+impl Front {
+    /// Binds the ports of the process, and checks that those of its roles are free.
+    async fn open(plan: &DiskPlan<'_>) -> Result<Self, Exit> {
+        let ServerPlan { args, listening: at, master, volume } = &plan.server;
+        let failed = |error| Exit::Failed(one_line(&error));
+        let volume = Port::open_for_clients(at, volume.port, VOLUME_FLAGS[0]).await;
+        let mut ports = Self { master: None, volume: volume.map_err(failed)? };
+        if args.cluster.peers.is_empty() {
+            let public = Port::open_for_clients(at, master.port, MASTER_FLAGS[0]).await;
+            let cluster = Port::open_for_cluster(at, master.cluster_port, MASTER_FLAGS[1]).await;
+            ports.master = Some((public.map_err(failed)?, cluster.map_err(failed)?));
+        }
+        let _masters = reserve(&plan.master_listening, &plan.own_masters, MASTER_FLAGS).await?;
+        reserve(at, &plan.volumes, VOLUME_FLAGS).await?;
+        Ok(ports)
+    }
+
+    fn addresses(&self, plan: &ServerPlan<'_>) -> BoundPorts {
+        let volume = self.volume.address;
+        let cluster_ip =
+            if plan.listening.identity.is_some() { volume.ip() } else { [127, 0, 0, 1].into() };
+        BoundPorts {
+            master: SocketAddr::new(volume.ip(), plan.master.port),
+            master_cluster: SocketAddr::new(cluster_ip, plan.master.cluster_port),
+            volume,
+            volume_cluster: None,
+        }
+    }
+
+    fn serve(self, machine: &Machine, tasks: &Tasks) {
+        let requests = |listener| RequestMetrics::register(&machine.metrics, listener);
+        let (live, clock) = (|| machine.live.clone(), || Clock::System);
+        self.volume.serve(VolumeFront(live(), Caller::Public), requests("volume"), clock(), tasks);
+        if let Some((public, cluster)) = self.master {
+            public.serve(MasterFront(live()), requests("master"), clock(), tasks);
+            cluster.serve_cluster(
+                cluster_front(live()),
+                requests("master_cluster"),
+                clock(),
+                tasks,
+            );
+        }
+    }
+}
+
+/// Waits until a leader has acknowledged every volume server that can run. An error if none can.
+async fn await_roles(machine: &Machine) -> Result<(), Exit> {
+    loop {
+        let (is_examined, expected) = {
+            let state = machine.state.lock();
+            let disks = state.seats().map(|seat| seat.disk);
+            let disks = disks.filter(|disk| state.disks[*disk].volume_failure.is_none());
+            (state.is_examined(), disks.collect::<Vec<_>>())
+        };
+        if is_examined && expected.is_empty() {
+            return Err(Exit::Failed(format!(
+                "no disk is usable: {}",
+                machine.failures().join("; ")
+            )));
+        }
+        let is_ready = |disk| machine.live.volume(disk).is_some_and(|live| live.is_ready);
+        if is_examined && expected.into_iter().all(is_ready) {
+            break;
+        }
+        sleep(TICK).await;
+    }
+    let joined = async {
+        while !machine.live.masters().iter().all(|master| master.is_voter()) {
+            sleep(TICK).await;
+        }
+    };
+    drop(timeout(JOIN_WAIT, joined).await);
+    Ok(())
+}

@@ -1,0 +1,18 @@
+//! `dulse server`: masters, volume servers and an S3 gateway in one process.
+//!
+//! [`assembly`] builds it. Only the storage under the gateway differs with the number of directories:
+//!
+//! | | [`one_disk`] | [`disks`] |
+//! |---|---|---|
+//! | Roles | One master and one volume server | A volume server per disk, and one or three masters |
+//! | Ports | The roles' own, and may be 0 | The process's, which routes to roles on the ports after them |
+//! | A role that fails | Ends the process | Is restarted |
+//! | A directory that is a backup | Is restored | Is refused |
+
+mod assembly;
+mod disks;
+mod one_disk;
+mod plan;
+mod storage;
+
+pub(crate) use assembly::run_server;

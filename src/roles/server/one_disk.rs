@@ -1,0 +1,134 @@
+//! The storage of a server with one directory: a master, and a volume server that reaches it locally.
+//!
+//! Both run as tasks of the process, which ends if either fails.
+
+use std::{path::Path, sync::Arc};
+
+use dulse_master::{Colocation, Master, MasterConfig};
+use dulse_s3::GatewayConfig;
+use dulse_shared::net::{
+    address::ServerAddress, listening::Listening, metrics::Metrics, tasks::Tasks,
+};
+use dulse_volume::{
+    config::DirConfig,
+    disk::{cluster_of, identity_of},
+    server::VolumeServer,
+};
+
+use super::{
+    plan::{ServerPlan, volumes_beside},
+    storage::{BoundPorts, Storage},
+};
+use crate::{
+    admin::InPlaceRestore,
+    process::Exit,
+    roles::{
+        lifetime::Running,
+        master::start_master,
+        ready::{ReadyText, reachable_host},
+        volume::start_volume,
+    },
+};
+
+pub(super) struct OneDisk {
+    volume: VolumeServer,
+    master: Master,
+}
+
+impl OneDisk {
+    /// Returns once both roles are ready, and a backup in `dir` is restored.
+    pub(super) async fn start(
+        plan: &ServerPlan<'_>,
+        dir: &Path,
+        dirs: Vec<DirConfig>,
+        metrics: &Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, Exit> {
+        let ServerPlan { args, listening, .. } = plan;
+        let restore = InPlaceRestore::find(&dirs)?;
+        let beside =
+            cluster_of(&dirs).map(|cluster| volumes_beside([plan.volume.clone()], cluster));
+        let config = plan.master_config(dir.join("master"), &plan.master, listening);
+        let config = MasterConfig { beside, ..config };
+        let master = start_master(config, plan.master_options(), metrics, tasks).await?;
+        let masters = masters(&master, listening, args.cluster.peers.clone());
+        // The public port need not listen where the cluster port does.
+        let reachable =
+            [&masters[..], &[address_of(&master, listening.advertise.clone())]].concat();
+        let restore = restore.begin(&args.listen, &reachable, &args.s3.catalog).await?;
+        let config = plan.volume_config(dirs, &plan.volume, masters);
+        let volume = start_volume(config, args.fid_api, metrics, tasks).await?;
+        report_colocation(&master, dir, listening)?;
+        volume.ready().await;
+        master.finalize_upgrade_if_alone().await;
+        restore.finish().await?;
+        Ok(Self { volume, master })
+    }
+}
+
+impl Storage for OneDisk {
+    fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
+        let volumes = self.volume.door().ok_or_else(|| {
+            Exit::Failed(
+                "cannot start the S3 gateway: the local volume server is not running".to_owned(),
+            )
+        })?;
+        let mut config = GatewayConfig::new(
+            Arc::new(self.master.catalog().clone()),
+            Arc::new(self.master.door()),
+            Arc::new(volumes.clone()),
+        );
+        config.local_volumes = Some(Arc::new(volumes));
+        Ok(config)
+    }
+
+    fn note_s3(&self, port: u16) {
+        self.master.note_s3(port);
+    }
+
+    fn ports(&self) -> BoundPorts {
+        BoundPorts {
+            master: self.master.public_address(),
+            master_cluster: self.master.cluster_address(),
+            volume: self.volume.public_address(),
+            volume_cluster: Some(self.volume.cluster_address()),
+        }
+    }
+
+    fn describe_data(&self, ready: &mut ReadyText) {
+        ready.room(&self.volume.room());
+    }
+}
+
+impl Running for OneDisk {
+    async fn hand_over_leadership(&self) {
+        self.master.hand_over_leadership().await;
+    }
+
+    /// The volume server stops first, because it reports that to the master.
+    async fn close(self) {
+        self.volume.close().await;
+        self.master.close().await;
+    }
+}
+
+/// Lets a drain of the volume server in `dir` say that the master would stop with it.
+fn report_colocation(master: &Master, dir: &Path, listening: &Listening) -> Result<(), Exit> {
+    let identity = identity_of(dir).map_err(|error| Exit::Failed(error.to_string()))?;
+    let address = address_of(master, listening.advertise.clone()).to_string();
+    let colocation = Colocation::SameProcess { master: address };
+    master.report_colocations(identity.map(|own| (own.server, colocation)).into_iter().collect());
+    Ok(())
+}
+
+/// The master of this process where its cluster port is, the others where they are.
+fn masters(own: &Master, listening: &Listening, peers: Vec<ServerAddress>) -> Vec<ServerAddress> {
+    let advertised = address_of(own, listening.advertise.clone());
+    let others = peers.into_iter().filter(|peer| *peer != advertised);
+    [address_of(own, reachable_host(own.cluster_address()))].into_iter().chain(others).collect()
+}
+
+fn address_of(master: &Master, host: String) -> ServerAddress {
+    let (port, cluster_port) = (master.public_address().port(), master.cluster_address().port());
+    ServerAddress { host, port, cluster_port }
+}

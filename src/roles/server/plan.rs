@@ -1,0 +1,85 @@
+//! The addresses of `dulse server`, and the configuration of the roles in it. Nothing here starts one.
+
+use std::path::PathBuf;
+
+use dulse_master::{MasterConfig, MasterOptions, VolumesBeside};
+use dulse_shared::{
+    id::ClusterId,
+    net::{address::ServerAddress, listening::Listening},
+    wire::DiskType,
+};
+use dulse_volume::{DirConfig, VolumeServerConfig};
+
+use crate::{
+    flags::{ServerArgs, VolumeDir},
+    process::Exit,
+    roles::{
+        listening::{self, cluster_port},
+        master::{MasterPorts, master_config, master_options},
+        volume::{VolumePlace, volume_config, with_limits},
+    },
+};
+
+/// The flags, and the addresses that follow from them.
+pub(super) struct ServerPlan<'a> {
+    pub(super) args: &'a ServerArgs,
+    pub(super) listening: Listening,
+    /// As advertised. A port may still be 0.
+    pub(super) master: ServerAddress,
+    pub(super) volume: ServerAddress,
+}
+
+impl<'a> ServerPlan<'a> {
+    pub(super) fn new(args: &'a ServerArgs) -> Result<Self, Exit> {
+        let listening = listening::among(&args.cluster.peers, args.master_port, &args.listen)?;
+        let address = |port, given, role| {
+            let (host, cluster_port) =
+                (listening.advertise.clone(), cluster_port(given, port, role)?);
+            Ok::<_, Exit>(ServerAddress { host, port, cluster_port })
+        };
+        let master = address(args.master_port, args.master_cluster_port, "master")?;
+        let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
+        Ok(Self { args, listening, master, volume })
+    }
+
+    pub(super) fn master_config(
+        &self,
+        dir: PathBuf,
+        address: &ServerAddress,
+        listening: &Listening,
+    ) -> MasterConfig {
+        let ports = MasterPorts { port: address.port, cluster_port: address.cluster_port };
+        master_config(dir, ports, listening, &self.args.cluster)
+    }
+
+    pub(super) fn master_options(&self) -> MasterOptions {
+        master_options(&self.args.cluster, self.args.fid_api)
+    }
+
+    pub(super) fn volume_config(
+        &self,
+        dirs: Vec<DirConfig>,
+        address: &ServerAddress,
+        masters: Vec<ServerAddress>,
+    ) -> VolumeServerConfig {
+        let place =
+            VolumePlace { dirs, port: address.port, cluster_port: address.cluster_port, masters };
+        volume_config(place, &self.listening, self.args.store.clone())
+    }
+}
+
+/// The data directories with their limits.
+pub(super) fn dir_configs(dirs: &[PathBuf], args: &ServerArgs) -> Result<Vec<DirConfig>, Exit> {
+    let dir = |path: &PathBuf| VolumeDir { path: path.clone(), disk: DiskType::default() };
+    with_limits(dirs.iter().map(dir).collect(), &args.store)
+}
+
+/// Tells a master that the volume servers of its process belong to `cluster`. If it has lost its state,
+/// it then does not found a new cluster beside their volumes.
+pub(super) fn volumes_beside(
+    servers: impl IntoIterator<Item = ServerAddress>,
+    cluster: ClusterId,
+) -> VolumesBeside {
+    let servers: Vec<String> = servers.into_iter().map(|server| server.to_string()).collect();
+    VolumesBeside { server: servers.join(","), cluster }
+}

@@ -1,0 +1,34 @@
+//! What the assembly of `dulse server` needs from its running masters and volume servers.
+
+use std::net::SocketAddr;
+
+use dulse_s3::GatewayConfig;
+
+use crate::{
+    process::Exit,
+    roles::{lifetime::Running, ready::ReadyText},
+};
+
+/// The masters and volume servers of a process, once they are ready.
+pub(super) trait Storage: Running {
+    /// How the S3 gateway calls them.
+    fn gateway_config(&self) -> Result<GatewayConfig, Exit>;
+
+    /// Gives the masters the gateway's port, for their status page.
+    fn note_s3(&self, port: u16);
+
+    fn ports(&self) -> BoundPorts;
+
+    /// Adds the data directories to the ready text.
+    fn describe_data(&self, ready: &mut ReadyText);
+}
+
+/// Where the storage listens.
+#[derive(Clone, Copy)]
+pub(super) struct BoundPorts {
+    pub(super) master: SocketAddr,
+    pub(super) master_cluster: SocketAddr,
+    pub(super) volume: SocketAddr,
+    /// `None` if each disk has its own.
+    pub(super) volume_cluster: Option<SocketAddr>,
+}
