@@ -44,7 +44,7 @@ impl InPlaceRestore {
             if !dir.is_served() {
                 if manifest.catalog.is_some() {
                     let damaged = |error| Exit::Failed(format!("the backup is damaged: {error}"));
-                    check_files(&manifest, path).map_err(damaged).map_err(with_way_out)?;
+                    check_files(&manifest, path).map_err(damaged).map_err(with_remedy)?;
                 }
                 gaps(&manifest).iter().for_each(|gap| tracing::warn!("{gap}"));
             }
@@ -71,7 +71,7 @@ impl InPlaceRestore {
                 tracing::warn!("the restore is waiting for a leader: {error}");
                 sleep(LEADER_POLL_INTERVAL).await;
             }
-            restore.begin().await.map_err(with_way_out)?;
+            restore.begin().await.map_err(with_remedy)?;
             restores.push(restore);
         }
         Ok(StartedRestore { restores, admin, tokens: listen.tokens.clone() })
@@ -107,7 +107,7 @@ impl StartedRestore {
     }
 }
 
-fn with_way_out(exit: Exit) -> Exit {
+fn with_remedy(exit: Exit) -> Exit {
     let Exit::Failed(message) = exit else { return exit };
     Exit::Failed(format!(
         "{message}. To serve this directory's volumes without their S3 catalog, remove its files \

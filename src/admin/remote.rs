@@ -1,4 +1,4 @@
-//! A cluster as a process that is none of its servers sees it: by its ports.
+//! The HTTP transports of a gateway whose masters and volume servers are in other processes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,30 +24,30 @@ use parking_lot::Mutex;
 
 use crate::process::{Exit, one_line};
 
-/// How often servers are looked for.
-const LOOK_PAUSE: Duration = Duration::from_secs(10);
+/// Between two refreshes of the list of servers.
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The same while there is no master or no volume server.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Servers that answer the same; the one that answered last is asked.
-struct Ports {
+/// Servers that can each serve or forward any request. The first is used until it is unreachable.
+struct ServerPool {
     http: GatewayClient,
     addresses: Mutex<Vec<ServerPorts>>,
 }
 
-impl HttpTransport for Ports {
+impl HttpTransport for ServerPool {
     fn ask(&self, request: Request<Body>) -> BoxFuture<'_, Response> {
         Box::pin(async {
             let (parts, body) = request.into_parts();
             let addresses = self.addresses.lock().clone();
-            // A body that was begun cannot be sent once more.
+            // A streamed body cannot be sent twice.
             let attempts = if parts.method.is_safe() { addresses.len() } else { 1 };
             let (mut body, mut last) = (Some(body), None);
             for address in addresses.into_iter().take(attempts) {
                 let body = body.take().unwrap_or_default();
                 let request = Request::from_parts(parts.clone(), body);
                 match self.http.send(&address, request).await {
-                    Ok(answer) => return answer,
+                    Ok(response) => return response,
                     Err(error) => last = Some(error),
                 }
                 let mut addresses = self.addresses.lock();
@@ -65,8 +65,8 @@ impl HttpTransport for Ports {
     }
 }
 
-/// The cluster that a client knows; `masters` are as `--master` names them, and `http` is for public ports.
-/// With `tasks`, servers that come later are found too.
+/// Connects to a cluster. `masters` are the values of `--master`, and `http` is for public ports.
+/// With `tasks`, servers that join later are found too.
 pub(super) async fn cluster(
     client: Client,
     http: PeerClient,
@@ -86,18 +86,19 @@ fn connect(
 ) -> GatewayConfig {
     let http = GatewayClient::new(http, client.peers().clone());
     let ports =
-        |addresses| Arc::new(Ports { http: http.clone(), addresses: Mutex::new(addresses) });
+        |addresses| Arc::new(ServerPool { http: http.clone(), addresses: Mutex::new(addresses) });
     let master = ports(master_ports(&masters, health));
     let volumes = ports(volume_ports(health));
     let catalog = Arc::new(S3Catalog::from(client.clone()));
     if let Some(tasks) = tasks {
-        let follow = follow(client, masters, master.clone(), volumes.clone(), tasks.clone());
-        tasks.spawn("server discovery", follow);
+        let refresh =
+            refresh_servers(client, masters, master.clone(), volumes.clone(), tasks.clone());
+        tasks.spawn("server discovery", refresh);
     }
     GatewayConfig::new(catalog, master, volumes)
 }
 
-/// The catalog and the assignments of these masters, by their ports.
+/// The catalog of these masters, and the transport for their fid assignments.
 pub(crate) fn remote_masters(
     client: Client,
     http: PeerClient,
@@ -107,7 +108,7 @@ pub(crate) fn remote_masters(
     let ports =
         |at: &ServerAddress| ServerPorts { public: at.public(), cluster: Some(at.cluster()) };
     let addresses = Mutex::new(masters.iter().map(ports).collect());
-    (Arc::new(S3Catalog::from(client)), Arc::new(Ports { http, addresses }))
+    (Arc::new(S3Catalog::from(client)), Arc::new(ServerPool { http, addresses }))
 }
 
 /// Like [`cluster`], for a gateway that may start before the masters do.
@@ -129,16 +130,15 @@ pub(crate) async fn wait_for_cluster(
     }
 }
 
-/// Keeps up with which servers there are.
-async fn follow(
+async fn refresh_servers(
     client: Client,
     named: Vec<String>,
-    masters: Arc<Ports>,
-    volumes: Arc<Ports>,
+    masters: Arc<ServerPool>,
+    volumes: Arc<ServerPool>,
     tasks: Tasks,
 ) {
     loop {
-        let pause = if volumes.addresses.lock().is_empty() { RETRY_PAUSE } else { LOOK_PAUSE };
+        let pause = if volumes.addresses.lock().is_empty() { RETRY_PAUSE } else { POLL_INTERVAL };
         tokio::select! {
             () = tasks.stopped() => return,
             () = tokio::time::sleep(pause) => {}
@@ -175,7 +175,7 @@ fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
         cluster: Some(server.cluster_url.clone()),
     });
     let mut ports: Vec<ServerPorts> = ports.collect();
-    // Gateways shall not all ask the same one.
+    // Spreads the gateways over the servers.
     if !ports.is_empty() {
         let first = rand::random_range(0..ports.len());
         ports.rotate_left(first);

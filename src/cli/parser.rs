@@ -1,8 +1,7 @@
 //! The command line: the commands, and where their settings come from.
 //!
 //! A setting comes from its flag, else from `DULSE_…`, else from the file given with `--config`,
-//! else from its default; [`Cli::read`] is where the four meet. What a setting means is decided
-//! where the typed configurations are made.
+//! else from its default; [`Cli::read`] merges the four. The roles and commands interpret them.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -110,7 +109,7 @@ impl Cli {
         if flags.is_empty() {
             return alone.map_err(Exit::Clap);
         }
-        // Behind -- there are no flags.
+        // After -- there are no flags.
         let end = args.iter().position(|arg| arg == "--").unwrap_or(args.len());
         args.splice(end..end, flags);
         parser.try_get_matches_from(args).map_err(|error| match error.kind() {
@@ -124,7 +123,7 @@ impl Cli {
     }
 }
 
-/// What clap has to say, in one line, without what it says about help.
+/// clap's message in one line, without its usage and help hints.
 fn reason(error: &clap::Error) -> String {
     let text = error.to_string();
     let is_reason = |line: &&str| !line.starts_with("Usage: ") && !line.starts_with("For more");

@@ -1,26 +1,26 @@
 //! SeaweedFS's spellings of flags that mean the same here: `-volumeSizeLimitMB=1000` and the
-//! like become flags of ours before clap sees them.
+//! like are rewritten to dulse's flags before clap sees them.
 //!
 //! Only arguments of the roles are touched, and only names in the table; everything else is left for
-//! clap to judge. Lists go on as lists, one value for each directory.
+//! clap to validate. Lists stay lists, one value for each directory.
 
 use std::ffi::OsString;
 
-/// What a value becomes.
+/// How a value is converted.
 #[derive(Clone, Copy)]
 enum Value {
-    /// Itself.
+    /// Unchanged.
     Same,
     /// A number of megabytes.
     Megabytes,
-    /// Numbers whose 0 means what the disk holds.
+    /// Volume counts, where 0 means as many as fit.
     Counts,
-    /// Room to leave free: bare numbers are per cent.
-    Room,
+    /// Space to leave free: a bare number is a percentage.
+    FreeSpace,
 }
 
-/// Theirs, ours. Of the flags of `weed server` the ones with `master.` or `volume.` in front mean what
-/// they mean without, but for the ports.
+/// SeaweedFS's name, then dulse's. `weed server` prefixes these flags with `master.` or `volume.`,
+/// which matters only for the ports.
 const SPELLINGS: &[(&str, &str, Value)] = &[
     ("master.port", "master-port", Value::Same),
     ("volume.port", "volume-port", Value::Same),
@@ -31,8 +31,8 @@ const SPELLINGS: &[(&str, &str, Value)] = &[
     ("mdir", "dir", Value::Same),
     ("disk", "disk", Value::Same),
     ("max", "max-volumes", Value::Counts),
-    ("minFreeSpace", "min-free-space", Value::Room),
-    ("minFreeSpacePercent", "min-free-space", Value::Room),
+    ("minFreeSpace", "min-free-space", Value::FreeSpace),
+    ("minFreeSpacePercent", "min-free-space", Value::FreeSpace),
     ("master", "master", Value::Same),
     ("mserver", "master", Value::Same),
     ("peers", "peers", Value::Same),
@@ -79,7 +79,7 @@ pub(crate) fn rewrite(
                 "-dir: this role has one directory; `dulse server` and `dulse volume` take several",
             );
         }
-        rewritten.push(format!("--{flag}={}", ours(kind, &value)).into());
+        rewritten.push(format!("--{flag}={}", convert(kind, &value)).into());
     }
     Ok(rewritten)
 }
@@ -91,24 +91,24 @@ fn parse(text: &str) -> Option<(&'static str, Value, Option<&str>)> {
         Some((name, value)) => (name, Some(value)),
         None => (bare, None),
     };
-    let find = |name| SPELLINGS.iter().find(|(theirs, ..)| *theirs == name);
+    let find = |name| SPELLINGS.iter().find(|(spelling, ..)| *spelling == name);
     let without_role = || name.strip_prefix("master.").or_else(|| name.strip_prefix("volume."));
     let (_, flag, kind) = find(name).or_else(|| find(without_role()?))?;
     Some((flag, *kind, value))
 }
 
-/// The value as ours is written.
-fn ours(kind: Value, value: &str) -> String {
-    let each = |ours: &dyn Fn(&str) -> String| {
-        value.split(',').map(|part| ours(part.trim())).collect::<Vec<_>>().join(",")
+/// The value in dulse's syntax.
+fn convert(kind: Value, value: &str) -> String {
+    let each = |convert: &dyn Fn(&str) -> String| {
+        value.split(',').map(|part| convert(part.trim())).collect::<Vec<_>>().join(",")
     };
     match kind {
         Value::Same => value.to_owned(),
         Value::Megabytes => format!("{value}MB"),
         Value::Counts => each(&|count| if count == "0" { "auto" } else { count }.to_owned()),
-        Value::Room => each(&|room| {
-            let is_number = room.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-            if is_number && !room.is_empty() { format!("{room}%") } else { room.to_owned() }
+        Value::FreeSpace => each(&|space| {
+            let is_number = space.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+            if is_number && !space.is_empty() { format!("{space}%") } else { space.to_owned() }
         }),
     }
 }

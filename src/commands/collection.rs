@@ -7,9 +7,9 @@ use dulse_shared::{
     wire::ChangeCopies,
 };
 
-use super::runtime::exit_of;
+use super::runtime::to_exit;
 use crate::{
-    flags::{AdminArgs, SureArgs},
+    flags::{AdminArgs, ConfirmArgs},
     process::Exit,
 };
 
@@ -39,7 +39,7 @@ pub(crate) enum CollectionCommand {
         #[arg(value_name = "NAME")]
         collection: Collection,
         #[command(flatten)]
-        sure: SureArgs,
+        confirm: ConfirmArgs,
     },
 }
 
@@ -49,10 +49,10 @@ impl CollectionCommand {
             Self::Replication { collection, placement, admin } => {
                 (ChangeCopies::Replicate { collection, placement }, admin)
             }
-            Self::Delete { collection, sure } => {
-                (ChangeCopies::DeleteCollection { collection, is_sure: sure.yes }, sure.admin)
+            Self::Delete { collection, confirm } => {
+                (ChangeCopies::DeleteCollection { collection, is_sure: confirm.yes }, confirm.admin)
             }
         };
-        exit_of(command::change_copies(&admin.connect()?, &change).await)
+        to_exit(command::change_copies(&admin.connect()?, &change).await)
     }
 }

@@ -6,9 +6,9 @@ use clap::Args;
 use dulse_client::{AssignOptions, command};
 use dulse_shared::id::{Collection, Fid, ReplicaPlacement, Ttl};
 
-use super::runtime::exit_of;
+use super::runtime::to_exit;
 use crate::{
-    flags::{Masters, OutputArgs, parse_fid, parse_ttl},
+    flags::{ClientArgs, OutputArgs, parse_fid, parse_ttl},
     process::{Exit, Signals},
 };
 
@@ -41,7 +41,7 @@ pub(crate) struct PutArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    master: Masters,
+    master: ClientArgs,
 }
 
 impl PutArgs {
@@ -49,7 +49,7 @@ impl PutArgs {
     pub(crate) async fn run(&self, mut signals: Signals) -> Result<(), Exit> {
         let (client, request) = (self.master.connect(None)?, self.request()?);
         let outcome = tokio::select! {
-            outcome = command::put(&client, &request) => exit_of(outcome),
+            outcome = command::put(&client, &request) => to_exit(outcome),
             code = signals.next() => Err(Exit::Interrupted(code)),
         };
         let left = client.delete_leftovers().await;
@@ -97,12 +97,12 @@ pub(crate) struct GetArgs {
     #[arg(short, long, value_name = "FILE", default_value = "-")]
     output: PathBuf,
     #[command(flatten)]
-    master: Masters,
+    master: ClientArgs,
 }
 
 impl GetArgs {
     pub(crate) async fn run(&self) -> Result<(), Exit> {
-        exit_of(command::get(&self.master.connect(None)?, &self.request()?).await)
+        to_exit(command::get(&self.master.connect(None)?, &self.request()?).await)
     }
 
     fn request(&self) -> Result<command::GetRequest, Exit> {
@@ -125,12 +125,12 @@ pub(crate) struct DeleteArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    master: Masters,
+    master: ClientArgs,
 }
 
 impl DeleteArgs {
     pub(crate) async fn run(&self) -> Result<(), Exit> {
-        exit_of(
+        to_exit(
             Ok(command::delete(&self.master.connect(None)?, &self.fids, self.output.json).await),
         )
     }
@@ -146,11 +146,11 @@ pub(crate) struct LookupArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    master: Masters,
+    master: ClientArgs,
 }
 
 impl LookupArgs {
     pub(crate) async fn run(&self) -> Result<(), Exit> {
-        exit_of(command::lookup(&self.master.connect(None)?, &self.subject, self.output.json).await)
+        to_exit(command::lookup(&self.master.connect(None)?, &self.subject, self.output.json).await)
     }
 }

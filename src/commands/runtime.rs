@@ -35,10 +35,10 @@ pub(crate) fn run_with_signals(
     outcome
 }
 
-pub(super) fn exit_of(outcome: Result<Outcome, ClientError>) -> Result<(), Exit> {
+pub(super) fn to_exit(outcome: Result<Outcome, ClientError>) -> Result<(), Exit> {
     match outcome {
         Ok(Outcome::Done) => Ok(()),
-        Ok(Outcome::Partial) => Err(Exit::Told),
+        Ok(Outcome::Partial) => Err(Exit::Reported),
         // The reader has closed the pipe, as `head` does.
         Err(ClientError::Sink { source, .. }) if source.kind() == ErrorKind::BrokenPipe => {
             Err(Exit::Interrupted(SIGPIPE))

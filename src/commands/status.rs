@@ -3,9 +3,9 @@
 use clap::Args;
 use dulse_client::command;
 
-use super::runtime::exit_of;
+use super::runtime::to_exit;
 use crate::{
-    flags::{Masters, OutputArgs},
+    flags::{ClientArgs, OutputArgs},
     process::Exit,
 };
 
@@ -16,11 +16,11 @@ pub(crate) struct StatusArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    master: Masters,
+    master: ClientArgs,
 }
 
 impl StatusArgs {
     pub(crate) async fn run(&self) -> Result<(), Exit> {
-        exit_of(command::status(&self.master.connect(None)?, self.output.json).await)
+        to_exit(command::status(&self.master.connect(None)?, self.output.json).await)
     }
 }

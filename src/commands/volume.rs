@@ -7,9 +7,9 @@ use dulse_shared::{
     wire::{ChangeCoding, ChangeCopies, ErasureCode},
 };
 
-use super::{backup::RestoreVolumeArgs, runtime::exit_of};
+use super::{backup::RestoreVolumeArgs, runtime::to_exit};
 use crate::{
-    flags::{AdminArgs, OutputArgs, SureArgs, VolumeServerArgs, parse_garbage},
+    flags::{AdminArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio},
     process::Exit,
 };
 
@@ -30,7 +30,7 @@ pub(crate) struct VolumeArgs {
     pub(crate) server: VolumeServerArgs,
 }
 
-/// Administration of volumes: what a running cluster is told to do.
+/// Administer the volumes of a running cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
     /// Verify the checksums of stored needles and report corruption.
@@ -55,7 +55,7 @@ pub(crate) enum VolumeCommand {
         #[arg(long, value_name = "ID")]
         volume: Option<VolumeId>,
         /// Skip volumes at or below this garbage ratio [default: each server's own threshold].
-        #[arg(long, value_name = "RATIO", value_parser = parse_garbage)]
+        #[arg(long, value_name = "RATIO", value_parser = parse_ratio)]
         garbage_threshold: Option<f64>,
         #[command(flatten)]
         output: OutputArgs,
@@ -148,13 +148,13 @@ pub(crate) enum VolumeCommand {
         #[arg(value_name = "ID")]
         volume: VolumeId,
         #[command(flatten)]
-        sure: SureArgs,
+        confirm: ConfirmArgs,
     },
 }
 
 impl VolumeCommand {
     pub(crate) async fn run(self) -> Result<(), Exit> {
-        exit_of(match self {
+        to_exit(match self {
             Self::Scrub { volume, output, admin } => {
                 command::scrub(&admin.connect()?, volume, output.json).await
             }
@@ -184,9 +184,9 @@ impl VolumeCommand {
                 let change = ChangeCopies::Move { volume, from, to };
                 command::change_copies(&admin.connect()?, &change).await
             }
-            Self::Delete { volume, sure } => {
-                let change = ChangeCopies::DeleteVolume { volume, is_sure: sure.yes };
-                command::change_copies(&sure.admin.connect()?, &change).await
+            Self::Delete { volume, confirm } => {
+                let change = ChangeCopies::DeleteVolume { volume, is_sure: confirm.yes };
+                command::change_copies(&confirm.admin.connect()?, &change).await
             }
         })
     }

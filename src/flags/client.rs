@@ -9,9 +9,9 @@ use dulse_shared::net::{
 use super::{ListenArgs, secrets::SecretArgs, tls::AuthorityArgs};
 use crate::process::{Exit, one_line};
 
-/// Which masters a client asks.
+/// What a command needs to reach public ports.
 #[derive(Debug, Args)]
-pub(crate) struct Masters {
+pub(crate) struct ClientArgs {
     /// Comma-separated master addresses; a host name may resolve to several masters.
     #[arg(
         long,
@@ -25,8 +25,8 @@ pub(crate) struct Masters {
     pub(crate) tls: AuthorityArgs,
 }
 
-impl Masters {
-    /// A client; one that has an identity may administer a cluster with a secret.
+impl ClientArgs {
+    /// With an identity, the client can administer a cluster that has a secret.
     pub(crate) fn connect(&self, identity: Option<&ClusterIdentity>) -> Result<Client, Exit> {
         let authorities = self.tls.authorities()?;
         let client = Client::with_trust(&self.master, identity, authorities.as_ref());
@@ -48,7 +48,7 @@ pub(crate) struct AdminArgs {
     #[command(flatten)]
     secret: SecretArgs,
     #[command(flatten)]
-    master: Masters,
+    master: ClientArgs,
 }
 
 impl AdminArgs {
@@ -57,7 +57,7 @@ impl AdminArgs {
         let master = masters.iter().map(ToString::to_string).collect();
         Self {
             secret: listen.secret.clone(),
-            master: Masters { master, tls: listen.tls.authority.clone() },
+            master: ClientArgs { master, tls: listen.tls.authority.clone() },
         }
     }
 
@@ -70,7 +70,7 @@ impl AdminArgs {
         Ok(PeerClient::new(self.secret.identity()?.as_ref()))
     }
 
-    /// For the ports of clients.
+    /// For public ports.
     pub(crate) fn http(&self) -> Result<PeerClient, Exit> {
         Ok(PeerClient::for_public_ports(self.master.tls.authorities()?.as_ref()))
     }
@@ -81,9 +81,9 @@ impl AdminArgs {
     }
 }
 
-/// What every command needs that deletes.
+/// The flags of a command that deletes data.
 #[derive(Debug, Args)]
-pub(crate) struct SureArgs {
+pub(crate) struct ConfirmArgs {
     /// Confirm the deletion; without it, only show what would be deleted.
     #[arg(long)]
     pub(crate) yes: bool,

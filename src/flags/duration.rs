@@ -5,7 +5,7 @@ use std::time::Duration;
 use dulse_shared::size::scale_decimal;
 
 const DAY_MS: u64 = 86_400_000;
-/// A hundred years: a clock can count on from now for so long.
+/// A hundred years: adding that to the current time cannot overflow.
 const MAX_MS: u64 = 36_500 * DAY_MS;
 
 /// A sum of numbers with units; 0 needs no unit.

@@ -10,7 +10,7 @@ use dulse_shared::net::address::DEFAULT_S3_PORT;
 use super::{CatalogArgs, KeyFileArgs, parse_interval, root_key::RootKeyArgs};
 use crate::process::Exit;
 
-/// Where S3 is answered, and to whom.
+/// A gateway's port, credentials and settings.
 #[derive(Debug, Args)]
 pub(crate) struct S3Args {
     /// S3 port; 0 picks a free port.
@@ -56,7 +56,7 @@ pub(crate) struct S3Args {
     s3_bucket_metrics: Option<bool>,
 }
 
-/// What the flags name, read before anything is started.
+/// The validated flags and the files that they name, read before anything starts.
 pub(crate) struct S3Settings {
     pub(crate) port: u16,
     pub(crate) keys: Option<Keys>,
@@ -100,7 +100,7 @@ impl S3Args {
     }
 }
 
-/// Spaces and empty entries mean nothing.
+/// Ignores spaces and empty entries.
 fn read_list(
     flag: &str,
     entries: &[String],

@@ -7,7 +7,7 @@ use super::{
     tls::TlsArgs,
 };
 
-/// Where to listen and what others are told.
+/// The bind address, the advertised address, and their credentials.
 #[derive(Debug, Default, Args)]
 pub(crate) struct ListenArgs {
     /// Set both --bind and --advertise.

@@ -19,7 +19,7 @@ mod tls;
 mod values;
 
 pub(crate) use catalog::{CatalogArgs, S3AdminArgs};
-pub(crate) use client::{AdminArgs, Masters, OutputArgs, SureArgs};
+pub(crate) use client::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs};
 pub(crate) use duration::parse_duration;
 pub(crate) use fid_api::FidApiArgs;
 pub(crate) use gateway::S3Settings;
@@ -31,5 +31,5 @@ pub(crate) use roles::{
 };
 pub(crate) use secrets::TokenArgs;
 pub(crate) use values::{
-    VolumeDir, parse_bytes, parse_fid, parse_garbage, parse_interval, parse_replication, parse_ttl,
+    VolumeDir, parse_bytes, parse_fid, parse_interval, parse_ratio, parse_replication, parse_ttl,
 };

@@ -15,7 +15,7 @@ use super::{
     gateway::S3Args,
     raft::RaftArgs,
     values::{
-        VolumeDir, parse_bytes, parse_dir, parse_interval, parse_part, parse_public_url,
+        VolumeDir, parse_bytes, parse_dir, parse_interval, parse_positive_ratio, parse_public_url,
         parse_rate, parse_replication,
     },
 };
@@ -137,7 +137,7 @@ pub(crate) struct GatewayArgs {
     pub(crate) listen: ListenArgs,
 }
 
-/// What a master decides for the cluster.
+/// A master's settings for the cluster.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterArgs {
     /// Maximum volume size [default: 1% of the smallest disk, at most 30GB].
@@ -161,7 +161,7 @@ pub(crate) struct ClusterArgs {
     pub(crate) raft: RaftArgs,
 }
 
-/// How a volume server keeps volumes.
+/// A volume server's settings for its volumes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
     /// Address advertised to external clients.
@@ -218,7 +218,7 @@ pub(crate) struct StoreArgs {
         value_name = "RATIO",
         env = "DULSE_GARBAGE_THRESHOLD",
         default_value_t = 0.3,
-        value_parser = parse_part
+        value_parser = parse_positive_ratio
     )]
     pub(crate) garbage_threshold: f64,
     /// Data center of this server.

@@ -1,9 +1,7 @@
-//! `--cluster-secret-file`: the file, checked and made into what a process shows other servers; and the
-//! keys of what clients show.
+//! The flags that name the cluster secret and the JWT signing keys, and the reading of their files.
 //!
-//! A secret is named by its file only, never by itself: arguments and environments are seen by
-//! others. That a file is not its owner's alone is a warning, because what mounts secrets into
-//! containers often leaves them so.
+//! A secret is never a flag's value, because other users can read arguments and environments. Loose
+//! file permissions are only a warning, because containers often mount secrets that way.
 
 use std::{
     io,
@@ -22,9 +20,9 @@ use dulse_shared::{
 
 use crate::process::{Exit, one_line};
 
-/// More of a file than this is not part of the key: a secret is one line.
+/// Bytes beyond this are not part of the key: a secret is one line.
 const MAX_BYTES: usize = 4 << 10;
-/// What lets others than the owner read or write a file.
+/// The mode bits that let others than the owner read or write a file.
 const OTHERS: u32 = 0o066;
 
 /// Which cluster the process belongs to.
@@ -36,7 +34,7 @@ pub(crate) struct SecretArgs {
 }
 
 impl SecretArgs {
-    /// What the process shows on cluster ports, if it was given a secret.
+    /// The TLS identity for cluster ports, if there is a secret.
     pub(crate) fn identity(&self) -> Result<Option<ClusterIdentity>, Exit> {
         let Some(path) = &self.cluster_secret_file else { return Ok(None) };
         let secret = read(path).map_err(Exit::Usage)?;
@@ -44,7 +42,7 @@ impl SecretArgs {
         identity.map(Some).map_err(|error| Exit::Failed(one_line(&error)))
     }
 
-    /// The same for a server that listens on `bind`; the log hears what follows.
+    /// The same for a server that listens on `bind`; logs how its cluster port is protected.
     pub(crate) fn server_identity(&self, bind: &str) -> Result<Option<ClusterIdentity>, Exit> {
         let identity = self.identity()?;
         match &identity {
@@ -62,7 +60,7 @@ impl SecretArgs {
     }
 }
 
-/// What clients have to show.
+/// The signing keys of the fid API's tokens.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct TokenArgs {
     /// File containing the JWT signing key for fid API writes, the same on every server [default: no

@@ -1,4 +1,4 @@
-//! `--tls-…-file`: what the ports for clients need to speak TLS, and what clients need to trust them.
+//! `--tls-…-file`: the certificate of the client ports, and the CAs that verify it.
 
 use std::path::PathBuf;
 
@@ -7,7 +7,7 @@ use dulse_shared::net::public_tls::{Authorities, CertificateError, PublicTls};
 
 use crate::process::{Exit, one_line};
 
-/// Whom a client trusts.
+/// The CAs that a client trusts.
 #[derive(Clone, Debug, Default, Args)]
 pub(crate) struct AuthorityArgs {
     /// PEM file with the CA certificates that verify the servers' client ports [default: plain HTTP].
@@ -20,14 +20,14 @@ impl AuthorityArgs {
         self.tls_ca_file.as_deref().map(Authorities::read).transpose().map_err(|e| unusable(&e))
     }
 
-    /// The command by which curl trusts them too.
+    /// A curl command that trusts them too.
     pub(crate) fn curl(&self) -> String {
         let file = self.tls_ca_file.as_ref().map(|file| format!(" --cacert {}", file.display()));
         format!("curl{}", file.unwrap_or_default())
     }
 }
 
-/// How a server speaks TLS with clients.
+/// The TLS files of a server's client ports.
 #[derive(Debug, Default, Args)]
 pub(crate) struct TlsArgs {
     /// PEM file with the TLS certificate chain for client ports; set it on all servers or none [default:
@@ -42,7 +42,7 @@ pub(crate) struct TlsArgs {
 }
 
 impl TlsArgs {
-    /// For a server that others call by this name.
+    /// For a server that advertises this host name.
     pub(crate) fn read(&self, name: &str) -> Result<Option<PublicTls>, Exit> {
         match (&self.tls_cert_file, &self.tls_key_file, self.authority.authorities()?) {
             (None, None, None) => Ok(None),

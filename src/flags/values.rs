@@ -1,5 +1,4 @@
-//! Values of flags that are more than a word or a number: how they are written, and what is wrong
-//! with those that cannot be read.
+//! Parsers for the values of flags: directories, fids, sizes, intervals and ratios.
 
 use std::{num::NonZeroU64, path::PathBuf, time::Duration};
 
@@ -12,14 +11,14 @@ use dulse_shared::{
 
 use super::{parse_duration, paths::listed_dir};
 
-/// A data directory and its kind of disk.
+/// A data directory and its disk type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct VolumeDir {
     pub(crate) path: PathBuf,
     pub(crate) disk: DiskType,
 }
 
-/// A disk type is a short word; what else follows a colon belongs to the path.
+/// A disk type is a short word; anything else after a colon belongs to the path.
 pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
     let is_word = |text: &str| {
         !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-".contains(&b))
@@ -31,14 +30,14 @@ pub(crate) fn parse_dir(text: &str) -> Result<VolumeDir, String> {
     Ok(VolumeDir { path: listed_dir(path)?, disk })
 }
 
-/// A fid, as it is or at the end of a URL.
+/// A fid, alone or at the end of a URL.
 pub(crate) fn parse_fid(text: &str) -> Result<Fid, String> {
     let name = text.trim().rsplit('/').next().unwrap_or_default();
     let fid = name.split_once('.').map_or(name, |(fid, _extension)| fid);
     fid.parse().map_err(|error: ParseFidError| error.to_string())
 }
 
-/// What stands between the scheme of a URL and its path.
+/// `HOST:PORT`, without a scheme or path.
 pub(crate) fn parse_public_url(text: &str) -> Result<String, &'static str> {
     if text.contains('/') {
         Err("expected HOST:PORT without a scheme or path")
@@ -61,7 +60,7 @@ pub(crate) fn parse_ttl(text: &str) -> Result<Ttl, ParseTtlError> {
     })
 }
 
-/// Bytes a second, above 0.
+/// Bytes per second, above 0.
 pub(crate) fn parse_rate(text: &str) -> Result<NonZeroU64, String> {
     let size: ByteSize = text.parse().map_err(|error: ParseByteSizeError| error.to_string())?;
     let none = "must be greater than 0; use --scrub-interval=0 to disable scrubbing";
@@ -74,21 +73,21 @@ pub(crate) fn parse_bytes(text: &str) -> Result<NonZeroU64, String> {
     NonZeroU64::new(size.0).ok_or_else(|| "must be greater than 0".to_owned())
 }
 
-/// No more copies than are kept.
+/// A replication within the supported number of replicas.
 pub(crate) fn parse_replication(text: &str) -> Result<ReplicaPlacement, String> {
     let placement = text.parse::<ReplicaPlacement>().map_err(|error| error.to_string())?;
     check_copies(placement).map(|()| placement)
 }
 
-/// A part of a volume, above 0.
-pub(crate) fn parse_part(text: &str) -> Result<f64, String> {
+/// A ratio above 0.
+pub(crate) fn parse_positive_ratio(text: &str) -> Result<f64, String> {
     let above = |part: &f64| *part > 0.0;
-    let part = Some(parse_garbage(text)?).filter(above);
+    let part = Some(parse_ratio(text)?).filter(above);
     part.ok_or_else(|| "must be greater than 0, such as 0.3".to_owned())
 }
 
-/// A part of a volume, or nothing of it.
-pub(crate) fn parse_garbage(text: &str) -> Result<f64, String> {
+/// A ratio from 0 to 1, or a percentage.
+pub(crate) fn parse_ratio(text: &str) -> Result<f64, String> {
     let text = text.trim();
     let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
     let part =
@@ -111,7 +110,7 @@ mod tests {
 
     #[test]
     fn ratios_and_ttls_have_several_spellings() {
-        assert_eq!(parse_part("30%"), parse_part("0.3"));
+        assert_eq!(parse_positive_ratio("30%"), parse_positive_ratio("0.3"));
         assert_eq!(parse_ttl("1h30m"), "90m".parse());
         assert_eq!(parse_ttl("1M"), "30d".parse());
         assert!(parse_interval("500ms").is_err());

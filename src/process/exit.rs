@@ -1,18 +1,18 @@
-//! How the program ends other than well: the line it leaves on stderr and its exit code.
+//! How the program reports a failure: one line on stderr, and an exit code.
 
 use std::{error::Error, process::ExitCode};
 
 /// Why the program ends without success.
 #[derive(Debug)]
 pub(crate) enum Exit {
-    /// clap has its own words, for help and for flags it does not know.
+    /// Help or a parse error, which clap formats.
     Clap(clap::Error),
-    /// Flags, environment or configuration file cannot be used as they are.
+    /// The flags, environment or configuration file are invalid: exit code 2.
     Usage(String),
-    /// What was asked for did not work.
+    /// The command failed: exit code 1.
     Failed(String),
-    /// Some of it did not work, and was reported where it happened.
-    Told,
+    /// The same, but the errors have already been printed.
+    Reported,
     /// A signal with this number.
     Interrupted(i32),
 }
@@ -27,7 +27,7 @@ impl Exit {
             }
             Self::Clap(error) => {
                 let code = u8::try_from(error.exit_code()).unwrap_or(2);
-                // Nowhere to complain when the terminal is gone.
+                // There is nowhere to report that the terminal is gone.
                 drop(error.print());
                 ExitCode::from(code)
             }
@@ -39,7 +39,7 @@ impl Exit {
                 eprintln!("error: {reason}");
                 ExitCode::FAILURE
             }
-            Self::Told => ExitCode::FAILURE,
+            Self::Reported => ExitCode::FAILURE,
             Self::Interrupted(signal) => ExitCode::from(128 + signal as u8),
         }
     }

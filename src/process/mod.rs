@@ -6,6 +6,6 @@ mod signals;
 
 pub(crate) use exit::{Exit, one_line};
 pub(crate) use resources::{
-    background_runtime, connection_threads, keep_files_private, raise_open_files,
+    background_runtime, connection_threads, raise_open_files, restrict_file_permissions,
 };
 pub(crate) use signals::{Signals, listen_for};

@@ -1,4 +1,4 @@
-//! What the process takes from the machine: threads, and file descriptors.
+//! The threads of a server, its open file limit and its umask.
 
 use dulse_shared::net::connection_threads::ConnectionThreads;
 use rustix::{
@@ -9,10 +9,10 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::Exit;
 
-/// What runs in the background is little, but one piece of it must not hold up the others.
+/// There is little background work, but one task must not delay the others.
 const BACKGROUND_THREADS: usize = 2;
 
-/// A runtime for everything but connections: heartbeats, Raft, what goes on in the background.
+/// A runtime for everything but connections: heartbeats, Raft and background work.
 pub(crate) fn background_runtime() -> Result<Runtime, Exit> {
     Builder::new_multi_thread().worker_threads(BACKGROUND_THREADS).enable_all().build().map_err(
         |error| {
@@ -21,15 +21,15 @@ pub(crate) fn background_runtime() -> Result<Runtime, Exit> {
     )
 }
 
-/// A thread that serves connections for every core.
+/// One thread per core, to serve connections.
 pub(crate) fn connection_threads() -> Result<ConnectionThreads, Exit> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     ConnectionThreads::start(cores)
         .map_err(|error| Exit::Failed(format!("cannot start {cores} connection threads: {error}")))
 }
 
-/// What is stored is the server's, and read by nobody but its group.
-pub(crate) fn keep_files_private() {
+/// New files are writable only by their owner, and readable only by the owner and the group.
+pub(crate) fn restrict_file_permissions() {
     let mask = Mode::WGRP | Mode::RWXO;
     umask(umask(mask) | mask);
 }

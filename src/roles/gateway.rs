@@ -44,7 +44,7 @@ pub(super) async fn start_in_server(
     serve(settings, (cluster, true), at, metrics, tasks).await
 }
 
-/// Runs a gateway by itself until it is told to stop.
+/// Runs a standalone gateway until it is told to stop.
 pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
     let (at, settings) = (from_args(&args.listen)?, args.s3.read(&[])?);
     run(at.tls.clone(), async |tasks| {
@@ -103,7 +103,7 @@ async fn serve(
     Ok(address)
 }
 
-/// Precedes the first answer, so that a passing health check implies the master keys and the buckets. If the
+/// Precedes the first response, so that a passing health check implies the master keys and the buckets. If the
 /// catalog is unavailable, it goes on in the background, and requests get 503 meanwhile.
 async fn start(gateway: &Gateway, buckets: Vec<String>, tasks: &Tasks) -> Result<(), Exit> {
     gateway.set_starting(true);

@@ -1,8 +1,8 @@
 //! A server process from start to end: start, serve until a signal or a failure, stop accepting,
 //! drain, close.
 //!
-//! The first SIGTERM or SIGINT begins an orderly stop, the second ends the process at once. A
-//! task that the process cannot do without ends it as well, in the same order, with exit code 1.
+//! The first SIGTERM or SIGINT begins an orderly stop, the second ends the process at once. The
+//! failure of an essential task also causes an orderly stop, with exit code 1.
 
 use std::time::Duration;
 
@@ -10,16 +10,16 @@ use dulse_shared::net::{public_tls::PublicTls, tasks::Tasks};
 use tokio::signal::unix::{Signal, SignalKind};
 
 use crate::process::{
-    Exit, Signals, background_runtime, connection_threads, keep_files_private, listen_for,
-    raise_open_files,
+    Exit, Signals, background_runtime, connection_threads, listen_for, raise_open_files,
+    restrict_file_permissions,
 };
 
-/// Requests under way when the process stops have this long to finish.
+/// Requests in progress when the process stops have this long to finish.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// What was begun before a start failed ends within this time.
+/// The same after a failed start.
 const START_DRAIN_LIMIT: Duration = Duration::from_secs(2);
-/// What still blocks a thread after everything was closed is left behind.
-const LEFTOVER_LIMIT: Duration = Duration::from_millis(500);
+/// A thread that is still blocked this long after everything was closed is abandoned.
+const BLOCKED_THREAD_LIMIT: Duration = Duration::from_millis(500);
 
 /// The roles that a process has started.
 pub(super) trait Running {
@@ -30,12 +30,12 @@ pub(super) trait Running {
     async fn close(self);
 }
 
-/// Runs what `start` starts until the process is told to stop.
+/// Runs the roles that `start` returns until the process is told to stop.
 pub(super) fn run<R: Running>(
     tls: Option<PublicTls>,
     start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
-    keep_files_private();
+    restrict_file_permissions();
     raise_open_files();
     let runtime = background_runtime()?;
     let connections = connection_threads()?;
@@ -43,16 +43,16 @@ pub(super) fn run<R: Running>(
     let outcome = runtime.block_on(async {
         if let Some(tls) = tls {
             let hangups = listen_for(SignalKind::hangup())?;
-            tasks.spawn("certificate", follow_certificate(tls, hangups, tasks.clone()));
+            tasks.spawn("certificate", reload_certificate(tls, hangups, tasks.clone()));
         }
-        live(&tasks, start).await
+        run_until_stopped(&tasks, start).await
     });
     connections.end();
-    runtime.shutdown_timeout(LEFTOVER_LIMIT);
+    runtime.shutdown_timeout(BLOCKED_THREAD_LIMIT);
     outcome
 }
 
-async fn live<R: Running>(
+async fn run_until_stopped<R: Running>(
     tasks: &Tasks,
     start: impl AsyncFnOnce(&Tasks) -> Result<R, Exit>,
 ) -> Result<(), Exit> {
@@ -61,7 +61,7 @@ async fn live<R: Running>(
         started = start(tasks) => match started {
             Ok(running) => running,
             Err(exit) => {
-                // One role may serve already when the other one cannot.
+                // Another role may already be serving.
                 tasks.stop();
                 tasks.drain(START_DRAIN_LIMIT).await;
                 return Err(exit);
@@ -80,14 +80,14 @@ async fn live<R: Running>(
     }
     tasks.stop();
     tokio::select! {
-        () = wind_down(running, tasks) => outcome(tasks),
+        () = drain_and_close(running, tasks) => outcome(tasks),
         code = signals.next() => std::process::exit(128 + code),
     }
 }
 
-/// Reads the certificate for clients again at each SIGHUP.
-async fn follow_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
-    let follow = async {
+/// Reloads the TLS certificate of the client ports at each SIGHUP.
+async fn reload_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
+    let reload = async {
         while hangups.recv().await.is_some() {
             match tls.read_again() {
                 Ok(()) => tracing::info!("TLS certificate reloaded"),
@@ -98,12 +98,12 @@ async fn follow_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
         }
     };
     tokio::select! {
-        () = follow => {}
+        () = reload => {}
         () = tasks.stopped() => {}
     }
 }
 
-async fn wind_down(running: impl Running, tasks: &Tasks) {
+async fn drain_and_close(running: impl Running, tasks: &Tasks) {
     if !tasks.drain(DRAIN_LIMIT).await {
         tracing::warn!("aborting requests still in progress after {DRAIN_LIMIT:?}");
     }

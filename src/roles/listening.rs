@@ -1,5 +1,5 @@
-//! Where a server listens, what it tells others, and where its data lies: flags and their
-//! defaults made into values.
+//! Derives a server's bind address, advertised address, cluster port and default directory from
+//! its flags.
 
 use std::{
     net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
@@ -14,26 +14,26 @@ use dulse_shared::net::{
 use super::ready::reachable_host;
 use crate::{flags::ListenArgs, process::Exit};
 
-/// For a server by itself.
+/// For a server without `--peers`.
 pub(crate) fn from_args(args: &ListenArgs) -> Result<Listening, Exit> {
     let bind = args.bind.as_ref().or(args.ip.as_ref());
     let bind = bind.map_or("127.0.0.1", String::as_str);
     let advertise = args.advertise.as_ref().or(args.ip.as_ref());
-    at(bind, advertise.map_or(bind, String::as_str), args)
+    build(bind, advertise.map_or(bind, String::as_str), args)
 }
 
-/// For one of several masters: unless told otherwise it is the one of `peers` that has its port
-/// and whose host is this machine, so that the same command can be given on each machine.
-pub(crate) fn among(
+/// Without an explicit address, a master takes that of the peer that has its port and whose host is
+/// this machine. The same command then works on every machine.
+pub(crate) fn for_master(
     peers: &[ServerAddress],
     port: u16,
     args: &ListenArgs,
 ) -> Result<Listening, Exit> {
-    let is_told = args.ip.is_some() || args.bind.is_some() || args.advertise.is_some();
-    let candidates = peers.iter().filter(|peer| !is_told && peer.port == port);
+    let is_explicit = args.ip.is_some() || args.bind.is_some() || args.advertise.is_some();
+    let candidates = peers.iter().filter(|peer| !is_explicit && peer.port == port);
     let mut here = candidates.filter(|peer| is_this_machine(&peer.host));
     let listening = match (here.next(), here.next()) {
-        (Some(peer), None) => at(bare(&peer.host), &peer.host, args)?,
+        (Some(peer), None) => build(bare(&peer.host), &peer.host, args)?,
         _ => from_args(args)?,
     };
     match peers.iter().find(|peer| !resolves_to_loopback(&peer.host)) {
@@ -46,7 +46,7 @@ pub(crate) fn among(
     }
 }
 
-fn at(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Exit> {
+fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Exit> {
     if is_unspecified(advertise) {
         return Err(Exit::Usage(format!(
             "cannot advertise the wildcard address {advertise}: pass --advertise with the host \
@@ -58,7 +58,7 @@ fn at(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Exit>
     Ok(Listening { bind, advertise, identity, tokens, tls })
 }
 
-/// How a public port is called from this machine: with TLS by the name that its certificate is for.
+/// The URL of a public port, for use on this machine. With TLS it has the name in the certificate.
 pub(crate) fn url(at: &Listening, public: SocketAddr) -> String {
     match &at.tls {
         Some(_) => format!("https://{}:{}", at.advertise, public.port()),
@@ -76,13 +76,12 @@ fn is_unspecified(host: &str) -> bool {
     bare(host).parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 
-/// Whether all addresses of `host` are of this machine alone.
 fn resolves_to_loopback(host: &str) -> bool {
     let addresses = (bare(host), 0).to_socket_addrs();
     addresses.is_ok_and(|mut addresses| addresses.all(|address| address.ip().is_loopback()))
 }
 
-/// A host as it stands before `:port`.
+/// Encloses an IPv6 address in brackets, so that `:port` can follow.
 fn bracketed(host: &str) -> String {
     match host.parse::<Ipv6Addr>() {
         Ok(ip) => format!("[{ip}]"),
@@ -90,9 +89,9 @@ fn bracketed(host: &str) -> String {
     }
 }
 
-/// The cluster port: the one asked for, else the one that goes with the public `port` of `role`.
-pub(crate) fn cluster_port(asked_for: Option<u16>, port: u16, role: &str) -> Result<u16, Exit> {
-    asked_for.or_else(|| default_cluster_port(port)).ok_or_else(|| {
+/// The given cluster port, or else the default for the public `port`. `role` names the flags in the error.
+pub(crate) fn cluster_port(given: Option<u16>, port: u16, role: &str) -> Result<u16, Exit> {
+    given.or_else(|| default_cluster_port(port)).ok_or_else(|| {
         Exit::Usage(format!(
             "--{role}-port {port}: the cluster port is the port plus 10000 and would be above \
                  65535: pass --{role}-cluster-port"
@@ -100,7 +99,7 @@ pub(crate) fn cluster_port(asked_for: Option<u16>, port: u16, role: &str) -> Res
     })
 }
 
-/// The data directory when none is given: lasting, and the user's own.
+/// The data directory when none is given: persistent, and specific to the user.
 pub(crate) fn default_dir() -> Result<PathBuf, Exit> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty());
     // The XDG specification has relative paths ignored.
@@ -147,18 +146,18 @@ mod tests {
     fn a_master_finds_itself_among_its_peers_unless_it_is_told() {
         let peers: Vec<ServerAddress> =
             ["127.0.0.1:9334", "[::1]:9333", "127.0.0.2:9335"].map(|a| a.parse().unwrap()).into();
-        let among = |port, ip: Option<&str>| {
+        let for_master = |port, ip: Option<&str>| {
             let args = ListenArgs { ip: ip.map(str::to_owned), ..ListenArgs::default() };
-            super::among(&peers, port, &args).unwrap().advertise
+            super::for_master(&peers, port, &args).unwrap().advertise
         };
-        assert_eq!(among(9334, None), "127.0.0.1");
-        assert_eq!(among(9335, None), "127.0.0.2");
-        assert_eq!(among(9334, Some("127.0.0.3")), "127.0.0.3");
-        assert_eq!(among(1, None), "127.0.0.1", "as if there were no peers");
+        assert_eq!(for_master(9334, None), "127.0.0.1");
+        assert_eq!(for_master(9335, None), "127.0.0.2");
+        assert_eq!(for_master(9334, Some("127.0.0.3")), "127.0.0.3");
+        assert_eq!(for_master(1, None), "127.0.0.1", "as if there were no peers");
         let twice: Vec<ServerAddress> =
             ["127.0.0.3:9333", "127.0.0.2:9333"].map(|a| a.parse().unwrap()).into();
         assert_eq!(
-            super::among(&twice, 9333, &ListenArgs::default()).unwrap().advertise,
+            super::for_master(&twice, 9333, &ListenArgs::default()).unwrap().advertise,
             "127.0.0.1"
         );
     }
@@ -166,7 +165,8 @@ mod tests {
     #[test]
     fn masters_of_several_machines_need_a_secret() {
         let peers: Vec<ServerAddress> = vec!["192.0.2.1:9333".parse().unwrap()];
-        let Err(Exit::Usage(error)) = super::among(&peers, 9333, &ListenArgs::default()) else {
+        let Err(Exit::Usage(error)) = super::for_master(&peers, 9333, &ListenArgs::default())
+        else {
             panic!("accepted");
         };
         assert!(error.contains("192.0.2.1:9333") && error.contains("--cluster-secret-file"));

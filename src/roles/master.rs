@@ -1,4 +1,4 @@
-//! `dulse master`: a master from its flags to its ready line.
+//! `dulse master`: configures and starts a master.
 
 use std::{num::NonZeroU64, path::PathBuf};
 
@@ -31,7 +31,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
         port: args.port,
         cluster_port: cluster_port(args.cluster_port, args.port, "master")?,
     };
-    let listening = listening::among(&args.cluster.peers, args.port, &args.listen)?;
+    let listening = listening::for_master(&args.cluster.peers, args.port, &args.listen)?;
     mounts::await_disks(std::slice::from_ref(&dir));
     let config = master_config(dir, ports, &listening, &args.cluster);
     let options = master_options(&args.cluster, args.fid_api);
@@ -53,8 +53,8 @@ async fn start(
     let mut ready = ReadyText::default();
     ready.listener("master", &url, master.cluster_address());
     ready.state(&dir);
-    ready.copies(replication);
-    ready.attempt(&format!("curl {url}/cluster/status"));
+    ready.replicas(replication);
+    ready.suggest(&format!("curl {url}/cluster/status"));
     ready.print();
     Ok(master)
 }
@@ -102,7 +102,7 @@ pub(super) fn master_options(args: &ClusterArgs, fid_api: FidApiArgs) -> MasterO
     options
 }
 
-/// Several machines mean several copies, unless somebody says otherwise.
+/// With `--peers`, the default is two replicas.
 fn replication(args: &ClusterArgs) -> ReplicaPlacement {
     let others = u8::from(!args.peers.is_empty());
     args.default_replication.unwrap_or_else(|| ReplicaPlacement::from_byte(others))

@@ -1,4 +1,4 @@
-//! The roles a process can have, each from its flags to its ready line.
+//! The servers that a process can run: how each is configured, started and stopped.
 
 mod gateway;
 mod lifetime;

@@ -1,5 +1,5 @@
-//! What a server prints on stdout when it can be used: where it listens, where the data is, how
-//! much room there is, and a command that works. The last line is `ready`, for programs that wait.
+//! What a server prints on stdout when it is ready: its addresses, data directories and free
+//! space, and a command to try. The last line is `ready`, for programs that wait.
 
 use std::{fmt::Write, net::SocketAddr, path::Path};
 
@@ -17,7 +17,7 @@ impl ReadyText {
         self.line(role, &format!("{url}   cluster port {cluster}"));
     }
 
-    /// Where S3 is answered.
+    /// The S3 endpoint.
     pub(crate) fn s3(&mut self, url: &str) {
         self.line("S3", &format!("{url}   keys: dulse s3 keys"));
     }
@@ -27,26 +27,26 @@ impl ReadyText {
         self.line("state", &dir.display().to_string());
     }
 
-    /// How many copies are kept of what is stored.
-    pub(crate) fn copies(&mut self, replication: ReplicaPlacement) {
+    /// The default number of replicas, if there are several.
+    pub(crate) fn replicas(&mut self, replication: ReplicaPlacement) {
         if replication.copies() > 1 {
-            let copies = replication.copies();
+            let count = replication.copies();
             self.line(
                 "replicas",
-                &format!("{copies} of each file, on separate volume servers ({replication})"),
+                &format!("{count} of each file, on separate volume servers ({replication})"),
             );
         }
     }
 
-    /// Data directories and their room.
-    pub(crate) fn room(&mut self, dirs: &[DirReport]) {
+    /// Data directories and their free space.
+    pub(crate) fn data_dirs(&mut self, dirs: &[DirReport]) {
         for dir in dirs {
-            self.line("data", &format!("{}   {}", dir.dir, room_of(dir)));
+            self.line("data", &format!("{}   {}", dir.dir, describe_space(dir)));
         }
     }
 
     /// A command to try.
-    pub(crate) fn attempt(&mut self, command: &str) {
+    pub(crate) fn suggest(&mut self, command: &str) {
         self.line("try", command);
     }
 
@@ -60,20 +60,20 @@ impl ReadyText {
         use std::io::Write as _;
         self.text.push_str("ready\n");
         let mut stdout = std::io::stdout().lock();
-        // A server whose reader went away still serves.
+        // A closed stdout must not stop the server.
         let _ = stdout.write_all(self.text.as_bytes());
         let _ = stdout.flush();
     }
 }
 
-/// What a directory holds and may hold, or why it is not used.
-fn room_of(dir: &DirReport) -> String {
-    if let Some(trouble) = &dir.trouble {
-        return format!("cannot be used: {trouble}");
+/// A directory's free space and volume count, or why it cannot be used.
+fn describe_space(dir: &DirReport) -> String {
+    if let Some(failure) = &dir.trouble {
+        return format!("cannot be used: {failure}");
     }
-    let (free, kept) = (ByteSize(dir.free_bytes), ByteSize(dir.min_free_bytes));
+    let (free, reserved) = (ByteSize(dir.free_bytes), ByteSize(dir.min_free_bytes));
     let low = if dir.is_low { ", below the minimum for new data" } else { "" };
-    format!("{free} free, {kept} reserved{low}, {} volumes", dir.volumes)
+    format!("{free} free, {reserved} reserved{low}, {} volumes", dir.volumes)
 }
 
 /// The host of a URL that works on this machine.

@@ -1,4 +1,4 @@
-//! `dulse volume`: a volume server from its flags to its ready line.
+//! `dulse volume`: configures and starts a volume server.
 
 use std::time::Duration;
 
@@ -25,34 +25,34 @@ use crate::{
     process::{Exit, one_line},
 };
 
-/// The most a needle holds: 256 MB.
+/// The size limit of a needle: 256 MB.
 pub(super) const MAX_NEEDLE_BYTES: u64 = 256 << 20;
-/// A server that was just started has caches to fill and clients that waited for it.
+/// Background work waits this long after a start, while caches fill and clients catch up.
 const QUIET_AFTER_START: Duration = Duration::from_secs(600);
 
 /// Runs a volume server until it is told to stop.
 pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let cluster_port = cluster_port(args.cluster_port, args.port, "volume")?;
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
-    let place = VolumePlace { dirs, port: args.port, cluster_port, masters: args.master };
+    let setup = VolumeSetup { dirs, port: args.port, cluster_port, masters: args.master };
     let listening = listening::from_args(&args.listen)?;
     // Only a restore uses it, but an invalid one is refused in any case.
     args.catalog.database()?;
-    mounts::await_disks(&place.dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
-    let config = volume_config(place, &listening, args.store);
+    mounts::await_disks(&setup.dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
+    let config = volume_config(setup, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, args.fid_api, (&args.listen, &args.catalog), &listening, tasks).await
     })
 }
 
-fn dirs(asked_for: Vec<VolumeDir>) -> Result<Vec<VolumeDir>, Exit> {
-    if !asked_for.is_empty() {
-        return Ok(asked_for);
+fn dirs(given: Vec<VolumeDir>) -> Result<Vec<VolumeDir>, Exit> {
+    if !given.is_empty() {
+        return Ok(given);
     }
     Ok(vec![VolumeDir { path: default_dir()?, disk: DiskType::default() }])
 }
 
-/// The directories, each with its own of the limits that were given.
+/// Pairs each directory with its limits.
 pub(super) fn with_limits(dirs: Vec<VolumeDir>, args: &StoreArgs) -> Result<Vec<DirConfig>, Exit> {
     let limits = DirLimits::spread(&args.max_volumes, &args.min_free_space, dirs.len());
     let limits = limits.map_err(Exit::Usage)?;
@@ -75,8 +75,8 @@ async fn start(
     let url = listening::url(listening, volume.public_address());
     let mut ready = ReadyText::default();
     ready.listener("volume server", &url, volume.cluster_address());
-    ready.room(&volume.room());
-    ready.attempt(&format!("curl {url}/status"));
+    ready.data_dirs(&volume.room());
+    ready.suggest(&format!("curl {url}/status"));
     ready.print();
     Ok(volume)
 }
@@ -87,8 +87,8 @@ impl Running for VolumeServer {
     }
 }
 
-/// What differs between a volume server of its own and one beside its master.
-pub(super) struct VolumePlace {
+/// The settings that differ between `dulse volume` and the volume servers of `dulse server`.
+pub(super) struct VolumeSetup {
     pub(super) dirs: Vec<DirConfig>,
     pub(super) port: u16,
     pub(super) cluster_port: u16,
@@ -96,17 +96,17 @@ pub(super) struct VolumePlace {
 }
 
 pub(super) fn volume_config(
-    place: VolumePlace,
+    setup: VolumeSetup,
     listening: &Listening,
     args: StoreArgs,
 ) -> VolumeServerConfig {
     VolumeServerConfig {
-        dirs: place.dirs,
+        dirs: setup.dirs,
         listening: listening.clone(),
-        port: place.port,
-        cluster_port: place.cluster_port,
+        port: setup.port,
+        cluster_port: setup.cluster_port,
         public_url: args.public_url,
-        masters: place.masters,
+        masters: setup.masters,
         data_center: args.data_center,
         rack: args.rack,
         large_volumes: args.large_volumes,

@@ -18,7 +18,7 @@ use crate::{
     admin::{failed, refuse_unfinished_restore},
     commands::offline,
     flags::S3AdminArgs,
-    process::{Exit, keep_files_private},
+    process::{Exit, restrict_file_permissions},
 };
 
 /// Back up the running cluster into a directory: its volumes, S3 catalog and access keys.
@@ -42,7 +42,7 @@ pub(crate) struct BackupArgs {
 
 impl BackupArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
-        keep_files_private();
+        restrict_file_permissions();
         let (client, catalog) = (self.admin.cluster.connect()?, self.admin.catalog()?);
         let mut writer = BackupWriter::open(&client, &self.dir).await.map_err(failed)?;
         if inventory(&client).await.map_err(failed)?.is_none() {

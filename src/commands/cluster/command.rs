@@ -16,9 +16,9 @@ use super::{
 use crate::{
     commands::{
         backup::{BackupArgs, RestoreArgs, VerifyArgs},
-        runtime::exit_of,
+        runtime::to_exit,
     },
-    flags::{AdminArgs, Masters, OutputArgs, SureArgs, parse_interval},
+    flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
     process::Exit,
 };
 
@@ -38,7 +38,7 @@ pub(crate) enum ClusterCommand {
         #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_interval)]
         timeout: Duration,
         #[command(flatten)]
-        master: Masters,
+        master: ClientArgs,
     },
     /// Show cluster events: servers joining and leaving, elections and volume changes.
     #[command(
@@ -51,7 +51,7 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        master: Masters,
+        master: ClientArgs,
     },
     #[command(subcommand)]
     Masters(MastersCommand),
@@ -111,7 +111,7 @@ pub(crate) enum ClusterCommand {
         #[arg(value_name = "HOST:PORT")]
         server: String,
         #[command(flatten)]
-        sure: SureArgs,
+        confirm: ConfirmArgs,
     },
     Backup(BackupArgs),
     VerifyBackup(VerifyArgs),
@@ -157,7 +157,7 @@ pub(crate) enum ClusterCommand {
     /// It raises the cluster's feature level, and is refused while a master or volume server is older or
     /// unreachable. It cannot be undone: older versions are refused afterwards.
     #[command(before_help = "Example:\n  dulse cluster finalize-upgrade --master a:9333")]
-    FinalizeUpgrade(ReachArgs),
+    FinalizeUpgrade(AdminOutputArgs),
     NewSecret(NewSecretArgs),
     /// Deprecated: use `dulse status`.
     #[command(before_help = "Example:\n  dulse cluster status --json")]
@@ -165,13 +165,13 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         output: OutputArgs,
         #[command(flatten)]
-        master: Masters,
+        master: ClientArgs,
     },
 }
 
 impl ClusterCommand {
     pub(crate) async fn run(self) -> Result<(), Exit> {
-        exit_of(match self {
+        to_exit(match self {
             Self::Wait { healthy, servers, timeout, master } => {
                 let wanted = command::Wanted { healthy, servers, timeout };
                 command::cluster_wait(&master.connect(None)?, wanted).await
@@ -192,9 +192,9 @@ impl ClusterCommand {
                 let change = ChangeCopies::Drain { server, stays: cancel };
                 command::change_copies(&admin.connect()?, &change).await
             }
-            Self::Forget { server, sure } => {
-                let change = ChangeCopies::Forget { server, is_sure: sure.yes };
-                command::change_copies(&sure.admin.connect()?, &change).await
+            Self::Forget { server, confirm } => {
+                let change = ChangeCopies::Forget { server, is_sure: confirm.yes };
+                command::change_copies(&confirm.admin.connect()?, &change).await
             }
             Self::Backup(args) => Ok(args.run().await?),
             Self::VerifyBackup(args) => Ok(args.run().await?),
@@ -208,8 +208,8 @@ impl ClusterCommand {
                 let request = StartRecovery { from, dry_run };
                 command::recover(&admin.connect()?, &request, output.json).await
             }
-            Self::FinalizeUpgrade(reach) => {
-                command::finalize_upgrade(&reach.admin.connect()?, reach.output.json).await
+            Self::FinalizeUpgrade(flags) => {
+                command::finalize_upgrade(&flags.admin.connect()?, flags.output.json).await
             }
             Self::NewSecret(args) => return args.run(),
             #[expect(deprecated, reason = "the command is deprecated too")]
@@ -228,7 +228,7 @@ impl ClusterCommand {
     dulse cluster masters transfer")]
 pub(crate) enum MastersCommand {
     /// List the masters with their roles and replication lag.
-    List(ReachArgs),
+    List(AdminOutputArgs),
     /// Add a master. It must be running, with --peers listing itself and the current masters.
     Add(OneMasterArgs),
     /// Remove a master; stop it afterwards.
@@ -239,25 +239,25 @@ pub(crate) enum MastersCommand {
         #[arg(long, value_name = "HOST[:PORT[.CLUSTERPORT]]", value_parser = master_address)]
         to: Option<ServerAddress>,
         #[command(flatten)]
-        reach: ReachArgs,
+        flags: AdminOutputArgs,
     },
 }
 
 impl MastersCommand {
     async fn run(self) -> Result<(), Exit> {
-        let (change, reach) = match self {
-            Self::List(reach) => (None, reach),
-            Self::Add(one) => (Some(ChangeMasters::Add(one.address)), one.reach),
-            Self::Remove(one) => (Some(ChangeMasters::Remove(one.address)), one.reach),
-            Self::Transfer { to, reach } => (Some(ChangeMasters::Transfer(to)), reach),
+        let (change, flags) = match self {
+            Self::List(flags) => (None, flags),
+            Self::Add(one) => (Some(ChangeMasters::Add(one.address)), one.flags),
+            Self::Remove(one) => (Some(ChangeMasters::Remove(one.address)), one.flags),
+            Self::Transfer { to, flags } => (Some(ChangeMasters::Transfer(to)), flags),
         };
-        exit_of(command::masters(&reach.admin.connect()?, change.as_ref(), reach.output.json).await)
+        to_exit(command::masters(&flags.admin.connect()?, change.as_ref(), flags.output.json).await)
     }
 }
 
-/// How the masters are reached.
+/// How the masters are reached, and how the result is printed.
 #[derive(Debug, Args)]
-pub(crate) struct ReachArgs {
+pub(crate) struct AdminOutputArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -271,5 +271,5 @@ pub(crate) struct OneMasterArgs {
     #[arg(value_name = "HOST[:PORT[.CLUSTERPORT]]", value_parser = master_address)]
     address: ServerAddress,
     #[command(flatten)]
-    reach: ReachArgs,
+    flags: AdminOutputArgs,
 }

@@ -15,7 +15,7 @@ use dulse_shared::{
 
 use crate::process::{Exit, one_line};
 
-/// For its owner alone.
+/// Readable and writable only by the owner.
 const MODE: u32 = 0o600;
 
 /// Generate the cluster secret, with which servers authenticate each other.
@@ -43,7 +43,7 @@ impl NewSecretArgs {
              copy it to every server of the cluster over a secure channel,\n\
              and start each one with --cluster-secret-file {path}\n"
         );
-        // The file is there, whoever reads this.
+        // The file was written, so a closed stdout is no failure.
         let _ = io::stdout().write_all(text.as_bytes());
         Ok(())
     }
@@ -59,12 +59,12 @@ impl NewSecretArgs {
     }
 }
 
-/// Makes a file; one that cannot be written whole is removed.
+/// Creates a file, and removes it if it cannot be written completely.
 fn write_new(path: &Path, text: &[u8]) -> io::Result<()> {
     let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(path)?;
     let written = write_durably(file, path, text);
     if written.is_err() {
-        // The error says more than that this fails too.
+        // The first error is the one to report.
         let _ = std::fs::remove_file(path);
     }
     written

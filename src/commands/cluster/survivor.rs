@@ -26,8 +26,8 @@ pub(crate) enum Consent {
 }
 
 impl Consent {
-    pub(crate) fn of(is_dry_run: bool, is_sure: bool) -> Self {
-        match (is_dry_run, is_sure) {
+    pub(crate) fn of(is_dry_run: bool, is_confirmed: bool) -> Self {
+        match (is_dry_run, is_confirmed) {
             (true, _) => Self::DryRun,
             (false, false) => Self::Implicit,
             (false, true) => Self::Explicit,

@@ -99,12 +99,12 @@ impl CheckArgs {
         } else {
             reports.iter().for_each(print);
         }
-        if are_sound(&reports) { Ok(()) } else { Err(Exit::Told) }
+        if are_sound(&reports) { Ok(()) } else { Err(Exit::Reported) }
     }
 }
 
-/// Reads the volumes in a directory; an error says what cannot be read. An index that is wrong can be made
-/// anew.
+/// Verifies the volumes in a directory, and returns the first corruption. A wrong index does not count,
+/// because it can be rebuilt.
 pub(crate) fn verify(dir: &Path) -> Result<(), String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let report = check_dir(&disk, dir, &mut |_| {}).map_err(|error| one_line(&error))?;

@@ -95,7 +95,7 @@ impl ExportArgs {
             self.to.display(),
             report.expired,
         );
-        if report.problems.is_empty() { Ok(()) } else { Err(Exit::Told) }
+        if report.problems.is_empty() { Ok(()) } else { Err(Exit::Reported) }
     }
 }
 

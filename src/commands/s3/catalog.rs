@@ -6,7 +6,7 @@ use clap::{Subcommand, ValueEnum};
 use dulse_client::S3Catalog;
 use dulse_postgres::{Backend, CatalogStatus, DatabaseContent, Migration, Progress};
 
-use super::output::say;
+use super::output::print_line;
 use crate::{
     admin::request_failed,
     flags::{OutputArgs, S3AdminArgs},
@@ -94,7 +94,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
         CatalogCommand::Status { output, admin } => {
             let status = connect(&admin)?.status().await.map_err(request_failed)?;
             match output.json {
-                true => say(&serde_json::json!(status).to_string()),
+                true => print_line(&serde_json::json!(status).to_string()),
                 false => print_status(&status),
             }
         }
@@ -103,8 +103,8 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
         }
         CatalogCommand::Migrate { to: None, admin, .. } => {
             match connect(&admin)?.abort().await.map_err(request_failed)? {
-                true => say("the migration was aborted, and writes resume"),
-                false => say("no migration is unfinished"),
+                true => print_line("the migration was aborted, and writes resume"),
+                false => print_line("no migration is unfinished"),
             }
         }
         CatalogCommand::Prune { yes, admin } => {
@@ -114,7 +114,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
                 return Err(unconfirmed(&format!("delete the stale copy in {retired}")));
             }
             let rows = migration.prune(&print_progress).await.map_err(request_failed)?;
-            say(&format!("deleted {rows} rows from {retired}"));
+            print_line(&format!("deleted {rows} rows from {retired}"));
         }
         CatalogCommand::Replace { with, yes, admin } => {
             let with = Backend::from(with);
@@ -124,7 +124,7 @@ pub(super) async fn run(command: CatalogCommand) -> Result<(), Exit> {
                 )));
             }
             connect(&admin)?.replace(with).await.map_err(request_failed)?;
-            say(&format!("{with} is current, and marked as outdated"));
+            print_line(&format!("{with} is current, and marked as outdated"));
             eprintln!("{}, then run `dulse s3 rebuild --replace`", restart_advice(with));
         }
     }
@@ -138,7 +138,10 @@ fn connect(admin: &S3AdminArgs) -> Result<Migration, Exit> {
 async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
     match migration.migrate(to, &print_progress).await {
         Ok(Some(migrated)) => {
-            say(&format!("migrated {} rows to {to}, digest {}", migrated.rows, migrated.digest));
+            print_line(&format!(
+                "migrated {} rows to {to}, digest {}",
+                migrated.rows, migrated.digest
+            ));
             eprintln!(
                 "{}; later, `dulse s3 catalog prune` deletes the stale copy",
                 restart_advice(to)
@@ -146,7 +149,7 @@ async fn migrate(migration: &Migration, to: Backend) -> Result<(), Exit> {
             Ok(())
         }
         Ok(None) => {
-            say(&format!("nothing to migrate: the cluster uses {to}"));
+            print_line(&format!("nothing to migrate: the cluster uses {to}"));
             Ok(())
         }
         Err(problem) if problem.code.status() < 500 => Err(request_failed(problem)),
@@ -175,9 +178,9 @@ fn print_progress(progress: Progress) {
 }
 
 fn print_status(status: &CatalogStatus) {
-    say(&format!("the cluster uses {}", status.current));
+    print_line(&format!("the cluster uses {}", status.current));
     if let Some(target) = status.migrating_to {
-        say(&format!("a migration to {target} is unfinished, so writes are paused"));
+        print_line(&format!("a migration to {target} is unfinished, so writes are paused"));
     }
     let content = match status.database {
         None => return,
@@ -196,5 +199,5 @@ fn print_status(status: &CatalogStatus) {
         Some(DatabaseContent::StaleCopy) => "a catalog that is no longer current",
         Some(DatabaseContent::Empty) => "no catalog",
     };
-    say(&format!("the database of --catalog-url has {content}"));
+    print_line(&format!("the database of --catalog-url has {content}"));
 }

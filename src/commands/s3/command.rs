@@ -1,4 +1,4 @@
-//! What `dulse s3` does beside running a gateway.
+//! The arguments of `dulse s3`, its list of subcommands, and `dulse s3 env`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use super::{
     keys::{self, KeyCommand},
     maintenance::{DataArgs, RebuildArgs},
     master_keys::{AddMasterKeyArgs, MasterKeysArgs},
-    output::say,
+    output::print_line,
     usage::{self, UsageCommand},
     users::{self, UserCommand},
 };
@@ -22,8 +22,8 @@ use crate::{
     process::Exit,
 };
 
-/// A gateway that runs takes a connection within this time.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+/// A running gateway accepts a connection within this time.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// A new cluster is healthy a moment before its gateway has registered and stored the first key.
 const FIRST_START_LIMIT: Duration = Duration::from_secs(10);
 const POLL_PAUSE: Duration = Duration::from_millis(200);
@@ -46,7 +46,7 @@ pub(crate) struct S3GatewayArgs {
     pub(crate) gateway: GatewayArgs,
 }
 
-/// Look after what S3 has.
+/// Administer S3.
 #[derive(Debug, Subcommand)]
 pub(crate) enum S3Command {
     /// Print the endpoint and credentials as shell exports.
@@ -164,7 +164,7 @@ async fn print_env(
         None => find_endpoint(&*catalog, &admin.cluster).await?,
     };
     let Keys { access_key, secret_key } = find_full_access_key(catalog, key_file).await?;
-    say(&format!(
+    print_line(&format!(
         "export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} \
          AWS_ENDPOINT_URL={endpoint} AWS_REGION=us-east-1"
     ));
@@ -191,7 +191,7 @@ pub(crate) async fn find_endpoint(
     let gateway = gc_lease_holder(catalog).await.map_err(request_failed)?;
     let none = || Exit::Failed("no S3 gateway is running: start one".to_owned());
     let gateway = gateway.ok_or_else(none)?;
-    check_that_it_answers(&gateway).await?;
+    check_reachable(&gateway).await?;
     Ok(admin.http()?.url(&gateway, ""))
 }
 
@@ -230,8 +230,8 @@ fn parse_endpoint(text: &str) -> Result<String, String> {
     }
 }
 
-async fn check_that_it_answers(gateway: &str) -> Result<(), Exit> {
-    let connected = tokio::time::timeout(ANSWERS_WITHIN, TcpStream::connect(gateway)).await;
+async fn check_reachable(gateway: &str) -> Result<(), Exit> {
+    let connected = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(gateway)).await;
     if matches!(connected, Ok(Ok(_))) {
         return Ok(());
     }

@@ -7,7 +7,7 @@ use dulse_s3::{AccessAdmin, KeyInfo, Permission, delete_access_key};
 use serde_json::json;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::output::say;
+use super::output::print_line;
 use crate::{
     admin::request_failed,
     flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_duration, parse_interval},
@@ -33,7 +33,7 @@ pub(crate) enum KeyCommand {
         dulse s3 add-key --user backup --expires-in 90d")]
     AddKey {
         #[command(flatten)]
-        rights: RightsArgs,
+        rights: PermissionArgs,
         /// An existing user, whose permissions the key has.
         #[arg(long, value_name = "NAME", conflicts_with_all = ["bucket", "right"])]
         user: Option<String>,
@@ -77,18 +77,18 @@ pub(crate) enum KeyCommand {
 
 /// Built-in permissions.
 #[derive(Debug, Args)]
-pub(crate) struct RightsArgs {
+pub(crate) struct PermissionArgs {
     /// An existing or future bucket; * means all.
     #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = parse_bucket)]
     bucket: Vec<String>,
     /// Permission on those buckets.
     #[arg(long, visible_alias = "permission", default_value = "read", requires = "bucket")]
-    right: RightArg,
+    right: PermissionLevel,
 }
 
 /// What a key may do in a bucket.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum RightArg {
+enum PermissionLevel {
     /// Read and list objects.
     Read,
     /// Also upload and delete objects.
@@ -97,12 +97,12 @@ enum RightArg {
     All,
 }
 
-impl RightsArgs {
+impl PermissionArgs {
     pub(super) fn read(self) -> Vec<(String, Permission)> {
         let right = match self.right {
-            RightArg::Read => Permission::Read,
-            RightArg::Write => Permission::Write,
-            RightArg::All => Permission::All,
+            PermissionLevel::Read => Permission::Read,
+            PermissionLevel::Write => Permission::Write,
+            PermissionLevel::All => Permission::All,
         };
         self.bucket.into_iter().map(|bucket| (bucket, right)).collect()
     }
@@ -161,7 +161,7 @@ pub(super) async fn run(command: KeyCommand) -> Result<(), Exit> {
     Ok(())
 }
 
-pub(super) fn describe_rights(rights: &[(String, Permission)]) -> String {
+pub(super) fn describe_permissions(rights: &[(String, Permission)]) -> String {
     let rights: Vec<String> =
         rights.iter().map(|(bucket, right)| format!("{bucket}:{right}").to_lowercase()).collect();
     if rights.is_empty() { "its own buckets".to_owned() } else { rights.join(" ") }
@@ -178,13 +178,13 @@ fn print_key(key: &KeyInfo, is_json: bool) {
             "access_key": access_key, "secret_key": secret_key, "rights": rights,
             "user": user, "expires": expires, "is_active": is_active,
         });
-        return say(&key.to_string());
+        return print_line(&key.to_string());
     }
     let secret_key = secret_key.as_deref().unwrap_or("(encrypted)");
     let mut columns = vec![access_key.clone(), secret_key.to_owned()];
-    columns.extend(rights.as_deref().map(describe_rights));
+    columns.extend(rights.as_deref().map(describe_permissions));
     columns.extend(user.as_ref().map(|user| format!("user {user}")));
     columns.extend(expires.map(|time| format!("expires {time}")));
     columns.extend((!is_active).then(|| "(not active)".to_owned()));
-    say(&columns.join("  "));
+    print_line(&columns.join("  "));
 }

@@ -8,7 +8,7 @@ use dulse_client::backup::inventory;
 use dulse_s3::{KeyFile, OnConflict, OrphanAction, RebuildReport, check_bucket_name, check_rows};
 use dulse_shared::{id::VolumeId, size::ByteSize, wire::Commit};
 
-use super::output::say;
+use super::output::print_line;
 use crate::{
     admin::{S3Data, Scanned, failed, request_failed, with_progress},
     flags::{S3AdminArgs, TokenArgs},
@@ -74,7 +74,7 @@ impl Maintenance {
         let mut faults = 0;
         let report = |finding: String| {
             faults += 1;
-            say(&finding);
+            print_line(&finding);
         };
         let rows = self
             .over_rows("checked", check_rows(&self.data.gateway, report))
@@ -92,11 +92,11 @@ impl Maintenance {
 
     pub(super) async fn check(&self, accepts_loss: bool) -> Result<(), Exit> {
         let (rows, mut faults) = self.check_rows(accepts_loss).await?;
-        let print = |needle| say(&format!("unreferenced: {needle}"));
+        let print = |needle| print_line(&format!("unreferenced: {needle}"));
         let Scanned { needles, orphans } = self.data.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
-        say(&format!(
+        print_line(&format!(
             "checked {rows} objects, versions and parts, and {needles} needles: {faults} errors"
         ));
         if orphans + quarantined > 0 {
@@ -106,12 +106,12 @@ impl Maintenance {
                  if none is, {first}`dulse s3 purge` frees the space"
             );
         }
-        if faults == 0 { Ok(()) } else { Err(Exit::Told) }
+        if faults == 0 { Ok(()) } else { Err(Exit::Reported) }
     }
 
     pub(super) async fn rebuild(&self, options: RebuildArgs) -> Result<(), Exit> {
         if let Some(salvage) = self.data.catalog.salvage().await.map_err(failed)? {
-            say(&salvage.to_string());
+            print_line(&salvage.to_string());
         }
         let on_conflict = if options.replace { OnConflict::Replace } else { OnConflict::Keep };
         let mut run = self.data.admin.begin_rebuild(on_conflict).await.map_err(request_failed)?;
@@ -126,12 +126,12 @@ impl Maintenance {
             .await
             .map_err(request_failed)?;
         if !run.undelete.is_empty() {
-            say(&format!(
+            print_line(&format!(
                 "{} uploads that counted as deleted or overwritten match --undelete",
                 report.undeleted
             ));
             if report.undeleted + report.adopted == 0 && report.conflicts.is_empty() {
-                say(
+                print_line(
                     "--undelete restores only what is in quarantine, which `dulse s3 purge` lists; \
                      an ordinary deletion puts nothing there",
                 );
@@ -142,7 +142,7 @@ impl Maintenance {
         let (_, faults) = self.check_rows(false).await?;
         let steps = remaining_steps(&report, &unavailable, faults);
         steps.iter().for_each(|step| eprintln!("{step}"));
-        if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Told) }
+        if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Reported) }
     }
 
     /// The S3 volumes that no running server has. Fails if a server has one that the masters do not know.
@@ -165,9 +165,9 @@ impl Maintenance {
     pub(super) async fn purge(&self) -> Result<(), Exit> {
         let report =
             self.over_rows("examined", self.data.admin.purge()).await.map_err(request_failed)?;
-        say(&format!("{} needles were released to garbage collection", report.released));
+        print_line(&format!("{} needles were released to garbage collection", report.released));
         if report.locked > 0 {
-            say(&format!(
+            print_line(&format!(
                 "{} needles stay in quarantine under object lock; `dulse s3 rebuild` restores their objects, \
                  deleted ones with `--undelete BUCKET/PREFIX`",
                 report.locked
@@ -178,7 +178,7 @@ impl Maintenance {
 
     pub(super) async fn preview_purge(&self) -> Result<(), Exit> {
         match self.list_quarantine().await? {
-            0 => say("the quarantine is empty"),
+            0 => print_line("the quarantine is empty"),
             _ => eprintln!(
                 "nothing was deleted: add --yes to delete these needles permanently, or run \
                  `dulse s3 rebuild` first if objects are missing"
@@ -187,17 +187,17 @@ impl Maintenance {
         Ok(())
     }
 
-    pub(super) async fn confirm_clock(&self, is_sure: bool) -> Result<(), Exit> {
+    pub(super) async fn confirm_clock(&self, is_confirmed: bool) -> Result<(), Exit> {
         let (trusted_ms, wall_ms) = self.data.admin.clocks().await.map_err(request_failed)?;
         let minutes = trusted_ms.abs_diff(wall_ms) / 60_000;
         let direction = if wall_ms < trusted_ms { "behind" } else { "ahead of" };
         let (days, hours, minutes) = (minutes / 1_440, minutes / 60 % 24, minutes % 60);
-        say(&format!(
+        print_line(&format!(
             "this machine's clock is {days}d {hours}h {minutes}m {direction} trusted time"
         ));
-        if is_sure {
+        if is_confirmed {
             self.data.admin.confirm_clock().await.map_err(request_failed)?;
-            say("trusted time is now this machine's time");
+            print_line("trusted time is now this machine's time");
         } else {
             eprintln!("nothing was changed: check this machine's `date`, then add --yes");
         }
@@ -210,11 +210,11 @@ impl Maintenance {
         let listed = self.data.admin.list_quarantine(|needle| {
             (count, bytes) = (count + 1, bytes + needle.size);
             let note = if needle.is_garbage { " (deleted or overwritten)" } else { "" };
-            say(&format!("quarantined: {needle}{note}"));
+            print_line(&format!("quarantined: {needle}{note}"));
         });
         listed.await.map_err(request_failed)?;
         if count > 0 {
-            say(&format!("{count} needles ({}) are in quarantine", ByteSize(bytes)));
+            print_line(&format!("{count} needles ({}) are in quarantine", ByteSize(bytes)));
         }
         Ok(count)
     }
@@ -231,35 +231,35 @@ impl Maintenance {
 
 fn print_objects(report: &RebuildReport) {
     for object in &report.conflicts {
-        say(&format!("kept in quarantine, conflicts with the catalog's version: {object}"));
+        print_line(&format!("kept in quarantine, conflicts with the catalog's version: {object}"));
     }
     for failure in &report.failures {
-        say(&format!("not restored: {failure}"));
+        print_line(&format!("not restored: {failure}"));
     }
     if report.more_failures > 0 {
-        say(&format!("{} more objects were not restored", report.more_failures));
+        print_line(&format!("{} more objects were not restored", report.more_failures));
     }
     if report.overwritten > 0 {
-        say(&format!(
+        print_line(&format!(
             "{} uploads stay in quarantine, because the catalog has them or an upload that overwrote \
              them: `--undelete` restores one only after that is deleted",
             report.overwritten
         ));
     }
     if report.skipped > report.overwritten {
-        say(&format!(
+        print_line(&format!(
             "{} uploads stay in quarantine, because they were never finished or part of their data is gone",
             report.skipped - report.overwritten
         ));
     }
     if report.declined > 0 {
-        say(&format!(
+        print_line(&format!(
             "{} uploads stay in quarantine as deleted: `dulse s3 rebuild --undelete BUCKET/PREFIX` \
              restores them",
             report.declined
         ));
     }
-    say(&format!("{} objects were restored", report.adopted));
+    print_line(&format!("{} objects were restored", report.adopted));
     if !report.conflicts.is_empty() {
         eprintln!(
             "{} conflicting uploads were not restored, because they may never have been \
@@ -271,28 +271,28 @@ fn print_objects(report: &RebuildReport) {
 
 fn print_lost_settings(report: &RebuildReport) {
     for bucket in &report.created_buckets {
-        say(&format!(
+        print_line(&format!(
             "bucket {bucket} was recreated without its owner, ACL, policy, quota, CORS and lifecycle \
              rules, tags, default retention and default encryption"
         ));
     }
     for bucket in &report.disabled_lifecycles {
-        say(&format!(
+        print_line(&format!(
             "the lifecycle rules of bucket {bucket} may be outdated and were disabled: review and enable them"
         ));
     }
     if report.adopted > 0 {
-        say("restored objects are private, and have the tags and locks of their upload");
+        print_line("restored objects are private, and have the tags and locks of their upload");
     }
     if report.quarantined_garbage > 0 {
-        say(&format!(
+        print_line(&format!(
             "{} deleted, overwritten or rejected uploads are in quarantine: `dulse s3 purge` frees \
              their space, and `dulse s3 rebuild --undelete BUCKET/PREFIX` restores objects from them",
             report.quarantined_garbage
         ));
     }
     if report.was_outdated {
-        say(
+        print_line(
             "recent changes to access keys, bucket settings, ACLs, tags, locks and delete markers may be \
              lost: review them, then back up into a new directory",
         );

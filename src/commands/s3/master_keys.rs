@@ -9,7 +9,7 @@ use dulse_s3::{
 };
 use serde_json::json;
 
-use super::output::say;
+use super::output::print_line;
 use crate::{
     admin::request_failed,
     flags::{OutputArgs, S3AdminArgs},
@@ -37,7 +37,7 @@ impl AddMasterKeyArgs {
         let (path, is_new) = (self.key_file.display(), !self.key_file.exists());
         let version = KeyFile::add_version(&self.key_file, &self.name)
             .map_err(|error| Exit::Failed(format!("cannot add a key to {path}: {error}")))?;
-        say(&format!("added {version} to {path}"));
+        print_line(&format!("added {version} to {path}"));
         if is_new {
             eprintln!(
                 "this file is new: if the cluster has one already, do not replace that with it"
@@ -80,7 +80,7 @@ impl MasterKeysArgs {
             );
         }
         for key in &keys {
-            say(&if self.output.json { json!(key).to_string() } else { describe(key) });
+            print_line(&if self.output.json { json!(key).to_string() } else { describe(key) });
         }
         if keys.iter().any(|key| key.state == KeyState::Active && !key.missing_on.is_empty()) {
             eprintln!(

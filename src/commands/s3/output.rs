@@ -3,6 +3,6 @@
 use std::io::Write;
 
 /// Prints a line. A closed pipe is no error.
-pub(super) fn say(line: &str) {
+pub(super) fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

@@ -6,7 +6,7 @@ use dulse_s3::{BucketUsage, Quota};
 use dulse_shared::size::ByteSize;
 use serde_json::json;
 
-use super::{keys::connect, output::say};
+use super::{keys::connect, output::print_line};
 use crate::{
     admin::request_failed,
     flags::{OutputArgs, S3AdminArgs},
@@ -82,7 +82,7 @@ fn print_json(BucketUsage { bucket, bytes, objects, versions, quota, .. }: &Buck
         "bucket": bucket, "bytes": bytes, "objects": objects, "versions": versions,
         "quota_bytes": quota.max_bytes, "quota_versions": quota.max_versions,
     });
-    say(&usage.to_string());
+    print_line(&usage.to_string());
 }
 
 fn print_table(usages: &[BucketUsage]) {
@@ -102,5 +102,5 @@ fn print_table(usages: &[BucketUsage]) {
     let mut text = String::new();
     let head = ["BUCKET", "SIZE", "OBJECTS", "VERSIONS", "SIZE QUOTA", "VERSION QUOTA"];
     add_table(&mut text, head, usages.iter().map(row).collect());
-    say(if text.is_empty() { "no buckets" } else { text.trim() });
+    print_line(if text.is_empty() { "no buckets" } else { text.trim() });
 }

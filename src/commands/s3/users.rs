@@ -8,8 +8,8 @@ use dulse_shared::{text_file, wire::Code};
 use serde_json::json;
 
 use super::{
-    keys::{RightsArgs, connect, describe_rights},
-    output::say,
+    keys::{PermissionArgs, connect, describe_permissions},
+    output::print_line,
 };
 use crate::{
     admin::request_failed,
@@ -36,7 +36,7 @@ pub(crate) enum UserCommand {
     AddUser {
         name: String,
         #[command(flatten)]
-        rights: RightsArgs,
+        rights: PermissionArgs,
         /// A policy in AWS's JSON, which gets the name `default`.
         #[arg(long, value_name = "FILE")]
         policy: Option<PathBuf>,
@@ -141,12 +141,12 @@ async fn can_i(args: CanIArgs) -> Result<(), Exit> {
             _ => request_failed(problem),
         })?;
     match args.output.json {
-        true => {
-            say(&json!({"is_allowed": verdict.is_allowed, "reason": verdict.reason}).to_string())
-        }
-        false => say(&verdict.reason),
+        true => print_line(
+            &json!({"is_allowed": verdict.is_allowed, "reason": verdict.reason}).to_string(),
+        ),
+        false => print_line(&verdict.reason),
     }
-    if verdict.is_allowed { Ok(()) } else { Err(Exit::Told) }
+    if verdict.is_allowed { Ok(()) } else { Err(Exit::Reported) }
 }
 
 fn parse_pair(text: &str) -> Result<(String, String), &'static str> {
@@ -162,13 +162,15 @@ fn read_policy(file: &Path) -> Result<String, Exit> {
 
 fn print_user(UserInfo { name, rights, policies, .. }: &UserInfo, is_json: bool) {
     if is_json {
-        return say(&json!({"name": name, "rights": rights, "policies": policies}).to_string());
+        return print_line(
+            &json!({"name": name, "rights": rights, "policies": policies}).to_string(),
+        );
     }
     let mut columns = vec![name.clone()];
-    columns.extend(rights.as_deref().map(describe_rights));
+    columns.extend(rights.as_deref().map(describe_permissions));
     columns.extend(policies.keys().map(|policy| format!("policy {policy}")));
     if columns.len() == 1 {
         columns.push("no permissions".to_owned());
     }
-    say(&columns.join("  "));
+    print_line(&columns.join("  "));
 }

@@ -99,7 +99,7 @@ fn announce(plan: &ServerPlan<'_>, storage: &impl Storage, s3: SocketAddr) {
     }
     ready.s3(&url(s3));
     storage.describe_data(&mut ready);
-    ready.attempt(&first_command(plan.args, &url(ports.master)));
+    ready.suggest(&first_command(plan.args, &url(ports.master)));
     ready.print();
 }
 

@@ -96,7 +96,7 @@ impl Storage for OneDisk {
     }
 
     fn describe_data(&self, ready: &mut ReadyText) {
-        ready.room(&self.volume.room());
+        ready.data_dirs(&self.volume.room());
     }
 }
 
@@ -112,7 +112,7 @@ impl Running for OneDisk {
     }
 }
 
-/// Lets a drain of the volume server in `dir` say that the master would stop with it.
+/// Lets a drain of the volume server in `dir` warn that the master would stop with it.
 fn report_colocation(master: &Master, dir: &Path, listening: &Listening) -> Result<(), Exit> {
     let identity = identity_of(dir).map_err(|error| Exit::Failed(error.to_string()))?;
     let address = address_of(master, listening.advertise.clone()).to_string();
@@ -121,7 +121,7 @@ fn report_colocation(master: &Master, dir: &Path, listening: &Listening) -> Resu
     Ok(())
 }
 
-/// The master of this process where its cluster port is, the others where they are.
+/// This process's master at the address of its cluster port, then the other peers.
 fn masters(own: &Master, listening: &Listening, peers: Vec<ServerAddress>) -> Vec<ServerAddress> {
     let advertised = address_of(own, listening.advertise.clone());
     let others = peers.into_iter().filter(|peer| *peer != advertised);

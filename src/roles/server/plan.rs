@@ -16,7 +16,7 @@ use crate::{
     roles::{
         listening::{self, cluster_port},
         master::{MasterPorts, master_config, master_options},
-        volume::{VolumePlace, volume_config, with_limits},
+        volume::{VolumeSetup, volume_config, with_limits},
     },
 };
 
@@ -31,7 +31,7 @@ pub(super) struct ServerPlan<'a> {
 
 impl<'a> ServerPlan<'a> {
     pub(super) fn new(args: &'a ServerArgs) -> Result<Self, Exit> {
-        let listening = listening::among(&args.cluster.peers, args.master_port, &args.listen)?;
+        let listening = listening::for_master(&args.cluster.peers, args.master_port, &args.listen)?;
         let address = |port, given, role| {
             let (host, cluster_port) =
                 (listening.advertise.clone(), cluster_port(given, port, role)?);
@@ -62,9 +62,9 @@ impl<'a> ServerPlan<'a> {
         address: &ServerAddress,
         masters: Vec<ServerAddress>,
     ) -> VolumeServerConfig {
-        let place =
-            VolumePlace { dirs, port: address.port, cluster_port: address.cluster_port, masters };
-        volume_config(place, &self.listening, self.args.store.clone())
+        let setup =
+            VolumeSetup { dirs, port: address.port, cluster_port: address.cluster_port, masters };
+        volume_config(setup, &self.listening, self.args.store.clone())
     }
 }
 

@@ -38,14 +38,14 @@ pub(super) fn read(dir: &Path) -> Result<Option<Contents>, String> {
     let Some(identity) = identity_of(dir).map_err(|error| error.to_string())? else {
         return Ok(None);
     };
-    let room = RealDisk.room(dir).map_err(|error| format!("cannot access it: {error}"))?;
-    if room.is_read_only {
+    let space = RealDisk.room(dir).map_err(|error| format!("cannot access it: {error}"))?;
+    if space.is_read_only {
         return Err("it is mounted read-only".to_owned());
     }
     let stored = read_small_file(&RealDisk, &dir.join(ROSTER_FILE));
     let stored = stored.map_err(|error| format!("cannot read {ROSTER_FILE}: {error}"))?;
     let roster = stored.map(|bytes| Roster::decode(&bytes)).transpose()?.flatten();
-    Ok(Some(Contents { identity, device: room.device, roster }))
+    Ok(Some(Contents { identity, device: space.device, roster }))
 }
 
 /// Gives a directory a new identity.
@@ -132,7 +132,7 @@ pub(super) fn store_roster(dir: &Path, roster: &Roster) -> io::Result<()> {
     durable_replace(&RealDisk, &dir.join(ROSTER_FILE), &serde_json::to_vec_pretty(roster)?)
 }
 
-/// Writes and syncs a few bytes: a dead disk can answer reads from the kernel's cache for long.
+/// Writes and syncs a few bytes: a dead disk can serve reads from the kernel's cache for a long time.
 pub(super) fn probe(dir: &Path) -> io::Result<()> {
     write_file(&RealDisk, &dir.join(PROBE_FILE), b"dulse\n")
 }

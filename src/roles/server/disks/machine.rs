@@ -13,7 +13,7 @@ use super::{
 };
 use crate::flags::FidApiArgs;
 
-/// Between two looks at the state.
+/// The interval at which tasks poll the state.
 pub(super) const TICK: Duration = Duration::from_millis(100);
 
 pub(super) struct Machine {

@@ -1,20 +1,23 @@
 //! `dulse server` with several directories: each disk is a failure domain.
 //!
 //! Every disk has a volume server of its own, and three of them a master each (one, with `--peers`). These
-//! roles start and fail independently. The usual ports belong to the process, and lead to those that run.
+//! roles start and fail independently. The usual ports belong to the process, which routes
+//! their requests to running roles.
 //!
-//! - [`plan`], [`ports`], [`survey`]: what is checked before anything starts.
+//! - [`plan`], [`ports`], [`discovery`]: what is checked before anything starts.
 //! - [`roster`], [`ownership`], [`state`]: which disk is which, and where the masters belong. Pure.
-//! - [`directory`], [`watch`]: whether a disk works, and when an empty one is a replacement.
-//! - [`keepers`]: the life of a role.
+//! - [`directory`], [`monitor`]: whether a disk works, and when an empty one is a replacement.
+//! - [`supervisor`]: starts, stops and restarts each role.
 //! - [`evacuation`]: how a master leaves a drained disk.
 //! - [`routing`]: which role gets a request.
-//! - [`upkeep`]: what an operator would otherwise do.
+//! - [`maintenance`]: reports failed disks, and refills replaced ones.
 
 mod directory;
+mod discovery;
 mod evacuation;
-mod keepers;
 mod machine;
+mod maintenance;
+mod monitor;
 mod ownership;
 mod plan;
 mod ports;
@@ -22,10 +25,8 @@ mod roster;
 mod routing;
 mod start;
 mod state;
-mod survey;
-mod upkeep;
-mod watch;
+mod supervisor;
 
+pub(super) use discovery::refuse_one_of_several;
 pub(super) use plan::DiskPlan;
 pub(super) use start::SeveralDisks;
-pub(super) use survey::refuse_one_of_several;

@@ -19,10 +19,12 @@ pub(super) struct Claim<'a> {
 
 /// A directory of each of two owners, either of which may be this server.
 #[derive(PartialEq, Eq, Debug)]
-pub(super) struct Rivals<'a>(pub(super) &'a Path, pub(super) &'a Path);
+pub(super) struct AmbiguousOwner<'a>(pub(super) &'a Path, pub(super) &'a Path);
 
 /// The newest roster of the owner that has the most directories. `None` if no directory has one.
-pub(super) fn own_roster<'a>(claims: &[Claim<'a>]) -> Result<Option<&'a Roster>, Rivals<'a>> {
+pub(super) fn own_roster<'a>(
+    claims: &[Claim<'a>],
+) -> Result<Option<&'a Roster>, AmbiguousOwner<'a>> {
     let rosters = || claims.iter().filter_map(|claim| Some((claim.dir, claim.roster?)));
     let disks_of = |roster: &Roster| -> Vec<ServerId> {
         let agrees = |claim: &&Claim<'_>| claim.roster.is_some_and(|r| r.has_same_owner(roster));
@@ -31,7 +33,7 @@ pub(super) fn own_roster<'a>(claims: &[Claim<'a>]) -> Result<Option<&'a Roster>,
     let best = rosters().max_by_key(|(_, roster)| (disks_of(roster).len(), roster.generation));
     let Some((dir, own)) = best else { return Ok(None) };
     // An owner whose disks are all here may be this machine, however many were added to them.
-    let is_rival = |claim: &&Claim<'_>| match claim.roster {
+    let is_candidate = |claim: &&Claim<'_>| match claim.roster {
         Some(other) if other.has_same_owner(own) => false,
         Some(other) => {
             let present = disks_of(other);
@@ -39,8 +41,8 @@ pub(super) fn own_roster<'a>(claims: &[Claim<'a>]) -> Result<Option<&'a Roster>,
         }
         None => claim.has_master && !rosters().any(|(_, roster)| roster.lists(claim.disk)),
     };
-    match claims.iter().find(is_rival) {
-        Some(rival) => Err(Rivals(dir, rival.dir)),
+    match claims.iter().find(is_candidate) {
+        Some(candidate) => Err(AmbiguousOwner(dir, candidate.dir)),
         None => Ok(Some(own)),
     }
 }

@@ -24,8 +24,8 @@ pub(super) fn following(
     })
 }
 
-/// Listens on the ports of these roles. One that is taken then ends the start, and does not pass for a
-/// failed disk. `flags` move the public and the cluster ports.
+/// Listens on the ports of these roles. A port in use then fails the start, instead of looking like a
+/// failed disk. `flags` are those that set the public and the cluster ports.
 pub(super) async fn reserve(
     at: &Listening,
     roles: &[ServerAddress],

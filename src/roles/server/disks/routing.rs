@@ -36,7 +36,7 @@ use dulse_volume::{
 use futures_util::future::BoxFuture;
 use parking_lot::RwLock;
 
-/// A master that has failed is out of the way by then.
+/// A failed master has been removed from the running roles by then.
 const FAILOVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The roles that run.
@@ -98,7 +98,7 @@ impl LiveRoles {
         self.avoided_masters[index].store(is_avoided, Ordering::Relaxed);
     }
 
-    /// Tells the masters' pages where S3 is answered, now and whenever one starts.
+    /// Gives the S3 port to the masters for their status page, now and whenever one starts.
     pub(super) fn note_s3(&self, port: u16) {
         let port = *self.s3_port.get_or_init(|| port);
         self.masters().iter().for_each(|master| master.note_s3(port));
@@ -159,9 +159,9 @@ fn none_running(role: &str) -> Response {
 }
 
 /// The master's public port.
-pub(super) struct MasterFront(pub(super) Arc<LiveRoles>);
+pub(super) struct MasterProxy(pub(super) Arc<LiveRoles>);
 
-impl Answer for MasterFront {
+impl Answer for MasterProxy {
     async fn answer(&self, request: Request) -> Response {
         match self.0.master() {
             Some(master) => master.public_routes().answer(request).await,
@@ -171,7 +171,7 @@ impl Answer for MasterFront {
 }
 
 /// The master's cluster port.
-pub(super) fn cluster_front(live: Arc<LiveRoles>) -> Router {
+pub(super) fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
     let handler = async move |mut request: Request| {
         // The master's own router must not see what this one matched.
         request.extensions_mut().clear();
@@ -184,9 +184,9 @@ pub(super) fn cluster_front(live: Arc<LiveRoles>) -> Router {
 }
 
 /// The volume server's public port, or the same routes for the S3 gateway.
-pub(super) struct VolumeFront(pub(super) Arc<LiveRoles>, pub(super) Caller);
+pub(super) struct VolumeProxy(pub(super) Arc<LiveRoles>, pub(super) Caller);
 
-impl Answer for VolumeFront {
+impl Answer for VolumeProxy {
     async fn answer(&self, request: Request) -> Response {
         let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
         // The S3 gateway holds fids that were assigned before the stall, and takes others if refused.

@@ -23,13 +23,13 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    keepers::Keepers,
+    discovery::discover,
     machine::{Machine, TICK},
+    maintenance,
     plan::DiskPlan,
     ports::reserve,
-    routing::{AnyMaster, LiveRoles, LocalDisks, MasterFront, VolumeFront, cluster_front},
-    survey::survey,
-    upkeep,
+    routing::{AnyMaster, LiveRoles, LocalDisks, MasterProxy, VolumeProxy, master_cluster_proxy},
+    supervisor::Supervisor,
 };
 use crate::{
     admin::remote_masters,
@@ -52,7 +52,7 @@ const VOLUME_FLAGS: [&str; 2] = ["--volume-port", "--volume-cluster-port"];
 
 pub(in crate::roles::server) struct SeveralDisks {
     machine: Arc<Machine>,
-    keepers: Keepers,
+    supervisor: Supervisor,
     ports: BoundPorts,
     replication: ReplicaPlacement,
     /// What the S3 gateway calls.
@@ -69,11 +69,11 @@ impl SeveralDisks {
         tasks: &Tasks,
     ) -> Result<Self, Exit> {
         let volumes = plan.volume_configs(&dirs)?;
-        let front = Front::open(plan).await?;
+        let process_ports = ProcessPorts::open(plan).await?;
         let admin = AdminArgs::of_server(&plan.server.args.listen, &plan.peers);
         let (client, http) = (admin.connect()?, admin.http()?);
         let machine = Arc::new(Machine {
-            state: Mutex::new(survey(&dirs, plan.own_masters.len())?),
+            state: Mutex::new(discover(&dirs, plan.own_masters.len())?),
             live: Arc::new(LiveRoles::new(plan.own_masters.len(), dirs.len())),
             dirs,
             volumes,
@@ -82,10 +82,10 @@ impl SeveralDisks {
             fid_api: plan.server.args.fid_api,
             metrics: metrics.clone(),
         });
-        let keepers = Keepers::spawn(&machine, tasks);
-        upkeep::spawn(&machine, client.clone(), tasks);
-        let ports = front.addresses(&plan.server);
-        front.serve(&machine, tasks);
+        let supervisor = Supervisor::spawn(&machine, tasks);
+        maintenance::spawn(&machine, client.clone(), tasks);
+        let ports = process_ports.addresses(&plan.server);
+        process_ports.serve(&machine, tasks);
         await_roles(&machine).await?;
         let (remote_catalog, remote) = remote_masters(client, http, &plan.peers);
         let any_master = Arc::new(AnyMaster { live: machine.live.clone(), remote_catalog, remote });
@@ -96,7 +96,7 @@ impl SeveralDisks {
         });
         Ok(Self {
             machine,
-            keepers,
+            supervisor,
             ports,
             replication: plan.replication(),
             any_master,
@@ -107,7 +107,7 @@ impl SeveralDisks {
 
 impl Storage for SeveralDisks {
     fn gateway_config(&self) -> Result<GatewayConfig, Exit> {
-        let volumes = Arc::new(VolumeFront(self.machine.live.clone(), Caller::Gateway));
+        let volumes = Arc::new(VolumeProxy(self.machine.live.clone(), Caller::Gateway));
         let mut config =
             GatewayConfig::new(self.any_master.clone(), self.any_master.clone(), volumes);
         config.local_volumes = Some(self.local_disks.clone());
@@ -125,35 +125,35 @@ impl Storage for SeveralDisks {
     fn describe_data(&self, ready: &mut ReadyText) {
         for (disk, dir) in self.machine.dirs.iter().enumerate() {
             match self.machine.live.volume(disk) {
-                Some(live) => ready.room(&live.server.room()),
+                Some(live) => ready.data_dirs(&live.server.room()),
                 None => {
                     let why = self.machine.failure(disk).unwrap_or_default();
                     ready.line("data", &format!("{}   cannot be used: {why}", dir.display()));
                 }
             }
         }
-        ready.copies(self.replication);
+        ready.replicas(self.replication);
     }
 }
 
 impl Running for SeveralDisks {
     async fn hand_over_leadership(&self) {
-        self.keepers.leave().await;
+        self.supervisor.hand_over_leadership().await;
     }
 
     async fn close(self) {
-        self.keepers.stop().await;
+        self.supervisor.stop().await;
     }
 }
 
 /// The ports of the process, other than S3's.
-struct Front {
+struct ProcessPorts {
     /// With `--peers` they are the master's own.
     master: Option<(Port, Port)>,
     volume: Port,
 }
 
-impl Front {
+impl ProcessPorts {
     /// Binds the ports of the process, and checks that those of its roles are free.
     async fn open(plan: &DiskPlan<'_>) -> Result<Self, Exit> {
         let ServerPlan { args, listening: at, master, volume } = &plan.server;
@@ -185,11 +185,11 @@ impl Front {
     fn serve(self, machine: &Machine, tasks: &Tasks) {
         let requests = |listener| RequestMetrics::register(&machine.metrics, listener);
         let (live, clock) = (|| machine.live.clone(), || Clock::System);
-        self.volume.serve(VolumeFront(live(), Caller::Public), requests("volume"), clock(), tasks);
+        self.volume.serve(VolumeProxy(live(), Caller::Public), requests("volume"), clock(), tasks);
         if let Some((public, cluster)) = self.master {
-            public.serve(MasterFront(live()), requests("master"), clock(), tasks);
+            public.serve(MasterProxy(live()), requests("master"), clock(), tasks);
             cluster.serve_cluster(
-                cluster_front(live()),
+                master_cluster_proxy(live()),
                 requests("master_cluster"),
                 clock(),
                 tasks,
@@ -203,7 +203,7 @@ async fn await_roles(machine: &Machine) -> Result<(), Exit> {
     loop {
         let (is_examined, expected) = {
             let state = machine.state.lock();
-            let disks = state.seats().map(|seat| seat.disk);
+            let disks = state.mounted_disks().map(|mounted| mounted.disk);
             let disks = disks.filter(|disk| state.disks[*disk].volume_failure.is_none());
             (state.is_examined(), disks.collect::<Vec<_>>())
         };

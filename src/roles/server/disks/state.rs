@@ -41,9 +41,9 @@ pub(super) struct DiskState {
     master: Option<usize>,
 }
 
-/// Where a role runs.
+/// A working disk, with its index in `--dir`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Seat {
+pub(super) struct MountedDisk {
     pub(super) disk: usize,
     pub(super) mount: Mount,
 }
@@ -68,15 +68,15 @@ impl State {
     }
 
     /// `None` unless the disk works.
-    pub(super) fn seat(&self, disk: usize) -> Option<Seat> {
+    pub(super) fn mounted(&self, disk: usize) -> Option<MountedDisk> {
         match self.disks[disk].condition {
-            Condition::Working(mount) => Some(Seat { disk, mount }),
+            Condition::Working(mount) => Some(MountedDisk { disk, mount }),
             Condition::Unexamined | Condition::Failed(_) => None,
         }
     }
 
-    pub(super) fn seats(&self) -> impl Iterator<Item = Seat> {
-        (0..self.disks.len()).filter_map(|disk| self.seat(disk))
+    pub(super) fn mounted_disks(&self) -> impl Iterator<Item = MountedDisk> {
+        (0..self.disks.len()).filter_map(|disk| self.mounted(disk))
     }
 
     pub(super) fn is_examined(&self) -> bool {
@@ -86,13 +86,13 @@ impl State {
     /// Whether requests should go elsewhere. If most disks stall they are overloaded, and slow uploads are
     /// better than none.
     pub(super) fn is_avoided(&self, disk: usize) -> bool {
-        let stalled = self.seats().filter(|seat| self.disks[seat.disk].is_stalled);
-        self.disks[disk].is_stalled && stalled.count() * 2 <= self.seats().count()
+        let stalled = self.mounted_disks().filter(|mounted| self.disks[mounted.disk].is_stalled);
+        self.disks[disk].is_stalled && stalled.count() * 2 <= self.mounted_disks().count()
     }
 
     /// The disk that has a master's state, if it works.
-    pub(super) fn home_of(&self, master: usize) -> Option<Seat> {
-        self.seats().find(|seat| seat.mount.server == self.roster.masters()[master])
+    pub(super) fn home_of(&self, master: usize) -> Option<MountedDisk> {
+        self.mounted_disks().find(|mounted| mounted.mount.server == self.roster.masters()[master])
     }
 
     /// Whether a role may still write to the disk's directory.
@@ -104,14 +104,14 @@ impl State {
     }
 
     /// Reserves a disk for its volume server, which has ended if there was one.
-    pub(super) fn seat_volume_server(&mut self, disk: usize) -> Option<Seat> {
-        let seat = self.seat(disk);
-        self.disks[disk].has_volume_server = seat.is_some();
-        seat
+    pub(super) fn reserve_for_volume_server(&mut self, disk: usize) -> Option<MountedDisk> {
+        let mounted = self.mounted(disk);
+        self.disks[disk].has_volume_server = mounted.is_some();
+        mounted
     }
 
     /// Reserves a disk for a master: its own unless it is departing, or else a spare one.
-    pub(super) fn seat_master(&mut self, master: usize) -> Option<Seat> {
+    pub(super) fn reserve_for_master(&mut self, master: usize) -> Option<MountedDisk> {
         for disk in self.disks.iter_mut().filter(|disk| disk.master == Some(master)) {
             disk.master = None;
         }
@@ -119,12 +119,12 @@ impl State {
         if target.is_none() {
             self.end_departure(master);
         }
-        let seat = target.or_else(|| match self.home_of(master) {
+        let mounted = target.or_else(|| match self.home_of(master) {
             Some(home) => Some(home).filter(|home| self.disks[home.disk].master.is_none()),
             None => self.target().or_else(|| self.spares().next()),
         })?;
-        self.disks[seat.disk].master = Some(master);
-        Some(seat)
+        self.disks[mounted.disk].master = Some(master);
+        Some(mounted)
     }
 
     pub(super) fn end_departure(&mut self, master: usize) {
@@ -132,19 +132,19 @@ impl State {
     }
 
     /// The working disks that no master has.
-    fn spares(&self) -> impl Iterator<Item = Seat> {
-        self.seats().filter(|seat| {
+    fn spares(&self) -> impl Iterator<Item = MountedDisk> {
+        self.mounted_disks().filter(|mounted| {
             self.is_examined()
-                && self.disks[seat.disk].master.is_none()
-                && !self.roster.masters().contains(&seat.mount.server)
+                && self.disks[mounted.disk].master.is_none()
+                && !self.roster.masters().contains(&mounted.mount.server)
         })
     }
 
     /// A spare disk on which a master can stay.
-    fn target(&self) -> Option<Seat> {
-        self.spares().find(|seat| {
-            let disk = &self.disks[seat.disk];
-            !(self.drained.contains(&seat.mount.server)
+    fn target(&self) -> Option<MountedDisk> {
+        self.spares().find(|mounted| {
+            let disk = &self.disks[mounted.disk];
+            !(self.drained.contains(&mounted.mount.server)
                 || disk.has_refused_master
                 || disk.is_stalled)
         })
@@ -152,7 +152,7 @@ impl State {
 
     /// A master on a drained disk, if there is a disk for it.
     pub(super) fn master_to_move(&self) -> Option<usize> {
-        let is_drained = |seat: Seat| self.drained.contains(&seat.mount.server);
+        let is_drained = |mounted: MountedDisk| self.drained.contains(&mounted.mount.server);
         self.target()?;
         (0..self.roster.masters().len())
             .find(|master| self.home_of(*master).is_some_and(is_drained))
@@ -162,18 +162,19 @@ impl State {
     pub(super) fn master_needing(&self, disk: ServerId) -> Option<usize> {
         let masters = self.roster.masters();
         let is_recorded = |master: &usize| {
-            let stored = |home: Seat| self.disks[home.disk].stored_masters.get(*master);
+            let stored = |home: MountedDisk| self.disks[home.disk].stored_masters.get(*master);
             masters[*master] == disk || self.home_of(*master).and_then(stored) == Some(&disk)
         };
-        let seat = self.seats().find(|seat| seat.mount.server == disk);
-        (0..masters.len()).find(is_recorded).or_else(|| self.disks[seat?.disk].master)
+        let mounted = self.mounted_disks().find(|mounted| mounted.mount.server == disk);
+        (0..masters.len()).find(is_recorded).or_else(|| self.disks[mounted?.disk].master)
     }
 
     /// Whether a master that needs `disk` has another one, or can get one.
     pub(super) fn can_leave(&self, master: usize, disk: ServerId) -> bool {
-        let has_other =
-            |seat: Seat| seat.mount.server != disk && self.disks[seat.disk].master == Some(master);
-        self.target().is_some() || self.seats().any(has_other)
+        let has_other = |mounted: MountedDisk| {
+            mounted.mount.server != disk && self.disks[mounted.disk].master == Some(master)
+        };
+        self.target().is_some() || self.mounted_disks().any(has_other)
     }
 }
 
@@ -188,14 +189,16 @@ mod tests {
     #[test]
     fn a_master_takes_a_spare_disk_only_while_its_own_is_known_to_be_gone() {
         let mut state = State::new(Roster::new([1, 2, 3].map(Into::into).into()), None, 4);
-        let seated = |state: &mut State, master| state.seat_master(master).map(|seat| seat.disk);
+        let reserved = |state: &mut State, master| {
+            state.reserve_for_master(master).map(|mounted| mounted.disk)
+        };
         (state.disks[2].condition, state.disks[3].condition) = (working(3), working(4));
-        assert_eq!(seated(&mut state, 0), None, "its disk may work");
+        assert_eq!(reserved(&mut state, 0), None, "its disk may work");
         state.disks[0].condition = Condition::Failed(String::new());
         state.disks[1].condition = Condition::Failed(String::new());
-        assert_eq!([0, 1, 2].map(|master| seated(&mut state, master)), [Some(3), None, Some(2)]);
+        assert_eq!([0, 1, 2].map(|master| reserved(&mut state, master)), [Some(3), None, Some(2)]);
         state.disks[1].condition = working(1);
-        assert_eq!([0, 1].map(|master| seated(&mut state, master)), [Some(1), Some(3)]);
+        assert_eq!([0, 1].map(|master| reserved(&mut state, master)), [Some(1), Some(3)]);
     }
 
     #[test]
@@ -205,10 +208,10 @@ mod tests {
             (disk.condition, disk.stored_masters) = (working(server), vec![1.into()]);
         }
         state.drained = [1, 2].map(Into::into).into();
-        let seated = |state: &mut State| state.seat_master(0).map(|seat| seat.disk);
-        assert_eq!((seated(&mut state), state.master_to_move()), (Some(0), Some(0)));
+        let reserved = |state: &mut State| state.reserve_for_master(0).map(|mounted| mounted.disk);
+        assert_eq!((reserved(&mut state), state.master_to_move()), (Some(0), Some(0)));
         state.departing = Some(0);
-        assert_eq!(seated(&mut state), Some(2), "the other spare disk is drained too");
+        assert_eq!(reserved(&mut state), Some(2), "the other spare disk is drained too");
         assert!(state.can_leave(0, 1.into()));
         state.roster.move_master(0, 3.into());
         assert_eq!(state.master_needing(1.into()), Some(0));
@@ -233,7 +236,7 @@ mod tests {
         (state.disks[0].condition, state.disks[1].condition) = (working(1), working(2));
         (state.drained, state.departing) = ([1.into()].into(), Some(0));
         state.disks[1].has_refused_master = true;
-        assert_eq!(state.seat_master(0).map(|seat| seat.disk), Some(0));
+        assert_eq!(state.reserve_for_master(0).map(|mounted| mounted.disk), Some(0));
         assert_eq!((state.departing, state.master_to_move()), (None, None));
     }
 }

@@ -15,7 +15,7 @@ use dulse_volume::disk::DataDirError;
 
 use super::{
     directory::{self, Contents, MASTER_DIR},
-    ownership::{Claim, Rivals, own_roster},
+    ownership::{AmbiguousOwner, Claim, own_roster},
     roster::{ROSTER_FILE, Roster},
     state::State,
 };
@@ -25,7 +25,7 @@ use crate::{process::Exit, roles::mounts};
 type Found<'a> = Vec<(&'a Path, Contents)>;
 
 /// Identifies the disks, and initializes those that were never seen. `masters` is the number in this process.
-pub(super) fn survey(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
+pub(super) fn discover(dirs: &[PathBuf], masters: usize) -> Result<State, Exit> {
     let locks = lock_all(dirs)?;
     let (mut found, mut absent) = (Found::new(), Vec::new());
     for dir in dirs {
@@ -81,7 +81,7 @@ fn stored_roster(found: &Found<'_>) -> Result<Option<Roster>, Exit> {
     });
     match own_roster(&claims.collect::<Vec<_>>()) {
         Ok(roster) => Ok(roster.cloned()),
-        Err(Rivals(one, other)) => Err(Exit::Usage(format!(
+        Err(AmbiguousOwner(one, other)) => Err(Exit::Usage(format!(
             "data directories {} and {} come from different machines, and either may be this \
              one's: in each directory from another machine, delete {ROSTER_FILE} and move \
              `{MASTER_DIR}` away; its volumes are then used here",

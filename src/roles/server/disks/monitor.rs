@@ -1,6 +1,6 @@
-//! The watch over one disk: whether it works, and which one it is.
+//! Monitors one disk: whether it works, and which one it is.
 //!
-//! A disk is touched only by its own watch, one call at a time, so one that hangs delays no other.
+//! A disk is touched only by its own monitor, one call at a time, so one that hangs delays no other.
 
 use std::{io, path::Path, sync::Arc, time::Duration};
 
@@ -10,15 +10,15 @@ use tokio::{task::spawn_blocking, time::timeout};
 
 use super::{
     directory::{self, Contents},
+    discovery::name_of,
     machine::Machine,
     roster::Roster,
     state::{Condition, Mount},
-    survey::name_of,
 };
 use crate::roles::mounts;
 
-/// Between two looks, which the kernel answers from its cache.
-const LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// Between two checks, which the kernel serves from its cache.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Between two test writes, each of which costs a sync.
 const PROBE_PAUSE: Duration = Duration::from_secs(2);
 /// A disk that takes longer is avoided. With the pause, that is known before a write to it times out.
@@ -26,32 +26,36 @@ const STALL_LIMIT: Duration = Duration::from_secs(3);
 /// A disk that takes longer has failed. Linux gives a SCSI command as long.
 const HANG_LIMIT: Duration = Duration::from_secs(30);
 
-pub(super) async fn watch(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
+pub(super) async fn monitor(machine: Arc<Machine>, disk: usize, tasks: Tasks) {
     let (clock, mut probed) = (Clock::System, None);
     loop {
         let is_probed = probed.is_none_or(|at| clock.since(at) >= PROBE_PAUSE);
         let shared = machine.clone();
-        let mut look = spawn_blocking(move || examine(&shared, disk, is_probed));
+        let mut check = spawn_blocking(move || examine(&shared, disk, is_probed));
         let (began, mut has_stalled) = (clock.boot(), false);
         let found = loop {
             tokio::select! {
                 () = tasks.stopped() => return,
-                found = timeout(STALL_LIMIT, &mut look) => if let Ok(found) = found {
+                found = timeout(STALL_LIMIT, &mut check) => if let Ok(found) = found {
                     break found.unwrap_or_else(|error| Err(error.to_string()));
                 }
             }
             has_stalled = true;
-            note_stall(&machine, disk, true);
+            set_stalled(&machine, disk, true);
             if clock.since(began) >= HANG_LIMIT {
-                note(&machine, disk, Err(format!("it has not responded for {HANG_LIMIT:?}")));
+                set_condition(
+                    &machine,
+                    disk,
+                    Err(format!("it has not responded for {HANG_LIMIT:?}")),
+                );
             }
         };
         // Only a test write in time ends a stall.
-        let is_sound = found.is_ok() && !has_stalled;
-        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| is_sound);
-        note_stall(&machine, disk, has_stalled);
-        note(&machine, disk, found);
-        if !tasks.pause(LOOK_PAUSE).await {
+        let is_healthy = found.is_ok() && !has_stalled;
+        probed = if is_probed { Some(clock.boot()) } else { probed }.filter(|_| is_healthy);
+        set_stalled(&machine, disk, has_stalled);
+        set_condition(&machine, disk, found);
+        if !tasks.pause(POLL_INTERVAL).await {
             return;
         }
     }
@@ -79,7 +83,7 @@ fn examine(machine: &Machine, disk: usize, is_probed: bool) -> Result<Mount, Str
     if let Some(mount_point) = mount_point {
         state.roster.note_mount_point(&name_of(dir), name_of(&mount_point));
     }
-    let (roster, was_working) = (state.roster.clone(), state.seat(disk).is_some());
+    let (roster, was_working) = (state.roster.clone(), state.mounted(disk).is_some());
     drop(state);
     if !was_working {
         mounts::record(dir);
@@ -140,7 +144,7 @@ fn unless_full(written: io::Result<()>) -> Result<(), String> {
     })
 }
 
-fn note_stall(machine: &Machine, disk: usize, is_stalled: bool) {
+fn set_stalled(machine: &Machine, disk: usize, is_stalled: bool) {
     let before = std::mem::replace(&mut machine.state.lock().disks[disk].is_stalled, is_stalled);
     let dir = machine.dirs[disk].display();
     match (before, is_stalled) {
@@ -150,7 +154,7 @@ fn note_stall(machine: &Machine, disk: usize, is_stalled: bool) {
     }
 }
 
-fn note(machine: &Machine, disk: usize, found: Result<Mount, String>) {
+fn set_condition(machine: &Machine, disk: usize, found: Result<Mount, String>) {
     let now = found.map_or_else(Condition::Failed, Condition::Working);
     let mut state = machine.state.lock();
     let before = std::mem::replace(&mut state.disks[disk].condition, now.clone());

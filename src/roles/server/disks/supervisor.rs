@@ -1,4 +1,4 @@
-//! The life of each role: it runs while its disk works, and starts again once it can.
+//! Runs each role while its disk works, and restarts it after a failure.
 //!
 //! A role has tasks of its own, so its failure ends nothing else. One that has ended holds no file open, and
 //! its disk can be unmounted.
@@ -18,12 +18,12 @@ use tokio::{
 
 use super::{
     directory::{self, MASTER_DIR},
+    discovery::name_of,
     evacuation,
     machine::{Machine, TICK},
+    monitor::monitor,
     routing::LiveVolume,
-    state::{Seat, State},
-    survey::name_of,
-    watch::watch,
+    state::{MountedDisk, State},
 };
 use crate::{
     process::Exit,
@@ -33,9 +33,9 @@ use crate::{
 /// Before a role that failed on a working disk starts again; it doubles with each failure.
 const FIRST_RESTART_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_RESTART_PAUSE: Duration = Duration::from_secs(60);
-/// For the requests of a role that ends. Those of clients were waited for by the process.
+/// For the requests of a role that stops. The process has already drained those of clients.
 const DRAIN_LIMIT: Duration = Duration::from_secs(2);
-/// For closing the files on a failed disk, which may never answer.
+/// For closing the files on a failed disk, which may never respond.
 const FAILED_CLOSE_LIMIT: Duration = Duration::from_secs(2);
 /// For closing all roles of a kind when the process stops.
 const STOP_LIMIT: Duration = Duration::from_secs(30);
@@ -43,14 +43,14 @@ const STOP_LIMIT: Duration = Duration::from_secs(30);
 const RETURN_DELAY: Duration = Duration::from_secs(3);
 
 /// The tasks that keep the roles running.
-pub(super) struct Keepers {
+pub(super) struct Supervisor {
     machine: Arc<Machine>,
     volumes: Tasks,
     masters: Tasks,
 }
 
 /// Why a role ends.
-enum End {
+enum StopReason {
     Stopping,
     /// It has to leave this disk.
     Displaced,
@@ -58,31 +58,37 @@ enum End {
 }
 
 /// One run of a role.
-struct Run<'a> {
+struct RoleRun<'a> {
     machine: &'a Machine,
-    seat: Seat,
-    keeper: &'a Tasks,
+    mounted: MountedDisk,
+    supervisor: &'a Tasks,
     tasks: Tasks,
     metrics: Metrics,
 }
 
-impl Keepers {
+impl Supervisor {
     /// The roles outlive the tasks of the `process`, whose last requests need them.
     pub(super) fn spawn(machine: &Arc<Machine>, process: &Tasks) -> Self {
         let (volumes, masters) = (process.independent(), process.independent());
         for disk in 0..machine.dirs.len() {
-            process.spawn("disk watch", watch(machine.clone(), disk, process.clone()));
-            volumes.spawn("volume keeper", keep_volume(machine.clone(), disk, volumes.clone()));
+            process.spawn("disk monitor", monitor(machine.clone(), disk, process.clone()));
+            volumes.spawn(
+                "volume supervisor",
+                supervise_volume(machine.clone(), disk, volumes.clone()),
+            );
         }
         for master in 0..machine.masters.len() {
-            masters.spawn("master keeper", keep_master(machine.clone(), master, masters.clone()));
+            masters.spawn(
+                "master supervisor",
+                supervise_master(machine.clone(), master, masters.clone()),
+            );
         }
-        for keepers in [volumes.clone(), masters.clone()] {
+        for supervisor in [volumes.clone(), masters.clone()] {
             let inner = process.clone();
-            process.spawn("keepers", async move {
+            process.spawn("supervisors", async move {
                 tokio::select! {
                     () = inner.stopped() => {}
-                    () = keepers.stopped() => inner.fail(keepers.failure().unwrap_or_default().to_owned()),
+                    () = supervisor.stopped() => inner.fail(supervisor.failure().unwrap_or_default().to_owned()),
                 }
             });
         }
@@ -90,61 +96,62 @@ impl Keepers {
     }
 
     /// Lets another master lead, before the process stops.
-    pub(super) async fn leave(&self) {
+    pub(super) async fn hand_over_leadership(&self) {
         if let Some(master) = self.machine.live.master() {
             master.leave().await;
         }
     }
 
-    /// The volume servers go first: they tell the masters that they do.
+    /// The volume servers stop first, because they report that to the masters.
     pub(super) async fn stop(&self) {
-        for keepers in [&self.volumes, &self.masters] {
-            keepers.stop();
-            if !keepers.drain(STOP_LIMIT).await {
+        for supervisor in [&self.volumes, &self.masters] {
+            supervisor.stop();
+            if !supervisor.drain(STOP_LIMIT).await {
                 tracing::warn!("a disk was not closed within {STOP_LIMIT:?}");
             }
         }
     }
 }
 
-async fn keep_volume(machine: Arc<Machine>, disk: usize, keeper: Tasks) {
+async fn supervise_volume(machine: Arc<Machine>, disk: usize, supervisor: Tasks) {
     let mut restart_pause = FIRST_RESTART_PAUSE;
-    while let Some(seat) = wait_for(&machine, &keeper, |state| state.seat_volume_server(disk)).await
+    while let Some(mounted) =
+        wait_for(&machine, &supervisor, |state| state.reserve_for_volume_server(disk)).await
     {
-        let run = Run::new(&machine, seat, &keeper);
-        let end = run_volume(&run).await;
-        let failure = run.conclude("volume server", end);
+        let run = RoleRun::new(&machine, mounted, &supervisor);
+        let reason = run_volume(&run).await;
+        let failure = run.finish("volume server", reason);
         machine.state.lock().disks[disk].volume_failure.clone_from(&failure);
-        run.rest(failure.is_some(), &mut restart_pause).await;
+        run.back_off(failure.is_some(), &mut restart_pause).await;
     }
 }
 
-async fn run_volume(run: &Run<'_>) -> End {
-    let (machine, disk) = (run.machine, run.seat.disk);
+async fn run_volume(run: &RoleRun<'_>) -> StopReason {
+    let (machine, disk) = (run.machine, run.mounted.disk);
     let config = machine.volumes[disk].clone();
     let server =
         match run.start(start_volume(config, machine.fid_api, &run.metrics, &run.tasks)).await {
             Ok(server) => Arc::new(server),
-            Err(end) => return end,
+            Err(reason) => return reason,
         };
     machine.state.lock().disks[disk].volume_failure = None;
     let serve = async {
         machine.live.set_volume(disk, LiveVolume::of(&server, false));
         server.ready().await;
         machine.live.set_volume(disk, LiveVolume::of(&server, true));
-        End::Failed(trouble_of(&server).await)
+        StopReason::Failed(directory_failure(&server).await)
     };
-    let end = tokio::select! {
-        end = run.interrupted() => end,
-        end = serve => end,
+    let reason = tokio::select! {
+        reason = run.interrupted() => reason,
+        reason = serve => reason,
     };
     machine.live.set_volume(disk, None);
-    run.close(&end, server.stop()).await;
-    end
+    run.close(&reason, server.stop()).await;
+    reason
 }
 
-/// Resolves when a volume server has given up its directory, which only a new start opens again.
-async fn trouble_of(server: &VolumeServer) -> String {
+/// Resolves when a volume server has closed its directory after a failure. Only a restart reopens it.
+async fn directory_failure(server: &VolumeServer) -> String {
     loop {
         if let Some(trouble) = server.room().into_iter().find_map(|dir| dir.trouble) {
             return trouble;
@@ -153,73 +160,79 @@ async fn trouble_of(server: &VolumeServer) -> String {
     }
 }
 
-async fn keep_master(machine: Arc<Machine>, index: usize, keeper: Tasks) {
+async fn supervise_master(machine: Arc<Machine>, index: usize, supervisor: Tasks) {
     let mut restart_pause = FIRST_RESTART_PAUSE;
     // The spare disk on which this master has begun to join.
     let mut joining_on = None;
-    while let Some(seat) = wait_for(&machine, &keeper, |state| state.seat_master(index)).await {
-        let run = Run::new(&machine, seat, &keeper);
-        let end = run_master(&run, index, &mut joining_on).await;
-        let failure = run.conclude("master", end);
+    while let Some(mounted) =
+        wait_for(&machine, &supervisor, |state| state.reserve_for_master(index)).await
+    {
+        let run = RoleRun::new(&machine, mounted, &supervisor);
+        let reason = run_master(&run, index, &mut joining_on).await;
+        let failure = run.finish("master", reason);
         {
             let mut state = machine.state.lock();
             let is_refused = failure.is_some() && state.departing == Some(index);
-            state.disks[seat.disk].has_refused_master |= is_refused;
-            state.disks[seat.disk].master_failure.clone_from(&failure);
+            state.disks[mounted.disk].has_refused_master |= is_refused;
+            state.disks[mounted.disk].master_failure.clone_from(&failure);
         }
-        run.rest(failure.is_some(), &mut restart_pause).await;
-        machine.state.lock().disks[seat.disk].master_failure = None;
+        run.back_off(failure.is_some(), &mut restart_pause).await;
+        machine.state.lock().disks[mounted.disk].master_failure = None;
     }
 }
 
-async fn run_master(run: &Run<'_>, index: usize, joining_on: &mut Option<Seat>) -> End {
-    let (machine, seat) = (run.machine, run.seat);
-    let dir = &machine.dirs[seat.disk];
-    let is_home = machine.state.lock().home_of(index) == Some(seat);
+async fn run_master(
+    run: &RoleRun<'_>,
+    index: usize,
+    joining_on: &mut Option<MountedDisk>,
+) -> StopReason {
+    let (machine, mounted) = (run.machine, run.mounted);
+    let dir = &machine.dirs[mounted.disk];
+    let is_home = machine.state.lock().home_of(index) == Some(mounted);
     let start = async {
-        if !is_home && *joining_on != Some(seat) {
+        if !is_home && *joining_on != Some(mounted) {
             let (dir, now) = (dir.clone(), Clock::System.wall_secs());
             let moved = spawn_blocking(move || directory::set_master_aside(&dir, now)).await;
             let moved = moved.unwrap_or_else(|error| Err(error.into()));
             moved.map_err(|error| Exit::Failed(format!("cannot rename `master`: {error}")))?;
         }
-        *joining_on = (!is_home).then_some(seat);
+        *joining_on = (!is_home).then_some(mounted);
         let (dir, beside) = (dir.join(MASTER_DIR), volumes_beside(machine));
         let config = MasterConfig { dir, beside, ..machine.masters[index].clone() };
         start_master(config, machine.master_options, &run.metrics, &run.tasks).await
     };
     let master = match run.start(start).await {
         Ok(master) => Arc::new(master),
-        Err(end) => return end,
+        Err(reason) => return reason,
     };
     evacuation::inform(machine, &master);
     machine.live.set_master(index, Some(master.clone()));
-    let settle = async {
-        if !is_home && !settle(run, index, &master).await {
-            return End::Displaced;
+    let stay = async {
+        if !is_home && !adopt_spare_disk(run, index, &master).await {
+            return StopReason::Displaced;
         }
         *joining_on = None;
         while machine.state.lock().departing != Some(index) {
             sleep(TICK).await;
         }
-        End::Displaced
+        StopReason::Displaced
     };
-    let end = tokio::select! {
-        end = run.interrupted() => end,
-        end = settle => end,
-        end = step_aside_while_stalled(run, index, &master) => end,
+    let reason = tokio::select! {
+        reason = run.interrupted() => reason,
+        reason = stay => reason,
+        reason = avoid_while_stalled(run, index, &master) => reason,
     };
     machine.live.set_master(index, None);
-    // While its port still answers.
+    // Before its port closes.
     drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
-    run.close(&end, master.stop()).await;
-    end
+    run.close(&reason, master.stop()).await;
+    reason
 }
 
 /// Keeps requests and the leadership away from a master whose disk has stalled. Never resolves.
-async fn step_aside_while_stalled(run: &Run<'_>, index: usize, master: &Master) -> End {
+async fn avoid_while_stalled(run: &RoleRun<'_>, index: usize, master: &Master) -> StopReason {
     loop {
-        let is_avoided = run.machine.state.lock().is_avoided(run.seat.disk);
+        let is_avoided = run.machine.state.lock().is_avoided(run.mounted.disk);
         run.machine.live.set_master_avoided(index, is_avoided);
         if is_avoided && master.is_leader() {
             drop(timeout(FAILED_CLOSE_LIMIT, master.hand_over()).await);
@@ -229,7 +242,7 @@ async fn step_aside_while_stalled(run: &Run<'_>, index: usize, master: &Master) 
 }
 
 /// Makes a spare disk the master's own once it has a vote. `false` if it has to return to its former disk.
-async fn settle(run: &Run<'_>, index: usize, master: &Master) -> bool {
+async fn adopt_spare_disk(run: &RoleRun<'_>, index: usize, master: &Master) -> bool {
     let (clock, mut returned) = (Clock::System, None);
     while !master.is_voter() {
         let home = {
@@ -243,10 +256,11 @@ async fn settle(run: &Run<'_>, index: usize, master: &Master) -> bool {
         sleep(TICK).await;
     }
     let mut state = run.machine.state.lock();
-    state.roster.move_master(index, run.seat.mount.server);
+    state.roster.move_master(index, run.mounted.mount.server);
     state.end_departure(index);
     drop(state);
-    let (port, dir) = (master.public_address().port(), run.machine.dirs[run.seat.disk].display());
+    let (port, dir) =
+        (master.public_address().port(), run.machine.dirs[run.mounted.disk].display());
     tracing::info!("the master on port {port} has moved to {dir}");
     true
 }
@@ -260,81 +274,85 @@ fn volumes_beside(machine: &Machine) -> Option<VolumesBeside> {
     Some(plan::volumes_beside(machine.volumes.iter().map(address), cluster))
 }
 
-/// `None` once the keeper is to stop.
+/// Polls `find`. `None` once the supervisor is stopping.
 async fn wait_for(
     machine: &Machine,
-    keeper: &Tasks,
-    find: impl Fn(&mut State) -> Option<Seat>,
-) -> Option<Seat> {
-    while !keeper.is_stopping() {
-        if let Some(seat) = find(&mut machine.state.lock()) {
-            return Some(seat);
+    supervisor: &Tasks,
+    find: impl Fn(&mut State) -> Option<MountedDisk>,
+) -> Option<MountedDisk> {
+    while !supervisor.is_stopping() {
+        if let Some(mounted) = find(&mut machine.state.lock()) {
+            return Some(mounted);
         }
-        keeper.pause(TICK).await;
+        supervisor.pause(TICK).await;
     }
     None
 }
 
-impl<'a> Run<'a> {
-    fn new(machine: &'a Machine, seat: Seat, keeper: &'a Tasks) -> Self {
-        let metrics = machine.metrics.labelled("disk", &name_of(&machine.dirs[seat.disk]));
-        Self { machine, seat, keeper, tasks: keeper.independent(), metrics }
+impl<'a> RoleRun<'a> {
+    fn new(machine: &'a Machine, mounted: MountedDisk, supervisor: &'a Tasks) -> Self {
+        let metrics = machine.metrics.labelled("disk", &name_of(&machine.dirs[mounted.disk]));
+        Self { machine, mounted, supervisor, tasks: supervisor.independent(), metrics }
     }
 
-    async fn start<R>(&self, start: impl Future<Output = Result<R, Exit>>) -> Result<R, End> {
+    async fn start<R>(
+        &self,
+        start: impl Future<Output = Result<R, Exit>>,
+    ) -> Result<R, StopReason> {
         tokio::select! {
             started = start => started.map_err(|exit| match exit {
-                Exit::Failed(why) | Exit::Usage(why) => End::Failed(why),
-                other => End::Failed(format!("{other:?}")),
+                Exit::Failed(why) | Exit::Usage(why) => StopReason::Failed(why),
+                other => StopReason::Failed(format!("{other:?}")),
             }),
-            end = self.unseated() => Err(end),
+            reason = self.disk_lost() => Err(reason),
         }
     }
 
     /// Resolves when the disk has failed or was exchanged, or the process stops.
-    async fn unseated(&self) -> End {
-        while self.machine.state.lock().seat(self.seat.disk) == Some(self.seat) {
-            if !self.keeper.pause(TICK).await {
-                return End::Stopping;
+    async fn disk_lost(&self) -> StopReason {
+        while self.machine.state.lock().mounted(self.mounted.disk) == Some(self.mounted) {
+            if !self.supervisor.pause(TICK).await {
+                return StopReason::Stopping;
             }
         }
-        End::Displaced
+        StopReason::Displaced
     }
 
     /// Also resolves when the role fails.
-    async fn interrupted(&self) -> End {
+    async fn interrupted(&self) -> StopReason {
         tokio::select! {
-            end = self.unseated() => end,
-            () = self.tasks.stopped() => End::Failed(self.tasks.failure().unwrap_or_default().to_owned()),
+            reason = self.disk_lost() => reason,
+            () = self.tasks.stopped() => StopReason::Failed(self.tasks.failure().unwrap_or_default().to_owned()),
         }
     }
 
-    async fn close(&self, end: &End, close: impl Future<Output = ()>) {
+    async fn close(&self, reason: &StopReason, close: impl Future<Output = ()>) {
         self.tasks.stop();
         self.tasks.drain(DRAIN_LIMIT).await;
-        let limit = if matches!(end, End::Stopping) { STOP_LIMIT } else { FAILED_CLOSE_LIMIT };
+        let limit =
+            if matches!(reason, StopReason::Stopping) { STOP_LIMIT } else { FAILED_CLOSE_LIMIT };
         if timeout(limit, close).await.is_err() {
-            let dir = self.machine.dirs[self.seat.disk].display();
+            let dir = self.machine.dirs[self.mounted.disk].display();
             tracing::warn!("disk {dir} does not respond, so its files stay open");
         }
     }
 
     /// The failure, if the role ended with one.
-    fn conclude(&self, role: &str, end: End) -> Option<String> {
+    fn finish(&self, role: &str, reason: StopReason) -> Option<String> {
         self.tasks.stop();
         self.metrics.withdraw();
-        let End::Failed(why) = end else { return None };
-        let dir = self.machine.dirs[self.seat.disk].display();
+        let StopReason::Failed(why) = reason else { return None };
+        let dir = self.machine.dirs[self.mounted.disk].display();
         tracing::error!("the {role} on {dir} has stopped, and restarts if the disk works: {why}");
         Some(format!("its {role} has stopped: {why}"))
     }
 
     /// Waits after a failure, but not for a disk that is gone anyway.
-    async fn rest(mut self, has_failed: bool, length: &mut Duration) {
-        // What is registered there keeps the role's files open.
+    async fn back_off(mut self, has_failed: bool, pause: &mut Duration) {
+        // The registered collectors keep the role's files open.
         self.metrics = Metrics::default();
-        *length = match has_failed && timeout(*length, self.unseated()).await.is_err() {
-            true => (*length * 2).min(LONGEST_RESTART_PAUSE),
+        *pause = match has_failed && timeout(*pause, self.disk_lost()).await.is_err() {
+            true => (*pause * 2).min(LONGEST_RESTART_PAUSE),
             false => FIRST_RESTART_PAUSE,
         };
     }

@@ -1,4 +1,4 @@
-//! What an operator would otherwise do: report failed disks, forget replaced ones, and refill their successors.
+//! Background work on the disks: reports failed ones, forgets replaced ones, and refills their successors.
 //!
 //! It uses the operator's own commands, and never the forms of them that give up data.
 
@@ -30,7 +30,7 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
         }
     });
     let (machine, inner) = (machine.clone(), tasks.clone());
-    tasks.spawn("disk upkeep", async move {
+    tasks.spawn("disk maintenance", async move {
         let rounds = async {
             loop {
                 add_masters(&machine).await;
@@ -40,7 +40,7 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
         };
-        // Beside the rounds, because a refill can take hours.
+        // Concurrent with the rounds, because a refill can take hours.
         let evacuations = async {
             loop {
                 evacuation::evacuate(&machine).await;
@@ -55,8 +55,8 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
     });
 }
 
-/// One volume server speaks for the failed disks, so that the masters of every machine hear of them. That of a
-/// stalled disk speaks for itself, and then gets no uploads.
+/// One volume server reports the failed disks in its heartbeats, which reach the masters of every machine.
+/// The server of a stalled disk reports the stall itself, and then gets no uploads.
 fn report_failures(machine: &Machine) {
     let warning = |sentence| Warning { code: "DISK_FAILED".to_owned(), sentence };
     let mut failures: Vec<_> = machine.failures().into_iter().map(warning).collect();
@@ -98,12 +98,12 @@ async fn add_masters(machine: &Machine) {
 
 /// Forgets the replaced disks, and balances until nothing is left to move.
 async fn refill(machine: &Machine, client: &Client) -> Result<(), ClientError> {
-    let (replaced, seats) = {
+    let (replaced, mounted_disks) = {
         let state = machine.state.lock();
-        (state.roster.replaced().clone(), state.seats().collect::<Vec<_>>())
+        (state.roster.replaced().clone(), state.mounted_disks().collect::<Vec<_>>())
     };
     let is_ready = |disk| machine.live.volume(disk).is_some_and(|live| live.is_ready);
-    if replaced.is_empty() || !seats.iter().all(|seat| is_ready(seat.disk)) {
+    if replaced.is_empty() || !mounted_disks.iter().all(|mounted| is_ready(mounted.disk)) {
         return Ok(());
     }
     forget(client, &replaced).await?;
@@ -122,10 +122,10 @@ async fn forget(client: &Client, replaced: &BTreeSet<ServerId>) -> Result<(), Cl
     for server in replaced {
         let forget = ChangeCopies::Forget { server: server.to_string(), is_sure: false };
         match client.change_copies(&forget).await {
-            Ok(answer) if answer.is_asked => tracing::error!(
+            Ok(response) if response.is_asked => tracing::error!(
                 "the replaced disk {}. Mount it again, or give the data up with `dulse cluster \
                  forget {server} --yes`",
-                answer.done
+                response.done
             ),
             Ok(_) => {}
             // The leader knows nothing of it.
