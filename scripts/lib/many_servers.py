@@ -14,9 +14,11 @@ import threading
 import time
 
 from process import ScriptError
+from servers import get_json
 
 CLUSTER = f"{0xC1:032x}"
 INTERVAL_S = 0.5
+LEVELS_ROUTE = "/feature-level"
 ACKNOWLEDGED = re.compile(rb'"acknowledged":(\d+)')
 
 
@@ -27,7 +29,7 @@ class ManyServers:
         self.servers, self.volumes = servers, volumes
         self.holder = http.server.ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
         threading.Thread(target=self.holder.serve_forever, daemon=True).start()
-        self.process = None
+        self.process, self.levels = None, None
 
     def address(self):
         """Where all of them say what they hold."""
@@ -35,6 +37,7 @@ class ManyServers:
 
     def join(self, program, master):
         """Has a master that leads take their volumes over, and begins to report to it."""
+        self.levels = get_json(master.cluster_address, LEVELS_ROUTE)
         command = [program, "cluster", "recover", f"--from={self.address()}", f"--master={master.address}", "--json"]
         # One address speaks for all servers, so the others count as not asked and the exit code is 1.
         done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -44,7 +47,7 @@ class ManyServers:
 
     def report_to(self, cluster_address):
         """Begins to report, in a process of its own."""
-        arguments = (self.servers, self.volumes, cluster_address)
+        arguments = (self.servers, self.volumes, self.levels["supported"], cluster_address)
         self.process = multiprocessing.Process(target=_report, args=arguments, daemon=True)
         self.process.start()
 
@@ -55,15 +58,16 @@ class ManyServers:
         self.holder.shutdown()
 
     def _handler(self):
-        held = json.dumps(self._held()).encode()
+        held, many = json.dumps(self._held()).encode(), self
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
+                body = json.dumps(many.levels).encode() if self.path == LEVELS_ROUTE else held
                 self.send_response(200)
                 self.send_header("Content-Type", "application/json")
-                self.send_header("Content-Length", str(len(held)))
+                self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
-                self.wfile.write(held)
+                self.wfile.write(body)
 
             def log_message(self, *_):
                 pass
@@ -94,8 +98,8 @@ def _ids(server, volumes):
     return range((server - 1) * volumes + 1, server * volumes + 1)
 
 
-def _report(servers, volumes, cluster_address):
-    voices = [_Voice(server, volumes) for server in range(1, servers + 1)]
+def _report(servers, volumes, level, cluster_address):
+    voices = [_Voice(server, volumes, level) for server in range(1, servers + 1)]
     connection = None
     due = time.monotonic()
     while True:
@@ -120,8 +124,8 @@ def _connect(cluster_address):
 class _Voice:
     """What one server says."""
 
-    def __init__(self, server, volumes):
-        self.seq, self.base = 0, 0
+    def __init__(self, server, volumes, level):
+        self.seq, self.base, self.level = 0, 0, level
         host = f"127.{server >> 16 & 255}.{server >> 8 & 255}.{server & 255}"
         common = {
             "server": _server_id(server), "incarnation": 1, "cluster": CLUSTER, "version": "0.1.0",
@@ -151,7 +155,7 @@ class _Voice:
         self.seq += 1
         said = self.brief if self.base else self.full
         body = f'{said},"seq":{self.seq},"since":{self.base}}}'.encode()
-        head = f"POST /heartbeat HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+        head = f"POST /heartbeat HTTP/1.1\r\nHost: localhost\r\nDulse-Feature-Level: {self.level}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
         connection.sendall(head.encode() + body)
         status, answer = _answer(connection)
         self.base = self.seq
