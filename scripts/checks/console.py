@@ -1,11 +1,14 @@
 """Runs the console's flows in Chromium, in light and dark, with long names and names that contain HTML.
 
     scripts/check console [--flow NAME]... [--scheme light|dark]... [--pictures DIR] [--large]
+    scripts/check console --screenshots docs/pictures
 
 Every effect is verified through S3, and every question is declined once, which must change nothing. After each step
 the page must fit a desktop and a phone, and have no script error, no unexpected error message and no element that came
 from a name. A read-only key tries every change. --large also restores a version of more than 5 GiB, and needs 11 GiB of
 disk. Exit 1 on a violation.
+
+--pictures saves what the flows show. --screenshots runs no flow, and takes the manual's pictures instead.
 
 Needs chromium and chromedriver.
 """
@@ -18,7 +21,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from console_flows import objects, permissions, settings, users, versions
+from console_flows import objects, permissions, screenshots, settings, users, versions
 from console_flows.gateway import MASTER_KEY, Gateway
 from console_flows.page import Page
 
@@ -83,6 +86,7 @@ def main() -> None:
     parser.add_argument("--scheme", action="append", choices=["light", "dark"])
     parser.add_argument("--pictures", type=Path)
     parser.add_argument("--large", action="store_true")
+    parser.add_argument("--screenshots", type=Path)
     options = parser.parse_args()
     scratch = Path(os.environ["SCRATCH"])
     results = []
@@ -91,6 +95,10 @@ def main() -> None:
         browser = Browser()
         stack.callback(browser.close)
         page = Page(browser, server.master, gateway.s3.address, scratch, options.pictures)
+        if options.screenshots:
+            page.sign_in(gateway.s3.access_key, gateway.s3.secret_key)
+            screenshots.take(page, gateway, options.screenshots)
+            return
         for page.scheme in options.scheme or ["light", "dark"]:
             results += [run_flow(name, FLOWS[name], page, gateway) for name in options.flow or FLOWS]
         if options.large:

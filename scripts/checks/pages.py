@@ -49,10 +49,12 @@ def main():
     parser.add_argument("--pictures")
     parser.add_argument("--dir", default=os.environ.get("SCRATCH"))
     options = parser.parse_args()
-    directory = tempfile.mkdtemp(prefix="pages-", dir=options.dir)
-    pages = Pages(options.pictures)
+    directory = os.path.abspath(tempfile.mkdtemp(prefix="pages-", dir=options.dir))
+    pages = Pages(options.pictures and os.path.abspath(options.pictures))
+    # The status page shows the data directory as it was given.
+    os.chdir(directory)
     try:
-        a_night(pages, directory)
+        a_night(pages)
         files(pages, directory)
         many_volumes(pages, directory)
     finally:
@@ -60,10 +62,10 @@ def main():
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def a_night(pages, directory):
+def a_night(pages):
     """A cluster under load loses a server."""
     browser = pages.browser
-    cluster = Cluster(DULSE, os.path.join(directory, "cluster"), masters=1, volume_servers=4)
+    cluster = Cluster(DULSE, "data", masters=1, volume_servers=4)
     cluster.masters[0].command += ["--default-replication=001", "--repair-delay=8s", "--volume-size-limit=64MB"]
     for server in cluster.volume_servers:
         # So slow that a look every two seconds sees it.
@@ -130,7 +132,7 @@ def tables(pages, master):
     browser.wait("filtered", "return location.search.includes('writable') && document.querySelectorAll('tbody tr').length < 30")
     if not browser.run("return window.isOld"):
         raise ScriptError("the page was loaded anew")
-    for width, is_dark, name in ((1280, True, "dark"), (380, False, "telephone")):
+    for width, is_dark, name in ((1280, True, "dark"), (380, False, "phone")):
         browser.look(width, 800, is_dark)
         for path in ("/ui", "/ui/volumes", "/ui/events"):
             browser.open(f"http://{master}{path}")
@@ -140,6 +142,8 @@ def tables(pages, master):
         time.sleep(1)
         pages.picture(name)
     browser.look()
+    # A page that stayed open would log errors once its master is killed.
+    browser.open(f"http://{master}/ui/icon.svg")
     pages.check("tables")
 
 
@@ -172,7 +176,6 @@ def files(pages, directory):
         browser.click("#rows a")
         browser.type("#chosen", f"{file}\n{directory}/icon.svg")
         browser.wait("two files", "return document.querySelectorAll('#rows a').length === 2")
-        pages.picture("files")
         browser.run("navigator.clipboard.writeText = async text => { window.copied = text; }")
         browser.click("#rows tr button:nth-of-type(2)")
         link, _ = browser.wait("a link", "return window.copied")
