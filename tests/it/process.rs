@@ -192,11 +192,7 @@ impl Process {
     }
 
     fn command(&self) -> Command {
-        let Some((runner, words)) = self.prefix.split_first() else {
-            // An upgrade: what is started again is the present program.
-            let before = std::env::var_os("DULSE_BEFORE").filter(|_| self.starts == 1);
-            return before.map_or_else(dulse, |before| without_settings(Command::new(before)));
-        };
+        let Some((runner, words)) = self.prefix.split_first() else { return dulse() };
         let mut command = without_settings(Command::new(runner));
         command.args(words).arg(program());
         command
