@@ -16,7 +16,7 @@ trap 'rm -f "$log"' EXIT
 export DULSE_RIG=require
 faults=0
 for run in $(seq 1 "$runs"); do
-  if ! cargo test --quiet --workspace --test rig a_cluster_survives_random_faults -- --nocapture >"$log" 2>&1; then
+  if ! cargo test --quiet --workspace --test rig a_cluster_survives_random_faults -- --ignored --nocapture >"$log" 2>&1; then
     cat "$log"
     exit 1
   fi

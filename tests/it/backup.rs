@@ -39,7 +39,8 @@ fn change(volume: &str, needles: &mut Needles, server: &Server) {
 }
 
 #[test]
-fn what_was_stored_before_a_backup_is_read_from_it_when_all_servers_are_lost() {
+#[ignore = "exhaustive"]
+fn exhaustive_what_was_stored_before_a_backup_is_read_from_it_when_all_servers_are_lost() {
     let (mut master, mut servers) = cluster(2);
     let mut needles = Needles::default();
     grow(&master, 2);

@@ -85,7 +85,8 @@ fn a_wrong_cookie_is_404_on_read_403_on_write_400_on_delete() {
 }
 
 #[test]
-fn a_body_larger_than_a_needle_is_a_413_before_it_is_sent() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_body_larger_than_a_needle_is_a_413_before_it_is_sent() {
     let (server, needles) = server_with_needle();
     let target = assign(&server);
     let head = |verb: &str, path: &str, kind: &str| {
@@ -95,16 +96,23 @@ fn a_body_larger_than_a_needle_is_a_413_before_it_is_sent() {
         )
     };
     let path = format!("/{}", target.fid);
-    for (url, verb, path, kind) in [
+    let requests = [
         (server.volume_url(), "PUT", path.as_str(), "application/octet-stream"),
         (server.volume_url(), "POST", path.as_str(), FORM.1),
         (server.master_url(), "POST", "/submit", FORM.1),
         (server.master_url(), "POST", "/submit", "application/octet-stream"),
-    ] {
-        let answer = raw(&url, [head(verb, path, kind).into_bytes()]);
-        assert!(answer.starts_with("HTTP/1.1 413 "), "{verb} {url}{path}: {answer}");
-        assert!(answer.contains("\"code\":\"too_large\""), "{answer}");
-    }
+    ];
+    // Side by side, since the server waits ten seconds for each body before it responds.
+    std::thread::scope(|scope| {
+        for (url, verb, path, kind) in requests {
+            let head = head(verb, path, kind);
+            scope.spawn(move || {
+                let answer = raw(&url, [head.into_bytes()]);
+                assert!(answer.starts_with("HTTP/1.1 413 "), "{verb} {url}{path}: {answer}");
+                assert!(answer.contains("\"code\":\"too_large\""), "{answer}");
+            });
+        }
+    });
     assert_eq!(get(&target.url).status, 404);
     needles.assert_kept(&server);
 }

@@ -186,7 +186,8 @@ fn assert_deletes_make_space(master: &Server, needles: &mut Needles) {
 }
 
 #[test]
-fn full_disks_take_uploads_again_after_deletes_below_the_garbage_threshold() {
+#[ignore = "exhaustive"]
+fn exhaustive_full_disks_take_uploads_again_after_deletes_below_the_garbage_threshold() {
     let Some(mut cluster) = SmallDisks::start(&[32, 32], "4MB", "8MB") else { return };
     assert_deletes_make_space(&cluster.master, &mut cluster.needles);
 }
@@ -198,7 +199,8 @@ fn a_full_volume_in_the_last_slot_takes_uploads_again_after_deletes() {
 }
 
 #[test]
-fn a_full_disk_takes_s3_objects_again_after_some_were_deleted() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_full_disk_takes_s3_objects_again_after_some_were_deleted() {
     let Some(mount_point) = mount_point() else { return };
     let server = Server::builder().flag("--s3-gc-grace=1s").flag("--volume-size-limit=4MB");
     let server = on_small_disk(server.flag("--min-free-space=16MB"), &mount_point, 48).start();
@@ -245,7 +247,8 @@ fn uploads_to_assigned_fids_leave_the_reserve_of_every_replica() {
 }
 
 #[test]
-fn a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_drain_purges_the_trash_that_is_in_its_way_while_uploads_go_on() {
     const VOLUMES: usize = 4;
     let Some(mut cluster) = SmallDisks::start(&[18; 5], "8MB", "2MB") else { return };
     (0..VOLUMES).for_each(|_| cluster.add_coded_volume(6 * MB));

@@ -152,7 +152,8 @@ fn a_file_in_chunks_that_cannot_be_deleted_keeps_them() {
 }
 
 #[test]
-fn a_repair_that_takes_long_is_finished_though_a_write_was_under_way() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_repair_that_takes_long_is_finished_though_a_write_was_under_way() {
     let master = Server::builder()
         .role(Role::Master)
         .flag("--default-replication=001")

@@ -79,7 +79,8 @@ fn address(server: &Server) -> String {
 }
 
 #[test]
-fn no_request_fails_on_a_day_on_which_servers_come_and_go() {
+#[ignore = "exhaustive"]
+fn exhaustive_no_request_fails_on_a_day_on_which_servers_come_and_go() {
     let mut day = Day::begin();
     day.wait_until_healthy(3);
     let load = Load::start(&day.addresses.peers);

@@ -117,7 +117,8 @@ fn spawn_waiting(builder: ServerBuilder) -> Server {
 }
 
 #[test]
-fn a_server_waits_for_disks_that_are_all_mounted_late() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_server_waits_for_disks_that_are_all_mounted_late() {
     let (disks, state) = (Disks::choose(), tempfile::tempdir().unwrap());
     let Some(mounts) = Mount::several(&disks, 3) else { return };
     let builder = || disks.server(&[1, 2, 3]).env("XDG_STATE_HOME", state.path().to_str().unwrap());

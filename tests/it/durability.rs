@@ -11,13 +11,14 @@ use crate::{
 };
 
 const CLIENTS: u64 = 8;
-const NEEDLES_EACH: u64 = 60;
+const NEEDLES_EACH: u64 = 12;
+const EXHAUSTIVE_NEEDLES_EACH: u64 = 60;
 
 /// Each client puts, overwrites every fifth and deletes every seventh of its needles.
-fn write_much(server: &Server) -> Needles {
+fn write_much(server: &Server, needles_each: u64) -> Needles {
     let client = |number: u64| {
         let mut needles = Needles::default();
-        for n in 0..NEEDLES_EACH {
+        for n in 0..needles_each {
             let seed = number * 1000 + n;
             let length = usize::try_from(seed * 37 % 9000).unwrap();
             let stored = needles.put(server, &body(seed, length));
@@ -56,8 +57,22 @@ fn files(server: &Server, end: &str) -> Vec<PathBuf> {
 
 #[test]
 fn everything_that_was_answered_is_there_after_kill_9() {
+    kill_repeatedly(NEEDLES_EACH);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_many_needles_survive_kills_and_damaged_files() {
+    kill_repeatedly(EXHAUSTIVE_NEEDLES_EACH);
+    tear_tails(EXHAUSTIVE_NEEDLES_EACH);
+    lose_indexes(EXHAUSTIVE_NEEDLES_EACH);
+    lose_sidecars(EXHAUSTIVE_NEEDLES_EACH);
+    swap_files(EXHAUSTIVE_NEEDLES_EACH);
+}
+
+fn kill_repeatedly(needles_each: u64) {
     let mut server = Server::builder().start();
-    let mut needles = write_much(&server);
+    let mut needles = write_much(&server, needles_each);
     for round in 0..3 {
         server.kill9();
         server.restart();
@@ -71,8 +86,12 @@ fn everything_that_was_answered_is_there_after_kill_9() {
 
 #[test]
 fn a_torn_tail_is_cut_off_and_nothing_else() {
+    tear_tails(NEEDLES_EACH);
+}
+
+fn tear_tails(needles_each: u64) {
     let mut server = Server::builder().start();
-    let needles = write_much(&server);
+    let needles = write_much(&server, needles_each);
     server.kill9();
     for dat in files(&server, ".dat") {
         let mut bytes = fs::read(&dat).unwrap();
@@ -85,8 +104,12 @@ fn a_torn_tail_is_cut_off_and_nothing_else() {
 
 #[test]
 fn the_index_is_rebuilt_when_it_is_lost() {
+    lose_indexes(NEEDLES_EACH);
+}
+
+fn lose_indexes(needles_each: u64) {
     let mut server = Server::builder().start();
-    let needles = write_much(&server);
+    let needles = write_much(&server, needles_each);
     server.kill9();
     for idx in files(&server, ".idx") {
         fs::remove_file(idx).unwrap();
@@ -109,8 +132,12 @@ fn await_all_served(server: &Server) {
 
 #[test]
 fn a_volume_that_lost_its_sidecar_is_served_again_by_itself() {
+    lose_sidecars(NEEDLES_EACH);
+}
+
+fn lose_sidecars(needles_each: u64) {
     let mut server = Server::builder().start();
-    let mut needles = write_much(&server);
+    let mut needles = write_much(&server, needles_each);
     for is_clean in [false, true] {
         if is_clean {
             assert!(server.terminate().success());
@@ -127,9 +154,13 @@ fn a_volume_that_lost_its_sidecar_is_served_again_by_itself() {
 
 #[test]
 fn needles_are_right_after_sidecar_and_index_of_two_volumes_were_swapped() {
+    swap_files(NEEDLES_EACH);
+}
+
+fn swap_files(needles_each: u64) {
     let mut server = Server::builder().start();
     grow(&server, 4);
-    let needles = write_much(&server);
+    let needles = write_much(&server, needles_each);
     assert!(server.terminate().success());
     for end in [".dulse", ".idx"] {
         // The largest two, so that both have needles.
@@ -150,7 +181,8 @@ fn needles_are_right_after_sidecar_and_index_of_two_volumes_were_swapped() {
 
 /// At some of these moments the masters have agreed on volumes that are not made yet.
 #[test]
-fn a_kill_during_the_first_assign_of_a_collection_leaves_no_volume_missing() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_kill_during_the_first_assign_of_a_collection_leaves_no_volume_missing() {
     let mut server = Server::builder().flag("--max-volumes=1000").start();
     for round in 0..20 {
         let url = format!("{}/dir/assign?collection=c{round}", server.master_url());

@@ -156,7 +156,8 @@ impl Drop for MasterDisk {
 }
 
 #[test]
-fn uploads_of_objects_resume_after_another_program_filled_the_disks_of_two_masters() {
+#[ignore = "exhaustive"]
+fn exhaustive_uploads_of_objects_resume_after_another_program_filled_the_disks_of_two_masters() {
     let root = tempfile::tempdir().unwrap();
     let dirs = [0, 1, 2].map(|n| root.path().join(n.to_string()));
     let disks = dirs.iter().map(|dir| MasterDisk::mount(dir.join("master")));

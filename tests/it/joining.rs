@@ -149,7 +149,8 @@ fn one_server_grows_to_three_masters_and_is_never_healthy_before() {
 }
 
 #[test]
-fn three_masters_grow_to_five_by_a_rolling_restart() {
+#[ignore = "exhaustive"]
+fn exhaustive_three_masters_grow_to_five_by_a_rolling_restart() {
     let machines = Machines::new(5);
     let mut servers = machines.spawn_all(3);
     machines.await_voters(0, 3);
@@ -166,7 +167,8 @@ fn three_masters_grow_to_five_by_a_rolling_restart() {
 }
 
 #[test]
-fn a_single_master_serves_while_it_says_why_the_others_have_not_joined() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_single_master_serves_while_it_says_why_the_others_have_not_joined() {
     let machines = Machines::new(5);
     machines.run_alone(0);
     machines.run_alone(2);
@@ -200,7 +202,8 @@ fn a_single_master_that_was_not_given_peers_says_who_is_waiting() {
 }
 
 #[test]
-fn a_removed_master_stays_out_until_it_is_added() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_removed_master_stays_out_until_it_is_added() {
     let machines = Machines::new(3);
     let mut servers = machines.spawn_all(3);
     machines.await_voters(0, 3);
@@ -220,7 +223,8 @@ fn a_removed_master_stays_out_until_it_is_added() {
 }
 
 #[test]
-fn a_replacement_at_a_new_address_is_healthy_although_the_flags_are_outdated() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_replacement_at_a_new_address_is_healthy_although_the_flags_are_outdated() {
     let machines = Machines::new(4);
     let mut servers = machines.spawn_all(3);
     machines.await_healthy();
@@ -236,7 +240,8 @@ fn a_replacement_at_a_new_address_is_healthy_although_the_flags_are_outdated() {
 }
 
 #[test]
-fn a_copy_from_before_the_cluster_grew_stops_instead_of_leading() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_copy_from_before_the_cluster_grew_stops_instead_of_leading() {
     let machines = Machines::new(3);
     machines.run_alone(0);
     let copy = machines.root.path().join("copy");

@@ -79,7 +79,8 @@ fn put_on(master: &Server, server: &Server, needles: &mut Needles, body: &[u8]) 
 }
 
 #[test]
-fn only_copies_move_to_other_servers_and_back() {
+#[ignore = "exhaustive"]
+fn exhaustive_only_copies_move_to_other_servers_and_back() {
     let master = Server::builder().role(Role::Master).start();
     let volume = || Server::builder().role(Role::Volume).master_of(&master).start();
     let mut servers = [volume(), volume()];
@@ -169,7 +170,8 @@ fn a_collection_is_deleted_when_that_is_sure_and_others_stay() {
 }
 
 #[test]
-fn servers_that_hold_both_replicas_are_drained_at_once_without_the_repair_delay() {
+#[ignore = "exhaustive"]
+fn exhaustive_servers_that_hold_both_replicas_are_drained_at_once_without_the_repair_delay() {
     let master = Server::builder().role(Role::Master).flag("--default-replication=001");
     let master = master.flag("--repair-delay=1h").start();
     let leaving = [(); 2].map(|()| master.volume_server().start());

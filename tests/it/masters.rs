@@ -277,7 +277,8 @@ fn a_list_without_this_master_is_refused_with_what_it_is_called() {
 }
 
 #[test]
-fn three_servers_that_are_both_go_on_without_any_one_of_them() {
+#[ignore = "exhaustive"]
+fn exhaustive_three_servers_that_are_both_go_on_without_any_one_of_them() {
     let addresses = Addresses::choose();
     let mut servers =
         ready((0..3).map(|n| addresses.both(n, &["--default-replication=000"])).collect());

@@ -174,7 +174,8 @@ fn a_volume_of_which_only_an_older_copy_is_left_goes_on_with_it_when_told() {
 }
 
 #[test]
-fn of_two_operators_who_name_different_copies_at_once_one_wins() {
+#[ignore = "exhaustive"]
+fn exhaustive_of_two_operators_who_name_different_copies_at_once_one_wins() {
     let (master, mut servers) = cluster(3);
     let assigned = try_assign(&master, "replication=002").unwrap();
     let body = b"the only one".to_vec();
@@ -224,7 +225,8 @@ fn a_collection_that_had_one_copy_gets_a_second_one() {
 }
 
 #[test]
-fn no_copies_are_made_of_what_an_operator_takes_down_for_a_while() {
+#[ignore = "exhaustive"]
+fn exhaustive_no_copies_are_made_of_what_an_operator_takes_down_for_a_while() {
     let (master, mut servers) = cluster(3);
     let mut needles = Needles::default();
     (0..40).for_each(|n| drop(needles.put(&master, format!("needle {n}").as_bytes())));

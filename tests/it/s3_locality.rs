@@ -66,7 +66,8 @@ fn small_objects_stay_on_the_gateways_server_and_every_gateway_reads_them() {
 }
 
 #[test]
-fn a_gateway_reads_from_another_replica_while_its_own_is_being_copied() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied() {
     let flags = ["--default-replication=001", "--repair-delay=1s", "--repair-rate=1MB"];
     let (mut servers, callers) = three_gateways(&flags);
     callers[0].put("/bucket", Vec::new());

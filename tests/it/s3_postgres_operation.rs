@@ -181,7 +181,8 @@ fn a_gateway_takes_a_new_password_from_its_url_file_but_no_other_database() {
 }
 
 #[test]
-fn a_gateway_that_cannot_create_its_buckets_answers_503() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_gateway_that_cannot_create_its_buckets_answers_503() {
     let url = format!("postgres://me@127.0.0.1:{}/db", free_port());
     let server = Server::builder().env(URL, &url).flag("--s3-buckets=bucket").start();
     for (path, status) in [("/bucket/key", 503), ("/readyz", 503), ("/healthz", 200)] {

@@ -175,7 +175,8 @@ pub fn assert_refused(builder: ServerBuilder, reason: &str) {
 }
 
 #[test]
-fn each_disk_in_turn_is_lost_and_replaced_at_the_same_addresses() {
+#[ignore = "exhaustive"]
+fn exhaustive_each_disk_in_turn_is_lost_and_replaced_at_the_same_addresses() {
     let disks = Disks::choose();
     let mut server = disks.server(&[1, 2, 3]).start();
     assert!(server.stderr().contains("are on the same file system"));
@@ -303,7 +304,8 @@ fn told(server: &Server, words: &[&str]) -> String {
 }
 
 #[test]
-fn three_disks_are_exchanged_by_draining_them_and_their_masters_follow() {
+#[ignore = "exhaustive"]
+fn exhaustive_three_disks_are_exchanged_by_draining_them_and_their_masters_follow() {
     let disks = Disks::choose();
     let mut server = disks.server(&[1, 2, 3]).start();
     let stored = Stored::on(&server);

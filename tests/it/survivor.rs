@@ -86,7 +86,8 @@ fn a_machine_that_lost_two_masters_disks_continues_with_the_catalog_of_the_third
 }
 
 #[test]
-fn a_lagging_survivor_finds_newer_volumes_and_the_masters_that_it_replaced_stop() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_lagging_survivor_finds_newer_volumes_and_the_masters_that_it_replaced_stop() {
     let addresses = Addresses::choose();
     let mut masters = ready((0..3).map(|n| addresses.master(n)).collect());
     let mut volume = addresses.volume_server();

@@ -155,7 +155,8 @@ fn no_request_fails_while_three_machines_are_restarted_one_by_one() {
 }
 
 #[test]
-fn no_request_fails_while_each_of_three_machines_dies_once() {
+#[ignore = "exhaustive"]
+fn exhaustive_no_request_fails_while_each_of_three_machines_dies_once() {
     let addresses = Addresses::choose();
     let mut machines = machines(&addresses);
     let load = Load::start(&addresses.peers);

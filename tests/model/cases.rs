@@ -54,26 +54,30 @@ fn two_puts_on_two_members_that_are_restarted_twice() {
 }
 
 #[test]
-fn an_older_directory_of_the_sequencer_is_put_back() {
+#[ignore = "exhaustive"]
+fn exhaustive_an_older_directory_of_the_sequencer_is_put_back() {
     let scenario = Scenario::new(2, &TWO_PUTS, with_put_back(faults(1, 1)));
     holds("2 members, the first put back", scenario, SMALL);
 }
 
 #[test]
-fn an_older_directory_of_a_follower_is_put_back() {
+#[ignore = "exhaustive"]
+fn exhaustive_an_older_directory_of_a_follower_is_put_back() {
     let scenario = Scenario::new(2, &TWO_PUTS, with_put_back(faults(1, 1)));
     holds("2 members, the second put back", scenario.with(|s| s.put_back = 1), SMALL);
 }
 
 #[test]
-fn a_put_a_delete_and_another_needle_with_a_compaction() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_put_a_delete_and_another_needle_with_a_compaction() {
     let writes = [Put(0), Delete(0), Put(1)];
     let scenario = Scenario::new(2, &writes, with_compaction(faults(1, 1)));
     holds("2 members, two needles, compaction", scenario, SMALL);
 }
 
 #[test]
-fn a_copy_is_made_on_a_spare_and_another_server_is_lost() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_copy_is_made_on_a_spare_and_another_server_is_lost() {
     let scenario = Scenario::new(2, &[Put(0)], faults(1, 2)).with(|s| s.elsewhere = Spare);
     holds("2 members and a spare", scenario, SMALL);
 }
@@ -103,18 +107,21 @@ fn a_connection_breaks() {
 }
 
 #[test]
-fn the_only_copy_moves_to_another_server() {
+#[ignore = "exhaustive"]
+fn exhaustive_the_only_copy_moves_to_another_server() {
     let scenario = Scenario::new(1, &TWO_PUTS, with_new_leader(faults(1, 1)));
     holds("1 member moves", scenario.with(|s| (s.elsewhere, s.moves) = (Spare, true)), SMALL);
 }
 
 #[test]
-fn two_puts_on_three_members_with_a_crash_and_a_loss() {
+#[ignore = "exhaustive"]
+fn exhaustive_two_puts_on_three_members_with_a_crash_and_a_loss() {
     holds("3 members", Scenario::new(3, &TWO_PUTS, faults(1, 1)), SMALL);
 }
 
 #[test]
-fn a_put_on_three_members_with_a_second_loss() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_put_on_three_members_with_a_second_loss() {
     holds("3 members, second loss", Scenario::new(3, &[Put(0)], faults(1, 2)), SMALL);
 }
 

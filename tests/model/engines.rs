@@ -44,7 +44,8 @@ use dulse_volume::{
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::sync::{mpsc::UnboundedReceiver, oneshot};
 
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 10;
+const EXHAUSTIVE_SEEDS: u64 = 200;
 const STEPS: usize = 1500;
 const SERVERS: usize = 3;
 const KEYS: u64 = 5;
@@ -513,6 +514,16 @@ fn read_range(file: &dyn VolumeFile, range: std::ops::Range<u64>) -> Option<Byte
 fn copies_in_the_real_engine_stay_equal_whatever_happens() {
     let first = std::env::var("DULSE_SEED").map_or(0, |seed| seed.parse().unwrap());
     let seeds = std::env::var("DULSE_SEEDS").map_or(SEEDS, |seeds| seeds.parse().unwrap());
+    run_seeds(first, seeds);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_replicas_stay_equal_with_more_seeds() {
+    run_seeds(0, EXHAUSTIVE_SEEDS);
+}
+
+fn run_seeds(first: u64, seeds: u64) {
     let mut acknowledged = 0;
     for seed in first..first + seeds {
         println!("DULSE_SEED={seed} DULSE_SEEDS=1");

@@ -87,7 +87,8 @@ fn the_shorter_log_that_wins_is_found() {
 }
 
 #[test]
-fn a_length_that_decides_without_the_epoch_is_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_length_that_decides_without_the_epoch_is_found() {
     let scenario = scenario(2, 2, 1, 1).with(|s| s.faults.put_backs = 1);
     is_needed(Weakening::LengthWithoutEpoch, scenario);
 }

@@ -53,7 +53,7 @@ fn run(test: &str, layout: Layout, schedule: impl FnOnce(u64, &[String]) -> Sche
     let schedule =
         setting("DULSE_RIG_SCHEDULE").unwrap_or_else(|| schedule(seed, &cluster.volume_servers()));
     let settings = format!("DULSE_RIG_SEED={seed} DULSE_RIG_SCHEDULE='{schedule}'");
-    println!("repeat: {settings} cargo test --test rig {test}");
+    println!("repeat: {settings} cargo test --test rig -- --include-ignored {test}");
 
     let stopwatch = Stopwatch::start();
     let clients = Clients::start(&cluster, &stopwatch, seed, USERS);
@@ -104,7 +104,8 @@ fn read_back(cluster: &Cluster, stopwatch: &Stopwatch, history: &mut History) {
 }
 
 #[test]
-fn a_cluster_survives_random_faults() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_cluster_survives_random_faults() {
     let layout = Layout { masters: 3, volume_servers: 3, ..Layout::default() };
     let is_repeated = setting::<u64>("DULSE_RIG_SEED").is_some();
     let schedule = |seed, servers: &[String]| Schedule::random(seed, servers, can_fail());

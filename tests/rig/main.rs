@@ -2,7 +2,8 @@
 //! what they were answered, and checks of that. [`chaos`] has the runs, the other files are the rig.
 //!
 //! Long runs of one kind of fault, with figures, are the scripts `failover.sh` and `partitions.sh`;
-//! this is the part of every change's tests, and the library that further chaos grows on.
+//! this is the part of every change's tests, and the library that further chaos grows on. One fixed
+//! schedule runs by default; the random ones are exhaustive tests.
 
 #![allow(
     clippy::unwrap_used,

@@ -14,6 +14,7 @@
 
 mod borders;
 mod documents;
+mod exhaustive;
 mod layers;
 mod layout;
 mod licences;

@@ -11,7 +11,8 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use super::{Catalog, file::CatalogFile, view::View};
 use crate::storage::simulated_file::{Operation, SimulatedFile};
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 6;
+const EXHAUSTIVE_SEEDS: u64 = 150;
 const STEPS: usize = 400;
 /// After all keys.
 const END: &str = "c";
@@ -199,8 +200,20 @@ impl Life {
 
 #[test]
 fn a_catalog_agrees_with_a_map_whatever_happens_to_its_file() {
+    assert!(live(SEEDS) > 0);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_catalog_agrees_with_a_map() {
+    let restarts = live(EXHAUSTIVE_SEEDS);
+    assert!(restarts > 1_000, "{restarts}");
+}
+
+/// Runs the first `seeds` lives, and returns their number of restarts.
+fn live(seeds: u64) -> usize {
     let mut restarts = 0;
-    for seed in 0..SEEDS {
+    for seed in 0..seeds {
         let mut life = Life::new(seed);
         for _ in 0..STEPS {
             match life.random.random_range(0..100) {
@@ -212,7 +225,7 @@ fn a_catalog_agrees_with_a_map_whatever_happens_to_its_file() {
         }
         restarts += life.restarts;
     }
-    assert!(restarts > 1_000, "{restarts}");
+    restarts
 }
 
 #[tokio::test]

@@ -615,7 +615,8 @@ async fn a_file_whose_size_is_told_goes_where_it_has_space() {
 }
 
 #[tokio::test]
-async fn mistyped_collections_make_only_so_many_empty_volumes() {
+#[ignore = "exhaustive"]
+async fn exhaustive_mistyped_collections_make_only_so_many_empty_volumes() {
     let rig = Rig::new().await;
     rig.join(2_000).await;
     rig.fetch("/vol/grow?count=999").await.unwrap();

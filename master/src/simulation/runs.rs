@@ -9,6 +9,8 @@ use super::{
     world::{Size, World},
 };
 
+const SEEDS: u64 = 14;
+const EXHAUSTIVE_SEEDS: u64 = 250;
 /// Steps between two quiet periods, in which faults cease and all servers report.
 const STEPS_BETWEEN_SETTLING: usize = 12;
 
@@ -49,8 +51,16 @@ fn assert_holds(seed: u64, size: Size) {
 #[test]
 fn whatever_happens_in_small_clusters_the_invariants_hold() {
     let first = from_environment("DULSE_SIMULATION_FIRST", 0);
-    let seeds = from_environment("DULSE_SIMULATION_SEEDS", 250);
+    let seeds = from_environment("DULSE_SIMULATION_SEEDS", SEEDS);
     for seed in first..first + seeds {
+        assert_holds(seed, small(seed));
+    }
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_they_hold_in_more_small_clusters() {
+    for seed in SEEDS..EXHAUSTIVE_SEEDS {
         assert_holds(seed, small(seed));
     }
 }

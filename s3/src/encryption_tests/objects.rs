@@ -157,7 +157,8 @@ async fn an_upload_in_which_only_some_parts_have_checksums_needs_its_customer_ke
 }
 
 #[tokio::test]
-async fn the_manifests_of_ten_thousand_parts_fit_a_volume_servers_limit() {
+#[ignore = "exhaustive"]
+async fn exhaustive_the_manifests_of_ten_thousand_parts_fit_a_volume_servers_limit() {
     let cluster = Cluster::with_sizes(Sizes::STANDARD).await;
     let id = cluster.begin("a", Some(&Sse::S3)).await;
     let longest = "4294967295,ffffffffffffffffffffffff".parse().unwrap();

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, ops::Range, panic::catch_unwind};
 use super::{rebuilds::Rebuilds, scheduler::Simulation};
 use crate::flaw::Flaw;
 
-const DEFAULT_SEEDS: Range<u64> = 0..500;
+const DEFAULT_SEEDS: Range<u64> = 0..25;
+const EXHAUSTIVE_SEEDS: Range<u64> = 0..500;
 /// Any change to the code reshuffles the runs, so the search for a defect has a margin.
 const DEFECT_SEEDS: Range<u64> = 0..5_000;
 
@@ -39,28 +40,42 @@ fn attempt(run: Run, seed: u64) -> Result<Coverage, String> {
 
 #[test]
 fn no_seed_violates_an_invariant() {
-    assert_no_violation("", &RUNS, 13);
+    assert_no_violation("", &RUNS);
 }
 
-/// The default seeds must also cover `event_kinds` kinds of events.
-pub(super) fn assert_no_violation(label: &str, runs: &[Run], event_kinds: usize) {
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_seeds_cover_every_event_without_a_violation() {
+    assert_covered("", &RUNS, 13);
+}
+
+/// Runs the seeds that `DULSE_S3_SEEDS` names, or else a few.
+pub(super) fn assert_no_violation(label: &str, runs: &[Run]) {
     let seeds = std::env::var("DULSE_S3_SEEDS").map_or(DEFAULT_SEEDS, |seeds| {
         let (first, end) = seeds.split_once("..").expect("DULSE_S3_SEEDS is FIRST..END");
         first.parse().unwrap()..end.parse().unwrap()
     });
-    let mut total = BTreeMap::<_, u64>::new();
+    run_seeds(seeds, label, runs);
+}
+
+/// The exhaustive seeds must also cover `event_kinds` kinds of events.
+pub(super) fn assert_covered(label: &str, runs: &[Run], event_kinds: usize) {
+    let total = run_seeds(EXHAUSTIVE_SEEDS, label, runs);
+    assert!(
+        total.len() == event_kinds && total.values().all(|count| *count >= 20),
+        "too little is covered"
+    );
+}
+
+fn run_seeds(seeds: Range<u64>, label: &str, runs: &[Run]) -> Coverage {
+    let mut total = Coverage::new();
     for (seed, run) in seeds.clone().flat_map(|seed| runs.iter().map(move |run| (seed, *run))) {
         let coverage = attempt(run, seed)
             .unwrap_or_else(|_| panic!("repeat with DULSE_S3_SEEDS={seed}..{}", seed + 1));
         coverage.into_iter().for_each(|(event, count)| *total.entry(event).or_default() += count);
     }
     println!("seeds {seeds:?}{label}: no violation; {total:?}");
-    if seeds == DEFAULT_SEEDS {
-        assert!(
-            total.len() == event_kinds && total.values().all(|count| *count >= 20),
-            "too little is covered"
-        );
-    }
+    total
 }
 
 #[test]
@@ -90,12 +105,14 @@ pub(super) fn assert_found_among(seeds: Range<u64>, run: Run, flaw: Flaw, sympto
 }
 
 #[test]
-fn resending_a_commit_is_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_resending_a_commit_is_found() {
     assert_found(Flaw::ResendUnknownCommits, "a live needle is queued as garbage");
 }
 
 #[test]
-fn a_commit_that_does_not_depend_on_all_it_read_is_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_commit_that_does_not_depend_on_all_it_read_is_found() {
     assert_found(Flaw::IncompleteConditions, "is hidden or misplaced");
 }
 
@@ -110,7 +127,8 @@ fn a_usage_correction_that_is_applied_twice_is_found() {
 }
 
 #[test]
-fn a_missing_batch_fence_is_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_missing_batch_fence_is_found() {
     assert_found(Flaw::NoBatchFence, "needle");
 }
 

@@ -67,7 +67,8 @@ fn rejected_and_deleted_uploads_stay_away_unless_they_are_undeleted() {
 }
 
 #[test]
-fn a_pause_that_another_buckets_objects_prolong_ends_as_the_output_says() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_pause_that_another_buckets_objects_prolong_ends_as_the_output_says() {
     let mut server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());

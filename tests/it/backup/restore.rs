@@ -63,7 +63,8 @@ fn replicas_with_part(servers: &[Server], volume: &str) -> usize {
 }
 
 #[test]
-fn a_backup_during_overwrites_that_outlasts_the_grace_period_restores_one_instant() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_backup_during_overwrites_that_outlasts_the_grace_period_restores_one_instant() {
     let source = Server::builder().flag(GRACE_FLAG).flag("--repair-rate=2MB").start();
     // This volume is copied first, for several grace periods.
     let mut files = Needles::default();

@@ -68,7 +68,8 @@ impl SmallDisks {
 }
 
 #[test]
-fn one_added_server_lets_a_full_replicated_cluster_take_uploads_again() {
+#[ignore = "exhaustive"]
+fn exhaustive_one_added_server_lets_a_full_replicated_cluster_take_uploads_again() {
     let Some(mut cluster) = SmallDisks::start(&[18; 3], "4MB", "8MB") else { return };
     fill(&cluster.master, &mut cluster.needles);
     assert!(await_finding(&cluster.master, "FULL").contains("add a volume server"));
@@ -81,7 +82,8 @@ fn one_added_server_lets_a_full_replicated_cluster_take_uploads_again() {
 }
 
 #[test]
-fn a_full_coded_cluster_gets_the_space_of_deleted_files_back() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_full_coded_cluster_gets_the_space_of_deleted_files_back() {
     let Some(mut cluster) = SmallDisks::start(&[28; 5], "8MB", "12MB") else { return };
     let mut fids = cluster.store(24 * MB);
     let volumes: BTreeSet<&str> = fids.iter().filter_map(|fid| fid.split(',').next()).collect();
@@ -98,7 +100,8 @@ fn a_full_coded_cluster_gets_the_space_of_deleted_files_back() {
 }
 
 #[test]
-fn one_full_disk_stops_neither_coding_nor_vacuums_and_the_code_widens_after_it() {
+#[ignore = "exhaustive"]
+fn exhaustive_one_full_disk_stops_neither_coding_nor_vacuums_and_the_code_widens_after_it() {
     let Some(mut cluster) = SmallDisks::coding_at_once(&[32; 6]) else { return };
     let ballast = cluster.occupy(0, RESERVE_BYTES / 2);
     eventually("the disk is reported", LIMIT, || {
@@ -140,7 +143,8 @@ fn a_volume_that_is_coded_on_nearly_full_disks_takes_deletes() {
 }
 
 #[test]
-fn emptied_coded_volumes_hold_no_slots() {
+#[ignore = "exhaustive"]
+fn exhaustive_emptied_coded_volumes_hold_no_slots() {
     let master_flags = ["--volume-size-limit=1MB", "--erasure-after=0"];
     let Some(mut cluster) = SmallDisks::start_with(&[32; 4], &master_flags, &["--max-volumes=1"])
     else {
@@ -155,7 +159,8 @@ fn emptied_coded_volumes_hold_no_slots() {
 }
 
 #[test]
-fn a_disk_of_the_same_size_replaces_a_full_one() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_disk_of_the_same_size_replaces_a_full_one() {
     let Some(mut cluster) = SmallDisks::start(&[20; 2], "4MB", "8MB") else { return };
     fill(&cluster.master, &mut cluster.needles);
     assert!(cluster.free_bytes(0) < RESERVE_BYTES);

@@ -49,7 +49,8 @@ fn assigns_to(server: &Server, address: &str) -> Option<bool> {
 }
 
 #[test]
-fn uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_given_up() {
+#[ignore = "exhaustive"]
+fn exhaustive_uploads_avoid_the_hanging_disk_of_the_leader_long_before_it_is_given_up() {
     let disks = Disks::choose();
     let Some(_mount) = Mount::ext4(&disks.dir(1)) else { return };
     let server = disks.server(&[1, 2, 3]).start();

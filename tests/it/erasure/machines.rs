@@ -14,7 +14,8 @@ fn coded_before_a_second_machine() -> (Cluster, Vec<String>) {
 }
 
 #[test]
-fn a_second_machine_does_not_stop_the_vacuum_of_coded_volumes() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_second_machine_does_not_stop_the_vacuum_of_coded_volumes() {
     let (mut cluster, fids) = coded_before_a_second_machine();
     let old_shards = cluster.all_files(".shard");
     fids[..4].iter().for_each(|fid| cluster.delete(fid));

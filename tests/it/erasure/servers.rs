@@ -6,13 +6,15 @@ use super::cluster::{Cluster, LIMIT, files_in};
 use crate::{harness::eventually, http};
 
 #[test]
-fn four_plus_two_takes_half_more_space_survives_two_servers_and_never_returns_wrong_bytes() {
+#[ignore = "exhaustive"]
+fn exhaustive_four_plus_two_takes_half_more_space_survives_two_servers_and_never_returns_wrong_bytes()
+ {
     lose_servers(|cluster| vec![(cluster.members()[0], cluster.members()[1])]);
 }
 
 #[test]
-#[ignore = "exhaustive: a later step of .ci/run"]
-fn four_plus_two_survives_every_pair_of_dead_servers() {
+#[ignore = "exhaustive"]
+fn exhaustive_four_plus_two_survives_every_pair_of_dead_servers() {
     lose_servers(|_| {
         (0..6).flat_map(|first| (0..first).map(move |second| (first, second))).collect()
     });
@@ -95,7 +97,8 @@ fn a_lost_shard_is_rebuilt_and_a_returning_member_follows_the_new_generation() {
 }
 
 #[test]
-fn a_drain_moves_shards_then_narrows_the_code_and_at_last_decodes() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_drain_moves_shards_then_narrows_the_code_and_at_last_decodes() {
     let mut cluster = Cluster::start(6, &[]);
     cluster.put([200_000; 6]);
     cluster.run(&["volume", "encode", "1", "--code", "3+2"], 0);
@@ -133,7 +136,8 @@ fn masters_that_lost_their_state_recover_a_coded_volume() {
 }
 
 #[test]
-fn a_code_that_a_drain_narrowed_returns_to_its_width_with_the_next_server() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_code_that_a_drain_narrowed_returns_to_its_width_with_the_next_server() {
     let mut cluster = Cluster::start(6, &[]);
     cluster.put([200_000; 6]);
     cluster.encode();

@@ -20,7 +20,8 @@ fn a_wiped_and_an_added_master_join_after_the_log_was_purged() {
 }
 
 #[test]
-fn a_slow_transfer_under_load_is_needed_only_once() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_slow_transfer_under_load_is_needed_only_once() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG]);
     quorum.fill(20_000);
     quorum.elect(0);
@@ -45,7 +46,8 @@ fn a_slow_transfer_under_load_is_needed_only_once() {
 }
 
 #[test]
-fn a_failing_transfer_is_reported_until_it_succeeds() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_failing_transfer_is_reported_until_it_succeeds() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG]);
     quorum.fill(100);
     quorum.elect(0);
@@ -61,7 +63,8 @@ fn a_failing_transfer_is_reported_until_it_succeeds() {
 }
 
 #[test]
-fn masters_commit_and_fail_over_at_100_ms_of_round_trip_time() {
+#[ignore = "exhaustive"]
+fn exhaustive_masters_commit_and_fail_over_at_100_ms_of_round_trip_time() {
     let mut quorum = Quorum::start(3, &[]);
     quorum.elect(0);
     quorum.links.iter().for_each(|link| link.lock().delay = Duration::from_millis(50));
@@ -72,7 +75,8 @@ fn masters_commit_and_fail_over_at_100_ms_of_round_trip_time() {
 }
 
 #[test]
-fn a_stalled_follower_is_reported_and_catches_up_over_100_mbit() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_stalled_follower_is_reported_and_catches_up_over_100_mbit() {
     let quorum = Quorum::start(3, &[]);
     quorum.elect(0);
     quorum.links[2].lock().lose_request = Some("change_catalog");

@@ -113,7 +113,8 @@ fn calls_that_a_follower_sends_together_each_get_their_own_result() {
 }
 
 #[test]
-fn a_commit_that_times_out_in_the_log_is_reported_with_a_code_that_nobody_retries() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_commit_that_times_out_in_the_log_is_reported_with_a_code_that_nobody_retries() {
     let quorum = Quorum::start(3, &[]);
     quorum.links.iter().for_each(|link| link.lock().lose_request = Some("change_catalog"));
     let error = quorum.runtime.block_on(quorum.catalog.commit(&put("late", "value"))).unwrap_err();

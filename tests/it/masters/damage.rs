@@ -45,7 +45,8 @@ fn salvaged(quorum: &Quorum, kept: &[Item]) -> Vec<Item> {
 }
 
 #[test]
-fn a_master_repairs_a_flipped_zeroed_missing_or_outdated_catalog_file() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_master_repairs_a_flipped_zeroed_missing_or_outdated_catalog_file() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG]);
     quorum.fill(10);
     let path = quorum.file(2);

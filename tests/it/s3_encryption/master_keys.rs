@@ -32,7 +32,8 @@ fn start_gateway(store: &Store, keys: &KeyFile) -> (Process, Caller) {
 }
 
 #[test]
-fn a_new_version_is_used_once_every_gateway_has_it_and_no_data_is_rewritten() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_new_version_is_used_once_every_gateway_has_it_and_no_data_is_rewritten() {
     let ((keys, [first]), (copy, [])) = (KeyFile::with(["default"]), KeyFile::with([]));
     fs::copy(keys.path(), copy.path()).unwrap();
     let store = start_with(&keys);

@@ -12,7 +12,8 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_gateway_waits_for_a_master_with_its_own_cluster_port() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_gateway_waits_for_a_master_with_its_own_cluster_port() {
     let mut server = Server::builder().start();
     let (mut caller, port) = (Caller::of(&server), free_port());
     caller.put("/photos", Vec::new());

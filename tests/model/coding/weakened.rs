@@ -127,7 +127,8 @@ fn a_swap_must_recheck_the_configuration() {
 }
 
 #[test]
-fn a_stranded_stub_must_not_be_admitted() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_stranded_stub_must_not_be_admitted() {
     let scenario = Scenario::coded(SHARED, &[Decode]).with(|f| (f.moves, f.losses) = (2, 1));
     is_needed(Rule::StrandedReportsNoTip, scenario, UNREADABLE);
 }
@@ -177,7 +178,8 @@ fn a_moved_shard_must_outlast_a_corrupt_replacement() {
 }
 
 #[test]
-fn restored_masters_must_heed_replicas_that_are_no_members() {
+#[ignore = "exhaustive"]
+fn exhaustive_restored_masters_must_heed_replicas_that_are_no_members() {
     let scenario = encoding().with(|f| (f.restores, f.moves) = (1, 1));
     breaks(scenario.without(&[Rule::HeedOtherReplicas]), USED_SHARD_DISCARDED);
 }
@@ -256,7 +258,8 @@ fn a_member_may_be_dismissed_in_a_read_only_epoch() {
 /// A limit of the protocol: a stub of a retired generation is admitted as an equal replica. If the other
 /// members are lost before it has switched, nothing is read until it does.
 #[test]
-fn reads_may_have_to_wait_for_a_returned_member_to_switch() {
+#[ignore = "exhaustive"]
+fn exhaustive_reads_may_have_to_wait_for_a_returned_member_to_switch() {
     let scenario =
         Scenario::coded(SHARED, &[Encode(SHIFTED)]).with(|f| (f.moves, f.losses) = (2, 1));
     breaks(Scenario { needs_immediate_reads: true, ..scenario }, UNREADABLE);

@@ -57,7 +57,8 @@ fn kinds(has_ext4: bool) -> Vec<Kind> {
 }
 
 #[test]
-fn erasure_coding_survives_aimed_faults() {
+#[ignore = "exhaustive"]
+fn exhaustive_erasure_coding_survives_aimed_faults() {
     if !require::namespaces() {
         return;
     }
@@ -66,7 +67,9 @@ fn erasure_coding_survives_aimed_faults() {
     let asked = setting("DULSE_RIG_FAULTS");
     let faults = asked.unwrap_or(DEFAULT_FAULTS);
     let count = asked.map_or_else(String::new, |faults| format!(" DULSE_RIG_FAULTS={faults}"));
-    println!("repeat: DULSE_RIG_SEED={seed}{count} cargo test --test rig erasure_coding");
+    println!(
+        "repeat: DULSE_RIG_SEED={seed}{count} cargo test --test rig -- --ignored erasure_coding"
+    );
     let (has_ext4, mut rng) = (can_cut_power(), StdRng::seed_from_u64(seed));
     println!("kinds: {:?}", kinds(has_ext4));
     assert!(

@@ -49,7 +49,8 @@ const GARBAGE_COUNTED: Duration = Duration::from_secs(4);
 const MAX_SHOWN: usize = 3;
 
 #[test]
-fn s3_survives_random_faults() {
+#[ignore = "exhaustive"]
+fn exhaustive_s3_survives_random_faults() {
     if !require::namespaces() {
         return;
     }
@@ -60,7 +61,7 @@ fn s3_survives_random_faults() {
         Schedule::random_for_s3(seed, &["g1", "v1", "s1"].map(str::to_owned), count)
     });
     let settings = format!("DULSE_RIG_SEED={seed} DULSE_RIG_SCHEDULE='{schedule}'");
-    println!("repeat: {settings} cargo test --test rig s3_survives_random_faults");
+    println!("repeat: {settings} cargo test --test rig -- --ignored s3_survives_random_faults");
 
     let mut cluster = Cluster::start(LAYOUT);
     let stopwatch = Stopwatch::start();

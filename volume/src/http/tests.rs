@@ -3,7 +3,7 @@
 //! Each case is a valid input with a few corruptions, and `PROPTEST_CASES` sets their number.
 //! `scripts/check parsers` runs them for long.
 
-use std::{str::FromStr, sync::LazyLock};
+use std::{cell::Cell, str::FromStr, sync::LazyLock};
 
 use axum::{
     body::Body,
@@ -30,16 +30,20 @@ use crate::{
     format::{DataLen, NeedleMeta},
 };
 
-const CASES: u32 = 100_000;
+const EXHAUSTIVE_CASES: u32 = 100_000;
 const FID: &str = "3,01637037d6";
 
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_time().build().unwrap());
 
+thread_local! {
+    static CASES: Cell<u32> = const { Cell::new(1_000) };
+}
+
 fn config() -> ProptestConfig {
     let cases = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     ProptestConfig {
-        cases: cases.unwrap_or(CASES),
+        cases: cases.unwrap_or(CASES.get()),
         failure_persistence: None,
         ..Default::default()
     }
@@ -86,6 +90,18 @@ const FORMS: &[&str] = &[
      name=\"f\"; filename=\"a.txt\"\r\nContent-Type: text/plain\r\n\r\nthe file\r\n--XX--\r\n",
 ];
 const TYPES: &[&str] = &["text/plain; charset=utf-8", "image/svg+xml", "text/plain;x, text/html"];
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_parsers_survive_more_cases() {
+    CASES.set(EXHAUSTIVE_CASES);
+    fuzz_paths();
+    fuzz_queries_and_ranges();
+    fuzz_what_describes_a_file();
+    fuzz_forms();
+    fuzz_tokens();
+    fuzz_lists_of_chunks();
+}
 
 proptest! {
     #![proptest_config(config())]

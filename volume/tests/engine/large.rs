@@ -54,7 +54,8 @@ fn range(rig: &Rig, key: u64, range: Range<u64>) -> Result<Vec<u8>, ReadError> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 30, ..ProptestConfig::default() })]
     #[test]
-    fn a_range_is_that_of_the_newest_version_or_an_error(
+    #[ignore = "exhaustive"]
+    fn exhaustive_a_range_is_that_of_the_newest_version_or_an_error(
         from in 0..LEN as u64,
         len in 1_u64..200_000,
         is_reopened: bool,

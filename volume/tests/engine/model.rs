@@ -19,8 +19,10 @@ use crate::{
     steps::{Action, Change, Step, Trouble, calm_sequence, sequence},
 };
 
-const SEQUENCES: u64 = 20_000;
-const CRASHED_SEQUENCES: u64 = 200;
+const SEQUENCES: u64 = 400;
+const EXHAUSTIVE_SEQUENCES: u64 = 20_000;
+const CRASHED_SEQUENCES: u64 = 8;
+const EXHAUSTIVE_CRASHED_SEQUENCES: u64 = 200;
 /// How far a failing sequence is shortened.
 const SHRINK_STEPS: u32 = 4000;
 
@@ -88,7 +90,16 @@ fn on_all_cores(first: u64, count: u64, test: impl Fn(u64) -> Result<(), String>
 
 #[test]
 fn a_volume_agrees_with_the_reference_whatever_happens_to_its_disk() {
-    let (first, count) = (setting("DULSE_SEED", 0), setting("DULSE_SEQUENCES", SEQUENCES));
+    run_sequences(setting("DULSE_SEED", 0), setting("DULSE_SEQUENCES", SEQUENCES));
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_volume_agrees_with_the_reference() {
+    run_sequences(SEQUENCES, EXHAUSTIVE_SEQUENCES - SEQUENCES);
+}
+
+fn run_sequences(first: u64, count: u64) {
     on_all_cores(first, count, |seed| try_seed(seed, sequence(), |steps| run(steps, seed)));
 }
 
@@ -115,7 +126,17 @@ fn an_index_from_before_a_compaction_tells_nothing_of_an_emptied_file() {
 #[test]
 fn a_crash_before_or_after_any_sync_loses_nothing_that_was_answered() {
     let (first, count) = (setting("DULSE_SEED", 0), setting("DULSE_SEQUENCES", CRASHED_SEQUENCES));
-    on_all_cores(first, count.min(CRASHED_SEQUENCES), |seed| {
+    crash_at_every_sync(first, count.min(EXHAUSTIVE_CRASHED_SEQUENCES));
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_a_crash_before_or_after_any_sync_loses_nothing() {
+    crash_at_every_sync(CRASHED_SEQUENCES, EXHAUSTIVE_CRASHED_SEQUENCES - CRASHED_SEQUENCES);
+}
+
+fn crash_at_every_sync(first: u64, count: u64) {
+    on_all_cores(first, count, |seed| {
         try_seed(seed, calm_sequence(), |steps| {
             let created = Machine::new(seed).disk.operations().len() as u64;
             for (at, operation) in operations_of(steps, seed)?.into_iter().enumerate() {

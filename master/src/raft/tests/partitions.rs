@@ -380,7 +380,8 @@ async fn two_wiped_masters_found_nothing_while_the_third_is_isolated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_master_that_returns_empty_is_not_added() {
+#[ignore = "exhaustive"]
+async fn exhaustive_a_removed_master_that_returns_empty_is_not_added() {
     let mut schedule = grown().await;
     schedule.inject(Fault::Remove(0)).await;
     assert_eq!(schedule.removed, BTreeSet::from([0]));

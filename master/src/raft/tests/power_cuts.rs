@@ -6,7 +6,7 @@
 //! acknowledged has to be there to the byte; of the commit that was not, all or nothing. That it
 //! was all is then as good as acknowledged: the next start has to find it as well.
 
-use std::path::Path;
+use std::{ops::Range, path::Path};
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
@@ -21,7 +21,8 @@ use crate::{
 };
 
 /// Lives, and how often each is cut short.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 6;
+const EXHAUSTIVE_SEEDS: u64 = 200;
 const STARTS: usize = 12;
 const COMMITS: usize = 14;
 
@@ -195,7 +196,26 @@ impl Tally {
 #[test]
 fn what_was_acknowledged_survives_power_cuts_and_failing_disks() {
     let seed = std::env::var("DULSE_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seeds = seed.map_or(0..SEEDS, |seed| seed..seed + 1);
+    live(seed.map_or(0..SEEDS, |seed| seed..seed + 1));
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_what_was_acknowledged_survives_every_kind_of_cut() {
+    let total = live(0..EXHAUSTIVE_SEEDS);
+    let all = [
+        total.commits,
+        total.cuts_in_commits,
+        total.cuts_in_openings,
+        total.disk_faults,
+        total.kills,
+        total.lost_commits,
+        total.surviving_commits,
+    ];
+    assert!(all.iter().all(|count| *count > 100), "{total:?}");
+}
+
+fn live(seeds: Range<u64>) -> Tally {
     let mut total = Tally::default();
     for seed in seeds {
         let mut life = Life::new(seed);
@@ -203,16 +223,5 @@ fn what_was_acknowledged_survives_power_cuts_and_failing_disks() {
         total.add(&life.tally);
     }
     println!("{total:?}");
-    if seed.is_none() {
-        let all = [
-            total.commits,
-            total.cuts_in_commits,
-            total.cuts_in_openings,
-            total.disk_faults,
-            total.kills,
-            total.lost_commits,
-            total.surviving_commits,
-        ];
-        assert!(all.iter().all(|count| *count > 100), "{total:?}");
-    }
+    total
 }

@@ -28,7 +28,8 @@ use crate::{
     storage::simulated_file::{Operation, SimulatedFile},
 };
 
-const SEEDS: u64 = 80;
+const SEEDS: u64 = 4;
+const EXHAUSTIVE_SEEDS: u64 = 80;
 const STARTS: usize = 8;
 
 /// Whether a change was acknowledged. `None` if it has no acknowledgement.
@@ -177,6 +178,14 @@ impl Life {
 #[tokio::test]
 async fn what_the_storage_thread_acknowledged_survives_power_cuts() {
     for seed in 0..SEEDS {
+        Life::new(seed).live().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "exhaustive"]
+async fn exhaustive_what_the_storage_thread_acknowledged_survives_power_cuts() {
+    for seed in SEEDS..EXHAUSTIVE_SEEDS {
         Life::new(seed).live().await;
     }
 }

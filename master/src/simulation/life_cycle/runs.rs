@@ -18,6 +18,8 @@ use super::{
 };
 use crate::{cluster_state::desired::DefaultReplication, simulation::runs::from_environment};
 
+const SEEDS: u64 = 8;
+const EXHAUSTIVE_SEEDS: u64 = 200;
 const EVENTS: usize = 6;
 
 /// One to seven servers, on one machine or on one each, with or without a limit on their volumes.
@@ -108,8 +110,17 @@ fn describe(world: &World) -> String {
 #[test]
 fn every_seed_satisfies_the_oracles() {
     let first = from_environment("DULSE_LIFE_CYCLE_FIRST", 0);
-    let (next, end) =
-        (AtomicU64::new(first), first + from_environment("DULSE_LIFE_CYCLE_SEEDS", 200));
+    assert_satisfied(first, first + from_environment("DULSE_LIFE_CYCLE_SEEDS", SEEDS));
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_more_seeds_satisfy_the_oracles() {
+    assert_satisfied(SEEDS, EXHAUSTIVE_SEEDS);
+}
+
+fn assert_satisfied(first: u64, end: u64) {
+    let next = AtomicU64::new(first);
     let violations = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed))
             .take_while(|seed| *seed < end);
@@ -139,7 +150,8 @@ fn drains_of_several_servers_converge_on_full_disks() {
 }
 
 #[test]
-fn each_flaw_is_noticed_by_its_oracle() {
+#[ignore = "exhaustive"]
+fn exhaustive_each_flaw_is_noticed_by_its_oracle() {
     for (flaw, expected, words) in [
         (Flaw::NothingMovesForUploads, Oracle::Liveness, "would restore uploads"),
         (Flaw::VacuumLeavesTheReserve, Oracle::Liveness, "never reclaimed"),

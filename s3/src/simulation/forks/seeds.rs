@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::run::Forks;
 use crate::{
     flaw::Flaw,
-    simulation::runs::{Coverage, assert_found_among, assert_no_violation},
+    simulation::runs::{Coverage, assert_covered, assert_found_among, assert_no_violation},
 };
 
 /// Any change to the code reshuffles the runs, so the search for a defect has a margin.
@@ -17,7 +17,13 @@ fn with_a_fork(seed: u64) -> Coverage {
 
 #[test]
 fn no_seed_violates_an_invariant() {
-    assert_no_violation(" with a fork", &[with_a_fork], 5);
+    assert_no_violation(" with a fork", &[with_a_fork]);
+}
+
+#[test]
+#[ignore = "exhaustive"]
+fn exhaustive_seeds_cover_every_event_without_a_violation() {
+    assert_covered(" with a fork", &[with_a_fork], 5);
 }
 
 fn assert_found(flaw: Flaw, symptom: &str) {

@@ -79,6 +79,11 @@ fn puts() -> impl Strategy<Value = Vec<Put>> {
     vec(runs(), 0..25).prop_map(|runs| runs.concat())
 }
 
+fn puts_of_few_keys() -> impl Strategy<Value = Vec<Put>> {
+    let put = (1_u64..1500, units(), sizes());
+    vec(put.prop_map(|(key, units, size)| (key, entry(units, size))), 0..4000)
+}
+
 /// The map that inserts make of `puts`, each answer compared with a tree's.
 fn inserted(puts: &[Put]) -> (NeedleMap, Model) {
     let (mut map, mut model) = (NeedleMap::default(), Model::new());
@@ -134,6 +139,8 @@ fn assert_loads_as_inserted(puts: &[Put]) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(6))]
+
     #[test]
     fn a_map_answers_as_a_tree_does(puts in puts()) {
         let (map, model) = inserted(&puts);
@@ -142,10 +149,8 @@ proptest! {
 
     #[test]
     fn a_map_of_few_keys_written_again_and_again_answers_as_a_tree_does(
-        puts in vec((1_u64..1500, units(), sizes()), 0..4000)
+        puts in puts_of_few_keys()
     ) {
-        let puts: Vec<Put> =
-            puts.into_iter().map(|(key, units, size)| (key, entry(units, size))).collect();
         let (map, model) = inserted(&puts);
         assert_same(&map, &model);
     }
@@ -153,6 +158,23 @@ proptest! {
     #[test]
     fn a_loaded_map_is_the_one_that_inserts_make(puts in puts()) {
         assert_loads_as_inserted(&puts);
+    }
+}
+
+proptest! {
+    #[test]
+    #[ignore = "exhaustive"]
+    fn exhaustive_inserted_and_loaded_maps_agree_with_a_tree(puts in puts()) {
+        let (map, model) = inserted(&puts);
+        assert_same(&map, &model);
+        assert_loads_as_inserted(&puts);
+    }
+
+    #[test]
+    #[ignore = "exhaustive"]
+    fn exhaustive_a_map_of_few_keys_agrees_with_a_tree(puts in puts_of_few_keys()) {
+        let (map, model) = inserted(&puts);
+        assert_same(&map, &model);
     }
 
     #[test]
@@ -244,19 +266,22 @@ fn many_scattered_puts() -> Vec<Put> {
 }
 
 #[test]
-fn many_scattered_keys_are_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_many_scattered_keys_are_found() {
     let (map, model) = inserted(&many_scattered_puts());
     assert!(map.packed.leaves.len() > 2, "no leaf was split");
     assert_same(&map, &model);
 }
 
 #[test]
-fn many_scattered_keys_load_as_inserted() {
+#[ignore = "exhaustive"]
+fn exhaustive_many_scattered_keys_load_as_inserted() {
     assert_loads_as_inserted(&many_scattered_puts());
 }
 
 #[test]
-fn rising_and_falling_keys_are_found() {
+#[ignore = "exhaustive"]
+fn exhaustive_rising_and_falling_keys_are_found() {
     let at = |n: u64| (n, entry(n * 3, RowSize::Live(7)));
     let rising: Vec<Put> = (1..70_000).map(at).collect();
     let falling: Vec<Put> = (1..70_000).rev().map(at).collect();

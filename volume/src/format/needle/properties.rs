@@ -79,7 +79,8 @@ proptest! {
     /// Every bit of the record. All are found with certainty but those of the data length, which
     /// move the border between data and metadata: they pass with a chance of 2⁻³² each.
     #[test]
-    fn a_flipped_bit_is_found(needle in new_needle(), ts: u64) {
+    #[ignore = "exhaustive"]
+    fn exhaustive_a_flipped_bit_is_found(needle in new_needle(), ts: u64) {
         let record = whole(&needle.encode(Ts(ts)).unwrap());
         for bit in 0..record.len() * 8 {
             let mut damaged = record.clone();
