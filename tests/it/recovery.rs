@@ -81,7 +81,8 @@ fn assert_all_read(addresses: &Addresses, stored: &[(String, String)]) {
 }
 
 #[test]
-fn masters_that_all_lost_their_directories_recover_every_volume_and_repeat_no_id() {
+#[ignore = "exhaustive"]
+fn exhaustive_masters_that_all_lost_their_directories_recover_every_volume_and_repeat_no_id() {
     let addresses = Addresses::choose();
     let mut masters = ready((0..3).map(|n| addresses.master(n)).collect());
     let volumes = [addresses.volume_server(), addresses.volume_server()];

@@ -164,7 +164,8 @@ fn a_locked_version_stays_however_it_was_uploaded() {
 }
 
 #[test]
-fn one_of_many_conditional_writes_wins_whichever_gateway_it_goes_to() {
+#[ignore = "exhaustive"]
+fn exhaustive_one_of_many_conditional_writes_wins_whichever_gateway_it_goes_to() {
     let (_servers, callers) = three_gateways(&["--default-replication=000"]);
     callers[0].put("/race", Vec::new());
     for round in 0..20 {
@@ -188,7 +189,8 @@ fn one_of_many_conditional_writes_wins_whichever_gateway_it_goes_to() {
 }
 
 #[test]
-fn a_lost_catalog_is_made_anew_from_the_volumes() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_lost_catalog_is_made_anew_from_the_volumes() {
     let mut server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.put("/bucket", Vec::new());
@@ -317,7 +319,8 @@ fn removing_two_delete_markers_at_once_makes_the_object_current() {
 }
 
 #[test]
-fn a_private_object_is_not_served_to_a_request_authorized_just_before_it() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_private_object_is_not_served_to_a_request_authorized_just_before_it() {
     let server = Server::builder().start();
     let caller = Caller::of(&server);
     caller.send(Method::PUT, "/public", &[("x-amz-acl", "public-read")], Vec::new());

@@ -196,7 +196,8 @@ fn exhaustive_each_disk_in_turn_is_lost_and_replaced_at_the_same_addresses() {
 }
 
 #[test]
-fn a_server_starts_without_a_disk_moves_its_master_and_takes_the_disk_back() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_server_starts_without_a_disk_moves_its_master_and_takes_the_disk_back() {
     let disks = Disks::choose();
     let mut server = disks.server(&[1, 2, 3, 4]).start();
     let mut stored = Stored::on(&server);
@@ -327,7 +328,8 @@ fn exhaustive_three_disks_are_exchanged_by_draining_them_and_their_masters_follo
 }
 
 #[test]
-fn a_drain_moves_the_one_master_of_a_machine_or_names_the_command_that_removes_it() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_drain_moves_the_one_master_of_a_machine_or_names_the_command_that_removes_it() {
     let machines = [(); 3].map(|()| Disks::choose());
     let peers = format!("--peers={}", machines.each_ref().map(Disks::master_address).join(","));
     let dirs: [&[usize]; 3] = [&[1, 2], &[1], &[1]];

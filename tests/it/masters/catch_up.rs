@@ -8,7 +8,8 @@ use crate::{
 };
 
 #[test]
-fn a_wiped_and_an_added_master_join_after_the_log_was_purged() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_wiped_and_an_added_master_join_after_the_log_was_purged() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG]);
     quorum.fill(100);
     let rows = quorum.rows();

@@ -55,7 +55,8 @@ async fn the_memory_catalog_conforms() {
 }
 
 #[test]
-fn the_embedded_catalog_conforms_for_clients_and_followers() {
+#[ignore = "exhaustive"]
+fn exhaustive_the_embedded_catalog_conforms_for_clients_and_followers() {
     let (mut quorum, tasks) = (Quorum::start(3, &[SHORT_LOG]), Tasks::new());
     let follower = embed_follower(&mut quorum, &tasks);
     for catalog in [&quorum.catalog as &dyn Catalog, follower.catalog()] {

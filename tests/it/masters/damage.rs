@@ -116,7 +116,8 @@ fn a_lone_damaged_master_serves_fids_and_refuses_the_catalog_until_it_is_salvage
 }
 
 #[test]
-fn a_salvage_waits_for_every_master_and_all_continue_from_its_result() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_salvage_waits_for_every_master_and_all_continue_from_its_result() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG, NO_SCRUB]);
     quorum.fill(500);
     let rows = without(quorum.rows(), "key-017");
@@ -136,7 +137,8 @@ fn a_salvage_waits_for_every_master_and_all_continue_from_its_result() {
 }
 
 #[test]
-fn a_catalog_file_that_is_ahead_of_the_log_is_replaced() {
+#[ignore = "exhaustive"]
+fn exhaustive_a_catalog_file_that_is_ahead_of_the_log_is_replaced() {
     let mut quorum = Quorum::start(3, &[SHORT_LOG]);
     quorum.store("before", "value");
     let (rows, mut other) = (quorum.rows(), Quorum::start(1, &[SHORT_LOG]));
