@@ -1,0 +1,134 @@
+"""Times the README's two commands from cold, for the last release and for HEAD.
+
+    scripts/check first-run [--only release|head]
+
+Each command runs in a fresh export of its commit, with an empty target directory and with the crates already
+downloaded. `cargo run --release -- server` is timed until the server listens, and `cargo test --workspace` until
+it ends. The release binaries, the logs and Cargo's timing reports stay in target/checks/first-run.
+
+It takes over an hour on two cores, and needs an idle machine and root or user namespaces. --only measures one
+commit, and compares it with the saved result of the other.
+"""
+
+import argparse
+import json
+import os
+import resource
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import asdict, dataclass
+from pathlib import Path
+
+from isolation import isolate
+from process import ScriptError
+
+ROOT = Path(__file__).resolve().parents[2]
+REVISIONS = {"release": "d99a105", "head": "HEAD"}
+MASTER_PORT = 9333
+TIME_LIMIT_S = 3600
+POLL_INTERVAL_S = 0.2
+
+
+@dataclass(frozen=True)
+class Cost:
+    wall_s: float
+    cpu_s: float
+    succeeded: bool
+
+
+def export(revision: str, tree: Path) -> None:
+    """Clones, because some tests list the tracked files."""
+    commit = subprocess.check_output(["git", "rev-parse", revision], cwd=ROOT, text=True).strip()
+    subprocess.run(["git", "clone", "--quiet", "--no-checkout", ROOT, tree], check=True)
+    subprocess.run(["git", "checkout", "--quiet", "--detach", commit], cwd=tree, check=True)
+    subprocess.run(["cargo", "fetch", "--quiet", "--locked"], cwd=tree, check=True)
+
+
+def is_listening() -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", MASTER_PORT)) == 0
+
+
+def children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def measure(command: list[str], tree: Path, log: Path, is_ready: Callable[[], bool] | None = None) -> Cost:
+    """Runs `command` from an empty target directory until it ends, or until `is_ready`."""
+    shutil.rmtree(tree / "target", ignore_errors=True)
+    environment = {name: value for name, value in os.environ.items() if name != "CARGO_TARGET_DIR"}
+    environment |= {"CARGO_NET_OFFLINE": "true", "XDG_DATA_HOME": str(tree.with_suffix(".data"))}
+    started, cpu_before = time.monotonic(), children_cpu_s()
+    with log.open("w") as output:
+        child = subprocess.Popen(
+            command, cwd=tree, env=environment, stdout=output, stderr=output, start_new_session=True
+        )
+    try:
+        while child.poll() is None and not (is_ready and is_ready()):
+            if time.monotonic() - started > TIME_LIMIT_S:
+                raise ScriptError(f"{' '.join(command)} took over {TIME_LIMIT_S} s: see {log}")
+            time.sleep(POLL_INTERVAL_S)
+        wall_s = time.monotonic() - started
+        succeeded = child.poll() is None if is_ready else child.returncode == 0
+    finally:
+        if child.poll() is None:
+            os.killpg(child.pid, signal.SIGTERM)
+        child.wait()
+    shutil.copy(tree / "target/cargo-timings/cargo-timing.html", log.with_suffix(".html"))
+    return Cost(wall_s, children_cpu_s() - cpu_before, succeeded)
+
+
+def measure_both(tree: Path, results: Path) -> None:
+    results.mkdir(exist_ok=True)
+    run = measure(["cargo", "run", "--timings", "--release", "--", "server"], tree, results / "run.log", is_listening)
+    shutil.copy(tree / "target/release/dulse", results / "dulse")
+    test = measure(["cargo", "test", "--timings", "--workspace", "--no-fail-fast"], tree, results / "test.log")
+    (results / "costs.json").write_text(json.dumps({"run": asdict(run), "test": asdict(test)}))
+
+
+def report(cache: Path) -> bool:
+    """Prints the saved results, and returns whether every command succeeded."""
+    saved = {name: cache / name / "costs.json" for name in REVISIONS}
+    costs = {
+        name: {command: Cost(**cost) for command, cost in json.loads(path.read_text()).items()}
+        for name, path in saved.items()
+        if path.exists()
+    }
+    for command in ("run", "test"):
+        for name, by_command in costs.items():
+            cost = by_command[command]
+            outcome = "" if cost.succeeded else f"  FAILED: see {cache / name / command}.log"
+            print(f"{command:5}{name:8}{cost.wall_s:6.0f} s{cost.cpu_s:6.0f} CPU s{outcome}")
+        if costs.keys() == REVISIONS.keys():
+            head, release = costs["head"][command], costs["release"][command]
+            print(f"{command:5}{'ratio':8}{head.wall_s / release.wall_s:6.2f}  {head.cpu_s / release.cpu_s:6.2f}")
+    return all(cost.succeeded for by_command in costs.values() for cost in by_command.values())
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--only", choices=REVISIONS)
+    only = parser.parse_args().only
+    names = [only] if only else list(REVISIONS)
+    scratch, cache = Path(os.environ["SCRATCH"]), Path(os.environ["CHECK_CACHE"])
+    for name in names:
+        export(REVISIONS[name], scratch / name)
+    # The server takes its default ports.
+    isolate(scratch)
+    for name in names:
+        measure_both(scratch / name, cache / name)
+        shutil.rmtree(scratch / name)
+    sys.exit(0 if report(cache) else 1)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except ScriptError as error:
+        sys.exit(str(error))
