@@ -8,6 +8,7 @@ use dulse_shared::net::{
     server::{Answer, RequestInfo},
     tasks::Tasks,
 };
+use futures_util::FutureExt;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, header};
 use s3s::{S3Error, S3Result, s3_error};
 
@@ -153,7 +154,13 @@ impl Answer for S3Port {
     const MAX_HEAD_BYTES: usize = 64 << 10;
     const NEEDS_REQUEST_INFO: bool = true;
 
-    async fn answer(&self, request: Request) -> Response {
+    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
+        self.respond(request).boxed()
+    }
+}
+
+impl S3Port {
+    async fn respond(&self, request: Request) -> Response {
         let (gateway, (mut parts, body)) = (&self.pipeline.gateway, request.into_parts());
         let (connection, body) = (std::mem::take(&mut parts.extensions), RequestBody::new(body));
         let expects_continue = parts.headers.contains_key(header::EXPECT);

@@ -12,6 +12,7 @@ use std::{error::Error, fmt, time::Duration};
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Request, Response, Uri, header, uri::PathAndQuery};
 use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -215,8 +216,16 @@ impl PeerClient {
         answer.map(|answer| answer.map(Body::new))
     }
 
-    /// The answer of the peer, if it is no error.
-    async fn accepted(
+    /// The peer's response, if it is no error. Boxed, so that callers do not compile it again.
+    fn accepted<'a>(
+        &'a self,
+        address: &'a str,
+        request: http::Result<Request<Body>>,
+    ) -> BoxFuture<'a, Result<Response<Incoming>, PeerError>> {
+        Box::pin(self.send_and_check_status(address, request))
+    }
+
+    async fn send_and_check_status(
         &self,
         address: &str,
         request: http::Result<Request<Body>>,
@@ -243,13 +252,23 @@ impl PeerClient {
     pub async fn forward(
         &self,
         address: &str,
-        mut request: Request<Body>,
+        request: Request<Body>,
     ) -> Result<Response<Incoming>, PeerError> {
+        let response = self.start_request(address, request)?;
+        response.await.map_err(|error| self.no_response(address, &error))
+    }
+
+    /// Not async, so that hyper's client is compiled in this crate alone.
+    fn start_request(
+        &self,
+        address: &str,
+        mut request: Request<Body>,
+    ) -> Result<legacy::ResponseFuture, PeerError> {
         let path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
         let uri = Uri::try_from(self.url(address, path));
         *request.uri_mut() = uri.map_err(|error| no_request(address, &error))?;
         request.headers_mut().insert(LEVEL_HEADER, FeatureLevel::HIGHEST.0.into());
-        self.http.request(request).await.map_err(|error| self.no_response(address, &error))
+        Ok(self.http.request(request))
     }
 
     fn no_response(&self, address: &str, error: &legacy::Error) -> PeerError {
@@ -273,11 +292,15 @@ async fn within<T>(
     timeout(limit, answer).await.map_err(slow).flatten()
 }
 
-async fn read_body(address: &str, answer: Response<Incoming>) -> Result<Bytes, PeerError> {
-    let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await;
-    body.map(Collected::to_bytes).map_err(|error| match error.downcast_ref::<LengthLimitError>() {
-        Some(error) => unreadable(address, error),
-        None => unreachable(address, CallError::Broken(innermost(&*error))),
+fn read_body(address: &str, answer: Response<Incoming>) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+    Box::pin(async move {
+        let body = Limited::new(answer.into_body(), MAX_ANSWER_BYTES).collect().await;
+        body.map(Collected::to_bytes).map_err(|error| {
+            match error.downcast_ref::<LengthLimitError>() {
+                Some(error) => unreadable(address, error),
+                None => unreachable(address, CallError::Broken(innermost(&*error))),
+            }
+        })
     })
 }
 

@@ -109,7 +109,7 @@ impl Port {
 
     /// Answers what comes until `tasks` stop, then lets requests under way finish.
     pub fn serve(self, answer: impl Answer, metrics: RequestMetrics, clock: Clock, tasks: &Tasks) {
-        spawn_server(self.listener, self.secure, answer, metrics, clock, tasks);
+        spawn_server(self.listener, self.secure, Box::new(answer), metrics, clock, tasks);
     }
 
     /// The same for the servers of a cluster.

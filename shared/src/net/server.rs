@@ -5,8 +5,8 @@
 //! nothing of this.
 
 use std::{
-    convert::Infallible, future::Future, io, net::SocketAddr, panic::AssertUnwindSafe, pin::pin,
-    sync::Arc, time::Duration,
+    convert::Infallible, future::Future, io, net::SocketAddr, panic::AssertUnwindSafe, sync::Arc,
+    time::Duration,
 };
 
 use axum::{
@@ -15,7 +15,7 @@ use axum::{
     extract::Request,
     response::{IntoResponse, Response},
 };
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -100,21 +100,59 @@ pub trait Answer: Send + Sync + 'static {
     /// Whether requests carry a [`RequestInfo`], which costs allocations too.
     const NEEDS_REQUEST_INFO: bool = false;
 
-    /// The answer to one request.
+    /// The response to one request.
+    ///
+    /// An `async fn` is compiled again in each crate that awaits it. A large handler therefore returns a boxed
+    /// future, which is compiled once, with the optimization level of its own crate.
     fn answer(&self, request: Request) -> impl Future<Output = Response> + Send;
 }
 
 impl Answer for Router {
-    async fn answer(&self, request: Request) -> Response {
-        let Ok(response) = self.clone().oneshot(request).await;
-        response
+    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
+        async move {
+            let Ok(response) = self.clone().oneshot(request).await;
+            response
+        }
+        .boxed()
+    }
+}
+
+/// An [`Answer`] as a trait object, so that the HTTP server is compiled once for all ports.
+pub(super) trait Handler: Send + Sync {
+    fn settings(&self) -> HttpSettings;
+
+    fn handle(&self, request: Request) -> BoxFuture<'_, Response>;
+}
+
+/// The constants of an [`Answer`].
+#[derive(Clone, Copy)]
+pub(super) struct HttpSettings {
+    has_titles: bool,
+    max_headers: Option<usize>,
+    max_head_bytes: usize,
+    needs_request_info: bool,
+}
+
+impl<A: Answer> Handler for A {
+    fn settings(&self) -> HttpSettings {
+        HttpSettings {
+            has_titles: A::HAS_TITLES,
+            max_headers: A::MAX_HEADERS,
+            max_head_bytes: A::MAX_HEAD_BYTES,
+            needs_request_info: A::NEEDS_REQUEST_INFO,
+        }
+    }
+
+    fn handle(&self, request: Request) -> BoxFuture<'_, Response> {
+        self.answer(request).boxed()
     }
 }
 
 /// What all connections of a listener share.
-struct Shared<A> {
+struct Shared {
     secure: Option<SecureTransport>,
-    answer: A,
+    handler: Box<dyn Handler>,
+    settings: HttpSettings,
     metrics: RequestMetrics,
     clock: Clock,
     write_limit: Duration,
@@ -124,16 +162,17 @@ struct Shared<A> {
 pub(super) fn spawn_server(
     listener: TcpListener,
     secure: Option<SecureTransport>,
-    answer: impl Answer,
+    handler: Box<dyn Handler>,
     metrics: RequestMetrics,
     clock: Clock,
     tasks: &Tasks,
 ) {
-    let shared = Arc::new(Shared { secure, answer, metrics, clock, write_limit: WRITE_LIMIT });
+    let (settings, write_limit) = (handler.settings(), WRITE_LIMIT);
+    let shared = Arc::new(Shared { secure, handler, settings, metrics, clock, write_limit });
     tasks.spawn("port", accept_loop(listener, shared, tasks.clone()));
 }
 
-async fn accept_loop<A: Answer>(listener: TcpListener, shared: Arc<Shared<A>>, tasks: Tasks) {
+async fn accept_loop(listener: TcpListener, shared: Arc<Shared>, tasks: Tasks) {
     let permits = Arc::new(Semaphore::new(max_connections()));
     loop {
         let accepted = tokio::select! {
@@ -172,10 +211,10 @@ async fn accept(
     Ok((stream.into_std()?, permit))
 }
 
-async fn serve_connection<A: Answer>(
+async fn serve_connection(
     stream: std::net::TcpStream,
     permit: OwnedSemaphorePermit,
-    shared: Arc<Shared<A>>,
+    shared: Arc<Shared>,
     tasks: Tasks,
 ) {
     let stream = match TcpStream::from_std(stream) {
@@ -184,7 +223,7 @@ async fn serve_connection<A: Answer>(
             return tracing::warn!("cannot set up the socket of an accepted connection: {error}");
         }
     };
-    let peer = A::NEEDS_REQUEST_INFO.then(|| stream.peer_addr().ok()).flatten();
+    let peer = shared.settings.needs_request_info.then(|| stream.peer_addr().ok()).flatten();
     // A token of its own: looking at the one that all share takes a lock that all take.
     let stopping = tasks.stopping();
     match &shared.secure {
@@ -204,10 +243,10 @@ async fn serve_connection<A: Answer>(
 }
 
 /// Answers requests until the other side hangs up or the process stops.
-async fn talk<A: Answer>(
+async fn talk(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send,
     peer: Option<SocketAddr>,
-    shared: &Arc<Shared<A>>,
+    shared: &Arc<Shared>,
     stopping: &CancellationToken,
 ) {
     let id = rand::random();
@@ -216,14 +255,14 @@ async fn talk<A: Answer>(
         answer(request, peer, shared.clone())
     });
     let mut builder = http1::Builder::new();
-    if let Some(most) = A::MAX_HEADERS {
+    if let Some(most) = shared.settings.max_headers {
         builder.max_headers(most);
     }
     let connection = builder
         .timer(HeadTimer::new(HEAD_LIMIT))
         .header_read_timeout(HEAD_LIMIT)
-        .title_case_headers(A::HAS_TITLES)
-        .max_buf_size(A::MAX_HEAD_BYTES)
+        .title_case_headers(shared.settings.has_titles)
+        .max_buf_size(shared.settings.max_head_bytes)
         .serve_connection(TokioIo::new(stream), service);
     // In a box: each place that it is moved through would be as large once more, for every client.
     let mut connection = Box::pin(connection);
@@ -239,19 +278,19 @@ async fn talk<A: Answer>(
     }
 }
 
-async fn answer<A: Answer>(
+async fn answer(
     mut request: hyper::Request<Incoming>,
     peer: Option<SocketAddr>,
-    shared: Arc<Shared<A>>,
+    shared: Arc<Shared>,
 ) -> Result<Response, Infallible> {
     let start = shared.clock.boot();
     let id = RequestId(rand::random());
-    if A::NEEDS_REQUEST_INFO {
+    if shared.settings.needs_request_info {
         request.extensions_mut().insert(RequestInfo { id, peer });
     }
     let verb = request.method().clone();
-    // Pinned here, or each wrapper would hold and copy it once more.
-    let answer = pin!(shared.answer.answer(request.map(Body::new)));
+    // Called within the future, so that a panic in the call itself is caught too.
+    let answer = async { shared.handler.handle(request.map(Body::new)).await };
     let response = match AssertUnwindSafe(answer).catch_unwind().await {
         Ok(response) => response,
         Err(_) => Problem::new(Code::Internal, "internal server error: see the server log")
@@ -330,7 +369,8 @@ mod tests {
         let (stream, permit) = accept(&listener, &permits).await.unwrap();
         let shared = Arc::new(Shared {
             secure: None,
-            answer: router,
+            settings: router.settings(),
+            handler: Box::new(router),
             metrics: RequestMetrics::register(&Metrics::default(), "test"),
             clock: Clock::System,
             write_limit: WRITE_LIMIT,

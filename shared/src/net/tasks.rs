@@ -1,5 +1,8 @@
 //! Background tasks: each has a name, all are waited for when the process stops, and one that
 //! must not die takes the process down in an orderly way.
+//!
+//! Futures are boxed before they are spawned, so that the runtime's task code is compiled once, and not for
+//! every caller.
 
 use std::{
     future::Future,
@@ -8,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::runtime::Handle;
 use tokio_util::{
     sync::CancellationToken,
@@ -56,6 +59,10 @@ impl Tasks {
     /// Runs `task`. A panic in it is logged, then stops the process through [`Tasks::fail`]:
     /// every task here is one that the process cannot do without.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_essential(name, task.boxed());
+    }
+
+    fn spawn_essential(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         let tasks = self.clone();
         self.spawn_in_background(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
@@ -69,8 +76,12 @@ impl Tasks {
     /// Runs `task`, which began with a request and goes on without it; its panic concerns nobody
     /// else.
     pub fn spawn_in_background(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_on(task.boxed(), &self.background());
+    }
+
+    fn spawn_on(&self, task: BoxFuture<'static, ()>, runtime: &Handle) {
         #[expect(clippy::let_underscore_future, reason = "the tracker waits for it")]
-        let _ = self.tracker.spawn_on(task, &self.background());
+        let _ = self.tracker.spawn_on(task, runtime);
     }
 
     /// Does `work` where the background is, away from the threads of who waits for it. It ends when
@@ -93,8 +104,7 @@ impl Tasks {
 
     /// Runs `task`, whose panic concerns nobody else, where it is spawned: a single request.
     pub fn spawn_contained(&self, task: impl Future<Output = ()> + Send + 'static) {
-        #[expect(clippy::let_underscore_future, reason = "the tracker waits for it")]
-        let _ = self.tracker.spawn(task);
+        self.spawn_on(task.boxed(), &Handle::current());
     }
 
     /// Serves a connection, whose panic concerns nobody else.
