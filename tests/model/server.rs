@@ -145,7 +145,7 @@ impl Server {
 
     /// A client submits a write here, and waits for the response.
     pub(crate) fn write(&mut self, write: u8, weakened: Option<Weakening>) -> Option<Vec<Output>> {
-        if !self.core.is_sequencer() {
+        if !self.core.is_primary() {
             return None;
         }
         self.clients |= 1 << write;

@@ -162,7 +162,7 @@ impl Tables {
         match stimulus {
             Stimulus::Write(write) => server.write(write, *weakened),
             Stimulus::Repeat(write) => {
-                let is_taken = server.core.is_sequencer();
+                let is_taken = server.core.is_primary();
                 is_taken.then(|| server.step(Event::Write { count: 1 }, &[write], *weakened))
             }
             Stimulus::Deliver(number) => Some(self.deliver(server, number)),
@@ -249,7 +249,7 @@ impl Tables {
                 report: u16::try_from(self.reports.number(report) + 1).unwrap(),
                 epoch: server.accepted.epoch.0,
                 run: server.me.run.0,
-                is_primary: server.core.is_sequencer(),
+                is_primary: server.core.is_primary(),
                 is_outside: server.is_outside(),
             });
         }

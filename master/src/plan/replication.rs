@@ -158,8 +158,8 @@ impl VolumeView<'_> {
     fn repair_or_open(&self) -> Option<Next> {
         let now = &self.config.members;
         let tips: Option<Vec<LogTip>> = now.iter().map(|member| self.tip(*member)).collect();
-        let longest = tips?.into_iter().max()?;
-        let is_equal = |member: &Member| self.tip(*member) == Some(longest);
+        let newest = tips?.into_iter().max()?;
+        let is_equal = |member: &Member| self.tip(*member) == Some(newest);
         let (mut members, lagging): (Vec<Member>, Vec<Member>) =
             now.iter().partition(|m| is_equal(m));
         let (others, returned): (Vec<Member>, Vec<Member>) =
@@ -173,8 +173,8 @@ impl VolumeView<'_> {
             return self.open(members);
         }
         let joining: Vec<ServerId> = lagging.iter().chain(&returned).map(|m| m.server).collect();
-        let is_first_longest = now.first().is_some_and(is_equal);
-        if is_first_longest && self.is_under_repair(&joining, longest) {
+        let is_first_newest = now.first().is_some_and(is_equal);
+        if is_first_newest && self.is_under_repair(&joining, newest) {
             return None;
         }
         let target = match (joining.first(), self.room) {
@@ -204,13 +204,13 @@ impl VolumeView<'_> {
 
     /// Whether the committed repair should continue. An existing replica that can catch up takes
     /// precedence over a new one.
-    fn is_under_repair(&self, joining: &[ServerId], longest: LogTip) -> bool {
+    fn is_under_repair(&self, joining: &[ServerId], newest: LogTip) -> bool {
         let VolumeState::Repairing { target } = self.config.state else { return false };
         let Some(replica) = self.copies.get(&target).filter(|replica| replica.is_present) else {
             return false;
         };
         let member = Member { server: target, run: replica.run };
-        let is_new = joining.is_empty() && self.tip(member) != Some(longest);
+        let is_new = joining.is_empty() && self.tip(member) != Some(newest);
         joining.contains(&target) || is_new
     }
 

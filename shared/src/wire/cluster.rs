@@ -37,7 +37,7 @@ pub struct VolumeConfig {
     pub id: VolumeId,
     /// Its collection.
     pub collection: Collection,
-    /// How many copies, how far apart.
+    /// Its replication: how many replicas, and how far apart.
     pub placement: ReplicaPlacement,
     /// The ttl its needles take unless they bring their own.
     pub ttl: Ttl,
@@ -47,12 +47,12 @@ pub struct VolumeConfig {
     pub closed: bool,
     /// The number of this configuration, from 1.
     pub epoch: Epoch,
-    /// Who holds it; never empty. While it takes writes, the first one orders them.
+    /// The servers with its replicas; never empty. While it takes writes, the first is the primary.
     #[serde(deserialize_with = "exact")]
     pub members: Vec<Member>,
     /// Whether it takes writes.
     pub state: VolumeState,
-    /// The last epoch in which it took writes.
+    /// The last epoch that was opened, for writes or read-only.
     pub last_writable: Option<LastWritable>,
     /// Its shards, unless it is simply replicated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -94,7 +94,7 @@ impl VolumeConfig {
         self.is_written_alone(server) && self.members.iter().any(|member| member.run != run)
     }
 
-    /// Whether servers have to agree on its log: it has several copies, or its only one is being moved.
+    /// Whether servers have to agree on its log: it has several replicas, or its only one is being moved.
     pub fn is_shared(&self) -> bool {
         self.placement.copies() > 1 || self.members.len() > 1 || self.state != VolumeState::Writable
     }
@@ -104,13 +104,13 @@ impl VolumeConfig {
         self.members.iter().any(|member| member.server == server)
     }
 
-    /// Who may have answered clients last: the members, and those of the last writable epoch.
+    /// Who may have served clients last: the members, and those of the last writable epoch.
     pub fn holders(&self) -> impl Iterator<Item = Member> + '_ {
         let last = self.last_writable.iter().flat_map(|last| &last.members);
         self.members.iter().chain(last).copied()
     }
 
-    /// Whether it concerns the server: as a member, or as one that is given a copy.
+    /// Whether it concerns the server: as a member, or as the target of a repair.
     pub fn names(&self, server: ServerId) -> bool {
         self.has_member(server) || self.state == VolumeState::Repairing { target: server }
     }
@@ -121,7 +121,7 @@ impl VolumeConfig {
 pub struct Member {
     /// The server, whatever its address.
     pub server: ServerId,
-    /// The run of it that the epoch counts on. Another one has to be counted in by a new epoch.
+    /// The run of the server that the epoch includes. After a restart, it needs a new epoch.
     #[serde(default)]
     pub run: Incarnation,
 }
@@ -137,7 +137,7 @@ pub enum VolumeState {
         /// Why.
         reason: ReadOnlyReason,
     },
-    /// It is only read, and a server that is no member yet is given a copy.
+    /// It is only read, while a lagging or new replica catches up.
     Repairing {
         /// That server.
         target: ServerId,

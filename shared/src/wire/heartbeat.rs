@@ -243,8 +243,7 @@ pub struct HeartbeatAnswer {
     pub has_lease: bool,
 }
 
-/// How long a server may read without hearing of the leader. It counts on a tenth less: clocks may run at
-/// different speeds.
+/// The duration of the read lease. A server uses nine tenths of it, to allow for clock drift.
 pub const LEASE: Duration = Duration::from_secs(3);
 
 /// A foreign volume that was not admitted.

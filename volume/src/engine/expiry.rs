@@ -81,7 +81,7 @@ fn was_never_written(volume: &Volume) -> bool {
 
 fn is_unused(volume: &Volume, log: &Log) -> bool {
     was_never_written(volume)
-        && log.replica.is_sequencer()
+        && log.replica.is_primary()
         && volume.clock().since(log.checkpointed_at) >= UNUSED_FOR
 }
 

@@ -1,7 +1,7 @@
 //! The read lease: how long this server may serve reads of replicated volumes without asking other
 //! replicas.
 //!
-//! The masters begin no epoch that excludes a server until its lease has expired, or it has
+//! The masters open no epoch that excludes a server until its lease has expired, or it has
 //! accepted its exclusion.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -15,15 +15,14 @@
 //!   index and sends it to the followers, which append in order, sync and acknowledge. A record is
 //!   *committed* once all members have it on disk, and is then published and acknowledged to the
 //!   client. A record that was sent is never rolled back: either it commits or the epoch ends. A
-//!   write that was forwarded to the primary is not forwarded again unless it was refused, because
-//!   it could take effect twice.
+//!   write that was forwarded to the primary is not retried, because it could take effect twice.
 //! - **Reads** return the committed version of a needle, never an older or a newer one. They need
 //!   a lease, unless the volume has one replica.
 //! - **Failover.** When a member fails, each remaining one syncs and reports its log position. The
-//!   masters put the longest log first. The others truncate theirs where it diverges from that one
-//!   and fetch the rest, or the whole file if those records were compacted away. Then an epoch
-//!   begins in which the entire log is committed. Until then, writes that were in flight are
-//!   neither readable nor acknowledged.
+//!   masters put the most recent log first: by its last epoch, then by length. The others truncate
+//!   theirs where it diverges from that one and fetch the rest, or the whole file if those records
+//!   were compacted away. Then an epoch *opens* in which the entire log is committed. Until then,
+//!   a member serves no needle that has a record beyond the commit index that it last received.
 //!
 //! The masters' part is `dulse_master::plan::replication`. `tests/model` drives both through every
 //! order of events within bounds, and every change to a rule must pass it.

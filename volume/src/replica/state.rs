@@ -108,8 +108,13 @@ impl Replica {
     }
 
     /// Whether it is the primary of the current epoch, and its disk has not failed.
-    pub fn is_sequencer(&self) -> bool {
+    pub fn is_primary(&self) -> bool {
         self.role == Role::Primary && !self.has_failed
+    }
+
+    /// The released name of [`Replica::is_primary`].
+    pub fn is_sequencer(&self) -> bool {
+        self.is_primary()
     }
 
     /// Whether it is the primary and the only member, so that a local sync commits.
@@ -137,7 +142,7 @@ impl Replica {
     /// Handles one event, and appends the actions to execute, in order, to `actions`.
     pub fn step(&mut self, event: Event, actions: &mut Vec<Action>) {
         match event {
-            Event::Write { count } if self.is_sequencer() => self.replicate(count, actions),
+            Event::Write { count } if self.is_primary() => self.replicate(count, actions),
             Event::Write { .. } => actions.push(Action::Refuse),
             Event::TakenBack => {
                 // If nothing was appended, it may be the fence that failed, so it is written again.
@@ -154,23 +159,23 @@ impl Replica {
 
     /// The primary appends new records, and sends them to the followers while it syncs.
     fn replicate(&mut self, count: u64, actions: &mut Vec<Action>) {
-        let run = Segment { written: self.epoch, first: self.log.end, count };
-        self.append(run, actions);
-        self.broadcast(run, actions);
+        let segment = Segment { written: self.epoch, first: self.log.end, count };
+        self.append(segment, actions);
+        self.broadcast(segment, actions);
         actions.push(Action::Sync);
     }
 
-    fn append(&mut self, run: Segment, actions: &mut Vec<Action>) {
-        if self.log.history.newest() != Some(run.written) {
-            self.log.history.begin(run.written, run.first);
+    fn append(&mut self, segment: Segment, actions: &mut Vec<Action>) {
+        if self.log.history.newest() != Some(segment.written) {
+            self.log.history.begin(segment.written, segment.first);
             self.is_fenced = false;
         }
         // The epoch is durable before its first record, so that epoch and index identify one record
         // forever.
         self.fence(actions);
-        actions.push(Action::Append(run.first));
-        self.appended = run.first;
-        self.log.end = run.first.after(run.count);
+        actions.push(Action::Append(segment.first));
+        self.appended = segment.first;
+        self.log.end = segment.first.after(segment.count);
     }
 
     fn fence(&mut self, actions: &mut Vec<Action>) {
@@ -180,8 +185,8 @@ impl Replica {
         }
     }
 
-    fn broadcast(&self, run: Segment, actions: &mut Vec<Action>) {
-        let batch = MessageBody::Batch { run, committed: self.committed };
+    fn broadcast(&self, segment: Segment, actions: &mut Vec<Action>) {
+        let batch = MessageBody::Batch { run: segment, committed: self.committed };
         for member in self.members.iter().skip(1) {
             self.send(member.server, batch.clone(), actions);
         }
@@ -266,7 +271,9 @@ impl Replica {
             return;
         }
         match message.word {
-            MessageBody::Batch { run, committed } => self.append_batch(run, committed, actions),
+            MessageBody::Batch { run: segment, committed } => {
+                self.append_batch(segment, committed, actions)
+            }
             MessageBody::Stored { end } => {
                 let others = self.members.iter().skip(1).zip(&mut self.stored);
                 for (_, stored) in others.filter(|(member, _)| member.server == from) {
@@ -287,12 +294,12 @@ impl Replica {
     }
 
     /// A follower appends a batch only if it continues its log exactly.
-    fn append_batch(&mut self, run: Segment, committed: LogIndex, actions: &mut Vec<Action>) {
-        if self.role != Role::Follower || run.first != self.log.end {
+    fn append_batch(&mut self, segment: Segment, committed: LogIndex, actions: &mut Vec<Action>) {
+        if self.role != Role::Follower || segment.first != self.log.end {
             return;
         }
-        if run.count > 0 {
-            self.append(run, actions);
+        if segment.count > 0 {
+            self.append(segment, actions);
             actions.push(Action::Sync);
         }
         self.commit(committed.min(self.synced), actions);
@@ -302,8 +309,8 @@ impl Replica {
     fn serve_catch_up(&self, to: ServerId, log: &LogExtent, actions: &mut Vec<Action>) {
         let at = self.log.parting(log);
         self.send(to, MessageBody::Parted { log: log.tip(), at }, actions);
-        for run in at.into_iter().flat_map(|at| self.log.runs_from(at)) {
-            self.send(to, MessageBody::Batch { run, committed: self.committed }, actions);
+        for segment in at.into_iter().flat_map(|at| self.log.runs_from(at)) {
+            self.send(to, MessageBody::Batch { run: segment, committed: self.committed }, actions);
         }
     }
 
@@ -410,8 +417,8 @@ mod tests {
     }
 
     fn batch(first: u64, count: u64) -> MessageBody {
-        let run = Segment { written: Epoch(1), first: LogIndex(first), count };
-        MessageBody::Batch { run, committed: LogIndex(0) }
+        let segment = Segment { written: Epoch(1), first: LogIndex(first), count };
+        MessageBody::Batch { run: segment, committed: LogIndex(0) }
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl<'a> Copy<'a> {
             let (dat, revision, own_from) =
                 (published.dat.clone(), published.revision, published.own_from);
             let source = Source { dat, revision, version: volume.version(), own_from };
-            (source, published.end, log.indexed, log.replica.is_sequencer())
+            (source, published.end, log.indexed, log.replica.is_primary())
         };
         let compaction_revision = source.revision.wrapping_add(1);
         let placement = volume.config().placement;

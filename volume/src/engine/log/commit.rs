@@ -171,6 +171,7 @@ impl Log {
                 self.is_sync_due = true;
                 Ok(())
             }
+            // Published below, up to the commit index.
             Action::Commit(_) => Ok(()),
             Action::Send { to, message } => self.send(volume, to, message),
             Action::Cut(end) => self.truncate(volume, end),

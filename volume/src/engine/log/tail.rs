@@ -232,7 +232,8 @@ impl Log {
         Ok(row.offset.as_bytes())
     }
 
-    /// Truncates the log at `end`. Later records were never replicated, so none was acknowledged.
+    /// Truncates the log at `end`. The first member lacks the later records, so none was committed,
+    /// unless that member restarted on an old copy of its disk.
     pub(super) fn truncate(&mut self, volume: &Volume, end: LogIndex) -> Result<(), Failure> {
         self.truncate_files(volume, end).map_err(|error| {
             volume.fail("truncating unreplicated records", &error);

@@ -229,7 +229,7 @@ fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
 /// epoch, which the masters are already preparing.
 fn detect_stalled_replica(volume: &Volume) {
     let mut log = volume.log();
-    if !log.replica.is_sequencer() {
+    if !log.replica.is_primary() {
         return;
     }
     let bytes = log.end.saturating_sub(volume.published().end);
