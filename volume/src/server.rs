@@ -23,6 +23,7 @@ use dulse_shared::{
     traffic::TrafficCounter,
     wire::{DirReport, Incarnation, Warning},
 };
+use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc::UnboundedReceiver, watch};
 
 use crate::{
@@ -106,6 +107,27 @@ impl VolumeServer {
 
     /// Like [`VolumeServer::start`], with options.
     pub async fn start_with(
+        config: VolumeServerConfig,
+        options: VolumeOptions,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, VolumeStartError> {
+        Self::start_boxed(config, options, clock, metrics, tasks).await
+    }
+
+    /// Not async: the crate that awaits an `async fn` compiles it, and with it every task that it spawns.
+    fn start_boxed(
+        config: VolumeServerConfig,
+        options: VolumeOptions,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> BoxFuture<'_, Result<Self, VolumeStartError>> {
+        Box::pin(Self::assemble(config, options, clock, metrics, tasks))
+    }
+
+    async fn assemble(
         config: VolumeServerConfig,
         options: VolumeOptions,
         clock: Clock,

@@ -24,6 +24,7 @@ use dulse_shared::{
         tasks::Tasks,
     },
 };
+use futures_util::future::BoxFuture;
 
 use super::{error::MasterStartError, gauges::Gauges, graphs::ClusterTraffic};
 use crate::{
@@ -75,6 +76,27 @@ impl Master {
 
     /// Like [`Master::start`], with options.
     pub async fn start_with(
+        config: MasterConfig,
+        options: MasterOptions,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> Result<Self, MasterStartError> {
+        Self::start_boxed(config, options, clock, metrics, tasks).await
+    }
+
+    /// Not async: the crate that awaits an `async fn` compiles it, and with it every task that it spawns.
+    fn start_boxed(
+        config: MasterConfig,
+        options: MasterOptions,
+        clock: Clock,
+        metrics: Metrics,
+        tasks: &Tasks,
+    ) -> BoxFuture<'_, Result<Self, MasterStartError>> {
+        Box::pin(Self::assemble(config, options, clock, metrics, tasks))
+    }
+
+    async fn assemble(
         config: MasterConfig,
         options: MasterOptions,
         clock: Clock,

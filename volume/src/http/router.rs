@@ -21,6 +21,7 @@ use dulse_shared::{
     },
     wire::{Code, Problem},
 };
+use futures_util::FutureExt;
 
 use super::{
     delete, forward,
@@ -36,7 +37,13 @@ use super::{
 const VERBS: HeaderValue = HeaderValue::from_static("PUT, POST, GET, DELETE, OPTIONS");
 
 impl Answer for PublicPort {
-    async fn answer(&self, request: Request) -> Response {
+    fn answer(&self, request: Request) -> impl Future<Output = Response> + Send {
+        self.respond(request).boxed()
+    }
+}
+
+impl PublicPort {
+    async fn respond(&self, request: Request) -> Response {
         let (parts, body) = request.into_parts();
         let has_origin = parts.headers.contains_key(header::ORIGIN);
         let routed = route(self, &parts, body).await;
