@@ -15,7 +15,7 @@ use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
     net::token::TokenKey,
-    wire::{Chunk, ChunkList, Code, DeleteResponse, Problem},
+    wire::{Chunk, ChunkList, Code, DeleteResponse, Problem, ProblemBody},
 };
 use futures_util::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 
@@ -204,14 +204,21 @@ async fn delete_chunk(port: PublicPort, fid: Fid) -> Result<(), Problem> {
         Err(problem) => return Err(cannot(&problem.message)),
     };
     let status = response.status();
-    // The needle has another cookie, so the listed chunk does not exist.
-    if status == StatusCode::BAD_REQUEST {
-        return Ok(());
-    }
+    if is_chunk_gone(response).await { Ok(()) } else { Err(cannot(status.as_str())) }
+}
+
+/// Whether the response to a chunk's deletion shows that the chunk no longer exists.
+async fn is_chunk_gone(response: Response) -> bool {
+    // A problem of this server has not been rendered into the body yet.
+    let local = response.extensions().get::<Problem>().map(|problem| problem.code);
     let body = to_bytes(response.into_body(), MAX_RESPONSE_BYTES).await.unwrap_or_default();
-    // Deleted now or earlier. Any other response has an error instead of a size.
-    let deleted = serde_json::from_slice::<DeleteResponse>(&body);
-    deleted.map(drop).map_err(|_| cannot(status.as_str()))
+    let remote = serde_json::from_slice::<ProblemBody>(&body).ok().map(|problem| problem.code);
+    match local.or(remote) {
+        // The needle has another cookie, so it is not the listed chunk.
+        Some(code) => code == Code::CookieMismatch,
+        // Deleted now or earlier.
+        None => serde_json::from_slice::<DeleteResponse>(&body).is_ok(),
+    }
 }
 
 /// A request for a needle's own bytes, even if it is a manifest, with the token that another server
@@ -237,4 +244,26 @@ pub(super) fn ask(
 ) -> BoxFuture<'static, Result<Response, Problem>> {
     port.settings.read_mode = ReadMode::Proxy;
     Box::pin(async move { router::serve(&port, &request, Body::empty()).await })
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::response::IntoResponse;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_refused_deletion_counts_as_done_only_for_a_wrong_cookie() {
+        for (code, is_gone) in [(Code::CookieMismatch, true), (Code::BadRequest, false)] {
+            let mut local = Problem::new(code, "refused").into_response();
+            *local.status_mut() = StatusCode::BAD_REQUEST;
+            assert_eq!(is_chunk_gone(local).await, is_gone, "{code:?}");
+
+            let body = ProblemBody { error: "refused".to_owned(), code, request_id: None };
+            let remote = (StatusCode::BAD_REQUEST, axum::Json(body)).into_response();
+            assert_eq!(is_chunk_gone(remote).await, is_gone, "{code:?}");
+        }
+        assert!(!is_chunk_gone(StatusCode::BAD_REQUEST.into_response()).await);
+        assert!(is_chunk_gone((StatusCode::NOT_FOUND, r#"{"size":0}"#).into_response()).await);
+    }
 }
