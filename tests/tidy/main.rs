@@ -21,6 +21,7 @@ mod licences;
 mod methods;
 mod modules;
 mod paths;
+mod profiles;
 mod s3_layers;
 mod source;
 
