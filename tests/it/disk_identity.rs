@@ -47,6 +47,10 @@ fn disks_of_a_dead_machine_bring_their_volumes_but_neither_its_master_nor_its_ro
         .map(|(disks, dirs)| machine(disks, dirs).spawn());
     servers.iter_mut().for_each(|server| server.await_ready());
     await_whole(&servers[2], 8);
+    // The owner is recorded in the background, once the server knows the cluster's feature level.
+    eventually("the roster has an owner", LIMIT, || {
+        roster(&host.dir(1))["owner"].is_string().then_some(())
+    });
     let [mut dead_server, mut host_server, witness] = servers;
     dead_server.kill9();
     let move_disk = |from, to| {
