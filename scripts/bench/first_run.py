@@ -26,9 +26,10 @@ from pathlib import Path
 
 from isolation import isolate
 from process import ScriptError
+from release import RELEASE
 
 ROOT = Path(__file__).resolve().parents[2]
-REVISIONS = {"release": "d99a105", "head": "HEAD"}
+REVISIONS = {"release": RELEASE, "head": "HEAD"}
 MASTER_PORT = 9333
 TIME_LIMIT_S = 3600
 POLL_INTERVAL_S = 0.2

@@ -17,10 +17,10 @@ import sys
 from pathlib import Path
 
 from process import ScriptError
+from release import RELEASE
 from servers import say
 
 ROOT = Path(__file__).resolve().parents[2]
-RELEASE = "d99a105"
 # It must read the rustdoc JSON of the compiler in rust-toolchain.toml.
 TOOL, TOOL_VERSION = "cargo-semver-checks", "0.50.0"
 TOOL_FOUND_VIOLATIONS = 100
