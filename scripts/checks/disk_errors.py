@@ -22,11 +22,11 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
-from known_needles import Needle, Tally, body_of, random_length, rng_of  # noqa: E402
+from known_needles import Needle, Tally, body_of, large_length, random_length, rng_of  # noqa: E402
 from servers import ScriptError, Server, assign, get_json, say  # noqa: E402
 
 FAULTS = (("fdatasync", "EIO"), ("pwritev", "EIO"), ("pwritev", "ENOSPC"))
-SERVER_FLAGS = ("--volume-size-limit=200MB", "--max-volumes=24")
+SERVER_FLAGS = ("--volume-size-limit=2GB", "--max-volumes=24")
 # How long clients write before the fault, and after it.
 BEFORE_S, AFTER_S = 1.0, 1.5
 ATTACH_LIMIT_S = 20
@@ -66,6 +66,8 @@ class Round:
         self.trace = os.path.join(options.dir, f"trace-{number}")
         self.server = Server("dulse", os.environ["DULSE"], os.path.join(options.dir, f"data-{number}"), SERVER_FLAGS)
         self.clients = [Client(self, rng_of(options.seed, number, n)) for n in range(options.clients)]
+        # Every other round has only large needles, so that each fault hits one of them too.
+        self.length = large_length if number % 2 else random_length
         self.is_over = False
         self.failed_at = None
 
@@ -187,7 +189,7 @@ class Client:
             self.fresh = [WrittenNeedle(fid) for fid in assign(self.around.server, 4)]
         needle = self.fresh.pop()
         self.needles.append(needle)
-        needle.asked = needle.next_version(random_length(self.rng))
+        needle.asked = needle.next_version(self.around.length(self.rng))
         began = time.monotonic()
         connection.request("PUT", f"/{needle.fid}", body_of(needle.fid, needle.asked))
         response = connection.getresponse()

@@ -18,7 +18,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from cut_disk import REFUSED, CutDisk, Unavailable  # noqa: E402
-from known_needles import ABSENT, Tally, rng_of  # noqa: E402
+from known_needles import ABSENT, Tally, large_length, rng_of  # noqa: E402
 from power_cuts import Client, Keys, check, verify  # noqa: E402
 from servers import ScriptError, Server, get_json, request, say  # noqa: E402
 
@@ -27,6 +27,7 @@ CLIENTS = 16
 REFUSALS = 40
 # Powers of ten: from 1 to 200 kB, so that a disk is full before long.
 LENGTHS = (3, 5.3)
+LARGE_SHARE = 0.03
 # One needle in so many is deleted when the disk is full.
 DELETED_OF = 4
 RESERVES = ("0", "16MB")
@@ -146,6 +147,8 @@ class Filler(Client):
         return goes_on and self.refused < REFUSALS and (self.gets_fids or self.usable)
 
     def length(self):
+        if self.rng.random() < LARGE_SHARE:
+            return large_length(self.rng)
         return int(10 ** self.rng.uniform(*LENGTHS))
 
     def pick(self):

@@ -30,15 +30,18 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from cut_disk import REFUSED, CutDisk, Unavailable, command  # noqa: E402
-from known_needles import ABSENT, Needle, Sample, Tally, body_of, random_length, rng_of  # noqa: E402
+from known_needles import ABSENT, Needle, Sample, Tally, body_of, large_length, random_length, rng_of  # noqa: E402
 from servers import ScriptError, Server, assign, get_json, say  # noqa: E402
 
 VOLUME_BYTES = 8_000_000
-MAX_VOLUMES = 24
+MAX_VOLUMES = 128
 # Beyond this the next round starts on an empty file system: volumes that are full take no new needles.
-FULL_AT = 0.7
+FULL_AT = 0.4
 SERVER_FLAGS = (f"--volume-size-limit={VOLUME_BYTES}", f"--max-volumes={MAX_VOLUMES}", "--min-free-space=16MB")
 FIDS_PER_ASSIGN = 20
+# Clients that write only large needles in every other round, and what the first begins every fourth with.
+LARGE_CLIENTS = 2
+HUGE_BYTES = (33 << 20, 36 << 20)
 # Needles of earlier rounds that each client goes on with.
 TAKEN_OVER = 4
 MAX_SAMPLE = 4000
@@ -58,6 +61,8 @@ COUNTED = (
     "cuts mid-append",
     "appends caught",
     "written",
+    "written, 1 MB or more",
+    "written, over 32 MiB",
     "deleted",
     "refused, volume full",
     "errors without power",
@@ -79,7 +84,7 @@ def main():
     signal.signal(signal.SIGALRM, lambda *_: give_up(options))
     signal.alarm(options.limit_s)
     directory = os.path.join(options.dir, "power-cuts")
-    disk = CutDisk(directory)
+    disk = CutDisk(directory, 2 * VOLUME_BYTES * MAX_VOLUMES)
     run = Run(options, directory, disk)
     say(f"seed {options.seed}")
     try:
@@ -154,9 +159,15 @@ class Run:
     def one_cut(self, cut):
         tally, rng = Tally(), rng_of(self.options.seed, cut)
         clients = [
-            Client(self, tally, rng_of(self.options.seed, cut, n), self.sample.take(TAKEN_OVER))
+            (LargeClient if cut % 2 and n < LARGE_CLIENTS else Client)(
+                self, tally, rng_of(self.options.seed, cut, n), self.sample.take(TAKEN_OVER)
+            )
             for n in range(self.options.clients)
         ]
+        clients[0].wants_huge = cut % 4 == 1
+        # Every other one is acknowledged before the round, the others race with the cut.
+        while cut % 8 == 1 and clients[0].wants_huge and clients[0].write_one():
+            pass
         after_s = self.write_and_cut(clients, tally, rng)
         self.look_at_log(tally)
         self.disk.restore()
@@ -392,6 +403,26 @@ class Client:
         if not self.is_over:
             self.tally.find(f"{method} /{needle.fid}: {status} {answer[:300]!r}, it was {needle.settled}")
         return False
+
+
+class LargeClient(Client):
+    """Writes large needles, and one over 32 MiB when it is asked to."""
+
+    wants_huge = False
+
+    def length(self):
+        return self.rng.randint(*HUGE_BYTES) if self.wants_huge else large_length(self.rng)
+
+    def take_answer(self, needle, method, status, answer):
+        asked = needle.asked
+        goes_on = super().take_answer(needle, method, status, answer)
+        # The other fids of an assign are in the same volume, which a few of these needles fill.
+        self.fresh = []
+        if method == "PUT" and needle.settled == asked:
+            self.wants_huge = False
+            self.tally.count("written, 1 MB or more")
+            self.tally.count("written, over 32 MiB", asked.length > 32 << 20)
+        return goes_on
 
 
 def verify(server, needles, readers, tally):

@@ -28,6 +28,8 @@ COMPARED = ("Content-Type", "Content-Disposition", "ETag", "Last-Modified", "Con
 UNTYPED = "application/octet-stream"
 LARGE = 20 * 1024 * 1024
 MANY = 300
+MIB = 1024 * 1024
+RANGES = ("bytes=0-99", "bytes=500001-565536", "bytes=1000000-", "bytes=-70000")
 
 
 def main():
@@ -127,6 +129,10 @@ def write_needles(writer):
     writer.put("with ts", data(10), query="?ts=1700000000")
     writer.put("large", data(LARGE))
     writer.post_form("large", "large.bin", "application/x-thing", data(LARGE // 2))
+    for size in (MIB - 1, MIB, MIB + 1, 5 * MIB + 123, 33 * MIB + 7):
+        writer.put("large", data(size))
+    writer.put("large and paired", data(3 * MIB + 1), {"Seaweed-X-Color": "blue", "Seaweed-X-Note": '"quoted"'})
+    writer.put("largest", data(MIB - 1) * 256)
     writer.put("in a collection", data(2000), collection="things")
     writer.put("with ttl", data(2000), ttl="3d", query="?ttl=3d")
     for size in range(1, 33):
@@ -168,6 +174,9 @@ def answer(server, fid, accept):
     if status != 200:
         return {"status": status}
     shown = {name: headers[name] for name in COMPARED if headers[name] is not None}
+    for wanted in RANGES if len(body) >= MIB - 1 else ():
+        code, ranged, part = request(server.volume, "GET", f"/{fid}", headers={"Accept-Encoding": accept, "Range": wanted})
+        shown[wanted] = (code, ranged["Content-Range"], hashlib.sha256(part).hexdigest())
     return {"status": status, "length": len(body), "sha256": hashlib.sha256(body).hexdigest(), **shown}
 
 

@@ -131,6 +131,11 @@ def random_length(rng):
     return int(10 ** rng.uniform(0, 5))
 
 
+def large_length(rng):
+    """Around 1 MiB, or one time in four 2 to 6 MiB."""
+    return rng.randint(1_000_000, 1_200_000) if rng.random() < 0.75 else rng.randint(2 << 20, 6 << 20)
+
+
 def rng_of(*names):
     """A generator of its own for each use, from the seed and what it is for."""
     return random.Random(" ".join(str(name) for name in names))
