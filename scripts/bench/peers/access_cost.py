@@ -14,7 +14,7 @@ encryption: throughput of 16 MiB PUTs and GETs with SSE-S3, on one server of dul
 be reported as encrypted, and the content of a sample object must not appear in the server's files.
 
 The variants take turns. A figure is the median of its rounds, with their minimum and maximum, and ratios are taken
-round by round. The check fails on a wrong response, but not if a target is missed.
+round by round. The check fails on a wrong response.
 
 Needs wrk, iproute2, and root or user namespaces: all servers run in a network namespace that has only loopback. MINIO
 names MinIO's binary; by default it is installed with micromamba. The data goes to TMPDIR, and takes up to 16 GiB or
@@ -29,7 +29,8 @@ import sys
 from pathlib import Path
 
 from botocore.exceptions import ClientError
-from encryption_cost import EncryptingDulse, EncryptingMinio, compare
+from encrypted_stores import EncryptingDulse, EncryptingMinio
+from encryption_cost import compare
 from peers import describe_machine, list_of
 from policy_cost import PolicyCost
 from results import LABELS

@@ -1,7 +1,6 @@
 """One round of load on one store: what it cost, and whether every response was correct."""
 
 import contextlib
-import ctypes
 import itertools
 import json
 import math
@@ -9,11 +8,12 @@ import os
 import random
 import subprocess
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from page_cache import flush
 from results import KIB, Round
 from store import Store
 
@@ -46,22 +46,41 @@ class Load:
     marker: str = ""
 
 
+class Meter:
+    """What a store uses from now until it is idle after the last response."""
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        store.require_running()
+        store.reset_peak_memory()
+        self.io_bytes, self.cpu_seconds = store.io_bytes(), store.cpu_seconds()
+
+    def finish(self, requests: int, size_bytes: int, seconds: float, p99_ms: float) -> Round:
+        at_last_response, after = self.store.cpu_seconds(), wait_until_idle(self.store)
+        cpu, deferred = after - self.cpu_seconds, after - at_last_response
+        self.store.counted_cpu_seconds += cpu
+        read, written = (now - start for now, start in zip(self.store.io_bytes(), self.io_bytes, strict=True))
+        result = Round(requests, seconds, cpu, deferred, p99_ms, self.store.peak_bytes(), [])
+        return replace(result, payload_bytes=requests * size_bytes, disk_read_bytes=read, disk_written_bytes=written)
+
+    def finish_serial(self, latencies_s: Sequence[float], size_bytes: int) -> Round:
+        """For requests that were sent one at a time."""
+        p99_s = sorted(latencies_s)[len(latencies_s) * 99 // 100]
+        return self.finish(len(latencies_s), size_bytes, sum(latencies_s), p99_s * 1e3)
+
+
 def measure(store: Store, load: Load) -> Round:
-    min_response_bytes = _spot_check(load) if load.method == "GET" and not load.marker else 0
-    leader = store.leader()
-    store.reset_peak_memory()
-    before = store.cpu_seconds()
+    leader, meter = store.leader(), Meter(store)
     report = _run_wrk(load)
-    at_last_response = store.cpu_seconds()
-    after = wait_until_idle(store)
-    store.counted_cpu_seconds += after - before
-    errors = list(_errors(report, min_response_bytes))
+    result = meter.finish(report["requests"], load.size_bytes, report["elapsed"], report["p99_ms"])
+    # After the round, because it brings an object into the page cache.
+    min_response_bytes = _spot_check(load) if load.method == "GET" and not load.marker else 0
+    result.errors += _errors(report, min_response_bytes)
     if store.leader() != leader:
-        errors.append("the Raft leader changed")
-    cpu, deferred = after - before, after - at_last_response
-    result = Round(report["requests"], report["elapsed"], cpu, deferred, report["p99_ms"], store.peak_bytes(), errors)
+        result.errors.append("the Raft leader changed")
     if load.method == "PUT":
-        _flush(store.directory)
+        # The next store must not wait for what this one did not sync.
+        flush(store.directory)
     return result
 
 
@@ -81,13 +100,6 @@ def wait_until_idle(store: Store) -> float:
         previous, current = current, store.cpu_seconds()
         if current - previous < IDLE_SHARE * IDLE_INTERVAL_S or time.monotonic() > deadline:
             return current
-
-
-def _flush(directory: Path) -> None:
-    """Writes back what a store did not sync, so that the next store does not wait for it."""
-    descriptor = os.open(directory, os.O_RDONLY)
-    ctypes.CDLL(None).syncfs(descriptor)
-    os.close(descriptor)
 
 
 def _spot_check(load: Load) -> int:

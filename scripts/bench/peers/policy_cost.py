@@ -2,7 +2,6 @@
 
 import json
 import os
-import statistics
 from functools import partial
 
 from alternation import ratios, spread, take_turns
@@ -16,7 +15,6 @@ from s3_client import S3
 
 OBJECTS, CONNECTIONS, STATEMENTS = 200, 32, 20
 PATHS = [f"{BUCKET}/data/2026/{number:04}.bin" for number in range(OBJECTS)]
-MAX_RATIO = 1.10
 BASELINE, BUCKET_POLICY, USER_POLICY = "No policy", "Bucket policy", "User policy"
 GRANTEE, USER = "grantee", "reader"
 
@@ -71,15 +69,14 @@ class PolicyCost:
         results = take_turns({variant: partial(self._round, variant) for variant in self.callers}, rounds, seconds)
         cpu_us = {variant: [each.value("cpu_us") for each in series] for variant, series in results.items()}
         lines = [
-            "| GET 1 KiB | Server CPU per request, µs | Ratio | Target |",
-            "|---|---|---|---|",
-            f"| {BASELINE} | {spread(cpu_us[BASELINE], 1)} | | |",
+            "| GET 1 KiB | Server CPU per request, µs | Ratio |",
+            "|---|---|---|",
+            f"| {BASELINE} | {spread(cpu_us[BASELINE], 1)} | |",
         ]
         for variant in (BUCKET_POLICY, USER_POLICY):
             factors = ratios(cpu_us[variant], cpu_us[BASELINE])
-            verdict = "met" if statistics.median(factors) <= MAX_RATIO else "missed"
             figures = f"{spread(cpu_us[variant], 1)} | {spread(factors, 3)}"
-            lines.append(f"| {variant}, {STATEMENTS} statements | {figures} | at most {MAX_RATIO:.2f}: {verdict} |")
+            lines.append(f"| {variant}, {STATEMENTS} statements | {figures} |")
         return "\n".join(lines)
 
     def _round(self, variant: str, seconds: float) -> Round:

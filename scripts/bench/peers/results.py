@@ -17,7 +17,30 @@ LABELS = {
 }
 DULSE_BUILDS = ("dulse", "before", "first-release")
 
-Metric = Literal["throughput", "cpu_us", "efficiency", "deferred_share", "p99_ms", "peak_mib"]
+Metric = Literal[
+    "throughput",
+    "cpu_us",
+    "efficiency",
+    "deferred_share",
+    "p99_ms",
+    "peak_mib",
+    "mib_per_second",
+    "serial_ms",
+    "read_per_byte",
+    "written_kib",
+]
+# What sets a workload's requests apart from others of their operation and size.
+CONDITIONS = {
+    "single": "one connection",
+    "sse": "SSE-S3",
+    "cold": "cold",
+    "fresh": "just written",
+    "range": "cold range of a single PUT",
+    "range-multipart": "cold range of a multipart upload",
+    "fid-range": "cold range",
+    "metadata": "copy that replaces the metadata",
+    "memory": "concurrent uploads",
+}
 
 
 def size_label(size_bytes: int) -> str:
@@ -34,9 +57,13 @@ class Case(NamedTuple):
     operation: str
     size_bytes: int
 
+    @property
+    def is_s3(self) -> bool:
+        return not self.workload.startswith("fid")
+
     def __str__(self) -> str:
-        api = "fid" if self.workload == "fid" else "S3"
-        return f"{api} {self.operation} {size_label(self.size_bytes)}, {servers_label(self.servers)}"
+        condition = CONDITIONS.get(self.workload, servers_label(self.servers))
+        return f"{'S3' if self.is_s3 else 'fid'} {self.operation} {size_label(self.size_bytes)}, {condition}"
 
 
 @dataclass
@@ -51,6 +78,10 @@ class Round:
     errors: list[str]
     # Of the objects of this size, the share that has a replica on the server that receives the load.
     local_share: float | None = None
+    # Zero in results that were saved without these three.
+    payload_bytes: int = 0
+    disk_read_bytes: int = 0
+    disk_written_bytes: int = 0
 
     def value(self, metric: Metric) -> float:
         return {
@@ -60,6 +91,11 @@ class Round:
             "deferred_share": self.deferred_cpu_seconds / self.cpu_seconds,
             "p99_ms": self.p99_ms,
             "peak_mib": self.peak_bytes / MIB,
+            "mib_per_second": self.payload_bytes / MIB / self.seconds,
+            # On one connection, this is the mean latency.
+            "serial_ms": self.seconds / self.requests * 1e3,
+            "read_per_byte": self.disk_read_bytes / max(self.payload_bytes, 1),
+            "written_kib": self.disk_written_bytes / KIB / self.requests,
         }[metric]
 
 

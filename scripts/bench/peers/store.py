@@ -1,4 +1,4 @@
-"""The processes of one system under test, and their CPU and memory as the kernel reports them."""
+"""The processes of one system under test, and their CPU, memory and disk I/O as the kernel reports them."""
 
 import contextlib
 import os
@@ -119,6 +119,12 @@ class Store(ABC):
         self.require_running()
         # The clock id is that of clock_getcpuclockid(3), which Python lacks.
         return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
+
+    def io_bytes(self) -> tuple[int, int]:
+        """What the servers have read from disk, with readahead, and what they have written directly or dirtied."""
+        counters = "".join(Path(f"/proc/{process.pid}/io").read_text() for process in self.processes)
+        read, written = (re.findall(rf"^{name}_bytes: (\d+)", counters, re.MULTILINE) for name in ("read", "write"))
+        return sum(map(int, read)), sum(map(int, written))
 
     def reset_peak_memory(self) -> None:
         for process in self.processes:

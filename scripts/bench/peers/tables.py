@@ -2,9 +2,12 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from clients import FID_CONNECTIONS, FID_VOLUMES, s3_connections
+from clients import FID_VOLUMES, MAX_READ_BYTES, fid_connections, s3_connections
+from cold_ranges import NEEDLE_BYTES, OBJECT_BYTES
+from first_reads import FRESH_BYTES
+from large_object import PART_BYTES
 from results import KIB, LABELS, MIB, Case, Figure, Metric, Results, servers_label, size_label
-from targets import TARGETS
+from summary import HEADLINES, Headline
 from uploads import MEMORY_CASE, UPLOADS
 
 FIGURE_COLUMNS = [
@@ -17,6 +20,7 @@ FIGURE_COLUMNS = [
     "Deferred CPU",
     "p99 (ms)",
     "Peak memory (MiB)",
+    "Disk bytes read per byte",
 ]
 COMPARED: dict[Metric, str] = {
     "throughput": "Throughput",
@@ -41,18 +45,43 @@ def _blocks(results: Results) -> Iterator[str]:
         figures = [figure for figure in results.figures if figure.case[:2] == (workload, servers)]
         figures.sort(key=lambda each: (each.case.operation == "GET", each.case, list(LABELS).index(each.system)))
         yield f"### {_title(workload, servers)}"
-        yield _table(FIGURE_COLUMNS, map(_figure_row, figures))
+        yield table(FIGURE_COLUMNS, map(_figure_row, figures))
         yield from _placement(figures)
     if "before" in results.systems and "dulse" in results.systems:
         cases = [figure.case for figure in results.figures if figure.system == "before"]
         yield "### dulse over dulse (before)"
         yield "Higher is better for throughput, and lower for the rest."
-        yield _table(["Request", *COMPARED.values()], (_change_row(results, case) for case in cases))
+        yield table(["Request", *COMPARED.values()], (_change_row(results, case) for case in cases))
     if invalid := [figure for figure in results.figures if figure.errors]:
         yield "### Invalid figures"
         yield "\n".join(f"- {LABELS[each.system]}, {each.case}: `{'; '.join(each.errors)}`" for each in invalid)
-    yield "### Targets"
-    yield _table(["Measure", "Result", "Target", "Status"], (target.row(results) for target in TARGETS))
+    yield from _summary(results)
+
+
+def _summary(results: Results) -> Iterator[str]:
+    headlines = [each for each in HEADLINES if each.was_measured(results, "dulse")]
+    systems = [name for name in results.systems if any(each.was_measured(results, name) for each in headlines)]
+    if headlines:
+        ratios = [f"Over {LABELS[name]}" for name in systems if name != "dulse"]
+        columns = ["Request", "Measure", *(LABELS[name] for name in systems), *ratios]
+        yield "### Summary"
+        yield "A ratio is the figure of dulse divided by that of the other system."
+        yield table(columns, (_summary_row(results, each, systems) for each in headlines))
+
+
+def _summary_row(results: Results, headline: Headline, systems: Sequence[str]) -> list[str]:
+    ours, figures, ratios = headline.value(results, "dulse"), [], []
+    for name in systems:
+        value = headline.value(results, name)
+        missing = "invalid" if headline.was_measured(results, name) else ""
+        figures.append(missing if value is None else number(value))
+        if name != "dulse":
+            ratios.append(_ratio(ours / value) if ours is not None and value else "")
+    return [str(headline.case), headline.unit(), *figures, *ratios]
+
+
+def _ratio(value: float) -> str:
+    return f"{value:.2g}" if value < 0.1 else number(value)
 
 
 def _method(results: Results) -> str:
@@ -60,6 +89,7 @@ def _method(results: Results) -> str:
         f"{results.machine}. The run took {results.duration_seconds:.0f} s."
         f" Rounds per figure: {results.rounds}, of up to {results.seconds:g} s plus the requests in flight."
         f" S3 uses presigned URLs and {s3_connections(KIB)} connections, or {s3_connections(MIB)} from 1 MiB."
+        f" Unless they are cold or just written, GETs read up to {size_label(MAX_READ_BYTES)} that were read before."
         " Figures are medians, except for peak memory: the highest sum of the servers' VmHWM, with mapped files."
         " CPU is the user and system time of all servers. It includes the deferred share, used between the last"
         " response and idleness, but not the kernel's writeback threads."
@@ -72,24 +102,34 @@ def _systems(results: Results) -> Iterator[str]:
         total = info.counted_cpu_seconds + info.background_cpu_seconds
         background = f"{info.background_cpu_seconds / total:.0%}" if total else ""
         rows.append([LABELS[name], info.version, info.sync, info.redundancy, background])
-    yield _table(["System", "Version", "Syncs before it acknowledges", "On three servers", "Background CPU"], rows)
+    yield table(["System", "Version", "Syncs before it acknowledges", "On three servers", "Background CPU"], rows)
     yield "Background CPU is the share of a system's CPU in the S3 workload that no round counts, including idle time."
 
 
 def _title(workload: str, servers: int) -> str:
+    ranges = f"S3, one connection, cold ranges of {size_label(OBJECT_BYTES)}"
     return {
         "s3": f"S3, {servers_label(servers)}",
-        "fid": f"Fid API, {FID_VOLUMES} volumes, {FID_CONNECTIONS} connections",
+        "fid": f"Fid API, {FID_VOLUMES} volumes, {fid_connections(KIB)} connections",
+        "fid-large": f"Fid API, {FID_VOLUMES} volumes, {fid_connections(MIB)} connections",
+        "fid-range": f"Fid API, one connection, cold ranges of {size_label(NEEDLE_BYTES)}",
+        "range": f"{ranges} from a single PUT",
+        "range-multipart": f"{ranges} from parts of {size_label(PART_BYTES)}",
+        "metadata": "S3, a copy of an object onto itself that replaces its metadata",
+        "single": "S3, one connection",
+        "sse": "S3 with SSE-S3",
+        "cold": "S3, cold objects",
+        "fresh": f"S3, one connection, first read after writing {size_label(FRESH_BYTES)}",
         "memory": f"{UPLOADS} concurrent S3 uploads of {size_label(MEMORY_CASE.size_bytes)}, one round",
     }[workload]
 
 
 def _figure_row(figure: Figure) -> list[str]:
     labels = [f"{figure.case.operation} {size_label(figure.case.size_bytes)}", LABELS[figure.system]]
-    metrics: list[Metric] = ["throughput", "cpu_us", "deferred_share", "p99_ms", "peak_mib"]
+    metrics: list[Metric] = ["throughput", "cpu_us", "deferred_share", "p99_ms", "peak_mib", "read_per_byte"]
     if not (values := [value for metric in metrics if (value := figure.value(metric)) is not None]):
         return labels + ["invalid"] * (len(FIGURE_COLUMNS) - len(labels))
-    throughput, cpu_us, deferred, p99_ms, peak_mib = values
+    throughput, cpu_us, deferred, p99_ms, peak_mib, read_per_byte = values
     costs = [each.value("cpu_us") for each in figure.rounds]
     return [
         *labels,
@@ -100,6 +140,7 @@ def _figure_row(figure: Figure) -> list[str]:
         f"{deferred:.0%}",
         number(p99_ms),
         number(peak_mib),
+        number(read_per_byte) if figure.rounds[0].payload_bytes else "",
     ]
 
 
@@ -115,7 +156,7 @@ def _placement(figures: Sequence[Figure]) -> Iterator[str]:
             " a local replica saves a transfer, so compare figures only at similar shares."
         )
         rows = [[LABELS[name], *(f"{row[s]:.0%}" if s in row else "" for s in sizes)] for name, row in shares.items()]
-        yield _table(["System", *map(size_label, sizes)], rows)
+        yield table(["System", *map(size_label, sizes)], rows)
 
 
 def _change_row(results: Results, case: Case) -> list[str]:
@@ -123,6 +164,6 @@ def _change_row(results: Results, case: Case) -> list[str]:
     return [str(case), *(f"{now / before:.2f}" if now and before else "invalid" for now, before in pairs)]
 
 
-def _table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(row)} |" for row in (columns, *rows)]
     return "\n".join([lines[0], "|---" * len(columns) + "|", *lines[1:]])

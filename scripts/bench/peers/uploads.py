@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
-from measurement import wait_until_idle
+from measurement import Meter
 from results import MIB, Case, Round
 from store import BUCKET, Store
 
@@ -21,16 +21,15 @@ TIMEOUT_S = 300
 
 def measure_uploads(store: Store) -> Round:
     client, block, barrier = store.client(), os.urandom(MIB), threading.Barrier(UPLOADS)
-    before, started = store.cpu_seconds(), time.monotonic()
+    meter, started = Meter(store), time.monotonic()
     with ThreadPoolExecutor(UPLOADS) as pool:
         outcomes = list(pool.map(lambda number: _upload(client, f"{BUCKET}/{number}", block, barrier), range(UPLOADS)))
-    seconds, at_last_response = time.monotonic() - started, store.cpu_seconds()
-    after = wait_until_idle(store)
-    failures = [outcome for outcome in outcomes if isinstance(outcome, str)]
-    errors = [f"{len(failures)} of {UPLOADS} uploads failed (first: {failures[0]})"] if failures else []
     # Of fewer than 100 requests, the 99th percentile is the slowest.
     p99_ms = 1e3 * max((outcome for outcome in outcomes if isinstance(outcome, float)), default=0)
-    return Round(UPLOADS, seconds, after - before, after - at_last_response, p99_ms, store.peak_bytes(), errors)
+    result = meter.finish(UPLOADS, MEMORY_CASE.size_bytes, time.monotonic() - started, p99_ms)
+    if failures := [outcome for outcome in outcomes if isinstance(outcome, str)]:
+        result.errors.append(f"{len(failures)} of {UPLOADS} uploads failed (first: {failures[0]})")
+    return result
 
 
 def _upload(client: S3, path: str, block: bytes, barrier: threading.Barrier) -> float | str:

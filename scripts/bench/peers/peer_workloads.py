@@ -1,0 +1,114 @@
+"""The workloads of `peers`: which systems each one deploys, and which requests they get."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from clients import FidClient, S3Client
+from cold_ranges import RANGE_BYTES, ColdRanges
+from encrypted_stores import ENCRYPTED_STORES, EncryptedClient
+from first_reads import read_cold, read_fresh
+from large_object import Location, put_in_parts, put_needle, put_whole
+from metadata_copy import COPIED_BYTES, MetadataCopy
+from results import DULSE_BUILDS, KIB, MIB, Case, Round
+from schedule import Schedule
+from store import Store
+from systems import STORES
+from uploads import MEMORY_CASE, measure_uploads
+
+S3_STORES = {name: kind for name, kind in STORES.items() if name != "first-release"}
+FID_STORES = {name: STORES[name] for name in (*DULSE_BUILDS, "seaweedfs")}
+
+
+@dataclass(frozen=True)
+class Selection:
+    schedule: Schedule
+    servers: Sequence[int]
+    sizes: Sequence[int]
+
+
+def _s3(selection: Selection, workload: str) -> None:
+    schedule, sizes = selection.schedule, selection.sizes
+    for servers in selection.servers:
+        puts = [Case(workload, servers, "PUT", size) for size in sizes]
+        with schedule.deployed(S3_STORES, [case for put in puts for case in schedule.cases(put)]) as stores:
+            limit = schedule.round_limit_bytes(len(stores) * min(servers, 2) * max(sum(s > KIB for s in sizes), 1))
+            at_start = [store.cpu_seconds() for store in stores]
+            for put in puts:
+                schedule.compare([S3Client(store, put.size_bytes, limit) for store in stores], put)
+            for store, start in zip(stores, at_start, strict=True):
+                if not store.has_exited():
+                    info = schedule.results.systems[store.name]
+                    info.counted_cpu_seconds += store.counted_cpu_seconds
+                    info.background_cpu_seconds += store.cpu_seconds() - start - store.counted_cpu_seconds
+
+
+def _fid(size_bytes: int, selection: Selection, workload: str) -> None:
+    schedule, put = selection.schedule, Case(workload, 1, "PUT", size_bytes)
+    with schedule.deployed(FID_STORES, schedule.cases(put)) as stores:
+        limit = schedule.round_limit_bytes(len(stores))
+        schedule.compare([FidClient(store, size_bytes, limit) for store in stores], put)
+
+
+def _single(selection: Selection, workload: str) -> None:
+    schedule, put = selection.schedule, Case(workload, 1, "PUT", 16 * MIB)
+    with schedule.deployed(S3_STORES, schedule.cases(put)) as stores:
+        limit = schedule.round_limit_bytes(len(stores))
+        schedule.compare([S3Client(store, put.size_bytes, limit, connections=1) for store in stores], put)
+
+
+def _sse(selection: Selection, workload: str) -> None:
+    schedule, put = selection.schedule, Case(workload, 1, "PUT", 16 * MIB)
+    with schedule.deployed(ENCRYPTED_STORES, schedule.cases(put)) as stores:
+        limit = schedule.round_limit_bytes(len(stores))
+        schedule.compare([EncryptedClient(store, put.size_bytes, limit) for store in stores], put)
+
+
+def _ranges(upload: Callable[[Store, bytes], Location], selection: Selection, workload: str) -> None:
+    schedule, case = selection.schedule, Case(workload, 1, "GET", RANGE_BYTES)
+    if "GET" in schedule.operations:
+        with schedule.deployed(S3_STORES if case.is_s3 else FID_STORES, [case]) as stores:
+            schedule.take_turns({store: ColdRanges(store, upload).run for store in stores}, case)
+
+
+def _metadata(selection: Selection, workload: str) -> None:
+    schedule, case = selection.schedule, Case(workload, 1, "PUT", COPIED_BYTES)
+    if "PUT" in schedule.operations:
+        with schedule.deployed(S3_STORES, [case]) as stores:
+            schedule.take_turns({store: MetadataCopy(store).run for store in stores}, case)
+
+
+def _first_reads(
+    read: Callable[[S3Client, float], Round], sizes: Sequence[int], selection: Selection, workload: str
+) -> None:
+    schedule = selection.schedule
+    cases = [Case(workload, 1, "GET", size) for size in sizes if size in selection.sizes]
+    if cases and "GET" in schedule.operations:
+        with schedule.deployed(S3_STORES, cases) as stores:
+            limit = schedule.round_limit_bytes(len(stores) * len(cases))
+            for case in cases:
+                clients = [S3Client(store, case.size_bytes, limit) for store in stores]
+                schedule.take_turns({client.store: partial(read, client) for client in clients}, case)
+
+
+def _memory(selection: Selection, _workload: str) -> None:
+    for name in ("dulse", "before"):
+        with selection.schedule.deployed({name: STORES[name]}, [MEMORY_CASE]) as stores:
+            for store in stores:
+                selection.schedule.run_once(store, MEMORY_CASE, partial(measure_uploads, store))
+
+
+WORKLOADS: dict[str, Callable[[Selection, str], None]] = {
+    "s3": _s3,
+    "single": _single,
+    "sse": _sse,
+    "cold": partial(_first_reads, read_cold, [16 * MIB]),
+    "fresh": partial(_first_reads, read_fresh, [MIB, 16 * MIB]),
+    "range": partial(_ranges, put_whole),
+    "range-multipart": partial(_ranges, put_in_parts),
+    "metadata": _metadata,
+    "fid": partial(_fid, KIB),
+    "fid-large": partial(_fid, 64 * MIB),
+    "fid-range": partial(_ranges, put_needle),
+    "memory": _memory,
+}

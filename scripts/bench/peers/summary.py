@@ -1,0 +1,69 @@
+"""The figures that summarise a run."""
+
+from dataclasses import dataclass
+
+from cold_ranges import RANGE_BYTES
+from metadata_copy import COPIED_BYTES
+from results import KIB, MIB, Case, Metric, Results
+from uploads import MEMORY_CASE
+
+UNITS: dict[Metric, str] = {
+    "read_per_byte": "Disk bytes read per byte",
+    "written_kib": "KiB written to disk",
+    "cpu_us": "CPU per request (µs)",
+    "efficiency": "Requests per CPU second",
+    "mib_per_second": "MiB/s",
+    "serial_ms": "Mean latency (ms)",
+    "peak_mib": "Peak memory (MiB)",
+}
+
+
+@dataclass(frozen=True)
+class Headline:
+    case: Case
+    metric: Metric
+    over_one_server: bool = False
+
+    def unit(self) -> str:
+        return "CPU per request over one server" if self.over_one_server else UNITS[self.metric]
+
+    def was_measured(self, results: Results, system: str) -> bool:
+        has_divisor = not self.over_one_server or results.find(system, self.case._replace(servers=1))
+        return bool(results.find(system, self.case) and has_divisor)
+
+    def value(self, results: Results, system: str) -> float | None:
+        value = results.value(system, self.case, self.metric)
+        divisor = results.value(system, self.case._replace(servers=1), self.metric) if self.over_one_server else 1
+        return value / divisor if value is not None and divisor else None
+
+
+def _of(workload: str, operation: str, size_bytes: int, *metrics: Metric) -> list[Headline]:
+    return [Headline(Case(workload, 1, operation, size_bytes), metric) for metric in metrics]
+
+
+HEADLINES = [
+    *_of("range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
+    *_of("range-multipart", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
+    *_of("fid-range", "GET", RANGE_BYTES, "read_per_byte", "cpu_us"),
+    *_of("metadata", "PUT", COPIED_BYTES, "written_kib"),
+    *_of("s3", "PUT", MIB, "efficiency"),
+    *_of("s3", "PUT", 16 * MIB, "efficiency"),
+    Headline(Case("s3", 3, "PUT", 16 * MIB), "efficiency"),
+    *_of("s3", "GET", MIB, "efficiency"),
+    *_of("s3", "GET", 16 * MIB, "efficiency", "read_per_byte"),
+    *_of("fid-large", "PUT", 64 * MIB, "cpu_us"),
+    *_of("fid-large", "GET", 64 * MIB, "cpu_us"),
+    *_of("sse", "PUT", 16 * MIB, "mib_per_second"),
+    *_of("sse", "GET", 16 * MIB, "mib_per_second"),
+    *_of("cold", "GET", 16 * MIB, "mib_per_second", "cpu_us"),
+    *_of("single", "PUT", 16 * MIB, "mib_per_second"),
+    *_of("single", "GET", 16 * MIB, "mib_per_second"),
+    *_of("fresh", "GET", MIB, "cpu_us", "serial_ms", "read_per_byte"),
+    *_of("fresh", "GET", 16 * MIB, "cpu_us", "serial_ms", "read_per_byte"),
+    *_of("s3", "GET", KIB, "efficiency"),
+    Headline(Case("s3", 3, "PUT", KIB), "cpu_us", over_one_server=True),
+    Headline(Case("s3", 3, "GET", KIB), "cpu_us", over_one_server=True),
+    *_of("fid", "PUT", KIB, "efficiency"),
+    *_of("fid", "GET", KIB, "cpu_us"),
+    Headline(MEMORY_CASE, "peak_mib"),
+]
