@@ -13,11 +13,15 @@
 //! assert_eq!(&recovered[0], b"sea");
 //! # Ok::<(), dulse_codec::CodecError>(())
 //! ```
+//!
+//! The crate also holds the S3 gateway's MD5 kernels, so that all unsafe code is in one place.
 
 mod code;
 mod error;
 mod field;
 mod kernel;
+#[doc(hidden)]
+pub mod md5;
 
 pub use code::{Code, Coder};
 pub use error::CodecError;

@@ -12,7 +12,7 @@ const LAYERS: [(&str, &[&str]); 8] = [
     ("codec", &[]),
     ("catalog", &["dulse_shared"]),
     ("postgres", &["dulse_shared", "dulse_catalog"]),
-    ("s3", &["dulse_shared", "dulse_catalog"]),
+    ("s3", &["dulse_shared", "dulse_catalog", "dulse_codec"]),
     ("master", &["dulse_shared", "dulse_catalog"]),
     ("volume", &["dulse_shared", "dulse_codec"]),
     ("client", &["dulse_shared", "dulse_catalog"]),

@@ -13,7 +13,6 @@ use std::{
 use axum::body::{Body, HttpBody, to_bytes};
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
-use fast_md5::Md5;
 use futures_util::{
     StreamExt,
     stream::{BoxStream, FuturesOrdered},
@@ -28,6 +27,7 @@ use super::{
     fids::NewNeedle,
     needles::Placement,
     record::Record,
+    shared_md5::SharedMd5,
     storage::Storage,
 };
 use crate::{
@@ -109,7 +109,7 @@ struct Plaintext {
     body: BoxStream<'static, io::Result<Bytes>>,
     /// Received, but not yet taken.
     pending: Bytes,
-    md5: Md5,
+    md5: SharedMd5,
     hasher: Hasher,
     declared: Declared,
     /// None until the body has ended.
@@ -220,7 +220,7 @@ impl Plaintext {
     }
 
     fn verify_digests(&mut self) -> Result<Digests> {
-        let md5 = std::mem::replace(&mut self.md5, Md5::new()).finalize();
+        let md5 = self.md5.finish();
         let computed = std::mem::replace(&mut self.hasher, Hasher::new(|_| false)).finish();
         if let Some(trailer) = self.declared.trailer.take() {
             checksums::verify(&trailer()?, &computed)?;
@@ -250,7 +250,7 @@ pub(crate) async fn ingest(
     let mut plaintext = Plaintext {
         body,
         pending: Bytes::new(),
-        md5: Md5::new(),
+        md5: SharedMd5::new(size),
         hasher,
         declared: Declared { md5, checksums, trailer },
         verified: None,
@@ -349,21 +349,6 @@ async fn store_needle(
         failed.push(needle);
         if failed.len() == MAX_ATTEMPTS || !can_retry() {
             return Err(error);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use md5::Digest;
-    use proptest::{collection::vec, prelude::*};
-
-    proptest! {
-        #[test]
-        fn the_assembly_md5_agrees_with_the_portable_one(chunks in vec(vec(any::<u8>(), 0..300), 0..8)) {
-            let mut md5 = super::Md5::new();
-            chunks.iter().for_each(|chunk| md5.update(chunk));
-            prop_assert_eq!(md5.finalize(), <[u8; 16]>::from(md5::Md5::digest(chunks.concat())));
         }
     }
 }

@@ -11,6 +11,7 @@ mod late_checksums;
 pub(crate) mod needles;
 pub(crate) mod read;
 pub(crate) mod record;
+mod shared_md5;
 pub(crate) mod spool;
 pub(crate) mod storage;
 pub(crate) mod write;
