@@ -67,7 +67,7 @@ impl SecureTransport {
         let mut first = [0];
         stream.peek(&mut first).await.map_err(|error| (error, None))?;
         if self.fingerprint.is_none() && first != TLS_HANDSHAKE {
-            let mut stream = WriteLimited::new(stream, write_limit);
+            let mut stream = WriteLimited::tcp(stream, write_limit);
             // Whoever does not hear it sees the connection end.
             let _ = stream.write_all(PLAIN_HTTP).await;
             return Err((
@@ -77,7 +77,7 @@ impl SecureTransport {
         }
         let turn = self.turns.acquire().await;
         let _turn = turn.map_err(|error| (io::Error::other(error), None))?;
-        let accepting = self.acceptor.accept(WriteLimited::new(stream, write_limit));
+        let accepting = self.acceptor.accept(WriteLimited::tcp(stream, write_limit));
         accepting.into_fallible().await.map_err(|(error, stream)| (error, Some(stream)))
     }
 

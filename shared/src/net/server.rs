@@ -29,12 +29,8 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use super::{
-    connection_threads::note_request,
-    head_timer::HeadTimer,
-    metrics::RequestMetrics,
-    secure_transport::SecureTransport,
-    tasks::Tasks,
-    write_limit::{WriteLimited, limit_unsent_bytes},
+    connection_threads::note_request, head_timer::HeadTimer, metrics::RequestMetrics,
+    secure_transport::SecureTransport, tasks::Tasks, write_limit::WriteLimited,
 };
 use crate::{
     clock::Clock,
@@ -46,9 +42,11 @@ const MAX_CONNECTIONS: u64 = 20_000;
 /// The connections of one listener may take a quarter of the process' file descriptors, so that some are
 /// left for the other ports and for files.
 const DESCRIPTORS_DIVISOR: u64 = 4;
-/// The head of a request, in bytes: more is answered 431. While as much of an answer waits to be sent, no more
-/// of it is taken.
+/// The head of a request, in bytes: more is answered 431.
 const MAX_HEAD_BYTES: usize = 32 << 10;
+/// The size to which a connection's read buffer grows while reads fill it. While as much of a response waits
+/// to be sent, no more of it is taken.
+const MAX_BUFFER_BYTES: usize = 128 << 10;
 /// A connection that sends no whole request head for this long is closed, idle ones included.
 const HEAD_LIMIT: Duration = Duration::from_secs(75);
 /// A connection whose peer takes nothing of an answer for this long is closed, unless it has earned more time.
@@ -207,7 +205,6 @@ async fn accept(
     let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
     let (stream, _) = listener.accept().await?;
     stream.set_nodelay(true)?;
-    limit_unsent_bytes(&stream);
     Ok((stream.into_std()?, permit))
 }
 
@@ -227,7 +224,7 @@ async fn serve_connection(
     // A token of its own: looking at the one that all share takes a lock that all take.
     let stopping = tasks.stopping();
     match &shared.secure {
-        None => talk(WriteLimited::new(stream, shared.write_limit), peer, &shared, &stopping).await,
+        None => talk(WriteLimited::tcp(stream, shared.write_limit), peer, &shared, &stopping).await,
         // In a box: connections without TLS would be as large.
         Some(secure) => {
             Box::pin(async {
@@ -262,7 +259,8 @@ async fn talk(
         .timer(HeadTimer::new(HEAD_LIMIT))
         .header_read_timeout(HEAD_LIMIT)
         .title_case_headers(shared.settings.has_titles)
-        .max_buf_size(shared.settings.max_head_bytes)
+        .max_header_size(shared.settings.max_head_bytes)
+        .max_buf_size(MAX_BUFFER_BYTES.max(shared.settings.max_head_bytes))
         .serve_connection(TokioIo::new(stream), service);
     // In a box: each place that it is moved through would be as large once more, for every client.
     let mut connection = Box::pin(connection);

@@ -25,14 +25,17 @@ use tokio::{
 
 /// The kernel wakes a writer once half of this is sent. By default it waits for a third of its buffer, 1.3 MB.
 const MAX_UNSENT_BYTES: u32 = 256 << 10;
+/// The limit for a peer that has earned all the time it can, which covers the longer wait. Frequent
+/// wakeups cost a fast download a third of its CPU time.
+const FAST_PEER_UNSENT_BYTES: u32 = 3 << 20;
 /// Writing this much earns the peer the time of one limit: 8.5 KiB/s for a limit of a minute.
 const BYTES_PER_LIMIT: f64 = (512 << 10) as f64;
 /// No write waits for more than this many limits.
 const MAX_EARNED_LIMITS: u32 = 5;
 
 /// Makes a slow reader's progress visible to the writer. Data in flight is not limited.
-pub(super) fn limit_unsent_bytes(stream: &TcpStream) {
-    if let Err(error) = SockRef::from(stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES) {
+fn limit_unsent_bytes(stream: &TcpStream, bytes: u32) {
+    if let Err(error) = SockRef::from(stream).set_tcp_notsent_lowat(bytes) {
         tracing::debug!("cannot set TCP_NOTSENT_LOWAT: {error}");
     }
 }
@@ -47,11 +50,21 @@ pub(super) struct WriteLimited<I> {
     earned: Duration,
     /// Since when a write waits, and its timeout.
     waiting: Option<(Instant, Pin<Box<Sleep>>)>,
+    /// Called once, when the peer has earned the most.
+    on_fast_peer: Option<fn(&I)>,
+}
+
+impl WriteLimited<TcpStream> {
+    pub(super) fn tcp(stream: TcpStream, limit: Duration) -> Self {
+        limit_unsent_bytes(&stream, MAX_UNSENT_BYTES);
+        let raise = |stream: &TcpStream| limit_unsent_bytes(stream, FAST_PEER_UNSENT_BYTES);
+        Self { on_fast_peer: Some(raise), ..Self::new(stream, limit) }
+    }
 }
 
 impl<I> WriteLimited<I> {
-    pub(super) fn new(io: I, limit: Duration) -> Self {
-        Self { io, limit, earned: Duration::ZERO, waiting: None }
+    fn new(io: I, limit: Duration) -> Self {
+        Self { io, limit, earned: Duration::ZERO, waiting: None, on_fast_peer: None }
     }
 
     /// Passes on what became of a write, unless it has waited for too long.
@@ -76,8 +89,11 @@ impl<I> WriteLimited<I> {
     fn earn(&mut self, bytes: usize) {
         let waited = self.waiting.take().map_or(Duration::ZERO, |(since, _)| since.elapsed());
         let more = self.limit.mul_f64(bytes as f64 / BYTES_PER_LIMIT);
-        self.earned =
-            (self.earned.saturating_sub(waited) + more).min(self.limit * MAX_EARNED_LIMITS);
+        let most = self.limit * MAX_EARNED_LIMITS;
+        self.earned = (self.earned.saturating_sub(waited) + more).min(most);
+        if let Some(on_fast_peer) = self.on_fast_peer.take_if(|_| self.earned == most) {
+            on_fast_peer(&self.io);
+        }
     }
 }
 
@@ -180,6 +196,17 @@ mod tests {
         let mut ours = WriteLimited::new(tokio::io::sink(), LIMIT);
         ours.write_all(&vec![7; 16 << 20]).await.unwrap();
         assert_eq!(ours.earned, LIMIT * MAX_EARNED_LIMITS);
+    }
+
+    #[tokio::test]
+    async fn the_kernel_queues_more_only_for_a_peer_that_has_earned_the_time_to_read_it() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut ours = WriteLimited::tcp(stream, LIMIT);
+        for expected in [MAX_UNSENT_BYTES, MAX_UNSENT_BYTES, FAST_PEER_UNSENT_BYTES] {
+            ours.earn(1 << 20);
+            assert_eq!(SockRef::from(&ours.io).tcp_notsent_lowat().unwrap(), expected);
+        }
     }
 
     #[tokio::test]
