@@ -13,6 +13,7 @@ use std::{
     sync::Arc,
 };
 
+use bytes::Bytes;
 use dulse_shared::disk::parent;
 
 use super::Stub;
@@ -31,12 +32,24 @@ pub trait VolumeFile: Send + Sync + Debug {
         Ok(None)
     }
 
+    /// A prefix of `range` without a copy, if this process has it in memory. Never empty.
+    fn shared_bytes(&self, _range: Range<u64>) -> Option<Bytes> {
+        None
+    }
+
     /// Starts read-ahead of `range` into the page cache. It is only a hint, and does not block.
     fn begin_reading(&self, _range: Range<u64>) {}
 
     /// Writes a prefix of `slices` at `offset` in one call, and returns its length.
     fn write_vectored_at(&self, _slices: &[IoSlice<'_>], _offset: u64) -> io::Result<usize> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    /// Writes a prefix of `bytes` past the page cache if it can, and otherwise through it. That
+    /// needs an address, a length and an offset that are multiples of 4 KiB. Either way the bytes
+    /// are durable only after a sync.
+    fn write_direct_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        self.write_vectored_at(&[IoSlice::new(bytes)], offset)
     }
 
     /// Returns once everything written is durable, the length included.

@@ -1,6 +1,7 @@
 //! Data directories and their files. No other module touches the file system.
 //!
 //! - `file`: the [`Disk`] and [`VolumeFile`] traits. `real` and [`simulated`] implement them.
+//! - `direct_writer`: long writes past the page cache.
 //! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
 //! - `capacity`, `space`: free space and its admission control. `trash`: deleted files.
 //! - `shard_file`, `stub`: the files of erasure-coded volumes. `seaweedfs_shards`: those of
@@ -8,6 +9,7 @@
 
 mod capacity;
 mod data_dir;
+mod direct_writer;
 mod file;
 mod names;
 mod open_dirs;
@@ -23,6 +25,7 @@ mod trash;
 
 pub(crate) use capacity::FileSystems;
 pub use data_dir::{DataDir, DataDirError, IDENTITY_FILE, Identity};
+pub(crate) use direct_writer::DirectWriter;
 pub use file::{
     CACHED_AS_ONE_BYTES, Capacity, DirEntry, Disk, FileRange, Lock, NoFile, OpenMode, VolumeFile,
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,

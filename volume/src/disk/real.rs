@@ -5,7 +5,10 @@ use std::{
     io::{self, IoSlice, IoSliceMut},
     num::NonZeroU64,
     ops::Range,
-    os::unix::fs::{FileExt, MetadataExt},
+    os::{
+        fd::AsRawFd,
+        unix::fs::{FileExt, MetadataExt},
+    },
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -16,8 +19,8 @@ use std::{
 
 use dulse_shared::disk::{create_dir, fsync_dir, lock_dir};
 use rustix::{
-    fs::{Advice, StatVfsMountFlags, fadvise, statvfs},
-    io::{Errno, ReadWriteFlags, preadv2, pwritev},
+    fs::{Advice, Mode, OFlags, StatVfsMountFlags, fadvise, statvfs},
+    io::{Errno, ReadWriteFlags, preadv2, pwrite, pwritev},
 };
 
 use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
@@ -112,6 +115,8 @@ pub struct RealFile {
     file: File,
     /// Set once the file system has refused a non-blocking read, which is then not tried again.
     lacks_nowait: AtomicBool,
+    /// Likewise for a direct write.
+    lacks_direct: AtomicBool,
 }
 
 impl RealFile {
@@ -129,11 +134,21 @@ impl RealFile {
         }
         options.open(path).map(Self::from)
     }
+
+    /// Opens the file again for each write, because readers share this descriptor and its flags,
+    /// and a second one for every volume would double the open files. `/proc` finds it under any
+    /// name.
+    fn try_direct_write(&self, bytes: &[u8], offset: u64) -> Result<usize, Errno> {
+        let access = rustix::fs::fcntl_getfl(&self.file)? & OFlags::RWMODE;
+        let path = format!("/proc/self/fd/{}", self.file.as_raw_fd());
+        let flags = access | OFlags::DIRECT | OFlags::CLOEXEC;
+        pwrite(rustix::fs::open(path, flags, Mode::empty())?, bytes, offset)
+    }
 }
 
 impl From<File> for RealFile {
     fn from(file: File) -> Self {
-        Self { file, lacks_nowait: AtomicBool::new(false) }
+        Self { file, lacks_nowait: AtomicBool::new(false), lacks_direct: AtomicBool::new(false) }
     }
 }
 
@@ -167,6 +182,28 @@ impl VolumeFile for RealFile {
 
     fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
         Ok(pwritev(&self.file, slices, offset)?)
+    }
+
+    fn write_direct_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        if !self.lacks_direct.load(Ordering::Relaxed) {
+            match self.try_direct_write(bytes, offset) {
+                Ok(written) => return Ok(written),
+                Err(error @ (Errno::INVAL | Errno::OPNOTSUPP | Errno::NOENT | Errno::ACCESS)) => {
+                    tracing::info!("direct writes are unavailable: {error}; using the page cache");
+                    self.lacks_direct.store(true, Ordering::Relaxed);
+                }
+                // A full or failing disk also fails the write below or its sync, and is then
+                // handled as for any other write.
+                Err(error) => {
+                    tracing::warn!(
+                        "a direct write failed: {error}; retrying through the page cache"
+                    );
+                }
+            }
+        }
+        let written = self.file.write_at(bytes, offset)?;
+        self.begin_writeback(offset..offset + written as u64);
+        Ok(written)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -216,6 +253,17 @@ mod tests {
         assert_eq!(read, pieces.concat());
         let beyond = read_exact_at(&file, &mut [0; 2], 9004).unwrap_err();
         assert_eq!(beyond.kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn a_direct_write_that_is_refused_goes_through_the_page_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("f");
+        let file = RealFile::open(&path, OpenMode::CreateNew).unwrap();
+        assert_eq!(file.write_direct_at(b"not aligned", 1).unwrap(), 11);
+        assert_eq!(fs::read(&path).unwrap(), b"\0not aligned");
+        let page = memmap2::MmapMut::map_anon(4096).unwrap();
+        assert!(RealFile::open(&path, OpenMode::Read).unwrap().write_direct_at(&page, 0).is_err());
     }
 
     #[test]

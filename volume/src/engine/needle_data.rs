@@ -44,6 +44,10 @@ impl Spool {
         self.len
     }
 
+    pub(in crate::engine) fn file(&self) -> &dyn VolumeFile {
+        &*self.file
+    }
+
     /// Fills `buffer` with what is at `position`.
     pub fn read_exact_at(&self, buffer: &mut [u8], position: u64) -> io::Result<()> {
         read_exact_at(&*self.file, buffer, position)

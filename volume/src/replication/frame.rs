@@ -40,11 +40,19 @@ pub(super) fn piece(dat: &dyn VolumeFile, range: &mut Range<u64>) -> io::Result<
     Ok(bytes.into())
 }
 
-/// Like [`piece`], for a runtime thread. New records are usually in the page cache.
-pub(super) fn next_piece(dat: Arc<dyn VolumeFile>, range: &mut Range<u64>) -> FileRead {
+/// Like [`piece`], for a runtime thread. New records are usually in their upload's buffer or in the
+/// page cache.
+pub(super) async fn next_piece(
+    dat: Arc<dyn VolumeFile>,
+    range: &mut Range<u64>,
+) -> io::Result<Bytes> {
     let (offset, len) = (range.start, (range.end - range.start).min(PIECE_BYTES));
-    range.start += len;
-    FileRead::new(dat, offset, Held::new(0), len as usize)
+    let piece = match dat.shared_bytes(offset..offset + len) {
+        Some(bytes) => bytes,
+        None => FileRead::new(dat, offset, Held::new(0), len as usize).finish().await?,
+    };
+    range.start += piece.len() as u64;
+    Ok(piece)
 }
 
 /// A sender that is silent for this long is gone. Even rate-limited repairs send something sooner.

@@ -160,7 +160,7 @@ struct Sender {
 impl Sender {
     async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
         if let Some(Records { dat, mut range }) = self.records.take() {
-            let piece = frame::next_piece(dat.clone(), &mut range).finish().await?;
+            let piece = frame::next_piece(dat.clone(), &mut range).await?;
             self.records = (!range.is_empty()).then_some(Records { dat, range });
             return Ok(Some((piece, self)));
         }
@@ -176,7 +176,9 @@ impl Sender {
             }
         };
         let Outgoing { mut message, mut records } = outgoing;
-        if let Some(whole) = records.take_if(|records| len(&records.range) > MESSAGE_BYTES) {
+        let has_several = matches!(message.word, MessageBody::Batch { run, .. } if run.count > 1);
+        let is_long = |records: &mut Records| has_several && len(&records.range) > MESSAGE_BYTES;
+        if let Some(whole) = records.take_if(is_long) {
             let parts = on_blocking_pool(move || split(message, whole)).await?;
             let first;
             ((message, first), self.left) = parts;

@@ -81,9 +81,11 @@ pub enum Change {
 
 fn change() -> impl Strategy<Value = Change> {
     let len = prop_oneof![4 => 0_usize..60, 2 => 400_usize..600, 1 => 0_usize..3000];
+    // Spooled data takes the path of direct writes, which applies to whole pages.
+    let spooled_len = prop_oneof![3 => len.clone(), 1 => 4_000_usize..10_000];
     prop_oneof![
-        3 => (KEYS, len.clone()).prop_map(|(key, len)| Change::Put(key, len)),
-        1 => (KEYS, len).prop_map(|(key, len)| Change::PutSpooled(key, len)),
+        3 => (KEYS, len).prop_map(|(key, len)| Change::Put(key, len)),
+        1 => (KEYS, spooled_len).prop_map(|(key, len)| Change::PutSpooled(key, len)),
         1 => KEYS.prop_map(Change::Delete),
     ]
 }

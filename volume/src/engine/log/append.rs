@@ -1,26 +1,22 @@
 //! Writes the bytes of a batch's records to the volume file.
 //!
-//! Small records in memory share one vectored write. Spooled data is copied in pieces and
-//! checksummed again, so corruption of the spool file, in the page cache or on disk, is detected.
-//! Writeback of large data starts while it is written, which keeps the final sync short. The caller
-//! rolls back a failed write.
+//! Small records share one vectored write. A batch with a large one bypasses the page cache.
+//! Spooled data is checksummed again, so corruption of the spool file, in the page cache or on
+//! disk, is detected. The caller rolls back a failed write.
 
 use std::io::{self, IoSlice};
 
 use super::fill::push_zeros;
 use crate::{
-    disk::{VolumeFile, write_all_at},
+    disk::{DirectWriter, VolumeFile, write_all_at},
     engine::needle_data::{NeedleData, Spool},
     format::{DataLen, Record, TOMBSTONE_LEN, append_crc},
 };
 
-/// The copy buffer for spooled data. It is small enough to stay in the CPU cache between read and
-/// write.
+/// From this length on, filling the page cache costs more CPU time than all the rest of a write.
+const DIRECT_FROM_BYTES: u64 = 1 << 20;
+/// Spooled data is read in pieces that are still in the CPU cache when they are checksummed.
 const PIECE_BYTES: usize = 256 << 10;
-/// Writeback of spooled data starts after every so many bytes: a few milliseconds of disk time.
-const WRITEBACK_BYTES: u64 = 8 << 20;
-/// The writeback interval for data in memory, whose needles are smaller.
-const MEMORY_WRITEBACK_BYTES: usize = 2 << 20;
 
 /// The encoded bytes of one or more records.
 #[derive(Debug)]
@@ -53,6 +49,38 @@ impl RecordBytes {
             Self::Copied { data, .. } => data.data_len(),
         }
     }
+
+    /// Whether it is written past the page cache, and with it the rest of its batch.
+    pub(super) fn is_direct(&self) -> bool {
+        self.len() >= DIRECT_FROM_BYTES
+            || self.parts().any(|part| matches!(part, Part::Spooled { .. }))
+    }
+
+    fn parts(&self) -> impl Iterator<Item = Part<'_>> {
+        let parts = match self {
+            Self::Put { record: Record { head, data, tail }, checksum } => {
+                [Part::Memory(head), Part::of(data, *checksum), Part::Memory(tail)].map(Some)
+            }
+            Self::Tombstone(bytes) => [Some(Part::Memory(bytes)), None, None],
+            Self::Copied { data, checksum } => [Some(Part::of(data, *checksum)), None, None],
+        };
+        parts.into_iter().flatten()
+    }
+}
+
+/// Consecutive bytes of a record.
+enum Part<'a> {
+    Memory(&'a [u8]),
+    Spooled { spool: &'a Spool, checksum: u32 },
+}
+
+impl<'a> Part<'a> {
+    fn of(data: &'a NeedleData, checksum: u32) -> Self {
+        match data {
+            NeedleData::Memory(bytes) => Self::Memory(bytes),
+            NeedleData::Spooled(spool) => Self::Spooled { spool, checksum },
+        }
+    }
 }
 
 /// Writes `records` at `start`, followed by `zeros` bytes of preallocation. If the disk is full,
@@ -80,91 +108,60 @@ fn try_append(
     zeros: u64,
     start: u64,
 ) -> Result<(), AppendError> {
-    let mut end = Cursor { dat, position: start };
-    let mut slices = Vec::with_capacity(records.len() * 3);
-    for record in records {
-        match record {
-            RecordBytes::Tombstone(bytes) => slices.push(IoSlice::new(bytes)),
-            RecordBytes::Put { record: Record { head, data, tail }, checksum } => {
-                slices.push(IoSlice::new(head));
-                end.put(data, *checksum, &mut slices)?;
-                slices.push(IoSlice::new(tail));
-            }
-            RecordBytes::Copied { data, checksum } => end.put(data, *checksum, &mut slices)?,
-        }
+    let parts = records.iter().flat_map(|record| record.parts());
+    let is_direct = records.iter().any(|record| record.is_direct());
+    let (mut slices, mut position) = (Vec::with_capacity(records.len() * 3), start);
+    if is_direct {
+        position = write_direct(dat, parts, start)?;
+    } else {
+        // Spooled records are direct.
+        slices.extend(parts.filter_map(|part| match part {
+            Part::Memory(bytes) => Some(IoSlice::new(bytes)),
+            Part::Spooled { .. } => None,
+        }));
     }
     push_zeros(&mut slices, zeros);
-    end.write(&mut slices)
+    write_all_at(dat, &mut slices, position).map_err(AppendError::Volume)
 }
 
-/// The write position in the volume file.
-struct Cursor<'a> {
-    dat: &'a dyn VolumeFile,
-    position: u64,
+/// Returns the offset after the last part.
+fn write_direct<'a>(
+    dat: &dyn VolumeFile,
+    parts: impl Iterator<Item = Part<'a>>,
+    start: u64,
+) -> Result<u64, AppendError> {
+    let mut writer = DirectWriter::new(dat, start).map_err(AppendError::Volume)?;
+    for part in parts {
+        match part {
+            Part::Memory(bytes) => writer.write(bytes).map_err(AppendError::Volume)?,
+            Part::Spooled { spool, checksum } => copy_spool(&mut writer, spool, checksum)?,
+        }
+    }
+    writer.finish().map_err(AppendError::Volume)
 }
 
-impl Cursor<'_> {
-    /// Writes and clears `slices`.
-    fn write(&mut self, slices: &mut Vec<IoSlice<'_>>) -> Result<(), AppendError> {
-        let len: usize = slices.iter().map(|slice| slice.len()).sum();
-        write_all_at(self.dat, slices, self.position).map_err(AppendError::Volume)?;
-        slices.clear();
-        self.position += len as u64;
-        Ok(())
+/// Copies a spool file, and fails if its checksum has changed.
+fn copy_spool(
+    writer: &mut DirectWriter<'_>,
+    spool: &Spool,
+    checksum: u32,
+) -> Result<(), AppendError> {
+    let (mut copied, mut computed) = (0, 0);
+    while copied < spool.len() {
+        let left = usize::try_from(spool.len() - copied).unwrap_or(usize::MAX);
+        let piece = writer.next_bytes(left.min(PIECE_BYTES)).map_err(AppendError::Volume)?;
+        spool.read_exact_at(piece, copied).map_err(AppendError::Spool)?;
+        computed = append_crc(computed, piece);
+        copied += piece.len() as u64;
     }
-
-    /// Adds small data to `slices`. Large or spooled data is written at once, after the slices
-    /// before it.
-    fn put<'a>(
-        &mut self,
-        data: &'a NeedleData,
-        checksum: u32,
-        slices: &mut Vec<IoSlice<'a>>,
-    ) -> Result<(), AppendError> {
-        match data {
-            NeedleData::Memory(bytes) if bytes.len() >= MEMORY_WRITEBACK_BYTES => {
-                for chunk in bytes.chunks(MEMORY_WRITEBACK_BYTES) {
-                    let start = self.position;
-                    slices.push(IoSlice::new(chunk));
-                    self.write(slices)?;
-                    self.dat.begin_writeback(start..self.position);
-                }
-            }
-            NeedleData::Memory(bytes) => slices.push(IoSlice::new(bytes)),
-            NeedleData::Spooled(spool) => {
-                self.write(slices)?;
-                self.copy(spool, checksum)?;
-            }
-        }
-        Ok(())
+    if computed == checksum {
+        return Ok(());
     }
-
-    /// Copies a spool file, and fails if its checksum has changed.
-    fn copy(&mut self, spool: &Spool, checksum: u32) -> Result<(), AppendError> {
-        let mut buffer = vec![0; PIECE_BYTES];
-        let (mut copied, mut computed, mut begun_to) = (0, 0, self.position);
-        while copied < spool.len() {
-            let left = usize::try_from(spool.len() - copied).unwrap_or(usize::MAX);
-            let piece = &mut buffer[..left.min(PIECE_BYTES)];
-            spool.read_exact_at(piece, copied).map_err(AppendError::Spool)?;
-            computed = append_crc(computed, piece);
-            copied += piece.len() as u64;
-            self.write(&mut vec![IoSlice::new(piece)])?;
-            if self.position - begun_to >= WRITEBACK_BYTES {
-                self.dat.begin_writeback(begun_to..self.position);
-                begun_to = self.position;
-            }
-        }
-        self.dat.begin_writeback(begun_to..self.position);
-        if computed == checksum {
-            return Ok(());
-        }
-        let reason = format!(
-            "checksum mismatch in the upload's temporary file: expected {checksum:08x}, computed \
-             {computed:08x}"
-        );
-        Err(AppendError::Spool(io::Error::new(io::ErrorKind::InvalidData, reason)))
-    }
+    let reason = format!(
+        "checksum mismatch in the upload's temporary file: expected {checksum:08x}, computed \
+         {computed:08x}"
+    );
+    Err(AppendError::Spool(io::Error::new(io::ErrorKind::InvalidData, reason)))
 }
 
 pub(super) fn is_out_of_space(error: &io::Error) -> bool {

@@ -173,7 +173,7 @@ impl Log {
             }
             // Published below, up to the commit index.
             Action::Commit(_) => Ok(()),
-            Action::Send { to, message } => self.send(volume, to, message),
+            Action::Send { to, message } => self.send(volume, to, message, payload),
             Action::Cut(end) => self.truncate(volume, end),
             Action::Copy { from } => {
                 volume.shared.outbox.request_transfer(volume.id(), from);

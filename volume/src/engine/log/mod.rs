@@ -11,10 +11,12 @@
 //! 5. `pending`: holds the records and their clients until every member has acknowledged.
 //!
 //! `volume_log` is the state that all of these share. `checkpoint` stores it in the [`sidecar`].
-//! `snapshot` exposes the files for a transfer, and `repair` overwrites a corrupt record.
+//! `buffered` lets replication read new records from memory. `snapshot` exposes the files for a
+//! transfer, and `repair` overwrites a corrupt record.
 
 mod append;
 mod batching;
+mod buffered;
 mod checkpoint;
 mod commit;
 mod existing;

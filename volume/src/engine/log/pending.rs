@@ -3,14 +3,17 @@
 //! With one replica they are pending for one sync. With several they wait for every member's
 //! acknowledgement, or, if a member fails, for the masters to begin a new epoch.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
     id::{Cookie, LogIndex, Ts},
 };
 
-use super::queue::{Client, Outcome};
+use super::{
+    buffered::BufferedRecords,
+    queue::{Client, Outcome},
+};
 use crate::format::{IndexRow, Offset};
 
 #[derive(Debug, Default)]
@@ -20,6 +23,16 @@ pub(in crate::engine) struct Pending {
     /// When the oldest record was first seen waiting.
     since: Option<BootTime>,
     waiters: VecDeque<Waiter>,
+    buffers: Vec<KeptBuffers>,
+}
+
+/// The buffers from which a batch is sent to another member.
+#[derive(Debug)]
+struct KeptBuffers {
+    /// The log index after the batch.
+    until: LogIndex,
+    since: BootTime,
+    _records: Arc<BufferedRecords>,
 }
 
 /// An appended record.
@@ -65,6 +78,21 @@ impl Pending {
         self.waiters.push_back(Waiter { until, client, outcome });
     }
 
+    /// Keeps a batch's buffers until the records before `until` are committed or given up.
+    pub(super) fn keep_buffers(
+        &mut self,
+        until: LogIndex,
+        now: BootTime,
+        records: Arc<BufferedRecords>,
+    ) {
+        self.buffers.push(KeptBuffers { until, since: now, _records: records });
+    }
+
+    /// Frees the buffers that were kept for `limit`. Their records are then sent from the file.
+    pub(super) fn expire_buffers(&mut self, now: BootTime, limit: Duration) {
+        self.buffers.retain(|kept| now.since(kept.since) < limit);
+    }
+
     /// Removes the oldest `count` records, which are now committed.
     pub(super) fn take(&mut self, count: usize) -> impl Iterator<Item = NewRecord> + '_ {
         if count > 0 {
@@ -92,6 +120,7 @@ impl Pending {
         &mut self,
         end: LogIndex,
     ) -> impl Iterator<Item = (Client, Outcome)> + '_ {
+        self.buffers.retain(|kept| kept.until > end);
         let count = self.waiters.partition_point(|waiter| waiter.until <= end);
         self.waiters.drain(..count).map(|waiter| (waiter.client, waiter.outcome))
     }
@@ -101,6 +130,7 @@ impl Pending {
         &mut self,
         end: LogIndex,
     ) -> impl Iterator<Item = Client> + '_ {
+        self.buffers.retain(|kept| kept.until <= end);
         let kept = self.waiters.partition_point(|waiter| waiter.until <= end);
         self.waiters.drain(kept..).map(|waiter| waiter.client)
     }

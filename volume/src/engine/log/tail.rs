@@ -2,12 +2,13 @@
 //!
 //! Each executes one action of [`crate::replica`], and `commit` calls them in its order.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, sync::Arc};
 
 use dulse_shared::id::{LogIndex, ServerId};
 
 use super::{
     append::{AppendError, RecordBytes, append_records, is_out_of_space},
+    buffered::{BufferedRecords, Overlay},
     commit::{Failure, Payload},
     existing::Existing,
     fill::FillAhead,
@@ -16,7 +17,7 @@ use super::{
     volume_log::Log,
 };
 use crate::{
-    disk::FileRange,
+    disk::{FileRange, VolumeFile},
     engine::{map::Entry, published::Newer, records::Scanner, verified::Place, volume::Volume},
     format::{CURRENT_VERSION, IndexRow, Offset, RowSize},
     replica::{Message, MessageBody},
@@ -24,7 +25,7 @@ use crate::{
 
 impl Log {
     /// Appends the payload's records, starting at log index `first`. They stay pending until they
-    /// are committed. Replicated records are read back and verified.
+    /// are committed. Replicated records are verified first.
     pub(super) fn append(
         &mut self,
         volume: &Volume,
@@ -45,15 +46,16 @@ impl Log {
             }
             Payload::Replicated(records) => {
                 let end = self.end + records.len();
+                let count = self.replica.log().end.0 - first.0;
+                let found = self.verify_replicated(volume, records, count).map_err(|error| {
+                    tracing::error!(volume = %volume.id(), "invalid replicated records: {error}; nothing was stored");
+                    Failure::Corrupt
+                })?;
                 match &self.repair_claim {
                     Some(claim) => claim.consume(records.len()).map_err(|_| Failure::NoRoom)?,
                     None => volume.dir.take_room(records.len()),
                 }
                 self.write_records(volume, &[records], end)?;
-                let count = self.replica.log().end.0 - first.0;
-                let found = self.read_back(volume, end, count);
-                let found =
-                    found.map_err(|error| self.roll_back(volume, AppendError::Spool(error)))?;
                 self.last_ts = found.iter().map(|record| record.ts).fold(self.last_ts, Ord::max);
                 let count = found.len();
                 self.pending.push(found);
@@ -118,11 +120,17 @@ impl Log {
         failure
     }
 
-    /// Reads back and verifies the `count` replicated records that end at `end`: the sender may
-    /// have read them from a corrupt file.
-    fn read_back(&self, volume: &Volume, end: u64, count: u64) -> io::Result<Vec<NewRecord>> {
-        let (start, dat) = (self.end, volume.published().dat.clone());
-        let mut scanner = Scanner::new(&*dat, volume.version(), start, start, end);
+    /// Verifies `count` replicated records, which will be appended: the sender may have read them
+    /// from a corrupt file.
+    fn verify_replicated(
+        &self,
+        volume: &Volume,
+        records: &RecordBytes,
+        count: u64,
+    ) -> io::Result<Vec<NewRecord>> {
+        let (start, end) = (self.end, self.end + records.len());
+        let file = BufferedRecords::new(start, [records]);
+        let mut scanner = Scanner::new(&file, volume.version(), start, start, end).in_small_steps();
         let mut found = Vec::with_capacity(usize::try_from(count).unwrap_or(0).min(1 << 16));
         while let Some(record) = scanner.advance()? {
             let record = record.map_err(io::Error::other)?;
@@ -201,6 +209,7 @@ impl Log {
         volume: &Volume,
         to: ServerId,
         message: Message,
+        payload: &Payload<'_>,
     ) -> Result<(), Failure> {
         let records = match &message.word {
             MessageBody::Batch { run, .. } if run.count > 0 => {
@@ -212,12 +221,27 @@ impl Log {
                     volume.fail("reading the index file", &error);
                     Failure::Disk
                 })?;
-                Some(Records { dat: volume.published().dat.clone(), range })
+                Some(Records { dat: self.file_to_send(volume, payload), range })
             }
             _ => None,
         };
         volume.shared.outbox.send(volume.id(), to, Outgoing { message, records });
         Ok(())
+    }
+
+    /// The volume file, overlaid with the payload's buffers if the page cache lacks its records.
+    fn file_to_send(&mut self, volume: &Volume, payload: &Payload<'_>) -> Arc<dyn VolumeFile> {
+        let dat = volume.published().dat.clone();
+        let Payload::Writes(batch) = payload else { return dat };
+        let records = batch.records.iter().map(|record| &record.bytes);
+        if !records.clone().any(RecordBytes::is_direct) {
+            return dat;
+        }
+        let start = batch.end - records.clone().map(RecordBytes::len).sum::<u64>();
+        let buffered = Arc::new(BufferedRecords::new(start, records));
+        let overlay = Overlay::new(dat, &buffered);
+        self.pending.keep_buffers(self.replica.log().end, volume.clock().boot(), buffered);
+        Arc::new(overlay)
     }
 
     /// The file offset of the record with this log index. Index rows are in log order.

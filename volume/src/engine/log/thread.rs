@@ -229,6 +229,8 @@ fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
 /// epoch, which the masters are already preparing.
 fn detect_stalled_replica(volume: &Volume) {
     let mut log = volume.log();
+    // The upload budget accounts for a write's buffers only while its client waits.
+    log.pending.expire_buffers(volume.clock().boot(), RESPONSE_TIMEOUT);
     if !log.replica.is_primary() {
         return;
     }

@@ -1,0 +1,131 @@
+//! Writes a long run of bytes past the page cache.
+//!
+//! Direct I/O needs memory that is aligned like the file offset, which is unknown while an upload
+//! arrives. So the bytes are copied through an aligned buffer. The partial pages at both ends go
+//! through the page cache, so no byte outside the run is ever written.
+
+use std::io::{self, IoSlice};
+
+use memmap2::{Advice, MmapMut};
+use parking_lot::Mutex;
+
+use super::file::{VolumeFile, write_all_at};
+
+/// A multiple of all common sector and block sizes.
+const PAGE_BYTES: usize = 4 << 10;
+/// One huge page. It is the size of a write, which the kernel splits into parallel requests.
+const BUFFER_BYTES: usize = 2 << 20;
+/// Buffers that are kept for reuse, because the kernel has to zero a new one.
+const MAX_IDLE: usize = 4;
+
+static IDLE: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
+
+pub(crate) struct DirectWriter<'a> {
+    file: &'a dyn VolumeFile,
+    buffer: MmapMut,
+    /// The file offset of the buffer's first byte, at the start of a page.
+    offset: u64,
+    /// The bytes from `start` to `end` of the buffer are not written yet.
+    start: usize,
+    end: usize,
+}
+
+impl<'a> DirectWriter<'a> {
+    pub(crate) fn new(file: &'a dyn VolumeFile, offset: u64) -> io::Result<Self> {
+        let idle = IDLE.lock().pop();
+        let buffer = idle.map_or_else(new_buffer, Ok)?;
+        let start = (offset % PAGE_BYTES as u64) as usize;
+        Ok(Self { file, buffer, offset: offset - start as u64, start, end: start })
+    }
+
+    pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            let space = self.next_bytes(bytes.len())?;
+            let (now, later) = bytes.split_at(space.len());
+            space.copy_from_slice(now);
+            bytes = later;
+        }
+        Ok(())
+    }
+
+    /// Space for up to `at_most` further bytes. The caller fills all of it, or drops the writer.
+    pub(crate) fn next_bytes(&mut self, at_most: usize) -> io::Result<&mut [u8]> {
+        if self.end == BUFFER_BYTES {
+            self.flush()?;
+            (self.offset, self.start, self.end) = (self.offset + BUFFER_BYTES as u64, 0, 0);
+        }
+        let from = self.end;
+        self.end += at_most.min(BUFFER_BYTES - from);
+        Ok(&mut self.buffer[from..self.end])
+    }
+
+    /// Writes the rest, and returns the file offset after it.
+    pub(crate) fn finish(mut self) -> io::Result<u64> {
+        self.flush()?;
+        let mut idle = IDLE.lock();
+        if idle.len() < MAX_IDLE {
+            idle.push(self.buffer);
+        }
+        Ok(self.offset + self.end as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let pages = self.start.next_multiple_of(PAGE_BYTES)..self.end / PAGE_BYTES * PAGE_BYTES;
+        if !pages.is_empty() {
+            self.write_cached_up_to(pages.start)?;
+            let offset = self.offset + pages.start as u64;
+            match self.file.write_direct_at(&self.buffer[pages], offset) {
+                Ok(written) => self.start += written,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // This includes what a short write has left.
+        self.write_cached_up_to(self.end)
+    }
+
+    fn write_cached_up_to(&mut self, end: usize) -> io::Result<()> {
+        let bytes = IoSlice::new(&self.buffer[self.start..end]);
+        write_all_at(self.file, &mut [bytes], self.offset + self.start as u64)?;
+        self.start = end;
+        Ok(())
+    }
+}
+
+fn new_buffer() -> io::Result<MmapMut> {
+    let buffer = MmapMut::map_anon(BUFFER_BYTES)?;
+    // Only a hint. The kernel pins huge pages faster, and builds larger requests from them.
+    let _ = buffer.advise(Advice::HugePage);
+    Ok(buffer)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, path::Path};
+
+    use super::*;
+    use crate::disk::{OpenMode, RealFile};
+
+    #[test]
+    fn a_run_at_any_alignment_replaces_exactly_its_bytes_also_in_the_page_cache() {
+        let run = b"eleven byte".repeat(BUFFER_BYTES / 10);
+        let tmpfs = Some(Path::new("/dev/shm")).filter(|path| path.is_dir());
+        for parent in tmpfs.into_iter().chain([&*std::env::temp_dir()]) {
+            let dir = tempfile::tempdir_in(parent).unwrap();
+            let path = dir.path().join("f");
+            for offset in [0, 8, PAGE_BYTES - 8, PAGE_BYTES] {
+                for len in [0, 8, PAGE_BYTES, 9_000, BUFFER_BYTES - offset, run.len()] {
+                    let mut expected = vec![1; 5 * PAGE_BYTES];
+                    fs::write(&path, &expected).unwrap();
+                    let file = RealFile::open(&path, OpenMode::Write).unwrap();
+                    let mut writer = DirectWriter::new(&file, offset as u64).unwrap();
+                    run[..len].chunks(70_001).for_each(|chunk| writer.write(chunk).unwrap());
+                    assert_eq!(writer.finish().unwrap(), (offset + len) as u64);
+                    let after = expected.split_off(expected.len().min(offset + len));
+                    let expected = [&expected[..offset], &run[..len], &after].concat();
+                    assert!(fs::read(&path).unwrap() == expected, "{len} bytes at {offset}");
+                }
+            }
+        }
+    }
+}
