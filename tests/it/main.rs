@@ -43,6 +43,7 @@ mod health;
 mod http;
 mod joining;
 mod large;
+mod large_ranges;
 mod leaving;
 mod lost_master;
 mod master_names;

@@ -22,6 +22,8 @@ impl FeatureLevel {
     pub const ACCESS_CONTROL: Self = Self(2);
     /// Masters, replication and codes converge without an operator.
     pub const CONVERGENCE: Self = Self(3);
+    /// Large needles carry checksums of their blocks.
+    pub const BLOCK_CHECKSUMS: Self = Self(3);
     /// The highest level that this build supports.
     pub const HIGHEST: Self = Self::CONVERGENCE;
 

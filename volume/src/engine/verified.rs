@@ -1,7 +1,6 @@
-//! A cache of the large needles whose checksum was verified recently.
+//! Locations of records, and the locks under which large ones are verified whole.
 //!
-//! One checksum covers all of a needle's data, so a range cannot be verified alone. The first range
-//! request reads the whole needle, and those shortly after do not.
+//! The list of recent verifications is released API, which reads no longer use.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -32,6 +31,7 @@ pub struct VerifiedLately {
 
 impl VerifiedLately {
     /// Records that the record at `place` was verified at `now`.
+    #[deprecated(note = "every read is verified")]
     pub fn note(&self, place: Place, now: BootTime) {
         let mut records = self.records.lock();
         if records.len() == MAX_REMEMBERED {
@@ -46,6 +46,7 @@ impl VerifiedLately {
     }
 
     /// Whether the record at `place` was verified not long before `now`.
+    #[deprecated(note = "every read is verified")]
     pub fn contains(&self, place: Place, now: BootTime) -> bool {
         let mut records = self.records.lock();
         while records.front().is_some_and(|(_, at)| now.since(*at) >= REMEMBERED_FOR) {
@@ -60,6 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[expect(deprecated, reason = "released methods keep working")]
     fn a_verification_counts_for_a_minute_and_few_are_kept() {
         let verified = VerifiedLately::default();
         let at = |offset| Place { revision: 0, offset };

@@ -89,7 +89,7 @@ pub struct Volume {
     pub(super) obstacle: Obstacle,
     /// Allows one compaction at a time.
     pub(super) compaction: Mutex<()>,
-    /// Large needles whose checksum was verified recently.
+    /// Lets one reader at a time compute the block checksums of a needle.
     pub(crate) verified: VerifiedLately,
     pub(super) scrubbed: ScrubBook,
     /// Bytes received so far of a transfer that will replace this replica.

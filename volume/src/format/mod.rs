@@ -7,6 +7,7 @@
 #![doc = include_str!("../../FORMAT.md")]
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 
+mod block_checksums;
 mod data_checksum;
 #[cfg(test)]
 #[expect(
@@ -21,6 +22,7 @@ mod offset;
 mod superblock;
 pub mod vif;
 
+pub(crate) use block_checksums::{BlockChecksums, BlockHasher};
 pub(crate) use data_checksum::append_crc;
 pub use index_entry::{IndexRow, RowSize};
 pub use needle::{

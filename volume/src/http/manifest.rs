@@ -4,7 +4,7 @@
 //! necessary. An invalid manifest fails a read, since no client wants it in place of the file, but
 //! it can be deleted.
 
-use std::{fmt::Display, io, ops::Range};
+use std::{fmt::Display, io, ops::Range, sync::Arc};
 
 use axum::{
     body::{Body, to_bytes},
@@ -13,7 +13,7 @@ use axum::{
 };
 use bytes::Bytes;
 use dulse_shared::{
-    id::Fid,
+    id::{Fid, VolumeId},
     net::token::TokenKey,
     wire::{Chunk, ChunkList, Code, DeleteResponse, Problem, ProblemBody},
 };
@@ -23,7 +23,13 @@ use super::{manifest_json, router, state::PublicPort};
 use crate::{
     config::ReadMode,
     format::{MAX_NAME_LEN, NeedleMeta},
-    io::{gunzip, large_needle::LargeNeedle, reader::Found, response_memory::Held},
+    io::{
+        gunzip,
+        large_needle::{LargeNeedle, VersionId},
+        reader::Found,
+        recent::Recent,
+        response_memory::Held,
+    },
 };
 
 /// Far more than an upload may have, because earlier releases and SeaweedFS stored any length.
@@ -33,26 +39,38 @@ const DELETED_AT_ONCE: usize = 8;
 /// The response to a delete is just a number.
 const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
+/// A reader of ranges needs one manifest again and again, and a long one takes milliseconds to
+/// parse.
+static PARSED: Recent<VersionId, Manifest> = Recent::new(4 << 20);
+
 /// The list of a file's chunks, in their order.
 #[derive(Debug)]
 pub(super) struct Manifest {
     name: Option<String>,
     mime: Option<String>,
     chunks: Vec<Chunk>,
-    /// The source JSON, which keeps a stalled response's memory accounted.
-    held: Bytes,
 }
 
 impl Manifest {
-    /// Parses the manifest in a needle.
-    pub(super) async fn of(found: &Found) -> Result<Self, Problem> {
-        match found {
-            Found::Whole(needle) => Self::parse(&needle.meta, &needle.data),
-            // Boxed, or the future of every other read would be as large.
-            Found::Large(needle) => {
-                Self::parse(needle.meta(), &Box::pin(read_data(needle.clone())).await?)
-            }
+    /// The manifest in a needle of `volume`.
+    pub(super) async fn of(volume: VolumeId, found: &Found) -> Result<Arc<Self>, Problem> {
+        let version = found.version(volume);
+        if let Some(manifest) = PARSED.find(&version) {
+            return Ok(manifest);
         }
+        let data = match found {
+            Found::Whole(needle) => needle.data.clone(),
+            // Boxed, or the future of every other read would be as large.
+            Found::Large(needle) => Box::pin(read_data(needle.clone())).await?,
+        };
+        let manifest = Arc::new(Self::parse(found.meta(), &data)?);
+        PARSED.insert(version, manifest.clone(), manifest.memory_bytes());
+        Ok(manifest)
+    }
+
+    fn memory_bytes(&self) -> usize {
+        let texts = [&self.name, &self.mime].into_iter().flatten().map(String::len);
+        self.chunks.capacity() * size_of::<Chunk>() + texts.sum::<usize>()
     }
 
     pub(super) fn parse(meta: &NeedleMeta, data: &Bytes) -> Result<Self, Problem> {
@@ -60,7 +78,7 @@ impl Manifest {
         let list = manifest_json::parse_stored(&plain).map_err(|why| unusable(&why))?;
         let ChunkList { name, mime, chunks, .. } = list;
         let chunks = chunks.unwrap_or_default();
-        Ok(Self { name, mime, chunks, held: Held::new(plain.len()).with(plain) })
+        Ok(Self { name, mime, chunks })
     }
 
     /// The length of the file.
@@ -82,12 +100,16 @@ impl Manifest {
 
     /// A part of the file.
     pub(super) fn stream(
-        self,
+        &self,
         port: &PublicPort,
         range: Range<u64>,
-    ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-        let (port, held) = (port.clone(), self.held);
-        let parts = self.chunks.into_iter().filter_map(move |chunk| {
+    ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
+        let first = self.chunks.partition_point(|chunk| chunk.offset + chunk.size <= range.start);
+        let wanted = self.chunks[first..].iter().take_while(|chunk| chunk.offset < range.end);
+        let wanted: Vec<_> = wanted.map(|chunk| Chunk { ..*chunk }).collect();
+        // Keeps a stalled response's memory accounted.
+        let (port, held) = (port.clone(), Held::new(size_of_val(&wanted[..])));
+        let parts = wanted.into_iter().filter_map(move |chunk| {
             let _until_the_end = &held;
             let part = overlap(&range, chunk.offset, chunk.offset + chunk.size);
             (!part.is_empty()).then_some((chunk, part))
@@ -138,7 +160,6 @@ async fn read_chunk(
     let Chunk { fid, size, .. } = chunk;
     let mut request = request(Method::GET, fid, port.settings.tokens.read.as_ref(), &port)?;
     let is_part = part != (0..size);
-    // A whole chunk is verified while it is sent, and a range before.
     if is_part {
         let range = format!("bytes={}-{}", part.start, part.end - 1);
         request

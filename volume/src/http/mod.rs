@@ -9,6 +9,7 @@ mod content_headers;
 mod delete;
 mod directory;
 mod error;
+mod failover;
 mod forward;
 mod holders;
 mod holding;

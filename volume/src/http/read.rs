@@ -1,9 +1,9 @@
 //! GET and HEAD of a needle.
 //!
-//! A small needle is verified before its first byte is sent. The last chunk of a large one is sent
-//! only if the checksum matches. HEAD always reports the uncompressed length.
+//! A small needle is verified before its first byte is sent. The response for a corrupt large one
+//! continues from another replica, or breaks off. HEAD always reports the uncompressed length.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use axum::{
     body::Body,
@@ -24,6 +24,7 @@ use super::{
     byte_ranges,
     content_headers::{self, Described, etag},
     error::{read_problem, volume_not_here},
+    failover::Remainder,
     image::{self, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
@@ -81,7 +82,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         return Box::pin(read_image(state, request, path, found, &etag, transform)).await;
     }
     if found.meta().is_chunk_manifest && !means_list {
-        let manifest = Box::pin(Manifest::of(&found)).await?;
+        let manifest = Box::pin(Manifest::of(id, &found)).await?;
         let meta = manifest.describe(found.meta());
         return Box::pin(Responder::new(request, path, &meta, &etag).with_chunks(state, manifest))
             .await;
@@ -92,7 +93,7 @@ pub(super) async fn read(state: &PublicPort, request: &Parts) -> Result<Response
         }
         Found::Large(needle) => {
             let meta = needle.meta().clone();
-            Box::pin(Responder::new(request, path, &meta, &etag).with_stream(needle)).await
+            Box::pin(Responder::new(request, path, &meta, &etag).with_stream(state, needle)).await
         }
     }
 }
@@ -108,7 +109,7 @@ async fn read_image(
 ) -> Result<Response, Problem> {
     let (meta, len, source) = match found {
         _ if found.meta().is_chunk_manifest && !Query::new(request.uri.query()).means_list()? => {
-            let manifest = Manifest::of(&found).await?;
+            let manifest = Manifest::of(path.fid.volume, &found).await?;
             let len = manifest.len();
             (manifest.describe(found.meta()), len, manifest.stream(state, 0..len).boxed())
         }
@@ -171,7 +172,7 @@ impl<'a> Responder<'a> {
     async fn with_chunks(
         &self,
         port: &PublicPort,
-        manifest: Manifest,
+        manifest: Arc<Manifest>,
     ) -> Result<Response, Problem> {
         if let Some(response) = self.unmet_condition() {
             return Ok(response);
@@ -192,7 +193,11 @@ impl<'a> Responder<'a> {
         }
     }
 
-    async fn with_stream(&self, needle: LargeNeedle) -> Result<Response, Problem> {
+    async fn with_stream(
+        &self,
+        port: &PublicPort,
+        needle: LargeNeedle,
+    ) -> Result<Response, Problem> {
         if let Some(response) = self.unmet_condition() {
             return Ok(response);
         }
@@ -207,12 +212,14 @@ impl<'a> Responder<'a> {
         let Some((status, range)) = self.select(&mut headers, len) else {
             return Ok(unsatisfiable(len));
         };
-        if status == StatusCode::OK {
+        if status == StatusCode::OK && !needle.has_block_checksums() {
             return Ok(respond(status, headers, response_memory::body(needle.stream())));
         }
         let fid = self.described.path.fid;
+        let checksum = needle.checksum();
+        let remainder = Remainder { port: port.clone(), fid, checksum, range: range.clone() };
         let part = needle.stream_range(range).await.map_err(|error| read_problem(fid, &error))?;
-        Ok(respond(status, headers, response_memory::body(part)))
+        Ok(respond(status, headers, response_memory::body(remainder.after(part.boxed()))))
     }
 
     fn selection(&self, len: u64) -> Selection {

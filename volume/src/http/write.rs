@@ -14,7 +14,7 @@ use bytes::Bytes;
 use dulse_shared::{
     id::{Fid, Ttl},
     net::{body_budget::Charge, gateway::Caller, incoming::Incoming},
-    wire::{Code, Problem, UploadResponse},
+    wire::{Code, FeatureLevel, Problem, UploadResponse},
 };
 use tokio::sync::oneshot;
 
@@ -69,12 +69,16 @@ async fn store(
     }
     // The feature level may have been raised while the body arrived.
     guard_s3(state, &volume, path.fid, request).await?;
+    let mut meta = options.meta(&upload, &request.headers, &volume);
+    if state.settings.store.level().active() >= FeatureLevel::BLOCK_CHECKSUMS {
+        upload.checksums.add_to(&mut meta.pairs);
+    }
     let needle = NewNeedle {
         key: path.fid.key,
         cookie: path.fid.cookie,
         data: std::mem::take(&mut upload.data),
-        checksum: upload.checksum,
-        meta: options.meta(&upload, &request.headers, &volume),
+        checksum: upload.checksums.whole(),
+        meta,
     };
     let is_time_given = options.ts.is_some();
     let outcome = if needle.data.data_len() <= ATTACHED_BYTES {
@@ -215,7 +219,7 @@ fn stored(upload: Upload, file_len: u64) -> Result<Response, Problem> {
     let body = UploadResponse {
         name: String::from_utf8_lossy(&upload.info.name).into_owned(),
         size: file_len,
-        etag: format!("{:08x}", upload.checksum),
+        etag: format!("{:08x}", upload.checksums.whole()),
         mime: String::from_utf8_lossy(&upload.info.mime).into_owned(),
         content_md5: upload.info.content_md5.unwrap_or_default(),
     };
@@ -233,7 +237,7 @@ fn unchanged(upload: &Upload) -> Response {
 
 fn headers(upload: &Upload) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    if let Ok(etag) = HeaderValue::try_from(content_headers::etag(upload.checksum)) {
+    if let Ok(etag) = HeaderValue::try_from(content_headers::etag(upload.checksums.whole())) {
         headers.insert(header::ETAG, etag);
     }
     let md5 = upload.info.content_md5.as_deref().map(HeaderValue::from_str);

@@ -12,7 +12,11 @@ use super::{
     large_buffer::{self, Lease},
     spooler::Spooler,
 };
-use crate::{disk::DataDir, engine::needle_data::NeedleData, format::append_crc};
+use crate::{
+    disk::DataDir,
+    engine::needle_data::NeedleData,
+    format::{BlockChecksums, BlockHasher},
+};
 
 /// An upload up to this size always stays in memory, since a spooled one holds about as much there.
 /// A larger one is budgeted as spooled, even if `large_buffer` finds memory for it.
@@ -27,7 +31,7 @@ pub(crate) struct Collector<'a> {
     expected: Option<u64>,
     first: Bytes,
     joined: BytesMut,
-    checksum: u32,
+    hasher: BlockHasher,
     budget: &'static Semaphore,
     lease: Option<Lease>,
     spooler: Option<Spooler>,
@@ -37,11 +41,13 @@ impl<'a> Collector<'a> {
     pub(crate) fn new(dir: &'a DataDir, expected: Option<u64>) -> Self {
         let (first, joined) = (Bytes::new(), BytesMut::new());
         let budget = &large_buffer::BUDGET;
-        Self { dir, expected, first, joined, checksum: 0, budget, lease: None, spooler: None }
+        let hasher = BlockHasher::default();
+        Self { dir, expected, first, joined, hasher, budget, lease: None, spooler: None }
     }
 
     pub(crate) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
         let len = self.len() + chunk.len() as u64;
+        self.hasher.update(&chunk);
         if let Some(spooler) = &mut self.spooler {
             return spooler.push(chunk).await;
         }
@@ -66,7 +72,6 @@ impl<'a> Collector<'a> {
     }
 
     fn join(&mut self, chunk: Bytes) {
-        self.checksum = append_crc(self.checksum, &chunk);
         if self.len() == 0 {
             self.first = chunk;
             return;
@@ -84,17 +89,17 @@ impl<'a> Collector<'a> {
         in_memory + self.spooler.as_ref().map_or(0, Spooler::len)
     }
 
-    /// All bytes and their CRC-32C.
-    pub(crate) async fn finish(self) -> Result<(NeedleData, u32), Problem> {
+    /// All bytes and their checksums.
+    pub(crate) async fn finish(self) -> Result<(NeedleData, BlockChecksums), Problem> {
         if let Some(spooler) = self.spooler {
-            return spooler.finish().await;
+            return Ok((spooler.finish().await?, self.hasher.finish()));
         }
         let data = if self.joined.is_empty() { self.first } else { self.joined.freeze() };
         let data = match self.lease {
             Some(lease) => lease.attach(data),
             None => data,
         };
-        Ok((data.into(), self.checksum))
+        Ok((data.into(), self.hasher.finish()))
     }
 }
 
@@ -115,7 +120,7 @@ mod tests {
         assert_eq!(collector.len(), 6);
         let (data, checksum) = collector.finish().await.unwrap();
         let NeedleData::Memory(data) = data else { panic!("it is small") };
-        assert_eq!((data.as_ptr(), checksum), (chunk.as_ptr(), crc32c::crc32c(b"hello ")));
+        assert_eq!((data.as_ptr(), checksum.whole()), (chunk.as_ptr(), crc32c::crc32c(b"hello ")));
 
         let mut collector = Collector::new(&dir, Some(16));
         for part in ["hello ", "wide", " world"] {
@@ -123,9 +128,11 @@ mod tests {
         }
         let (data, checksum) = collector.finish().await.unwrap();
         assert!(matches!(data, NeedleData::Memory(data) if data == "hello wide world"));
-        assert_eq!(checksum, crc32c::crc32c(b"hello wide world"));
+        assert_eq!(checksum.whole(), crc32c::crc32c(b"hello wide world"));
         let (data, checksum) = Collector::new(&dir, None).finish().await.unwrap();
-        assert!(matches!(data, NeedleData::Memory(data) if data.is_empty()) && checksum == 0);
+        assert!(
+            matches!(data, NeedleData::Memory(data) if data.is_empty()) && checksum.whole() == 0
+        );
         assert_eq!(disk.paths().len(), 1, "the directory's identity");
     }
 
@@ -139,7 +146,7 @@ mod tests {
         }
         assert_eq!(collector.len(), len);
         let (data, checksum) = collector.finish().await.unwrap();
-        assert_eq!(checksum, crc32c::crc32c(&whole));
+        assert_eq!(checksum.whole(), crc32c::crc32c(&whole));
         let mut read = Vec::new();
         data.reader().read_to_end(&mut read).unwrap();
         assert!(read == whole);

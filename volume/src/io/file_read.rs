@@ -21,6 +21,8 @@ pub(crate) struct FileRead {
     offset: u64,
     held: Held,
     buffer: ReadBuffer,
+    /// The bytes from `offset` on that the disk is asked for first.
+    prefetch_bytes: u64,
 }
 
 pub(crate) enum Cached {
@@ -31,7 +33,12 @@ pub(crate) enum Cached {
 impl FileRead {
     /// A read of `len` bytes, for which `held` accounts.
     pub(crate) fn new(file: Arc<dyn VolumeFile>, offset: u64, held: Held, len: usize) -> Self {
-        Self { file, offset, held, buffer: ReadBuffer::new(len) }
+        Self { file, offset, held, buffer: ReadBuffer::new(len), prefetch_bytes: 0 }
+    }
+
+    /// If the read goes to the disk, it also requests all of the `bytes` that begin with its own.
+    pub(crate) fn prefetching(self, bytes: u64) -> Self {
+        Self { prefetch_bytes: bytes, ..self }
     }
 
     pub(crate) fn try_cached(mut self) -> io::Result<Cached> {
@@ -62,6 +69,7 @@ impl FileRead {
             return Handle::current().spawn(self.read_from(base));
         }
         tokio::task::spawn_blocking(move || {
+            self.file.begin_reading(self.offset..self.offset + self.prefetch_bytes);
             read_exact_at(&*self.file, self.buffer.as_mut_slice(), self.offset)?;
             Ok(self.held.with(self.buffer))
         })

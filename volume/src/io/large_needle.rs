@@ -1,19 +1,21 @@
 //! Streams the data of a large needle in bounded memory.
 //!
-//! A stream that completes has delivered exactly what was written: the last chunk is sent only if
-//! the checksum matches, and otherwise the stream ends with an error.
+//! With [`BlockChecksums`], each chunk is verified before it is sent. A needle that stores none is
+//! read whole to compute them for a range. A stream of all of such a needle withholds only its last
+//! chunk until the checksum matches, and otherwise ends with an error.
 
 use std::{io, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-use dulse_shared::id::{Cookie, NeedleKey};
-use futures_util::{Stream, stream};
+use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
+use futures_util::{Stream, StreamExt, stream};
 use tokio::task::JoinHandle;
 
 use super::{
     blocking::on_blocking_pool,
     file_read::{Cached, FileRead},
     reader::{Context, ReadError},
+    recent::Recent,
     response_memory::{self, Held},
 };
 use crate::{
@@ -21,7 +23,7 @@ use crate::{
         needle_data::NeedleData,
         volume::{Located, Volume},
     },
-    format::{DataLen, Head, NeedleMeta, Tail, append_crc},
+    format::{BlockChecksums, BlockHasher, DataLen, Head, NeedleMeta, Tail, append_crc},
 };
 
 /// The chunk size for reads from the disk. A stream holds two chunks: one being sent, and one being
@@ -29,7 +31,22 @@ use crate::{
 const CHUNK_BYTES: usize = 512 << 10;
 /// The chunk size for reads from the page cache, small enough to stay in the CPU cache until it is
 /// sent.
-const CACHED_CHUNK_BYTES: usize = 128 << 10;
+const CACHED_CHUNK_BYTES: usize = 256 << 10;
+/// For a longer range, the kernel's read-ahead wastes little, and needs less CPU time.
+const MAX_PREFETCH_BYTES: u64 = 4 << 20;
+
+/// The computed checksums of needles that store none: those of about 32 GiB of data.
+static COMPUTED: Recent<VersionId, BlockChecksums> = Recent::new(4 << 20);
+
+/// Identifies the data of one version of a needle, wherever a compaction moves it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct VersionId {
+    pub(crate) volume: VolumeId,
+    pub(crate) key: NeedleKey,
+    pub(crate) ts: Ts,
+    pub(crate) len: u64,
+    pub(crate) checksum: u32,
+}
 
 /// A needle whose head and tail were read and verified, its data not yet.
 #[derive(Clone, Debug)]
@@ -41,11 +58,14 @@ pub struct LargeNeedle {
     data_start: u64,
     data_len: u64,
     tail: Tail,
+    /// The encoded block checksums, which are no longer among the pairs of `tail`.
+    stored_blocks: Option<Bytes>,
 }
 
 impl LargeNeedle {
-    pub(crate) fn new(volume: Arc<Volume>, located: Located, head: &Head, tail: Tail) -> Self {
+    pub(crate) fn new(volume: Arc<Volume>, located: Located, head: &Head, mut tail: Tail) -> Self {
         Self {
+            stored_blocks: BlockChecksums::remove_from(&mut tail.meta.pairs),
             volume,
             key: head.header().key,
             cookie: head.header().cookie,
@@ -77,54 +97,68 @@ impl LargeNeedle {
 
     /// The first bytes of the data, up to `len` of them, not verified.
     pub async fn start(&self, len: u64) -> Result<Bytes, ReadError> {
-        let context = Context { volume: &self.volume, key: self.key };
-        self.chunk(0, len.min(self.data_len)).await.map_err(|error| context.io(error))
+        self.chunk(0, len.min(self.data_len)).await.map_err(|error| self.context().io(error))
     }
 
     /// All of the data.
     pub fn stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
-        let walk = Walk { needle: self, position: 0, crc: 0, reading: None };
-        stream::try_unfold(walk, Walk::next)
+        let (blocks, range) = (self.known_blocks(), 0..self.data_len);
+        Walk::new(self, blocks, range).into_stream()
     }
 
-    /// Streams a range of the data. One checksum covers all data, so the whole needle is verified
-    /// first, unless that happened within the last minute. The range is then read again without
-    /// verification, so corruption between the two reads goes unnoticed.
+    /// Streams a range of the data, of which every byte is verified before it is sent. The first
+    /// chunk is read at once, so that another replica can still take over if it is corrupt.
     pub async fn stream_range(
         self,
         range: Range<u64>,
     ) -> Result<impl Stream<Item = io::Result<Bytes>> + Send + 'static, ReadError> {
-        self.verify_whole().await?;
-        let end = range.end.min(self.data_len);
-        Ok(stream::try_unfold((self, range.start), move |(needle, position)| async move {
-            if position >= end {
-                return Ok(None);
-            }
-            let chunk = needle.chunk(position, end).await?;
-            let next = position + chunk.len() as u64;
-            Ok(Some((chunk, (needle, next))))
-        }))
+        let blocks = match self.known_blocks() {
+            Some(blocks) => blocks,
+            None => self.compute_blocks(None).await?,
+        };
+        let range = range.start..range.end.min(self.data_len);
+        let mut walk = Walk::new(self, Some(blocks), range);
+        let first = walk.next().await?;
+        Ok(stream::iter(first.map(Ok)).chain(walk.into_stream()))
     }
 
-    async fn verify_whole(&self) -> Result<(), ReadError> {
+    pub(crate) fn version(&self) -> VersionId {
+        let (volume, checksum) = (self.volume.id(), self.checksum());
+        VersionId { volume, key: self.key, ts: self.tail.ts, len: self.data_len, checksum }
+    }
+
+    pub(crate) fn has_block_checksums(&self) -> bool {
+        self.stored_blocks.is_some()
+    }
+
+    fn known_blocks(&self) -> Option<Arc<BlockChecksums>> {
+        let decode = |text| BlockChecksums::decode(text, self.data_len, self.checksum());
+        let stored = self.stored_blocks.as_deref().and_then(decode);
+        stored.map(Arc::new).or_else(|| COMPUTED.find(&self.version()))
+    }
+
+    /// Verifies the whole needle and returns its block checksums, unless another reader has just
+    /// computed some that are not the `mismatched` ones.
+    async fn compute_blocks(
+        &self,
+        mismatched: Option<&BlockChecksums>,
+    ) -> Result<Arc<BlockChecksums>, ReadError> {
         let _turn = self.volume.verified.turn(self.located.place()).await;
-        let now = self.volume.clock().boot();
-        if self.volume.verified.contains(self.located.place(), now) {
-            return Ok(());
+        let known = COMPUTED.find(&self.version());
+        if let Some(blocks) = known.filter(|blocks| Some(&**blocks) != mismatched) {
+            return Ok(blocks);
         }
-        let context = Context { volume: &self.volume, key: self.key };
-        let (mut position, mut crc) = (0, 0);
+        let (mut position, mut hasher) = (0, BlockHasher::default());
         while position < self.data_len {
-            let chunk = self.chunk(position, self.data_len).await.map_err(|e| context.io(e))?;
-            crc = append_crc(crc, &chunk);
+            let chunk = self.chunk(position, self.data_len).await;
+            let chunk = chunk.map_err(|error| self.context().io(error))?;
+            hasher.update(&chunk);
             position += chunk.len() as u64;
         }
-        if !self.tail.checksum_matches(crc) {
-            let (volume, key) = (self.volume.id(), self.key);
-            return Err(ReadError::Corrupt { volume, key, reason: self.mismatch(crc) });
-        }
-        self.volume.verified.note(self.located.place(), now);
-        Ok(())
+        let blocks = Arc::new(hasher.finish());
+        self.check_whole(blocks.whole())?;
+        COMPUTED.insert(self.version(), blocks.clone(), blocks.memory_bytes());
+        Ok(blocks)
     }
 
     /// Whether the stored data equals `data`, whose checksum is `checksum`. It is read only if
@@ -148,71 +182,138 @@ impl LargeNeedle {
     }
 
     async fn chunk(&self, position: u64, end: u64) -> io::Result<Bytes> {
-        self.read(position, end, CHUNK_BYTES).finish().await
+        let len = response_memory::share(CHUNK_BYTES) as u64;
+        self.read(position..end.min(position + len)).finish().await
     }
 
-    /// Prepares the read of the chunk at `position`.
-    fn read(&self, position: u64, end: u64, longest: usize) -> FileRead {
-        let len = response_memory::share(longest).min((end - position) as usize);
-        FileRead::new(self.located.dat.clone(), self.data_start + position, Held::piece(len), len)
+    /// Prepares the read of a range of the data.
+    fn read(&self, range: Range<u64>) -> FileRead {
+        let (offset, len) = (self.data_start + range.start, (range.end - range.start) as usize);
+        FileRead::new(self.located.dat.clone(), offset, Held::piece(len), len)
     }
 
-    /// Requests a repair from another replica, and describes the mismatch.
-    fn mismatch(&self, crc: u32) -> String {
+    fn context(&self) -> Context<'_> {
+        Context { volume: &self.volume, key: self.key }
+    }
+
+    fn check_whole(&self, crc: u32) -> Result<(), ReadError> {
+        if self.tail.checksum_matches(crc) {
+            return Ok(());
+        }
+        let expected = self.checksum();
+        Err(self.corrupt(format!(
+            "data checksum mismatch: expected {expected:08x}, computed {crc:08x}"
+        )))
+    }
+
+    /// Requests a repair from another replica.
+    fn corrupt(&self, reason: String) -> ReadError {
         self.volume.ask_to_mend(Some(self.key));
-        format!(
-            "data checksum mismatch: expected {:08x}, computed {crc:08x}",
-            self.tail.stored_checksum
-        )
+        ReadError::Corrupt { volume: self.volume.id(), key: self.key, reason }
     }
 }
 
-/// The state of a stream of the whole needle.
+/// The state of a stream.
 struct Walk {
     needle: LargeNeedle,
-    position: u64,
+    /// Without them, the stream is of the whole needle.
+    blocks: Option<Arc<BlockChecksums>>,
+    /// The bytes that are not sent yet.
+    left: Range<u64>,
+    /// The checksum of the bytes sent, if there are no `blocks`.
     crc: u32,
-    /// The read-ahead of the chunk at `position`. It runs while the previous chunk is sent, if
-    /// chunks come from the disk and memory is not short.
+    /// The read-ahead of the next chunk. It runs while the previous chunk is sent, if chunks come
+    /// from the disk and memory is not short.
     reading: Option<JoinHandle<io::Result<Bytes>>>,
 }
 
 impl Walk {
-    async fn next(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        let len = self.needle.data_len;
-        if self.position >= len {
-            return Ok(None);
-        }
-        let chunk = self.take_chunk().await?;
-        self.crc = append_crc(self.crc, &chunk);
-        if self.position == len && !self.needle.tail.checksum_matches(self.crc) {
-            let reason = self.needle.mismatch(self.crc);
-            tracing::error!(
-                volume = %self.needle.volume.id(), key = %self.needle.key,
-                "aborted the download of a corrupt needle: {reason}"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-        }
-        Ok(Some((chunk, self)))
+    fn new(needle: LargeNeedle, blocks: Option<Arc<BlockChecksums>>, range: Range<u64>) -> Self {
+        Self { needle, blocks, left: range, crc: 0, reading: None }
     }
 
-    async fn take_chunk(&mut self) -> io::Result<Bytes> {
-        let len = self.needle.data_len;
+    fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+        stream::try_unfold(Box::new(self), async |mut walk| match walk.next().await {
+            Ok(chunk) => Ok(chunk.map(|chunk| (chunk, walk))),
+            Err(ReadError::Io { source, .. }) => Err(source),
+            Err(error) => {
+                tracing::error!("cannot complete a download from this replica: {error}");
+                Err(io::Error::new(io::ErrorKind::InvalidData, error))
+            }
+        })
+    }
+
+    async fn next(&mut self) -> Result<Option<Bytes>, ReadError> {
+        if self.left.is_empty() {
+            return Ok(None);
+        }
+        let start = self.cover(self.left.clone()).start;
+        let chunk = self.take_chunk(start).await;
+        let chunk = chunk.map_err(|error| self.needle.context().io(error))?;
+        self.verify(start, &chunk).await?;
+        let end = self.left.end.min(start + chunk.len() as u64);
+        let wanted = (self.left.start - start) as usize..(end - start) as usize;
+        self.left.start = end;
+        Ok(Some(chunk.slice(wanted)))
+    }
+
+    async fn verify(&mut self, start: u64, chunk: &[u8]) -> Result<(), ReadError> {
+        let end = start + chunk.len() as u64;
+        let Some(blocks) = &mut self.blocks else {
+            self.crc = append_crc(self.crc, chunk);
+            let is_last = end == self.needle.data_len;
+            return if is_last { self.needle.check_whole(self.crc) } else { Ok(()) };
+        };
+        if blocks.verify(start, chunk) {
+            return Ok(());
+        }
+        // The fault may lie in the block checksums, so the needle's own checksum decides.
+        *blocks = Box::pin(self.needle.compute_blocks(Some(blocks))).await?;
+        match blocks.verify(start, chunk) {
+            true => Ok(()),
+            false => {
+                Err(self.needle.corrupt(format!("checksum mismatch in bytes {start} to {end}")))
+            }
+        }
+    }
+
+    /// What has to be read to verify `range`.
+    fn cover(&self, range: Range<u64>) -> Range<u64> {
+        match &self.blocks {
+            Some(blocks) => blocks.cover(range),
+            None => range,
+        }
+    }
+
+    /// Prepares the read of a chunk that has about `longest` bytes at most.
+    fn read(&self, start: u64, longest: usize) -> FileRead {
+        let end = self.left.end.min(start + response_memory::share(longest) as u64);
+        self.needle.read(self.cover(start..end))
+    }
+
+    /// A short range is requested at once. The kernel would take its chunks for a sequential scan,
+    /// and read far past its end.
+    fn prefetch_bytes(&self) -> u64 {
+        let Range { start, end } = self.cover(self.left.clone());
+        let is_short = end - start <= MAX_PREFETCH_BYTES && end - start < self.needle.data_len;
+        if is_short { end - start } else { 0 }
+    }
+
+    async fn take_chunk(&mut self, start: u64) -> io::Result<Bytes> {
         let reading = match self.reading.take() {
             Some(reading) => reading,
-            None => match self.needle.read(self.position, len, CACHED_CHUNK_BYTES).try_cached()? {
+            None => match self.read(start, CACHED_CHUNK_BYTES).try_cached()? {
                 Cached::Hit(chunk) => {
-                    self.position += chunk.len() as u64;
                     tokio::task::coop::consume_budget().await;
                     return Ok(chunk);
                 }
-                Cached::Miss(read) => read.spawn(),
+                Cached::Miss(read) => read.prefetching(self.prefetch_bytes()).spawn(),
             },
         };
         let chunk = reading.await.map_err(io::Error::other)??;
-        self.position += chunk.len() as u64;
-        if self.position < len && !response_memory::is_short() {
-            self.reading = Some(self.needle.read(self.position, len, CHUNK_BYTES).spawn());
+        let next = start + chunk.len() as u64;
+        if next < self.left.end && !response_memory::is_short() {
+            self.reading = Some(self.read(next, CHUNK_BYTES).spawn());
         }
         Ok(chunk)
     }

@@ -4,6 +4,7 @@
 //!   to the volume's log.
 //! - Reads: `reader` locates and verifies a needle, and `large_needle` streams a long one. Both read through
 //!   `file_read` into a `read_buffer`, which `response_memory` accounts for. `gunzip` decompresses.
+//! - `recent`: a small cache for what ranges of one needle have in common.
 //! - `blocking`: runs blocking calls off the runtime. `pacer`: rate limits for background work.
 
 pub(crate) mod blocking;
@@ -15,6 +16,7 @@ pub mod large_needle;
 pub(crate) mod pacer;
 mod read_buffer;
 pub mod reader;
+pub(crate) mod recent;
 pub(crate) mod response_memory;
 mod spooler;
 pub mod writer;

@@ -1,7 +1,6 @@
 //! Reads a needle: locates it, reads it without a lock, and verifies it before returning it.
 //!
-//! A needle above one megabyte is streamed, and its last chunk is withheld until the checksum
-//! matches.
+//! A needle above one megabyte is streamed, and verified by `large_needle`.
 
 use std::{io, ops::Range, sync::Arc, time::Duration};
 
@@ -10,7 +9,7 @@ use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
 
 use super::{
     file_read::FileRead,
-    large_needle::LargeNeedle,
+    large_needle::{LargeNeedle, VersionId},
     response_memory::{self, Held},
 };
 use crate::{
@@ -19,7 +18,9 @@ use crate::{
         volume::{Located, Volume},
     },
     erasure::LOST,
-    format::{DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, record_len},
+    format::{
+        BlockChecksums, DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, record_len,
+    },
     replica::Reads,
 };
 
@@ -44,6 +45,15 @@ impl Found {
         match self {
             Self::Whole(needle) => &needle.meta,
             Self::Large(needle) => needle.meta(),
+        }
+    }
+
+    pub(crate) fn version(&self, volume: VolumeId) -> VersionId {
+        match *self {
+            Self::Whole(Needle { key, ts, checksum, ref data, .. }) => {
+                VersionId { volume, key, ts, len: data.len() as u64, checksum }
+            }
+            Self::Large(ref needle) => needle.version(),
         }
     }
 }
@@ -162,7 +172,7 @@ pub async fn is_unchanged(
 }
 
 fn is_same_meta(old: &NeedleMeta, new: &NeedleMeta, is_time_given: bool) -> bool {
-    let new = NeedleMeta {
+    let mut new = NeedleMeta {
         last_modified_secs: if is_time_given {
             new.last_modified_secs
         } else {
@@ -170,6 +180,7 @@ fn is_same_meta(old: &NeedleMeta, new: &NeedleMeta, is_time_given: bool) -> bool
         },
         ..new.clone()
     };
+    BlockChecksums::remove_from(&mut new.pairs);
     *old == new
 }
 

@@ -1,6 +1,6 @@
 //! Writes a large upload to a spool file in its volume's directory.
 //!
-//! One piece is checksummed and written on the blocking pool while the next is received. That
+//! One piece is written on the blocking pool while the next is received. That
 //! bounds the upload's memory, and the runtime thread never waits for the disk. The file has no
 //! name, so an abandoned upload leaves nothing behind.
 
@@ -18,7 +18,6 @@ use super::blocking::on_blocking_pool;
 use crate::{
     disk::{DataDir, DirSpace, VolumeFile, write_all_at},
     engine::needle_data::{NeedleData, Spool},
-    format::append_crc,
 };
 
 /// The write size, at which the handover costs far less than the write. An upload holds one piece
@@ -37,9 +36,8 @@ pub(super) struct Spooler {
     pending_bytes: usize,
     /// Bytes that are in the file or on their way into it.
     handed_over: u64,
-    checksum: u32,
-    /// The running write, which returns the checksum so far.
-    writing: Option<JoinHandle<io::Result<u32>>>,
+    /// The running write.
+    writing: Option<JoinHandle<io::Result<()>>>,
 }
 
 impl Spooler {
@@ -54,7 +52,6 @@ impl Spooler {
             pending: Vec::new(),
             pending_bytes: 0,
             handed_over: 0,
-            checksum: 0,
             writing: None,
         })
     }
@@ -73,30 +70,26 @@ impl Spooler {
         self.hand_over().await
     }
 
-    /// All bytes and their CRC-32C.
-    pub(super) async fn finish(mut self) -> Result<(NeedleData, u32), Problem> {
+    /// All bytes.
+    pub(super) async fn finish(mut self) -> Result<NeedleData, Problem> {
         self.hand_over().await?;
         self.written().await?;
-        let data = NeedleData::Spooled(Spool::new(self.file, self.handed_over));
-        Ok((data, self.checksum))
+        Ok(NeedleData::Spooled(Spool::new(self.file, self.handed_over)))
     }
 
     /// Starts the write of the pending chunks, after the previous write has finished.
     async fn hand_over(&mut self) -> Result<(), Problem> {
         self.written().await?;
         let piece = std::mem::take(&mut self.pending);
-        let (file, offset, mut checksum) = (self.file.clone(), self.handed_over, self.checksum);
+        let (file, offset) = (self.file.clone(), self.handed_over);
         self.handed_over += std::mem::take(&mut self.pending_bytes) as u64;
         let (space, len) = (self.space.clone(), self.handed_over);
         self.writing = Some(tokio::task::spawn_blocking(move || {
             // The upload was admitted as a whole, possibly counting on trash that must be purged
             // now.
             space.clear_for(len);
-            for chunk in &piece {
-                checksum = append_crc(checksum, chunk);
-            }
             let mut slices: Vec<_> = piece.iter().map(|chunk| IoSlice::new(chunk)).collect();
-            write_all_at(&*file, &mut slices, offset).map(|()| checksum)
+            write_all_at(&*file, &mut slices, offset)
         }));
         Ok(())
     }
@@ -104,7 +97,7 @@ impl Spooler {
     async fn written(&mut self) -> Result<(), Problem> {
         if let Some(writing) = self.writing.take() {
             let written = writing.await.map_err(io::Error::other).flatten();
-            self.checksum = written.map_err(|error| problem(&error, self.dir.clone()))?;
+            written.map_err(|error| problem(&error, self.dir.clone()))?;
         }
         Ok(())
     }
@@ -140,7 +133,7 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn chunks_of_any_length_come_out_as_one_with_their_sum() {
+    async fn chunks_of_any_length_come_out_as_one() {
         let (_, dir) = test_dir();
         let mut spooler = Spooler::create(&dir).await.unwrap();
         let mut whole = Vec::new();
@@ -150,11 +143,10 @@ mod tests {
             spooler.push(Bytes::copy_from_slice(&whole[start..])).await.unwrap();
             assert_eq!(spooler.len(), whole.len() as u64);
         }
-        let (data, checksum) = spooler.finish().await.unwrap();
+        let data = spooler.finish().await.unwrap();
         let mut read = Vec::new();
         data.reader().read_to_end(&mut read).unwrap();
         assert!(data.is_spooled() && read == whole);
-        assert_eq!(checksum, crc32c::crc32c(&whole));
     }
 
     #[tokio::test]

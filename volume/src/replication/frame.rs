@@ -93,8 +93,8 @@ impl<S: Stream<Item = Result<Bytes, axum::Error>> + Unpin> Frames<S> {
             let chunk = self.some(&mut missing).await?;
             collector.push(chunk).await.map_err(io::Error::other)?;
         }
-        let (data, checksum) = collector.finish().await.map_err(io::Error::other)?;
-        Ok(RecordBytes::Copied { data, checksum })
+        let (data, checksums) = collector.finish().await.map_err(io::Error::other)?;
+        Ok(RecordBytes::Copied { data, checksum: checksums.whole() })
     }
 
     pub(super) async fn take(&mut self, len: usize) -> io::Result<Bytes> {

@@ -2,15 +2,17 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use dulse_volume::{
     disk::simulated::SimulatedDisk,
+    engine::log::Write,
     large_needle::LargeNeedle,
     reader::{Found, ReadError, WHOLE_BODY_BYTES, read_needle},
 };
 use futures_util::TryStreamExt;
 use proptest::prelude::*;
 
-use crate::harness::{COOKIE, RUNTIME, Rig, key};
+use crate::harness::{COOKIE, RUNTIME, Rig, key, needle};
 
 const LEN: usize = WHOLE_BODY_BYTES as usize + 700_001;
 
@@ -45,10 +47,62 @@ fn range(rig: &Rig, key: u64, range: Range<u64>) -> Result<Vec<u8>, ReadError> {
     let needle = large(rig, key)?;
     RUNTIME.with(|runtime| {
         runtime.block_on(async {
-            let chunks: Vec<_> = needle.stream_range(range).await?.try_collect().await.unwrap();
-            Ok(chunks.concat())
+            let chunks = needle.stream_range(range).await?.try_collect::<Vec<_>>().await;
+            Ok(chunks.map_err(|error| error.downcast::<ReadError>().unwrap())?.concat())
         })
     })
+}
+
+/// The data whose block checksums are in [`PAIRS`].
+fn fixture_data() -> Vec<u8> {
+    b"eleven byte".repeat(100_000)
+}
+
+const PAIRS: &str = include_str!("../../../tests/fixtures/block-checksums-1.json");
+
+fn with_pairs(disk: &SimulatedDisk, key: u64, pairs: &str) -> Rig {
+    let (rig, mut needle) = (Rig::on(disk), needle(key, &fixture_data()));
+    needle.meta.pairs = Bytes::from(pairs.trim_end().to_owned());
+    rig.commit(vec![Write::Put(needle)]).remove(0).unwrap();
+    rig
+}
+
+#[test]
+fn a_bit_flipped_in_the_data_or_its_checksums_gives_the_right_bytes_or_an_error() {
+    let (data, data_start) = (fixture_data(), 8 + 20);
+    for (key, pairs) in [(1, PAIRS), (2, "")] {
+        let disk = SimulatedDisk::new(1);
+        let rig = with_pairs(&disk, key, pairs);
+        assert_eq!(range(&rig, key, 5..9).unwrap(), data[5..9]);
+        let edges = (32_768..data.len()).step_by(32_768).flat_map(|at| [at - 1, at]);
+        for at in edges.chain([0, data.len() - 1]) {
+            let bit = (data_start + at) * 8 + at % 7;
+            disk.flip(&rig.dat(), bit);
+            let read = range(&rig, key, at as u64..at as u64 + 1);
+            assert!(matches!(read, Err(ReadError::Corrupt { .. })), "byte {at}: {read:?}");
+            let (received, is_whole) = whole(&rig, key).unwrap();
+            assert!(!is_whole && data.starts_with(&received), "byte {at}");
+            disk.flip(&rig.dat(), bit);
+        }
+        let end = rig.volume.report().size_bytes as usize;
+        for bit in (data_start + data.len()) * 8..end * 8 {
+            disk.flip(&rig.dat(), bit);
+            let read = range(&rig, key, 40_000..40_100);
+            assert!(matches!(read, Err(ReadError::Corrupt { .. })), "bit {bit}");
+            disk.flip(&rig.dat(), bit);
+        }
+    }
+}
+
+#[test]
+fn wrong_block_checksums_fall_back_to_that_of_the_whole_needle() {
+    let (data, text) = (fixture_data(), PAIRS.split('"').nth(3).unwrap());
+    let wrong = ["A".repeat(text.len()), text[16..].to_owned(), "not base64".to_owned()];
+    for (key, wrong) in (10..).zip(wrong) {
+        let rig = with_pairs(&SimulatedDisk::new(1), key, &PAIRS.replace(text, &wrong));
+        assert!(range(&rig, key, 40_000..900_000).unwrap() == data[40_000..900_000]);
+        assert!(whole(&rig, key).unwrap() == (data.clone(), true));
+    }
 }
 
 proptest! {
@@ -69,17 +123,18 @@ proptest! {
         if is_reopened {
             rig.reopen(false);
         }
-        let to = LEN as u64;
+        let expected = &data(2)[from as usize..LEN.min((from + len) as usize)];
         if let Some(bit) = flipped {
             let bits = disk.contents(&rig.dat()).unwrap().len() * 8;
             disk.flip(&rig.dat(), overwritten_to * 8 + bit % (bits - overwritten_to * 8));
-            let is_refused = matches!(range(&rig, 1, from..from + len), Err(ReadError::Corrupt { .. }));
-            prop_assert!(is_refused);
+            match range(&rig, 1, from..from + len) {
+                Ok(bytes) => prop_assert_eq!(bytes, expected),
+                Err(error) => prop_assert!(matches!(error, ReadError::Corrupt { .. }), "{error}"),
+            }
             if let Ok((received, is_whole)) = whole(&rig, 1) {
                 prop_assert!(!is_whole && received.len() < LEN);
             }
         } else {
-            let expected = &data(2)[from as usize..(from + len).min(to) as usize];
             prop_assert_eq!(range(&rig, 1, from..from + len).unwrap(), expected);
             prop_assert_eq!(whole(&rig, 1).unwrap(), (data(2), true));
         }

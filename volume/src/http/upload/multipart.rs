@@ -21,7 +21,10 @@ use super::{
     receive::Upload,
 };
 use crate::{
-    disk::DataDir, engine::needle_data::NeedleData, format::DataLen, io::collector::Collector,
+    disk::DataDir,
+    engine::needle_data::NeedleData,
+    format::{BlockChecksums, DataLen},
+    io::collector::Collector,
 };
 
 /// Parts of a form at most: an upload is one file and the other fields of a web form.
@@ -55,10 +58,10 @@ pub(super) async fn receive<'a>(
         reservation: budget.admit(expected, dir)?,
         expected,
     };
-    let File { headers, data, checksum } = form.file(&FormFields::of(request)).await?;
+    let File { headers, data, checksums } = form.file(&FormFields::of(request)).await?;
     let info = FileInfo::of_part(&headers, &request.headers)?;
     form.reservation.shrink_to(data.data_len());
-    Ok((Upload { data, checksum, info }, form.reservation))
+    Ok((Upload { data, checksums, info }, form.reservation))
 }
 
 /// `None` unless the request's type is that of a form and has a boundary.
@@ -73,7 +76,7 @@ pub(super) fn boundary(request: &HeaderMap) -> Option<Vec<u8>> {
 struct File {
     headers: HeaderMap,
     data: NeedleData,
-    checksum: u32,
+    checksums: BlockChecksums,
 }
 
 struct Form<'a, 'b> {
@@ -187,8 +190,8 @@ impl Form<'_, '_> {
             self.reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
             collector.push(chunk).await?;
         }
-        let (data, checksum) = collector.finish().await?;
-        Ok(File { headers, data, checksum })
+        let (data, checksums) = collector.finish().await?;
+        Ok(File { headers, data, checksums })
     }
 }
 
@@ -254,7 +257,7 @@ mod tests {
         );
         let upload = upload.await.unwrap();
         assert_eq!(bytes_of(&upload), b"the file");
-        assert_eq!(upload.checksum, crc32c::crc32c(b"the file"));
+        assert_eq!(upload.checksums.whole(), crc32c::crc32c(b"the file"));
         assert_eq!((upload.info.name, upload.info.mime), ("a.txt".into(), "text/plain".into()));
         assert_eq!(upload.info.content_md5.as_deref(), Some("abc"));
     }

@@ -37,8 +37,8 @@ pub(super) async fn receive<'a>(
         collector.push(chunk).await?;
     }
     reservation.shrink_to(collector.len());
-    let (data, checksum) = collector.finish().await?;
-    Ok((Upload { data, checksum, info }, reservation))
+    let (data, checksums) = collector.finish().await?;
+    Ok((Upload { data, checksums, info }, reservation))
 }
 
 #[cfg(test)]
@@ -103,7 +103,7 @@ mod tests {
         let form = [("content-type", "application/x-www-form-urlencoded")];
         let upload = send(&["a=b", "&c"], &form).await.unwrap();
         assert!(matches!(upload.data, NeedleData::Memory(data) if data == "a=b&c"));
-        assert_eq!(upload.checksum, crc32c::crc32c(b"a=b&c"));
+        assert_eq!(upload.checksums.whole(), crc32c::crc32c(b"a=b&c"));
         assert_eq!(upload.info.name, "3,01637037d6");
         assert_eq!(upload.info.mime, "application/x-www-form-urlencoded");
     }

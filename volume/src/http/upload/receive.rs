@@ -10,15 +10,14 @@ use super::{
     headers::{self, FileInfo},
     multipart, raw,
 };
-use crate::{disk::DataDir, engine::needle_data::NeedleData};
+use crate::{disk::DataDir, engine::needle_data::NeedleData, format::BlockChecksums};
 
 /// A completely received upload.
 #[derive(Debug)]
 pub(in crate::http) struct Upload {
     /// The bytes to store.
     pub(in crate::http) data: NeedleData,
-    /// Their CRC-32C.
-    pub(in crate::http) checksum: u32,
+    pub(in crate::http) checksums: BlockChecksums,
     pub(in crate::http) info: FileInfo,
 }
 

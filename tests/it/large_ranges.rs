@@ -1,0 +1,66 @@
+//! Ranges of large needles: their block checksums, and what corruption costs.
+
+use std::{fs, os::unix::fs::FileExt};
+
+use reqwest::Method;
+
+use crate::{
+    harness::{Role, Server},
+    http::{self, Answer, send},
+    needles::{assign, body},
+};
+
+const LEN: usize = (3 << 20) + 5;
+/// The superblock and the first record's head.
+const DATA_START: usize = 8 + 20;
+
+/// Flips a bit in the file of the fid's volume.
+fn flip(server: &Server, fid: &str, offset: usize) {
+    let path = server.dir().join(format!("{}.dat", fid.split_once(',').unwrap().0));
+    let file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, offset as u64).unwrap();
+    file.write_all_at(&[byte[0] ^ (1 << (offset % 8))], offset as u64).unwrap();
+}
+
+/// `None` if the response breaks off.
+fn range(url: &str, start: usize, end: usize) -> Option<Answer> {
+    let range = format!("bytes={start}-{}", end - 1);
+    http::attempt(Method::GET, url, &[("range", &range)], Vec::new()).ok()
+}
+
+#[test]
+fn a_range_needs_only_its_own_blocks_and_verifies_them_every_time() {
+    let (server, data) = (Server::builder().start(), body(1, LEN));
+    let target = assign(&server);
+    assert_eq!(send(Method::PUT, &target.url, &[], data.clone()).status, 201);
+    flip(&server, &target.fid, DATA_START + 2_000_000);
+    for (start, end) in [(0, 1), (32_767, 1_900_000), (2_100_000, LEN)] {
+        let part = range(&target.url, start, end).unwrap();
+        assert!(part.status == 206 && part.body == data[start..end], "{start}: {}", part.status);
+    }
+    range(&target.url, 2_000_000, 2_000_001).unwrap().error(500, "corrupt");
+}
+
+#[test]
+fn block_checksums_are_invisible_to_clients() {
+    let (server, data) = (Server::builder().start(), body(1, 8 << 20));
+    let (target, headers) = (assign(&server), [("seaweed-color", "red")]);
+    assert_eq!(send(Method::PUT, &target.url, &headers, data.clone()).status, 201);
+    assert_eq!(send(Method::PUT, &target.url, &headers, data).status, 204);
+    let part = range(&target.url, 0, 1).unwrap();
+    assert_eq!(part.header("color").as_deref(), Some("red"));
+    assert!(!format!("{:?}", part.headers).contains("blocks"));
+}
+
+#[test]
+fn a_download_continues_from_another_replica_where_its_own_is_corrupt() {
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
+    let servers = [(); 2].map(|()| master.volume_server().start());
+    let (target, data) = (assign(&master), body(1, LEN));
+    assert_eq!(send(Method::PUT, &target.url, &[], data.clone()).status, 201);
+    let urls = servers.each_ref().map(|server| format!("{}/{}", server.volume_url(), target.fid));
+    assert!(urls.iter().all(|url| http::get(url).body == data));
+    flip(&servers[0], &target.fid, DATA_START + 2_000_000);
+    assert!(http::get(&urls[0]).body == data);
+}

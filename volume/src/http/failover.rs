@@ -1,0 +1,61 @@
+//! Continues a response from another replica if this one proves corrupt or unreadable midway.
+//!
+//! That is sound only if every byte so far was verified, and the other replica has the same version.
+
+use std::{io, ops::Range};
+
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use bytes::Bytes;
+use dulse_shared::id::Fid;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream, stream::BoxStream};
+
+use super::{content_headers::etag, forward, manifest, state::PublicPort};
+
+/// The bytes that a response still owes.
+pub(super) struct Remainder {
+    pub(super) port: PublicPort,
+    pub(super) fid: Fid,
+    /// That of the whole needle, which identifies its version.
+    pub(super) checksum: u32,
+    pub(super) range: Range<u64>,
+}
+
+impl Remainder {
+    /// `verified`, and after its first error the rest from another replica.
+    pub(super) fn after(
+        self,
+        verified: BoxStream<'static, io::Result<Bytes>>,
+    ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {
+        stream::try_unfold((verified, Some(Box::new(self))), async |(mut data, mut remainder)| {
+            let mut next = data.try_next().await;
+            if next.is_err()
+                && let Some(remainder) = remainder.take()
+                && let Some(rest) = Box::pin(remainder.fetch()).await
+            {
+                data = rest;
+                next = data.try_next().await;
+            }
+            let Some(chunk) = next? else { return Ok(None) };
+            if let Some(remainder) = &mut remainder {
+                remainder.range.start += chunk.len() as u64;
+            }
+            Ok(Some((chunk, (data, remainder))))
+        })
+    }
+
+    /// Two corrupt replicas cannot pass a request back and forth: one that fails in its first chunk
+    /// responds with an error.
+    async fn fetch(&self) -> Option<BoxStream<'static, io::Result<Bytes>>> {
+        let Self { port, fid, checksum, range } = self;
+        let key = port.settings.tokens.read.as_ref();
+        let mut request = manifest::request(Method::GET, *fid, key, port).ok()?;
+        let range = format!("bytes={}-{}", range.start, range.end - 1);
+        request.headers.insert(header::RANGE, range.try_into().ok()?);
+        // Asks for the stored bytes.
+        request.headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
+        let response = forward::read_around_corruption(port, &request).await?;
+        let is_rest = response.status() == StatusCode::PARTIAL_CONTENT
+            && *response.headers().get(header::ETAG)? == etag(*checksum);
+        is_rest.then(|| response.into_body().into_data_stream().map_err(io::Error::other).boxed())
+    }
+}

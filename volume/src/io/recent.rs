@@ -1,0 +1,66 @@
+//! A cache of immutable values, bounded in bytes, that evicts its oldest entry.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
+
+use parking_lot::Mutex;
+
+/// About what an entry takes besides its value's heap memory.
+const ENTRY_BYTES: usize = 256;
+
+pub(crate) struct Recent<K, V> {
+    max_bytes: usize,
+    entries: Mutex<Entries<K, V>>,
+}
+
+struct Entries<K, V> {
+    values: BTreeMap<K, Arc<V>>,
+    /// Keys and sizes, oldest first.
+    order: VecDeque<(K, usize)>,
+    bytes: usize,
+}
+
+impl<K: Ord + Copy, V> Recent<K, V> {
+    pub(crate) const fn new(max_bytes: usize) -> Self {
+        let entries = Entries { values: BTreeMap::new(), order: VecDeque::new(), bytes: 0 };
+        Self { max_bytes, entries: Mutex::new(entries) }
+    }
+
+    pub(crate) fn find(&self, key: &K) -> Option<Arc<V>> {
+        self.entries.lock().values.get(key).cloned()
+    }
+
+    /// Keeps `value`, unless it is larger than the cache. All values of a key have the same size.
+    pub(crate) fn insert(&self, key: K, value: Arc<V>, heap_bytes: usize) {
+        let (mut entries, bytes) = (self.entries.lock(), heap_bytes + ENTRY_BYTES);
+        if bytes > self.max_bytes || entries.values.insert(key, value).is_some() {
+            return;
+        }
+        entries.order.push_back((key, bytes));
+        entries.bytes += bytes;
+        while entries.bytes > self.max_bytes
+            && let Some((oldest, bytes)) = entries.order.pop_front()
+        {
+            entries.values.remove(&oldest);
+            entries.bytes -= bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_entries_make_space_and_an_oversized_one_evicts_nothing() {
+        let cache = Recent::new(3 * ENTRY_BYTES);
+        let kept = || (0..9).filter(|key| cache.find(key).is_some()).collect::<Vec<_>>();
+        [1, 2, 2, 3].into_iter().for_each(|key| cache.insert(key, Arc::new(()), 0));
+        cache.insert(4, Arc::new(()), 3 * ENTRY_BYTES);
+        assert_eq!(kept(), [1, 2, 3]);
+        cache.insert(5, Arc::new(()), 1);
+        assert_eq!(kept(), [3, 5]);
+    }
+}
