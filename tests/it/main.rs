@@ -68,6 +68,7 @@ mod s3_garbage;
 mod s3_lifecycle;
 mod s3_lineage;
 mod s3_locality;
+mod s3_metadata;
 mod s3_only;
 mod s3_postgres;
 mod s3_postgres_operation;

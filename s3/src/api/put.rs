@@ -15,14 +15,23 @@ use super::{
     request::payload::MAX_BODY_BYTES,
 };
 use crate::{
-    data::{encryption::read::read_plaintext, ingest::Payload, write},
+    data::{
+        amendment::{self, SelfCopy},
+        encryption::read::read_plaintext,
+        ingest::{Payload, VersionHook},
+        write,
+    },
     metadata::{
         encryption::bucket_default,
-        encryption::envelope::DataKey,
+        encryption::envelope::{DataKey, Sse},
         keys::ObjectPath,
         rows::{Object, ObjectMetadata},
     },
 };
+
+/// An object up to this size is copied even for new metadata: an amendment would cost a second needle for
+/// as long as the object lives, and the syncs of an anchor.
+const MAX_REWRITTEN_BYTES: u64 = 256 << 10;
 
 pub(super) async fn put_object(cx: &Context, input: PutObjectInput) -> S3Result<PutObjectOutput> {
     let metadata = metadata_of(cx, input.metadata, input.object_lock_retain_until_date).await?;
@@ -79,18 +88,15 @@ pub(super) async fn copy_object(
         );
         metadata.user_defined.clone_from(&source.metadata.user_defined);
     }
-    let body =
-        read_plaintext(&cx.gateway.storage, from, &source, key.as_ref(), 0..source.size).await?;
-    let mut payload = Payload::new(body, source.size);
-    // Changing an object's metadata must not decrypt it.
-    if from == cx.path() && bucket_default::of(&cx.grounds.rules.bucket)?.is_none() {
-        payload.sse = source.encryption.as_ref().and_then(|envelope| envelope.managed_mode());
-    }
-    payload.algorithms = match cx.member("x-amz-checksum-algorithm") {
-        Some(algorithm) => vec![parse_algorithm(algorithm)?],
-        None => source.checksums.keys().cloned().collect(),
+    let may_amend = from == cx.path() && (replaces_metadata || replaces_tags);
+    let amended = match may_amend && source.size > MAX_REWRITTEN_BYTES {
+        true => Box::pin(amend(cx, &source, &metadata)).await?,
+        false => None,
     };
-    let object = store(cx, payload, &metadata).await?;
+    let object = match amended {
+        Some(object) => object,
+        None => store(cx, copy_payload(cx, from, &source, key.as_ref()).await?, &metadata).await?,
+    };
     let mut result = CopyObjectResult {
         e_tag: Some(ETag::Strong(object.etag.clone())),
         last_modified: Some(time_of(object.stored_ms())),
@@ -101,18 +107,73 @@ pub(super) async fn copy_object(
     Ok(CopyObjectOutput { copy_object_result: Some(result), ..CopyObjectOutput::default() })
 }
 
-/// Also sets the response's version id, expiration and encryption.
-async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
+/// Gives the request's own object new metadata. None if its bytes have to be copied.
+async fn amend(
+    cx: &Context,
+    source: &Object,
+    metadata: &ObjectMetadata,
+) -> S3Result<Option<Object>> {
+    if let Some(algorithm) = cx.member("x-amz-checksum-algorithm") {
+        // A copy would have only this checksum, and not as a composite one.
+        let known = source.checksums.get(&parse_algorithm(algorithm)?);
+        if source.checksums.len() > 1 || known.is_none_or(|checksum| checksum.contains('-')) {
+            return Ok(None);
+        }
+    }
+    let sse = encryption::requested(&cx.head)?.or(inherited_sse(cx, source)?);
+    let copy = SelfCopy {
+        path: cx.path(),
+        source,
+        metadata,
+        preconditions: preconditions(&cx.head),
+        sse: sse.as_ref(),
+        on_version: response_headers(cx),
+    };
+    Ok(amendment::amend(&cx.gateway.storage, copy).await?)
+}
+
+async fn copy_payload(
+    cx: &Context,
+    from: ObjectPath<'_>,
+    source: &Object,
+    key: Option<&DataKey>,
+) -> S3Result<Payload> {
+    let body = read_plaintext(&cx.gateway.storage, from, source, key, 0..source.size).await?;
+    let mut payload = Payload::new(body, source.size);
+    if from == cx.path() {
+        payload.sse = inherited_sse(cx, source)?;
+    }
+    payload.algorithms = match cx.member("x-amz-checksum-algorithm") {
+        Some(algorithm) => vec![parse_algorithm(algorithm)?],
+        None => source.checksums.keys().cloned().collect(),
+    };
+    Ok(payload)
+}
+
+/// Changing an object's metadata must not decrypt it.
+fn inherited_sse(cx: &Context, source: &Object) -> S3Result<Option<Sse>> {
+    Ok(match bucket_default::of(&cx.grounds.rules.bucket)? {
+        Some(_) => None,
+        None => source.encryption.as_ref().and_then(|envelope| envelope.managed_mode()),
+    })
+}
+
+/// Sets the response's version id, expiration and encryption.
+fn response_headers(cx: &Context) -> VersionHook {
     let (additions, key) = (cx.additions.clone(), cx.head.key.clone());
     let rules = cx.gateway.lifecycle_rules.clone();
-    payload.authorized_rows = cx.grounds.rows.lock().take();
-    payload.sse = encryption::requested(&cx.head)?.or(payload.sse);
     let sse_headers = ResponseHeaders::new(&cx.head);
-    payload.on_version = Some(Box::new(move |bucket, version| {
+    Box::new(move |bucket, version| {
         add_expiration(&additions, &rules, bucket, &key, version)?;
         sse_headers.add(&additions, version.encryption.as_deref())?;
         additions.accept(version.version_id().as_deref())
-    }));
+    })
+}
+
+async fn store(cx: &Context, mut payload: Payload, metadata: &ObjectMetadata) -> S3Result<Object> {
+    payload.authorized_rows = cx.grounds.rows.lock().take();
+    payload.sse = encryption::requested(&cx.head)?.or(payload.sse);
+    payload.on_version = Some(response_headers(cx));
     Ok(write::put_object(
         &cx.gateway.storage,
         cx.path(),

@@ -25,6 +25,9 @@ pub(crate) struct Record {
     /// Where they begin in that, or in the object.
     #[serde(default)]
     pub(crate) offset: u64,
+    /// The id of the version whose stamp and metadata this record replaces. The needle is then empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) amends: Option<u64>,
 }
 
 impl Record {
@@ -32,7 +35,18 @@ impl Record {
         // A rebuild makes every object private, and grants could be large.
         (object.metadata.acl, object.metadata.owner) = Default::default();
         let (bucket, key) = (path.bucket.to_owned(), path.key.to_owned());
-        Self { bucket, bucket_created_ms: None, key, object, part: None, offset: 0 }
+        Self { bucket, bucket_created_ms: None, key, object, part: None, offset: 0, amends: None }
+    }
+
+    /// It has the size, so that a release without amendments sees an incomplete upload, not an empty object.
+    pub(crate) fn amending(path: ObjectPath<'_>, version: &Object) -> Self {
+        let (stamp, size, metadata) = (version.stamp, version.size, version.metadata.clone());
+        let object = Object { stamp, size, metadata, ..Object::default() };
+        Self { amends: version.id, ..Self::new(path, object) }
+    }
+
+    pub(crate) fn is_amendment_of(&self, path: ObjectPath<'_>, object: &Object) -> bool {
+        self.path() == path && self.amends.is_some() && self.amends == object.id
     }
 
     pub(crate) fn in_bucket(self, bucket: &Bucket) -> Self {
@@ -60,6 +74,7 @@ impl Record {
     pub(crate) fn belongs_to(&self, path: ObjectPath<'_>, object: &Object, offset: u64) -> bool {
         self.path() == path
             && self.part.is_none()
+            && self.amends.is_none()
             && self.offset == offset
             && self.object.size == object.size
             && self.object.upload == object.upload

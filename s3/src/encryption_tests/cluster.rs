@@ -21,6 +21,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use crate::{
     data::{
+        amendment::{self, SelfCopy},
         completion::{self, Completion, Expected, ListedPart},
         encryption::{read::read_plaintext, segments::SEGMENT_BYTES},
         ingest::Payload,
@@ -179,6 +180,22 @@ impl Cluster {
     pub(super) async fn put(&self, key: &str, payload: Payload) -> Result<Object> {
         let (metadata, conditions) = (ObjectMetadata::default(), Preconditions::default());
         write::put_object(&self.storage, path(key), payload, &metadata, &conditions).await
+    }
+
+    /// Gives an object that is encrypted with `from` the metadata `mtime: 1`, if that needs no copy.
+    pub(super) async fn amend(&self, key: &str, from: &Sse, to: Option<&Sse>) -> Option<Object> {
+        let source = self.read(key, from, None).await.unwrap().0;
+        let user_defined = [("mtime".to_owned(), "1".to_owned())].into();
+        let metadata = ObjectMetadata { user_defined, ..ObjectMetadata::default() };
+        let copy = SelfCopy {
+            path: path(key),
+            source: &source,
+            metadata: &metadata,
+            preconditions: Preconditions::default(),
+            sse: to,
+            on_version: Box::new(|_, _| Ok(())),
+        };
+        amendment::amend(&self.storage, copy).await.unwrap()
     }
 
     pub(super) async fn begin(&self, key: &str, sse: Option<&Sse>) -> String {

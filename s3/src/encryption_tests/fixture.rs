@@ -18,6 +18,8 @@ use crate::{
 };
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-encryption-1.json");
+const AMENDED_FILE: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/s3-amendments-1.json");
 
 #[derive(Serialize, Deserialize)]
 struct Fixture {
@@ -37,9 +39,23 @@ fn objects() -> Vec<(String, Sse, usize)> {
     sized.flat_map(both).collect()
 }
 
+/// The same keys, all small.
+fn amended_objects() -> Vec<(String, Sse, usize)> {
+    objects().into_iter().map(|(key, sse, _)| (key, sse, 50)).collect()
+}
+
 #[tokio::test]
 async fn the_stored_fixture_is_read_and_rebuilt() {
-    let fixture: Fixture = serde_json::from_slice(&fs::read(FILE).unwrap()).unwrap();
+    read_and_rebuild(FILE, &objects(), None).await;
+}
+
+#[tokio::test]
+async fn stored_amendments_are_read_and_rebuilt() {
+    read_and_rebuild(AMENDED_FILE, &amended_objects(), Some("1")).await;
+}
+
+async fn read_and_rebuild(file: &str, objects: &[(String, Sse, usize)], mtime: Option<&str>) {
+    let fixture: Fixture = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     let stored = Cluster::new().await;
     let rows = fixture.rows.into_iter().map(|(key, value)| (key, Some(value.into()))).collect();
     let _ = stored.catalog.commit(&Commit { rows, ..Commit::default() }).await.unwrap();
@@ -50,10 +66,11 @@ async fn the_stored_fixture_is_read_and_rebuilt() {
     rebuilt.store().keyring.set_file(stored.store().keyring.file());
     assert_eq!(rebuilt.rebuild().await.adopted, 6);
     for cluster in [stored, rebuilt] {
-        for (key, sse, len) in objects() {
-            let (object, bytes) = cluster.read(&key, &sse, None).await.unwrap();
-            assert!(bytes == plaintext(len), "{key}");
-            assert_eq!(object.etag, fixture.etags[&key], "{key}");
+        for (key, sse, len) in objects {
+            let (object, bytes) = cluster.read(key, sse, None).await.unwrap();
+            assert!(bytes == plaintext(*len), "{key}");
+            assert_eq!(object.etag, fixture.etags[key], "{key}");
+            assert_eq!(object.metadata.user_defined.get("mtime").map(String::as_str), mtime);
         }
     }
 }
@@ -72,13 +89,26 @@ async fn a_stored_secret_key_is_read() {
 #[tokio::test]
 #[ignore = "writes the fixture of a new format, and never replaces one"]
 async fn write_the_fixture() {
+    write(FILE, objects(), false).await;
+}
+
+#[tokio::test]
+#[ignore = "writes the fixture of a new format, and never replaces one"]
+async fn write_the_fixture_of_amendments() {
+    write(AMENDED_FILE, amended_objects(), true).await;
+}
+
+async fn write(file: &str, objects: Vec<(String, Sse, usize)>, amends: bool) {
     let (cluster, mut etags) = (Cluster::new().await, BTreeMap::new());
-    for (key, sse, len) in objects() {
+    for (key, sse, len) in objects {
         let body = plaintext(len);
         let object = match key.starts_with("single") {
             true => cluster.put(&key, payload(&body, Some(&sse))).await.unwrap(),
             false => cluster.put_parts(&key, &[&body[..20], &body[20..]], &sse).await,
         };
+        if amends {
+            cluster.amend(&key, &sse, Some(&sse)).await.unwrap();
+        }
         etags.insert(key, object.etag);
     }
     let rows = cluster.catalog.snapshot().into_iter();
@@ -88,5 +118,5 @@ async fn write_the_fixture() {
     let needles =
         needles.map(|(fid, (record, bytes))| (fid, record.encode().unwrap(), Blob(bytes)));
     let fixture = Fixture { rows, needles: needles.collect(), etags };
-    serde_json::to_writer_pretty(fs::File::create_new(FILE).unwrap(), &fixture).unwrap();
+    serde_json::to_writer_pretty(fs::File::create_new(file).unwrap(), &fixture).unwrap();
 }

@@ -1,5 +1,6 @@
 //! Server-side encryption across `metadata`, `data` and `workers`, on a catalog and needles in memory.
 
+mod amendments;
 mod cluster;
 mod fixture;
 mod keys;

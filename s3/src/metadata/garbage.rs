@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     codec::RowValue,
     keys::{self, Table},
-    rows::{Object, fids},
+    rows::Object,
     store::Store,
     transaction::Writes,
 };
@@ -47,7 +47,7 @@ impl Garbage {
 
     pub(crate) fn of_object(object: &Object) -> Self {
         let upload = object.upload.as_ref().map(|upload| upload.id.clone());
-        Self { upload, ..Self::of_needles(fids(&object.data)) }
+        Self { upload, ..Self::of_needles(object.needles().collect()) }
     }
 
     pub(crate) fn is_aborted_upload(&self) -> bool {

@@ -99,6 +99,15 @@ impl History<'_> {
         Ok(object)
     }
 
+    /// Replaces the null version by one with the same data and another amendment. Returns what that
+    /// leaves unreferenced.
+    pub(crate) fn amend(&self, writes: &mut Writes, object: &Object, now: Time) -> Result<Garbage> {
+        let replaced = self.insert(writes, object)?.filter(|replaced| replaced.data == object.data);
+        let replaced = replaced.ok_or_else(|| Error::internal("an amendment has no object"))?;
+        object_lock::check_deletable(&replaced.metadata, Governance::Enforce, now)?;
+        Ok(Garbage::of_needles(replaced.amendment.into_iter().collect()))
+    }
+
     /// Deletes the current version, or in a versioned bucket adds a delete marker and returns it.
     pub(crate) fn delete(&self, writes: &mut Writes, now: Time) -> Result<Option<Object>> {
         if self.bucket.versioning.is_some() {

@@ -109,6 +109,9 @@ pub(crate) struct Object {
     /// Format 2. `size` is then that of the plaintext, and `data` holds the ciphertext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) encryption: Option<Box<Envelope>>,
+    /// An empty needle whose record has the stamp and metadata that replaced its upload's. Format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) amendment: Option<Fid>,
 }
 
 /// What listings show of an object: the head of its row.
@@ -237,9 +240,12 @@ impl RowValue for Part {
 }
 
 impl RowValue for Object {
-    const NEWEST_FORMAT: u32 = 2;
+    const NEWEST_FORMAT: u32 = 3;
 
     fn format(&self) -> u32 {
+        if self.amendment.is_some() {
+            return 3;
+        }
         if self.id.is_some() || self.encryption.is_some() { 2 } else { self.metadata.format() }
     }
 
@@ -310,6 +316,11 @@ impl Object {
     /// Its version id, unless it is the null version.
     pub(crate) fn version_id(&self) -> Option<String> {
         self.is_versioned.then(|| keys::version_id(self.stamp))
+    }
+
+    /// Every needle that its row references. The first one identifies it in holds.
+    pub(crate) fn needles(&self) -> impl Iterator<Item = Fid> {
+        self.data.iter().map(|piece| piece.fid).chain(self.amendment)
     }
 
     pub(crate) fn is_from_upload(&self, upload_id: &str) -> bool {

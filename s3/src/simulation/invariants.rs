@@ -12,7 +12,7 @@ use crate::{
         codec::decode,
         garbage::{Garbage, QUEUES},
         keys::{self, ObjectPath, Table},
-        rows::{Bucket, Metering, Object, Part, fids},
+        rows::{Bucket, Metering, Object, Part, Piece, fids},
         usage::Usage,
     },
 };
@@ -55,6 +55,7 @@ pub(super) fn contents(catalog: &MemoryCatalog, needles: &Needles) -> (Contents,
                 should_be_current,
                 "violation: {key:?} is hidden or misplaced"
             );
+            read(object.amendment.map(|fid| Piece { fid, size: 0 }).as_slice());
             versions.push(version(&object, (!object.is_marker).then(|| read(&object.data))));
         } else if Table::Uploads.contains(key) {
             let prefix = keys::parts(keys::upload_id_of(key));

@@ -52,6 +52,8 @@ struct Version {
     is_deleted: bool,
     /// A later upload may have taken its place, or the operator declined it.
     may_stay_in_quarantine: bool,
+    /// The stamp of a client's last amendment, unless the operator may have given that up.
+    amended: Option<u64>,
 }
 
 #[derive(Default)]
@@ -77,7 +79,7 @@ impl Ledger {
 
     pub(super) fn note_sent(&mut self, Request { key, operation }: &Request) {
         let completed = match operation {
-            Operation::Put { .. } => None,
+            Operation::Put { .. } | Operation::Amend(_) => None,
             Operation::Complete { upload, .. } => Some(upload),
             _ => return,
         };
@@ -115,12 +117,14 @@ impl Ledger {
 
     pub(super) fn note_declined(&mut self) {
         for (stamp, version) in &mut self.versions {
+            version.amended = None;
             version.may_stay_in_quarantine |= !self.timeline.visible.contains_key(stamp);
         }
     }
 
     pub(super) fn note_purged(&mut self) {
         for (stamp, version) in &mut self.versions {
+            version.amended = None;
             version.is_deleted |= !self.timeline.visible.contains_key(stamp);
         }
     }
@@ -144,6 +148,10 @@ impl Ledger {
                 version.is_acknowledged =
                     self.promised().any(|(_, other)| other.is_same_completion(&version));
                 self.versions.insert(*stamp, version);
+            }
+            if is_client && earlier.get(stamp).is_some_and(|it| it.1.amendment != object.amendment)
+            {
+                self.versions.entry(*stamp).and_modify(|it| it.amended = Some(object.stamp));
             }
         }
         for (stamp, (_, object)) in earlier {
@@ -190,7 +198,12 @@ impl Ledger {
 
     /// After a complete rebuild that replaces what conflicts.
     pub(super) fn assert_restored(&self) {
-        for (stamp, Version { body, may_stay_in_quarantine, .. }) in self.promised() {
+        for (stamp, Version { body, may_stay_in_quarantine, amended, .. }) in self.promised() {
+            let is_stale = |(_, object): &(usize, Object)| Some(object.stamp) < *amended;
+            assert!(
+                !self.timeline.visible.get(stamp).is_some_and(is_stale),
+                "violation: {body:?} has lost its amendment"
+            );
             let is_visible = self.timeline.visible.contains_key(stamp);
             assert!(is_visible || *may_stay_in_quarantine, "violation: {body:?} was not restored");
         }
@@ -216,6 +229,7 @@ impl Version {
             is_acknowledged: false,
             is_deleted: false,
             may_stay_in_quarantine: false,
+            amended: None,
         }
     }
 }

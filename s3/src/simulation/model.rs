@@ -64,6 +64,8 @@ pub(super) enum Operation {
     Get(Option<String>),
     Put { body: String, attributes: Attributes, if_absent: bool },
     PutWithWrongMd5(String),
+    // A copy onto itself with this tag.
+    Amend(Option<String>),
     Delete,
     DeleteVersion { id: String, bypass: bool },
     Tag(String, Option<String>),
@@ -107,6 +109,10 @@ impl Model {
             }
             Operation::Put { body, attributes, .. } => {
                 self.push(key, Some(body), attributes, actual)
+            }
+            Operation::Amend(_) if current.is_none() => return Response::NotFound,
+            Operation::Amend(tag) => {
+                self.push(key, current, Attributes { tag, ..Attributes::default() }, actual)
             }
             Operation::Delete if self.versioning.is_none() => self.contents.versions[key].clear(),
             Operation::Delete => self.push(key, None, Attributes::default(), actual),

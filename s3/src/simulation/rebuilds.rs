@@ -167,6 +167,7 @@ impl Rebuilds {
                 Operation::Put { body, attributes: Attributes::default(), if_absent: choice < 20 }
             }
             35..40 => Operation::PutWithWrongMd5(body),
+            44..62 if version.as_deref() == Some("null") => Operation::Amend(Some(body)),
             40..50 => Operation::Delete,
             50..65 => {
                 Operation::DeleteVersion { id: version.unwrap_or("null".to_owned()), bypass: false }

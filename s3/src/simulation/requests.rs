@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     data::{
+        amendment::{self, SelfCopy},
         checksums,
         completion::{self, Completion, ListedPart},
         ingest::Payload,
@@ -60,6 +61,7 @@ pub(super) fn random_request(world: &mut World, has_object_lock: bool) -> Reques
         }
         22..24 => Operation::PutWithWrongMd5(body),
         24..38 => Operation::Delete,
+        38..52 if model.versioning.is_none() => Operation::Amend(tag.map(str::to_owned)),
         38..58 => Operation::DeleteVersion { id, bypass: flag },
         58..62 => Operation::Tag(id, tag.map(str::to_owned)),
         62..65 if has_object_lock => Operation::LegalHold(id, flag),
@@ -145,6 +147,7 @@ pub(super) async fn change(
                 .await
                 .map(drop)
         }
+        Operation::Amend(tag) => amend(storage, path, tag).await,
         Operation::Delete => objects::delete(store, path, &preconditions).await.map(drop),
         Operation::DeleteVersion { id, bypass } => {
             objects::delete_version(store, path, &id, &preconditions, governance(bypass))
@@ -185,6 +188,21 @@ pub(super) async fn change(
         Operation::Abort(upload) => uploads::abort(store, path, &upload).await,
         Operation::Get(_) => unreachable!("a read is no change"),
     }
+}
+
+/// Gives up where a gateway would go on to copy the bytes, which is an ordinary upload.
+async fn amend(storage: &Storage, path: ObjectPath<'_>, tag: Option<String>) -> Result<()> {
+    let source = objects::find(&storage.store, path, None).await?.value;
+    let metadata = ObjectMetadata { tags: tags(tag), ..ObjectMetadata::default() };
+    let copy = SelfCopy {
+        path,
+        source: &source,
+        metadata: &metadata,
+        preconditions: Preconditions::default(),
+        sse: None,
+        on_version: Box::new(|_, _| Ok(())),
+    };
+    amendment::amend(storage, copy).await?.map(drop).ok_or(Error::Contention)
 }
 
 async fn edit(store: &Store, path: ObjectPath<'_>, id: &str, operation: &Operation) -> Result<()> {

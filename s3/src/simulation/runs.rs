@@ -46,7 +46,7 @@ fn no_seed_violates_an_invariant() {
 #[test]
 #[ignore = "exhaustive"]
 fn exhaustive_seeds_cover_every_event_without_a_violation() {
-    assert_covered("", &RUNS, 13);
+    assert_covered("", &RUNS, 14);
 }
 
 /// Runs the seeds that `DULSE_S3_SEEDS` names, or else a few.

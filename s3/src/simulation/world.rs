@@ -185,7 +185,9 @@ impl World {
             }
             let (actual, referenced) = invariants::contents(&self.catalog, &self.needles);
             self.referenced = referenced;
-            if actual != self.model.contents || writes(Table::Buckets) || writes(Table::Versions) {
+            if actual != self.model.contents
+                || [Table::Buckets, Table::Objects, Table::Versions].into_iter().any(writes)
+            {
                 self.judge(actor, &actual);
             }
         }
@@ -202,6 +204,9 @@ impl World {
                 call.is_applied = true;
                 let response = self.model.apply(&call.request, now_ms, actual);
                 assert_eq!(response, Response::Done, "violation: {:?} was applied", call.request);
+                if matches!(call.request.operation, Operation::Amend(_)) {
+                    self.count("amendments");
+                }
             }
             Actor::Lifecycle => {
                 let due = [
@@ -231,15 +236,19 @@ impl World {
         for (known, actual) in self.model.contents.versions.iter_mut().zip(&actual.versions) {
             if let Some(index) = actual.iter().position(|version| !known.contains(version)) {
                 let body = actual[index].body.as_ref().unwrap();
+                let mut records = self.referenced.iter().map(|fid| &self.needles[fid].0);
+                let created_ms = actual[index].created_ms;
+                let amended = records
+                    .find_map(|it| it.amends.filter(|_| it.object.stored_ms() == created_ms));
+                let uploaded_ms = amended.map_or(created_ms, |id| id / 1_000_000);
                 // A write that arrives after its needle was collected looks like a new upload.
                 let is_straggler = self
                     .referenced
                     .intersection(&self.stragglers)
-                    .any(|fid| self.needles[fid].0.object.stored_ms() == actual[index].created_ms);
+                    .any(|fid| self.needles[fid].0.object.stored_ms() == uploaded_ms);
                 // So does the second copy of an uncommitted upload that was retried on another volume,
                 // because adopting the first copy releases nothing.
-                let is_used =
-                    |fid: &Fid| self.needles[fid].0.object.stored_ms() == actual[index].created_ms;
+                let is_used = |fid: &Fid| self.needles[fid].0.object.stored_ms() == uploaded_ms;
                 let used: HashSet<Fid> = self.referenced.iter().copied().filter(is_used).collect();
                 let is_new = !self.ever_visible.contains(body);
                 let is_second_copy =

@@ -164,7 +164,7 @@ impl References {
         if Table::Objects.contains(key) || Table::Versions.contains(key) {
             let object = codec::decode::<Object>(key, value)?;
             self.add_master_key(object.encryption.as_deref());
-            return Ok(fids(&object.data));
+            return Ok(object.needles().collect());
         }
         if Table::AccessKeys.contains(key) {
             let sealed = codec::decode::<AccessKey>(key, value)?.sealed_secret;

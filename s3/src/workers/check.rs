@@ -134,6 +134,14 @@ async fn object_faults(storage: &Storage, key: &str, row: &Row) -> Result<Vec<St
     let belongs =
         |record: &Record, offset| record.belongs_to(ObjectPath::of_row(key), &object, offset);
     let mut faults = needle_faults(storage, &object.data, belongs).await;
+    if let Some(fid) = object.amendment {
+        let amends = |record: &Record, _| record.is_amendment_of(ObjectPath::of_row(key), &object);
+        for fault in needle_faults(storage, &[Piece { fid, size: 0 }], amends).await {
+            faults.push(format!(
+                "{fault} (it holds only a copy of the metadata: replace the metadata to repair it)"
+            ));
+        }
+    }
     if let Some(upload) = &object.upload
         && uploads::parts(&storage.store, &upload.id).await?.len() != upload.count as usize
     {

@@ -32,9 +32,12 @@ use crate::{
 pub(crate) type Quarantined = Stored<Needle>;
 
 impl RowValue for Needle {
-    const NEWEST_FORMAT: u32 = 2;
+    const NEWEST_FORMAT: u32 = 3;
 
     fn format(&self) -> u32 {
+        if self.record.amends.is_some() {
+            return 3;
+        }
         if self.record.object.encryption.is_some() { 2 } else { 1 }
     }
 

@@ -1,7 +1,10 @@
 //! Decides each upload that a rebuild finds in quarantine: it becomes a version, is retained as garbage, or
 //! stays as it is. The commit that decides it claims its needles' rows.
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
 
 use futures_util::TryStreamExt;
 use md5::{Digest, Md5};
@@ -37,6 +40,8 @@ use crate::{
 };
 
 const MAX_ADOPTION_ATTEMPTS: usize = 3;
+/// Keeps a commit and its garbage row small.
+const AMENDMENTS_PER_COMMIT: usize = 200;
 
 /// What a rebuild does with a candidate that is newer than the catalog's version, or outlived its data.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -75,11 +80,16 @@ pub(super) enum Outcome {
     Declined,
 }
 
-/// The quarantined needles of one upload attempt.
+/// The quarantined needles of one upload attempt, and its amendments.
 #[derive(Clone)]
 pub(super) struct Candidate<'a> {
     path: ObjectPath<'a>,
+    /// The stamp in the records of its data.
+    id: u64,
+    /// With the stamp and metadata of its newest amendment.
     object: Object,
+    /// Oldest first.
+    amendments: Vec<&'a Quarantined>,
     /// By offset.
     needles: BTreeMap<u64, &'a Quarantined>,
     /// Of needles that were written twice, with the same bytes both times.
@@ -108,7 +118,11 @@ pub(super) async fn decide_key(
     choices: Choices<'_>,
 ) -> Result<Option<Vec<(String, Result<Outcome>)>>> {
     let mut outcomes = Vec::new();
-    for candidate in candidates {
+    for mut candidate in candidates {
+        if let Err(error) = candidate.retain_older_amendments(storage).await {
+            outcomes.push((candidate.path.to_string(), Err(error)));
+            break;
+        }
         let mut outcome = candidate.clone().decide(storage, choices).await;
         // Counting a recreated bucket's usage changes its row, on which the steps of an adoption depend.
         for _ in 1..MAX_ADOPTION_ATTEMPTS {
@@ -130,20 +144,33 @@ impl<'a> Candidate<'a> {
     /// The candidates among the rows of one key. In this order, older versions go below newer ones, and
     /// overwritten ones are recognized.
     pub(super) fn newest_first(rows: &'a [Quarantined]) -> Vec<Self> {
-        let mut by_stamp = BTreeMap::new();
-        for row in rows.iter().filter(|row| row.value.record.part.is_none()) {
+        let mut by_id = BTreeMap::new();
+        let mut own: Vec<_> = rows.iter().filter(|row| row.value.record.part.is_none()).collect();
+        // The data first, then the amendments from the oldest on.
+        own.sort_by_key(|row| row.value.record.amends.map(|_| row.value.record.object.stamp));
+        for row in own {
             let record = &row.value.record;
-            let candidate = by_stamp.entry(record.object.stamp).or_insert_with(|| Self {
+            let id = record.amends.unwrap_or(record.object.stamp);
+            let candidate = by_id.entry(id).or_insert_with(|| Self {
                 path: record.path(),
+                id,
                 object: record.object.clone(),
+                amendments: Vec::new(),
                 needles: BTreeMap::new(),
                 copies: Vec::new(),
                 siblings: rows,
                 chunks: Ok(None),
             });
-            candidate.copies.extend(candidate.needles.insert(record.offset, row));
+            if record.amends.is_some() {
+                candidate.object = amended(&candidate.object, row);
+                candidate.amendments.push(row);
+            } else {
+                candidate.copies.extend(candidate.needles.insert(record.offset, row));
+            }
         }
-        by_stamp.into_values().rev().collect()
+        let mut candidates: Vec<_> = by_id.into_values().collect();
+        candidates.sort_by_key(|candidate| Reverse(candidate.object.stamp));
+        candidates
     }
 
     pub(super) fn record_if_complete(&self) -> Option<&'a Record> {
@@ -154,17 +181,69 @@ impl<'a> Candidate<'a> {
     async fn decide(mut self, storage: &Storage, choices: Choices<'_>) -> Result<Outcome> {
         let outcome = match self.chunks.clone()? {
             _ if choices.restores_nothing => Outcome::Declined,
-            None => Outcome::Incomplete,
-            Some(chunks) => self.adopt(storage, &chunks, choices).await?,
+            chunks => match (self.amend_existing(storage, choices).await?, chunks) {
+                (Some(outcome), _) => outcome,
+                (None, Some(chunks)) => self.adopt(storage, &chunks, choices).await?,
+                (None, None) => Outcome::Incomplete,
+            },
         };
         // Or a later rebuild would restore it, once what stands in its way is deleted.
         if matches!(outcome, Outcome::Superseded | Outcome::Declined) {
-            let rows: Vec<_> = self.needles.values().chain(&self.copies).copied().collect();
+            let mut rows = self.data_rows();
+            rows.extend(self.amendments.last());
             let mut txn = storage.store.begin();
             retained::stage_rows(&mut txn, &rows)?;
             commit_once(&mut txn).await?;
         }
         Ok(outcome)
+    }
+
+    /// Only the newest can be restored. There may be too many of the others for the commit that decides it.
+    async fn retain_older_amendments(&mut self, storage: &Storage) -> Result<()> {
+        let older: Vec<_> =
+            self.amendments.drain(..self.amendments.len().saturating_sub(1)).collect();
+        for rows in older.chunks(AMENDMENTS_PER_COMMIT) {
+            let mut txn = storage.store.begin();
+            retained::stage_rows(&mut txn, rows)?;
+            commit_once(&mut txn).await?;
+        }
+        Ok(())
+    }
+
+    fn data_rows(&self) -> Vec<&'a Quarantined> {
+        self.needles.values().chain(&self.copies).copied().collect()
+    }
+
+    /// Decides the amendments of a version that the catalog has, with its data. None for other candidates.
+    async fn amend_existing(
+        &self,
+        storage: &Storage,
+        choices: Choices<'_>,
+    ) -> Result<Option<Outcome>> {
+        let Some(newest) = self.amendments.last() else { return Ok(None) };
+        let mut txn = storage.store.begin();
+        let history = match read_history(&mut txn, self.path, Purpose::InsertNull).await {
+            Err(Error::NoSuchBucket) => return Ok(None),
+            history => history?,
+        };
+        let existing = match history.null.as_ref().map(|null| &null.value) {
+            Some(null) if null.id == Some(self.id) && !lacks_data(storage, null).await? => null,
+            _ => return Ok(None),
+        };
+        let object = amended(existing, newest);
+        if existing.stamp >= object.stamp || is_taken(&mut txn, &history, object.stamp).await? {
+            return Ok(Some(Outcome::Superseded));
+        }
+        if choices.on_conflict == OnConflict::Keep {
+            return Ok(Some(Outcome::Conflict));
+        }
+        let earlier = history.amend(&mut txn.writes, &object, storage.store.now().await?)?;
+        retained::stage(storage, &mut txn.writes, earlier).await?;
+        // The version has its data, so these are second copies.
+        retained::stage_rows(&mut txn, &self.data_rows())?;
+        txn.claim(*newest);
+        commit_once(&mut txn).await?;
+        Ok(Some(Outcome::Adopted))
     }
 
     async fn adopt(
@@ -201,7 +280,7 @@ impl<'a> Candidate<'a> {
             activation::note_needed(store.catalog(), version).await?;
         }
         let now = store.now().await?;
-        object.id = store.object_id(record_stamp);
+        object.id = store.object_id(self.id);
         // The ACL may have been revoked after the upload.
         object.metadata.acl = Acl::Private;
         loop {
@@ -210,7 +289,7 @@ impl<'a> Candidate<'a> {
                 retained::stage(storage, &mut txn.writes, Garbage::of_object(replaced)).await?;
             }
             upload_row.iter().for_each(|row| txn.claim(row));
-            self.needles.values().for_each(|row| txn.claim(row));
+            self.needles.values().chain(self.amendments.last()).for_each(|row| txn.claim(row));
             retained::stage_rows(&mut txn, &self.copies)?;
             if txn.commit().await? {
                 return Ok(Outcome::Adopted);
@@ -224,6 +303,9 @@ impl<'a> Candidate<'a> {
 
     /// Fills in the object's needles, and returns those that its manifests list. None if any is missing.
     async fn assemble(&mut self, storage: &Storage) -> Result<Option<Vec<Piece>>> {
+        if self.needles.is_empty() {
+            return Ok(None);
+        }
         let (mut chunks, mut end) = (Vec::new(), 0);
         for (offset, row) in &self.needles {
             if *offset != end {
@@ -278,8 +360,7 @@ impl<'a> Candidate<'a> {
         }
         let newest = history.newest().map(|newest| newest.value.stamp);
         let null = history.null.as_ref().filter(|_| !is_versioned).map(|null| &null.value);
-        let is_taken = newest == Some(stamp)
-            || txn.get::<Object>(keys::version(self.path, stamp)).await?.is_some();
+        let is_taken = is_taken(txn, &history, stamp).await?;
         if let Some(null) = null.filter(|null| null.stamp >= stamp) {
             if !lacks_data(storage, null).await? {
                 return Ok(Err(Outcome::Superseded));
@@ -296,6 +377,17 @@ impl<'a> Candidate<'a> {
             Ok(history)
         })
     }
+}
+
+fn amended(object: &Object, amendment: &Quarantined) -> Object {
+    let Object { stamp, metadata, .. } = amendment.value.record.object.clone();
+    Object { stamp, metadata, amendment: Some(amendment.value.fid), ..object.clone() }
+}
+
+/// Whether a version has this stamp.
+async fn is_taken(txn: &mut Transaction<'_>, history: &History<'_>, stamp: u64) -> Result<bool> {
+    Ok(history.newest().is_some_and(|newest| newest.value.stamp == stamp)
+        || txn.get::<Object>(keys::version(history.path, stamp)).await?.is_some())
 }
 
 async fn lacks_data(storage: &Storage, object: &Object) -> Result<bool> {

@@ -21,7 +21,7 @@ use crate::{
         garbage::{self, Garbage},
         keys::{self, ObjectPath},
         objects,
-        rows::{Part, Piece},
+        rows::{Object, Part, Piece},
         store::Store,
     },
 };
@@ -140,10 +140,8 @@ async fn is_referenced(storage: &Storage, Needle { fid, record, .. }: &Needle) -
         return Ok(part.is_some_and(|part| is_in(&part.value.data))
             || is_in_manifest(storage, record.path(), upload_id, *fid).await?);
     }
-    let found =
-        objects::search(store, record.path(), record.object.stamp, &|object| is_in(&object.data))
-            .await?;
-    Ok(found.is_some())
+    let is_owner = |object: &Object| object.needles().any(|own| own == *fid);
+    Ok(objects::search(store, record.path(), record.object.stamp, &is_owner).await?.is_some())
 }
 
 /// An object is read through its manifests, so it needs a part's needles even if that part's row was lost.

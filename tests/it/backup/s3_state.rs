@@ -65,6 +65,9 @@ pub fn populate(server: &Server) -> Caller {
     let rejected = root.send(Method::PUT, "/plain/public", &[("if-none-match", "*")], "no".into());
     assert_eq!(rejected.status, 412);
     root.put_parts("/plain/parts", &[body(1, PART_BYTES), body(2, 100)]);
+    let source = ("x-amz-copy-source", "plain/parts");
+    let amend = [source, ("x-amz-metadata-directive", "REPLACE"), ("x-amz-meta-colour", "green")];
+    send(Method::PUT, "/plain/parts", &amend, "");
     let upload = element(&send(Method::POST, "/plain/open?uploads", &[], ""), "UploadId");
     put(&format!("/plain/open?partNumber=1&uploadId={upload}"), "first part");
     put("/versions", "");

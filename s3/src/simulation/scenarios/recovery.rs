@@ -1,5 +1,6 @@
 //! What a lost or outdated catalog, and its rebuild, must not destroy.
 
+mod amendments;
 mod repetition;
 
 use dulse_shared::wire::{FeatureLevel, OUTDATED_KEY};
