@@ -91,3 +91,15 @@ fn exhaustive_a_gateway_reads_from_another_replica_while_its_own_is_being_copied
     });
     assert!(reads > 1, "the copy ended before a read");
 }
+
+#[test]
+fn large_uploads_go_on_while_the_volumes_of_other_servers_fill() {
+    let flags = ["--default-replication=000", "--volume-size-limit=2MB"];
+    let ((servers, callers), data) = (three_gateways(&flags), body(1, 1 << 20));
+    callers[0].put("/bucket", Vec::new());
+    for n in 0..30 {
+        callers[0].put(&format!("/bucket/{n}"), data.clone());
+    }
+    assert!(servers[1..].iter().map(needles).sum::<u64>() >= 2);
+    assert!((0..30).all(|n| callers[0].get(&format!("/bucket/{n}")).body == data));
+}

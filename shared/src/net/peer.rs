@@ -5,6 +5,7 @@
 //! known.
 
 mod connector;
+mod expect_continue;
 #[cfg(test)]
 mod tests;
 
@@ -268,7 +269,7 @@ impl PeerClient {
         let uri = Uri::try_from(self.url(address, path));
         *request.uri_mut() = uri.map_err(|error| no_request(address, &error))?;
         request.headers_mut().insert(LEVEL_HEADER, FeatureLevel::HIGHEST.0.into());
-        Ok(self.http.request(request))
+        Ok(self.http.request(expect_continue::hold_back_body(request)))
     }
 
     fn no_response(&self, address: &str, error: &legacy::Error) -> PeerError {
