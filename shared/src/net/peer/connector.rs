@@ -38,6 +38,10 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// The same of a public port, which may let an upload wait for a minute before it reads on.
 const PUBLIC_SILENCE: Duration = Duration::from_secs(75);
 
+/// The most that is encrypted for one write to a member. rustls's default of 64 KiB wakes the receiver
+/// of a large needle four times as often.
+const MEMBER_WRITE_BYTES: usize = 256 << 10;
+
 /// Who has to be at the other end.
 #[derive(Clone)]
 enum Expected {
@@ -108,7 +112,10 @@ impl Service<Uri> for Connector {
                 let secure = match expected {
                     Expected::Any => return Ok(Box::new(stream) as Box<dyn PeerStream>),
                     Expected::Member(tls, name) => {
-                        let shaken = tls.connect(name, stream).await;
+                        let shaken = tls.connect_with(name, stream, |connection| {
+                            connection.set_buffer_limit(Some(MEMBER_WRITE_BYTES));
+                        });
+                        let shaken = shaken.await;
                         shaken.map_err(|error| no_handshake(&address, &error))?
                     }
                     Expected::Named(tls) => {
