@@ -7,6 +7,8 @@ use super::{
     steps::{Block, State},
 };
 
+type Kernel = fn(&mut [State], &[&[Block]]);
+
 /// Advances each state by the blocks of its stream.
 ///
 /// # Panics
@@ -28,7 +30,7 @@ fn compress_some(states: &mut [State], streams: &[&[Block]]) -> usize {
         return count;
     }
     // The states of more than three streams do not fit the registers.
-    let (count, kernel): (_, fn(&mut [State], &[&[Block]])) = match streams.len() {
+    let (count, kernel): (_, Kernel) = match streams.len() {
         1 => (1, interleaved::<1>),
         2 | 4 => (2, interleaved::<2>),
         _ => (3, interleaved::<3>),

@@ -5,6 +5,7 @@ use std::array;
 use super::steps::{Block, SINES, State, each_step, rotation, word};
 
 /// Takes exactly `N` streams of equal length.
+#[expect(clippy::needless_range_loop, reason = "the index applies to every stream")]
 pub(super) fn interleaved<const N: usize>(states: &mut [State], streams: &[&[Block]]) {
     for index in 0..streams[0].len() {
         let blocks: [&Block; N] = array::from_fn(|lane| &streams[lane][index]);
