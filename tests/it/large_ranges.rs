@@ -1,13 +1,14 @@
 //! Ranges of large needles: their block checksums, and what corruption costs.
 
-use std::{fs, os::unix::fs::FileExt};
+use std::{fs, io::Read, os::unix::fs::FileExt};
 
+use flate2::{Compression, read::GzEncoder};
 use reqwest::Method;
 
 use crate::{
     harness::{Role, Server},
     http::{self, Answer, send},
-    needles::{assign, body},
+    needles::{Assigned, assign, body},
 };
 
 const LEN: usize = (3 << 20) + 5;
@@ -53,14 +54,49 @@ fn block_checksums_are_invisible_to_clients() {
     assert!(!format!("{:?}", part.headers).contains("blocks"));
 }
 
+/// Uploads to two replicas, and corrupts a byte of the data in one. Returns the servers, and the URL
+/// of that replica.
+fn corrupt_replica(
+    query: &str,
+    headers: &[(&str, &str)],
+    data: &[u8],
+    at: usize,
+) -> ([Server; 3], String) {
+    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
+    let [corrupt, intact] = [(); 2].map(|()| master.volume_server().start());
+    let Assigned { fid, url } = assign(&master);
+    assert_eq!(send(Method::PUT, &format!("{url}{query}"), headers, data.to_vec()).status, 201);
+    let urls = [&corrupt, &intact].map(|server| format!("{}/{fid}", server.volume_url()));
+    for url in &urls {
+        assert_eq!(http::get(&format!("{url}?cm=false")).status, 200);
+    }
+    flip(&corrupt, &fid, DATA_START + at);
+    ([master, corrupt, intact], urls[0].clone())
+}
+
 #[test]
 fn a_download_continues_from_another_replica_where_its_own_is_corrupt() {
-    let master = Server::builder().role(Role::Master).flag("--default-replication=001").start();
-    let servers = [(); 2].map(|()| master.volume_server().start());
-    let (target, data) = (assign(&master), body(1, LEN));
-    assert_eq!(send(Method::PUT, &target.url, &[], data.clone()).status, 201);
-    let urls = servers.each_ref().map(|server| format!("{}/{}", server.volume_url(), target.fid));
-    assert!(urls.iter().all(|url| http::get(url).body == data));
-    flip(&servers[0], &target.fid, DATA_START + 2_000_000);
-    assert!(http::get(&urls[0]).body == data);
+    let data = body(1, LEN);
+    let (_servers, url) = corrupt_replica("", &[], &data, 2_000_000);
+    assert!(http::get(&url).body == data);
+}
+
+#[test]
+fn a_corrupt_gzip_file_is_decompressed_from_another_replica_even_if_its_magic_number_is_hit() {
+    let (data, mut zipped) = (body(1, LEN), Vec::new());
+    GzEncoder::new(&data[..], Compression::none()).read_to_end(&mut zipped).unwrap();
+    for at in [0, 2_000_000] {
+        let (_servers, url) = corrupt_replica("", &[("content-encoding", "gzip")], &zipped, at);
+        let whole = range(&url, 1 << 20, (1 << 20) + 100).unwrap();
+        assert!(whole.status == 200 && whole.body == data, "byte {at}: {}", whole.status);
+    }
+}
+
+#[test]
+fn a_long_corrupt_manifest_is_read_from_another_replica() {
+    let mut manifest = br#"{"chunks":[]}"#.to_vec();
+    manifest.resize(1 << 20, b' ');
+    let (_servers, url) = corrupt_replica("?cm=true", &[], &manifest, 500_000);
+    let answer = http::get(&url);
+    assert_eq!((answer.status, answer.text()), (200, String::new()));
 }

@@ -58,10 +58,11 @@ fn what_a_disk_spoils_is_mended_from_the_other_copy() {
     wait_until_whole(&master);
     let data = body(2, 3 << 20);
     let url = format!("{}/{}", servers[0].volume_url(), needles.put(&master, &data).fid);
-    damage(&servers[0], &data);
-    let read = || attempt(Method::GET, &url, &[], Vec::new());
-    read().expect_err("the stream is broken off");
-    eventually("that read has it mended", LIMIT, || read().ok().filter(|a| a.body == data));
+    let dat = damage(&servers[0], &data);
+    assert!(attempt(Method::GET, &url, &[], Vec::new()).unwrap().body == data);
+    eventually("that read has it repaired", LIMIT, || {
+        std::fs::read(&dat).unwrap().windows(data.len()).any(|bytes| bytes == data).then_some(())
+    });
     needles.assert_kept(&master);
 }
 

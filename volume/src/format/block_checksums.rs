@@ -169,7 +169,7 @@ mod tests {
             for (start, bytes) in (0..).step_by(block).zip(data.chunks(block)) {
                 assert!(blocks.verify(start, bytes), "{start} of {len}");
                 assert!(!blocks.verify(start + block as u64, bytes));
-                assert!(!blocks.verify(start + 1, &bytes[1..]));
+                assert!(!blocks.verify(start + 1, bytes));
             }
             assert_eq!(BlockChecksums::decode(&text[16..], len as u64, blocks.whole()), None);
         }

@@ -6,23 +6,41 @@ use std::{io, ops::Range};
 
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use bytes::Bytes;
-use dulse_shared::id::Fid;
+use dulse_shared::{id::Fid, wire::Problem};
 use futures_util::{Stream, StreamExt, TryStreamExt, stream, stream::BoxStream};
 
-use super::{content_headers::etag, forward, manifest, state::PublicPort};
+use super::{content_headers::etag, error::read_problem, forward, manifest, state::PublicPort};
+use crate::io::large_needle::LargeNeedle;
+
+/// The stored bytes of a needle: those in `range`, or all.
+pub(super) async fn stream_needle(
+    port: &PublicPort,
+    fid: Fid,
+    needle: LargeNeedle,
+    range: Option<Range<u64>>,
+) -> Result<BoxStream<'static, io::Result<Bytes>>, Problem> {
+    // Verifying such a needle in advance would read it twice.
+    if range.is_none() && !needle.has_block_checksums() {
+        return Ok(needle.stream().boxed());
+    }
+    let (range, checksum) = (range.unwrap_or(0..needle.data_len()), needle.checksum());
+    let verified = needle.stream_range(range.clone()).await;
+    let verified = verified.map_err(|error| read_problem(fid, &error))?.boxed();
+    Ok(Remainder { port: port.clone(), fid, checksum, range }.after(verified).boxed())
+}
 
 /// The bytes that a response still owes.
-pub(super) struct Remainder {
-    pub(super) port: PublicPort,
-    pub(super) fid: Fid,
+struct Remainder {
+    port: PublicPort,
+    fid: Fid,
     /// That of the whole needle, which identifies its version.
-    pub(super) checksum: u32,
-    pub(super) range: Range<u64>,
+    checksum: u32,
+    range: Range<u64>,
 }
 
 impl Remainder {
     /// `verified`, and after its first error the rest from another replica.
-    pub(super) fn after(
+    fn after(
         self,
         verified: BoxStream<'static, io::Result<Bytes>>,
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + 'static {

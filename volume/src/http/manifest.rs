@@ -125,7 +125,15 @@ async fn read_data(needle: LargeNeedle) -> Result<Bytes, Problem> {
         return Err(too_long());
     }
     let data: Result<Vec<Bytes>, _> = needle.stream().try_collect().await;
-    Ok(data.map_err(|error| unusable(&error))?.concat().into())
+    // With these codes, a read tries another replica.
+    let unreadable = |error: io::Error| {
+        let is_corrupt = error.kind() == io::ErrorKind::InvalidData;
+        let text = format!(
+            "cannot read the chunk manifest: {error}; retry, or delete it alone with ?cm=false"
+        );
+        Problem::new(if is_corrupt { Code::Corrupt } else { Code::VolumeUnavailable }, text)
+    };
+    Ok(data.map_err(unreadable)?.concat().into())
 }
 
 fn decompressed(meta: &NeedleMeta, data: &Bytes) -> Result<Bytes, Problem> {

@@ -24,7 +24,7 @@ use super::{
     byte_ranges,
     content_headers::{self, Described, etag},
     error::{read_problem, volume_not_here},
-    failover::Remainder,
+    failover::stream_needle,
     image::{self, Transform},
     manifest::Manifest,
     needle_path::{self, NeedlePath},
@@ -116,7 +116,11 @@ async fn read_image(
         Found::Whole(needle) => {
             (needle.meta, needle.data.len() as u64, stream::iter([Ok(needle.data)]).boxed())
         }
-        Found::Large(needle) => (needle.meta().clone(), needle.data_len(), needle.stream().boxed()),
+        Found::Large(needle) => (
+            needle.meta().clone(),
+            needle.data_len(),
+            stream_needle(state, path.fid, needle, None).await?,
+        ),
     };
     let responder = Responder::new(request, path, &meta, etag);
     if let Some(response) = responder.unmet_condition() {
@@ -201,9 +205,9 @@ impl<'a> Responder<'a> {
         if let Some(response) = self.unmet_condition() {
             return Ok(response);
         }
-        let mut headers = self.described.headers();
+        let (mut headers, fid) = (self.described.headers(), self.described.path.fid);
         if self.is_really_gzipped(&needle).await? && !self.takes_gzip(&mut headers) {
-            return self.decompressed(headers, needle.stream()).await;
+            return self.decompressed(headers, stream_needle(port, fid, needle, None).await?).await;
         }
         let len = needle.data_len();
         if self.is_head() {
@@ -212,14 +216,9 @@ impl<'a> Responder<'a> {
         let Some((status, range)) = self.select(&mut headers, len) else {
             return Ok(unsatisfiable(len));
         };
-        if status == StatusCode::OK && !needle.has_block_checksums() {
-            return Ok(respond(status, headers, response_memory::body(needle.stream())));
-        }
-        let fid = self.described.path.fid;
-        let checksum = needle.checksum();
-        let remainder = Remainder { port: port.clone(), fid, checksum, range: range.clone() };
-        let part = needle.stream_range(range).await.map_err(|error| read_problem(fid, &error))?;
-        Ok(respond(status, headers, response_memory::body(remainder.after(part.boxed()))))
+        let part = (status == StatusCode::PARTIAL_CONTENT).then_some(range);
+        let data = stream_needle(port, fid, needle, part).await?;
+        Ok(respond(status, headers, response_memory::body(data)))
     }
 
     fn selection(&self, len: u64) -> Selection {
@@ -247,15 +246,17 @@ impl<'a> Responder<'a> {
         Some((status, range))
     }
 
-    /// Other programs flag some data that is no gzip. The bytes looked at are not verified yet: if
-    /// they are wrong, so is the checksum, and the stream ends with an error either way.
+    /// Other programs flag some data that is no gzip.
     async fn is_really_gzipped(&self, needle: &LargeNeedle) -> Result<bool, Problem> {
         if !self.described.meta.is_gzipped {
             return Ok(false);
         }
-        let start = needle.start(GZIP_MAGIC_BYTES).await;
-        let start = start.map_err(|error| read_problem(self.described.path.fid, &error))?;
-        Ok(gunzip::is_gzip(&start))
+        let problem = |error| read_problem(self.described.path.fid, &error);
+        if gunzip::is_gzip(&needle.start(GZIP_MAGIC_BYTES).await.map_err(problem)?) {
+            return Ok(true);
+        }
+        // The magic number may be corrupt instead, which a range elsewhere would not notice.
+        needle.clone().stream_range(0..GZIP_MAGIC_BYTES).await.map(|_| false).map_err(problem)
     }
 
     /// Serves data from memory, whole or the requested ranges.
