@@ -6,6 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs, io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use dulse_catalog::Export;
@@ -24,6 +25,7 @@ use crate::{client::Client, cluster_health::ClusterHealth, error::ClientError};
 
 /// Reads the volume in a directory; an error says what is wrong with it.
 pub type Verify = fn(&Path) -> Result<(), String>;
+type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
 
 /// Where a volume is until it is complete and verified.
 const PART: &str = ".dulse-part-volume";
@@ -111,6 +113,16 @@ impl BackupWriter {
 
     /// Lists the cluster's volumes and stages those that changed. Failures of single volumes go to stderr.
     pub async fn copy_volumes(&mut self, verify: Verify) -> Result<CopySummary, ClientError> {
+        self.copy_volumes_with(move |_, dir| verify(dir)).await
+    }
+
+    /// Like [`Self::copy_volumes`]. `verify` also gets the volume's entry, whose snapshot header says which
+    /// records have checksums of their metadata.
+    pub async fn copy_volumes_with(
+        &mut self,
+        verify: impl Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync + 'static,
+    ) -> Result<CopySummary, ClientError> {
+        let verify: VerifyEntry = Arc::new(verify);
         self.carry_over().await;
         let listed = inventory(&self.client).await?;
         let health = self.client.health().await?;
@@ -128,7 +140,7 @@ impl BackupWriter {
         };
         let mut copied = 0;
         for spec in &specs {
-            match self.copy_from_any(&health, spec, verify).await {
+            match self.copy_from_any(&health, spec, &verify).await {
                 Ok(Transfer::Copied) => copied += 1,
                 Ok(Transfer::Unchanged) => {}
                 Err(error) => {
@@ -186,7 +198,7 @@ impl BackupWriter {
         &mut self,
         health: &ClusterHealth,
         spec: &VolumeSpec,
-        verify: Verify,
+        verify: &VerifyEntry,
     ) -> io::Result<Transfer> {
         let holders = self.client.lookup(spec.id).await.map_err(io::Error::other)?;
         let wanted = VolumeEntry::new(spec.id, spec.collection.clone());
@@ -212,7 +224,7 @@ impl BackupWriter {
         &mut self,
         cluster_url: &str,
         wanted: &VolumeEntry,
-        verify: Verify,
+        verify: &VerifyEntry,
     ) -> io::Result<Transfer> {
         let id = wanted.id;
         let download = SnapshotDownload::open(&self.client, cluster_url, id).await?;
@@ -226,7 +238,8 @@ impl BackupWriter {
         let part = self.staging().join(PART);
         fs::create_dir(&part)?;
         let entry = download.save(wanted, &part).await?;
-        let Err(damage) = spawn_blocking(move || verify(&part)).await? else {
+        let (verify, saved) = (verify.clone(), entry.clone());
+        let Err(damage) = spawn_blocking(move || verify(&saved, &part)).await? else {
             return self.stage(entry).map(|()| Transfer::Copied);
         };
         let kept = if self.volumes.get(&id).is_some_and(|(older, _)| older.snapshot.is_some()) {

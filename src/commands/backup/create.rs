@@ -13,10 +13,12 @@ use dulse_client::{
 use dulse_s3::backup::{GcHold, continue_series, is_catalog_outdated};
 use tokio::{task::spawn_blocking, time::sleep};
 
-use super::references::{ReferenceCheck, ReferenceReport};
+use super::{
+    needles::verify_volume,
+    references::{ReferenceCheck, ReferenceReport},
+};
 use crate::{
     admin::{failed, refuse_unfinished_restore},
-    commands::offline,
     flags::S3AdminArgs,
     process::{Exit, restrict_file_permissions},
 };
@@ -86,7 +88,7 @@ impl BackupArgs {
             "the leader runs a version that cannot export the S3 catalog: upgrade the masters to back it up"
         );
         writer.allow_volumes_only().map_err(failed)?;
-        let summary = writer.copy_volumes(offline::verify).await.map_err(failed)?;
+        let summary = writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
         let manifest = writer.publish(None).map_err(failed)?;
         let outcome = report_backup(&self.dir, &manifest, summary).map_err(failed)?;
         Ok(if manifest.lacks_catalog() { Outcome::Partial } else { outcome })
@@ -121,7 +123,7 @@ async fn stage(
 ) -> Result<(CatalogEntry, CopySummary), Exit> {
     let export = catalog.export().await.map_err(failed)?;
     let export = writer.write_catalog(export).await.map_err(failed)?;
-    Ok((export, writer.copy_volumes(offline::verify).await.map_err(failed)?))
+    Ok((export, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
 }
 
 /// Renews the hold until the work ends. A renewal is never cancelled: its outcome would be unknown.

@@ -8,18 +8,36 @@ use dulse_volume::{
     disk::{Disk, OpenMode, RealDisk, VolumeName, read_exact_at},
     engine::{
         check::{Finding, check_files},
-        log::load_rows,
+        log::{
+            Snapshot, load_rows,
+            sidecar::{Checkpoint, FileFacts},
+        },
         map::{Entry, Loader, NeedleMap},
         open::Files,
     },
     format::{HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, RowSize},
 };
 
+use crate::process::one_line;
+
 /// Opens a volume's files for reading.
 pub(super) fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let name = VolumeName { collection: volume.collection.clone(), id: volume.id };
     Files::open(&disk, dir, &name, OffsetWidth::default(), OpenMode::Read).map_err(io::Error::other)
+}
+
+/// What stands in for the sidecar that a backup lacks. Without it, all records would count as another
+/// program's, whose metadata has no checksum.
+fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
+    let snapshot: Snapshot = serde_json::from_str(volume.snapshot.as_ref()?).ok()?;
+    Some(FileFacts { checkpoint: Checkpoint::of_copy(snapshot.dat_len), ..snapshot.file })
+}
+
+/// Returns the first corruption in a volume.
+pub(super) fn verify_volume(volume: &VolumeEntry, dir: &Path) -> Result<(), String> {
+    let scanned = ScannedNeedles::read(volume, dir).map_err(|error| one_line(&error))?;
+    scanned.damage.first().map_or(Ok(()), |damage| Err(damage.to_string()))
 }
 
 /// The needles that a volume's index names. The index of a snapshot may lack its last records.
@@ -55,7 +73,7 @@ pub(super) struct ScannedNeedles {
 impl ScannedNeedles {
     pub(super) fn read(volume: &VolumeEntry, dir: &Path) -> io::Result<Self> {
         let files = open_files(volume, dir)?;
-        let checked = check_files(&files.subject(None), &mut drop)?;
+        let checked = check_files(&files.subject(facts_of(volume)), &mut drop)?;
         let mut damage = checked.findings.as_slice().to_vec();
         // A server rebuilds an index that lags behind.
         damage.retain(|finding| !matches!(finding, Finding::Index { .. }));

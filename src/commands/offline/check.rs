@@ -1,9 +1,6 @@
 //! `dulse check`: what is wrong with the volumes of stopped servers, and what `--repair` fixed.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::{path::PathBuf, sync::Arc};
 
 use clap::Args;
 use dulse_client::command::Bar;
@@ -101,16 +98,6 @@ impl CheckArgs {
         }
         if are_sound(&reports) { Ok(()) } else { Err(Exit::Reported) }
     }
-}
-
-/// Verifies the volumes in a directory, and returns the first corruption. A wrong index does not count,
-/// because it can be rebuilt.
-pub(crate) fn verify(dir: &Path) -> Result<(), String> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let report = check_dir(&disk, dir, &mut |_| {}).map_err(|error| one_line(&error))?;
-    let mut findings = report.volumes.iter().flat_map(|volume| volume.findings.as_slice());
-    let damage = findings.find(|finding| !matches!(finding, Finding::Index { .. }));
-    damage.map_or(Ok(()), |damage| Err(damage.to_string()))
 }
 
 fn are_sound(reports: &[Checked]) -> bool {

@@ -2,13 +2,16 @@
 
 use std::fs;
 
+use reqwest::Method;
+
 use crate::{
     backup::commands::{
         administer, assert_failure, assert_intact, back_up, copy_of, fails, find, flip, store_cat,
         succeeds, verify, volume_with,
     },
     harness::Server,
-    needles::Needles,
+    http::send,
+    needles::{Needles, assign},
     scrubs::damage,
 };
 
@@ -50,6 +53,18 @@ fn a_run_that_lacks_a_referenced_needle_is_published_only_on_request() {
     assert_intact(dir.path());
     fails(&server, "cluster backup --allow-missing", dir.path(), "1 of 1 needles");
     assert_failure(verify(dir.path()), "1 of 1 needles");
+}
+
+#[test]
+fn corrupt_metadata_does_not_replace_its_intact_backup() {
+    let server = Server::builder().start();
+    let headers = [("seaweed-owner", "the only record of it")];
+    assert_eq!(send(Method::PUT, &assign(&server).url, &headers, "data".into()).status, 201);
+    let dir = back_up(&server);
+    Needles::default().put(&server, b"changes the volume");
+    damage(&server, headers[0].1.as_bytes());
+    fails(&server, "cluster backup", dir.path(), "an older copy stays");
+    assert_eq!(volume_with(dir.path(), headers[0].1.as_bytes()).to_string(), "1");
 }
 
 #[test]
