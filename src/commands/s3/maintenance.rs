@@ -282,7 +282,9 @@ fn print_lost_settings(report: &RebuildReport) {
         ));
     }
     if report.adopted > 0 {
-        print_line("restored objects are private, and have the tags and locks of their upload");
+        print_line(
+            "restored objects are private, and have the tags and locks of their upload or last copy",
+        );
     }
     if report.quarantined_garbage > 0 {
         print_line(&format!(
@@ -317,9 +319,10 @@ fn remaining_steps(report: &RebuildReport, unavailable: &[VolumeId], faults: u64
     }
     if faults > 0 {
         steps.push(format!(
-            "{faults} objects, versions or parts lack their data, or cannot be read now. While `dulse \
-             status` reports a volume as unavailable or under-replicated, delete nothing: wait, and \
-             rebuild again. Otherwise upload again or delete those that \
+            "{faults} objects, versions or parts lack their data or part of their metadata, or cannot \
+             be read now. While `dulse status` reports a volume as unavailable or under-replicated, \
+             delete nothing: wait, and rebuild again. Otherwise keep those whose line above names a \
+             repair, and follow it. Upload again or delete the others that \
              `dulse s3 rebuild --replace` does not repair, or add `--undelete BUCKET/PREFIX` to go back \
              to an overwritten version in quarantine"
         ));
