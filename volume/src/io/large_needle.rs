@@ -1,6 +1,6 @@
 //! Streams the data of a large needle in bounded memory.
 //!
-//! With [`BlockChecksums`], each chunk is verified before it is sent. A needle that stores none is
+//! With block checksums, each chunk is verified before it is sent. A needle that stores none is
 //! read whole to compute them for a range. A stream of all of such a needle withholds only its last
 //! chunk until the checksum matches, and otherwise ends with an error.
 
