@@ -35,7 +35,7 @@ const CACHED_CHUNK_BYTES: usize = 256 << 10;
 /// For a longer range, the kernel's read-ahead wastes little, and needs less CPU time.
 const MAX_PREFETCH_BYTES: u64 = 4 << 20;
 
-/// The computed checksums of needles that store none: those of about 32 GiB of data.
+/// The computed checksums of needles that store none: those of about 25 GiB in S3's needles.
 static COMPUTED: Recent<VersionId, BlockChecksums> = Recent::new(4 << 20);
 
 /// Identifies the data of one version of a needle, wherever a compaction moves it.
