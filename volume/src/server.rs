@@ -34,7 +34,7 @@ use crate::{
     },
     coding::{self, CodingService},
     config::{VolumeServerConfig, offset_width},
-    disk::{DataDirError, Disk, FileSystems, RealDisk, open_data_dirs_on},
+    disk::{DataDirError, Disk, FileSystems, MountGuard, open_data_dirs_on},
     engine::{
         clock_trust::ClockTrust,
         lease::Lease,
@@ -327,7 +327,7 @@ async fn open_store(
         Opener { shared: Arc::new(shared), default_width: offset_width(config.large_volumes) };
     let configs = config.dirs.clone();
     let opened = on_blocking_pool(move || {
-        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let disk: Arc<dyn Disk> = Arc::new(MountGuard::default());
         let dirs = open_data_dirs_on(&FILE_SYSTEMS, &disk, &configs);
         Ok(dirs.and_then(|dirs| Store::open(dirs, opener)))
     });

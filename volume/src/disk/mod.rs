@@ -11,6 +11,7 @@ mod capacity;
 mod data_dir;
 mod direct_writer;
 mod file;
+mod mount_guard;
 mod names;
 mod open_dirs;
 mod real;
@@ -31,6 +32,7 @@ pub use file::{
     durable_replace, read_exact_at, read_small_file, replace_file, staged_path, write_all_at,
     write_file,
 };
+pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};

@@ -1,0 +1,105 @@
+//! The real file system, except that nothing is written into the mount point of a disk that has gone.
+//!
+//! Files are named by path, and an unmount is noticed only after a moment. A fence or a lineage record that
+//! was created meanwhile would be acknowledged, and be hidden as soon as the disk returned.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use parking_lot::RwLock;
+
+use super::{
+    file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile},
+    real::RealDisk,
+};
+
+/// A device and an inode. The lock keeps the directory open, so neither is reused.
+type DirId = (u64, u64);
+
+/// Refuses changes below a locked directory once its path names another one.
+#[derive(Debug, Default)]
+pub(crate) struct MountGuard {
+    locked: RwLock<Vec<(PathBuf, DirId)>>,
+}
+
+impl MountGuard {
+    /// The first check keeps the mount point empty. The second covers an unmount during the change.
+    fn guarded<T>(&self, path: &Path, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        self.check(path)?;
+        let result = change();
+        self.check(path).and(result)
+    }
+
+    fn check(&self, path: &Path) -> io::Result<()> {
+        for (dir, locked) in self.locked.read().iter().filter(|(dir, _)| path.starts_with(dir)) {
+            if identify(dir)? != *locked {
+                let message = format!("{} was unmounted or replaced", dir.display());
+                return Err(io::Error::other(message));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn identify(dir: &Path) -> io::Result<DirId> {
+    fs::metadata(dir).map(|metadata| (metadata.dev(), metadata.ino()))
+}
+
+impl Disk for MountGuard {
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn VolumeFile>> {
+        match mode {
+            OpenMode::Read => RealDisk.open(path, mode),
+            _ => self.guarded(path, || RealDisk.open(path, mode)),
+        }
+    }
+
+    fn spool(&self, dir: &Path) -> io::Result<Arc<dyn VolumeFile>> {
+        RealDisk.spool(dir)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.guarded(to, || RealDisk.rename(from, to))
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.guarded(path, || RealDisk.remove(path))
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.guarded(dir, || RealDisk.sync_dir(dir))
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        self.guarded(path, || RealDisk.create_dir(path))
+    }
+
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        RealDisk.list(dir)
+    }
+
+    fn resolve(&self, path: &Path) -> io::Result<PathBuf> {
+        RealDisk.resolve(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
+        let (lock, id) = (RealDisk.lock(path)?, identify(path)?);
+        self.locked.write().push((path.to_owned(), id));
+        Ok(lock)
+    }
+
+    fn is_there(&self, path: &Path) -> io::Result<bool> {
+        RealDisk.is_there(path)
+    }
+
+    fn room(&self, dir: &Path) -> io::Result<Capacity> {
+        RealDisk.room(dir)
+    }
+
+    fn modified_at_secs(&self, path: &Path) -> u64 {
+        RealDisk.modified_at_secs(path)
+    }
+}
