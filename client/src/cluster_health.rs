@@ -2,7 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_shared::wire::{CodingStatus, FeatureLevel, MasterReport, S3Status, Warning};
+use dulse_shared::{
+    net::{
+        address::is_loopback,
+        public_url::{host_of, with_host},
+    },
+    wire::{CodingStatus, FeatureLevel, Location, MasterReport, S3Status, Warning},
+};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 
@@ -107,6 +113,17 @@ pub struct HealthyServer {
     pub free_slots: u64,
     /// Volumes that it serves at an older epoch than was agreed on.
     pub volumes_behind: usize,
+}
+
+impl HealthyServer {
+    /// Whether a lookup means this server. It may name a loopback address by the host of its request.
+    pub(crate) fn is_at(&self, location: &Location) -> bool {
+        let (own, named) = (host_of(&self.url), host_of(&location.url));
+        location.url == self.url
+            || (is_loopback(own)
+                && !is_loopback(named)
+                && with_host(&location.url, own) == self.url)
+    }
 }
 
 impl ClusterHealth {

@@ -115,7 +115,7 @@ impl<W: VolumeWork> Work<W> {
         };
         let holds = |server: &HealthyServer| {
             let Some(holders) = &holders else { return true };
-            holders.iter().any(|holder| holder.url == server.url)
+            holders.iter().any(|holder| server.is_at(holder))
         };
         let (servers, missing, kind) = (Vec::new(), Vec::new(), PhantomData);
         let mut this = Self { client: client.clone(), volume, servers, missing, kind };

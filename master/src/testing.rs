@@ -130,6 +130,7 @@ pub(crate) fn place(n: u128) -> Arc<ServerLocation> {
         server: server(n),
         url: format!("127.0.0.1:{}", 8080 + n),
         public_url: format!("public-{n}:80"),
+        follows_request_host: false,
         data_center: "dc".to_owned(),
         rack: "r".to_owned(),
     })

@@ -14,6 +14,7 @@ use crate::{
         identities::{find_user, user_of},
         principals::{Credential, Principal, Session},
     },
+    declaration::{self, Declaration},
     error::Result,
     metadata::{
         access_keys::{self, AccessKey},
@@ -104,6 +105,17 @@ impl AccessAdmin {
     pub fn with_key_file(self, key_file: Option<KeyFile>) -> Self {
         self.0.keyring.set_file(key_file);
         self
+    }
+
+    /// Creates or updates what is declared, and calls `report` with a line for each user and bucket. An
+    /// invalid declaration changes nothing.
+    pub async fn apply(
+        &self,
+        declaration: &Declaration,
+        is_dry_run: bool,
+        mut report: impl FnMut(String) + Send,
+    ) -> Result<(), Problem> {
+        declaration::apply(&self.0, declaration, is_dry_run, &mut report).await
     }
 
     /// All users, in order.

@@ -9,6 +9,7 @@ mod api;
 mod auth;
 mod compat;
 mod data;
+mod declaration;
 #[cfg(test)]
 mod encryption_tests;
 mod error;
@@ -28,6 +29,7 @@ pub use compat::{
     remove_identity, set_identity,
 };
 pub use data::http_needles::{COLLECTION, HttpTransport, HttpTransport as Door};
+pub use declaration::{Declaration, DeclaredBucket, DeclaredUser};
 pub use gateway::{Gateway, GatewayConfig};
 pub use metadata::access_keys::{
     Identity, Keys, delete_access_key, list_access_keys, put_access_key,

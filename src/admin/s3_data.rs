@@ -48,7 +48,7 @@ impl S3Data {
             remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), None)
                 .await?;
         config.catalog = admin.catalog()?;
-        config.tokens = tokens.keys("127.0.0.1")?;
+        config.tokens = tokens.keys()?;
         config.key_file = key_file;
         let gateway = Gateway::open(config);
         Ok(Self {

@@ -2,7 +2,8 @@
 //!
 //! `volume.size-limit`, `volume_size_limit` and a table `[volume]` with `size_limit` all mean
 //! `--volume-size-limit`. Settings become flags of the command, so that one parser reads and checks a
-//! setting wherever it stands. No key is ignored: it takes effect, is overridden, or is an error.
+//! setting wherever it stands. A key takes effect, is overridden, or is an error, except that the
+//! commands that are no servers skip the settings of servers.
 
 use std::{
     any::TypeId,
@@ -13,18 +14,30 @@ use clap::Arg;
 use dulse_shared::text_file;
 use toml::{Table, Value};
 
-use super::settings::Settings;
+use super::{server_file::Roles, settings::Settings};
 
 /// Adds the settings of a file, except those that have a value already.
-pub(crate) fn read(path: &Path, settings: &mut Settings<'_>) -> Result<(), String> {
-    parse(&text_file::read(path).map_err(|error| error.to_string())?, settings)
+pub(crate) fn read(
+    path: &Path,
+    settings: &mut Settings<'_>,
+    roles: Option<&Roles<'_>>,
+) -> Result<(), String> {
+    parse(&text_file::read(path).map_err(|error| error.to_string())?, settings, roles)
 }
 
-fn parse(text: &str, settings: &mut Settings<'_>) -> Result<(), String> {
+fn parse(text: &str, settings: &mut Settings<'_>, roles: Option<&Roles<'_>>) -> Result<(), String> {
     let table: Table = text.parse().map_err(|error| syntax_error(text, &error))?;
-    for (key, value) in entries("", &table) {
+    let entries = entries("", &table);
+    if let Some(flag) = settings.flag("master").filter(|flag| !settings.is_overridden(flag))
+        && let Some(masters) = roles.and_then(|roles| roles.masters(&entries))
+    {
+        settings.add(flag, masters.as_ref())?;
+    }
+    for (key, value) in entries {
         let Some(flag) = settings.flag(&key) else {
-            settings.add_unknown(&key)?;
+            if !roles.is_some_and(|roles| roles.have_flag(&key)) {
+                settings.add_unknown(&key)?;
+            }
             continue;
         };
         if settings.is_overridden(flag) {
@@ -107,7 +120,7 @@ mod tests {
         PARSER.with(|parser| {
             let given = clap::ArgMatches::default();
             let mut settings = Settings::new(parser.find_subcommand("server").unwrap(), &given);
-            parse(text, &mut settings).map(|()| settings.into_flags())
+            parse(text, &mut settings, None).map(|()| settings.into_flags())
         })
     }
 

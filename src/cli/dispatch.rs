@@ -3,7 +3,10 @@
 use clap::CommandFactory;
 use dulse_shared::net::telemetry;
 
-use super::parser::{Cli, Command};
+use super::{
+    parser::{Cli, Command},
+    service_links,
+};
 use crate::{
     commands::{benchmark, run_interruptible, run_with_signals},
     process::Exit,
@@ -12,6 +15,9 @@ use crate::{
 
 pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
     telemetry::init(cli.log_format == "json");
+    if cli.command.is_role() {
+        service_links::log_ignored();
+    }
     match cli.command {
         Command::Server(args) => roles::run_server(args),
         Command::Master(args) => roles::run_master(args),

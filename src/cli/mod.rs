@@ -5,6 +5,8 @@ mod config_file;
 mod dispatch;
 mod parser;
 mod seaweedfs_flags;
+mod server_file;
+mod service_links;
 mod settings;
 
 pub(crate) use dispatch::run;

@@ -7,7 +7,7 @@ use std::{ffi::OsString, path::PathBuf};
 
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
-use super::{config_file, seaweedfs_flags, settings::Settings};
+use super::{config_file, seaweedfs_flags, server_file::Roles, service_links, settings::Settings};
 use crate::{
     commands::{
         CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
@@ -73,6 +73,18 @@ pub(crate) enum Command {
     },
 }
 
+impl Command {
+    /// Whether it runs a server.
+    pub(super) fn is_role(&self) -> bool {
+        match self {
+            Self::Server(_) | Self::Master(_) => true,
+            Self::Volume(args) => args.command.is_none(),
+            Self::S3(args) => args.command.is_none(),
+            _ => false,
+        }
+    }
+}
+
 impl Cli {
     /// Reads the arguments (program name first), the environment and the configuration file.
     pub(crate) fn read(args: impl IntoIterator<Item = OsString>) -> Result<Self, Exit> {
@@ -83,13 +95,14 @@ impl Cli {
     fn merge(args: impl IntoIterator<Item = OsString>) -> Result<ArgMatches, Exit> {
         let args = seaweedfs_flags::rewrite(args);
         let mut args = args.map_err(|reason| Exit::Usage(reason.to_owned()))?;
-        let mut parser = expand_in(Self::command());
+        let new_parser = || service_links::ignore_in(expand_in(Self::command()));
+        let mut parser = new_parser();
         let alone = parser.try_get_matches_from_mut(&args);
         let matches = match alone {
             Ok(ref matches) => matches.clone(),
             // The environment or the file may have it.
             Err(ref error) if error.kind() == ErrorKind::MissingRequiredArgument => {
-                let lenient = expand_in(Self::command()).ignore_errors(true);
+                let lenient = new_parser().ignore_errors(true);
                 lenient.try_get_matches_from(&args).map_err(Exit::Clap)?
             }
             Err(error) => return Err(Exit::Clap(error)),
@@ -101,7 +114,7 @@ impl Cli {
         let mut sources = settings.read_variables(&name).map_err(Exit::Usage)?;
         if let Some(path) = matches.get_one::<PathBuf>("config") {
             let source = format!("the configuration file {}", path.display());
-            config_file::read(path, &mut settings)
+            config_file::read(path, &mut settings, Roles::other_than(&parser, &name).as_ref())
                 .map_err(|problem| Exit::Usage(format!("cannot use {source}: {problem}")))?;
             sources.push(source);
         }

@@ -12,6 +12,8 @@ use clap::{
     parser::ValueSource,
 };
 
+use super::service_links::is_injected;
+
 /// Flags that are two forms of one setting.
 const ALTERNATIVES: [[&str; 2]; 1] = [["catalog_url", "catalog_url_file"]];
 
@@ -34,7 +36,8 @@ impl<'a> Settings<'a> {
         let mut used = Vec::new();
         for flag in flags_of(self.command).filter(|flag| flag.get_env().is_none()) {
             let variable = variable_of(name, flag);
-            if let Some(value) = std::env::var_os(&variable).filter(|_| !self.is_overridden(flag)) {
+            let applies = !self.is_overridden(flag) && !is_injected(variable.as_ref());
+            if let Some(value) = std::env::var_os(&variable).filter(|_| applies) {
                 self.add(flag, &value).map_err(|problem| format!("{variable} {problem}"))?;
                 self.from_variables.push(flag);
                 used.push(variable);
@@ -45,10 +48,7 @@ impl<'a> Settings<'a> {
 
     /// The flag with this name or alias.
     pub(crate) fn flag(&self, name: &str) -> Option<&'a Arg> {
-        flags_of(self.command).find(|flag| {
-            flag.get_long() == Some(name)
-                || flag.get_all_aliases().is_some_and(|all| all.contains(&name))
-        })
+        find_flag(self.command, name)
     }
 
     /// Whether the command line or the environment has this setting.
@@ -97,6 +97,13 @@ impl<'a> Settings<'a> {
     pub(crate) fn into_flags(self) -> Vec<OsString> {
         self.flags
     }
+}
+
+pub(super) fn find_flag<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    flags_of(command).find(|flag| {
+        flag.get_long() == Some(name)
+            || flag.get_all_aliases().is_some_and(|all| all.contains(&name))
+    })
 }
 
 /// The flags that are settings: all but `--config`, `--help` and `--version`.

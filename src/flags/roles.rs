@@ -164,7 +164,7 @@ pub(crate) struct ClusterArgs {
 /// A volume server's settings for its volumes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// Address advertised to external clients.
+    /// Address advertised to external clients; {host} stands for the host that a request was sent to.
     #[arg(long, value_name = "HOST:PORT", env = "DULSE_PUBLIC_URL", value_parser = parse_public_url)]
     pub(crate) public_url: Option<String>,
     /// Maximum number of volumes: one value for every directory, or one per directory [default: auto,

@@ -14,7 +14,7 @@ use dulse_shared::text_file;
 use crate::process::Exit;
 
 #[derive(Debug, Args)]
-pub(super) struct RootKeyArgs {
+pub(crate) struct RootKeyArgs {
     /// An access key with full permissions, in addition to those of `dulse s3 keys`; its secret comes from
     /// DULSE_S3_SECRET_KEY or --s3-secret-key-file [default: MINIO_ROOT_USER with MINIO_ROOT_PASSWORD].
     #[arg(long, value_name = "KEY", env = "DULSE_S3_ACCESS_KEY")]
@@ -25,7 +25,7 @@ pub(super) struct RootKeyArgs {
 }
 
 impl RootKeyArgs {
-    pub(super) fn read(&self) -> Result<Option<Keys>, Exit> {
+    pub(crate) fn read(&self) -> Result<Option<Keys>, Exit> {
         let secret_key = match &self.s3_secret_key_file {
             Some(file) => Some(read_file(file)?),
             None => variable("DULSE_S3_SECRET_KEY")?,

@@ -22,6 +22,8 @@ use crate::process::{Exit, one_line};
 
 /// Bytes beyond this are not part of the key: a secret is one line.
 const MAX_BYTES: usize = 4 << 10;
+/// The old and the new one, during a change.
+const MAX_SECRETS: usize = 2;
 /// The mode bits that let others than the owner read or write a file.
 const OTHERS: u32 = 0o066;
 
@@ -37,8 +39,8 @@ impl SecretArgs {
     /// The TLS identity for cluster ports, if there is a secret.
     pub(crate) fn identity(&self) -> Result<Option<ClusterIdentity>, Exit> {
         let Some(path) = &self.cluster_secret_file else { return Ok(None) };
-        let secret = read(path).map_err(Exit::Usage)?;
-        let identity = ClusterIdentity::new(&secret);
+        let (secret, also_accepted) = read(path).map_err(Exit::Usage)?;
+        let identity = ClusterIdentity::accepting(&secret, &also_accepted);
         identity.map(Some).map_err(|error| Exit::Failed(one_line(&error)))
     }
 
@@ -73,8 +75,7 @@ pub(crate) struct TokenArgs {
 }
 
 impl TokenArgs {
-    /// The keys, for a server that listens on `bind`.
-    pub(crate) fn keys(&self, bind: &str) -> Result<TokenKeys, Exit> {
+    pub(crate) fn keys(&self) -> Result<TokenKeys, Exit> {
         let key = |path: &Option<PathBuf>| {
             let Some(path) = path else { return Ok(None) };
             match read_file(path) {
@@ -92,17 +93,12 @@ impl TokenArgs {
                     .to_owned(),
             ));
         }
-        if write.is_none() && !is_loopback(bind) {
-            tracing::warn!(
-                "the fid API on {bind} accepts unauthenticated writes unless --s3-only is set: \
-                 pass --jwt-signing-key-file, or restrict network access"
-            );
-        }
         Ok(TokenKeys::new(write.as_deref(), read.as_deref()))
     }
 }
 
-fn read(path: &Path) -> Result<ClusterSecret, String> {
+/// The secret in the first line, and those that follow.
+fn read(path: &Path) -> Result<(ClusterSecret, Vec<ClusterSecret>), String> {
     let name = path.display();
     let text = read_file(path).map_err(|error| {
         format!(
@@ -110,7 +106,18 @@ fn read(path: &Path) -> Result<ClusterSecret, String> {
              generate one with `dulse cluster new-secret`"
         )
     })?;
-    text.parse().map_err(|error| format!("the cluster secret file {name}: {error}"))
+    let parse = |line: &str| {
+        line.parse().map_err(|error| format!("the cluster secret file {name}: {error}"))
+    };
+    let mut lines = text.lines().filter(|line| !line.trim().is_empty());
+    let secret = parse(lines.next().unwrap_or_default())?;
+    let others: Vec<ClusterSecret> = lines.map(parse).collect::<Result<_, _>>()?;
+    if others.len() >= MAX_SECRETS {
+        return Err(format!(
+            "the cluster secret file {name} has more than {MAX_SECRETS} secrets: remove the old ones"
+        ));
+    }
+    Ok((secret, others))
 }
 
 fn read_file(path: &Path) -> io::Result<String> {

@@ -5,6 +5,7 @@ use std::{num::NonZeroU64, path::PathBuf, time::Duration};
 use dulse_master::check_copies;
 use dulse_shared::{
     id::{Fid, ParseFidError, ParseTtlError, ReplicaPlacement, Ttl},
+    net::public_url::HOST_PLACEHOLDER,
     size::{ByteSize, ParseByteSizeError},
     wire::DiskType,
 };
@@ -41,9 +42,16 @@ pub(crate) fn parse_fid(text: &str) -> Result<Fid, String> {
 pub(crate) fn parse_public_url(text: &str) -> Result<String, &'static str> {
     if text.contains('/') {
         Err("expected HOST:PORT without a scheme or path")
+    } else if text.contains(['{', '}']) && !is_host_template(text) {
+        Err("the only placeholder is {host}, as in {host}:8080")
     } else {
         Ok(text.to_owned())
     }
+}
+
+fn is_host_template(text: &str) -> bool {
+    let (host, port) = text.split_once(':').unwrap_or((text, "80"));
+    host == HOST_PLACEHOLDER && port.parse::<u16>().is_ok()
 }
 
 /// A duration of whole seconds.

@@ -6,21 +6,13 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use dulse_client::Client;
 use dulse_postgres::SelectedCatalog;
 use dulse_s3::{Gateway, GatewayConfig, S3Port};
-use dulse_shared::{
-    clock::Clock,
-    net::{
-        listening::Listening,
-        metrics::{Metrics, RequestMetrics},
-        peer::PeerClient,
-        port::Port,
-        tasks::Tasks,
-    },
-};
+use dulse_shared::net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks};
 
 use super::{
     lifetime::{Running, run},
     listening::{from_args, url},
     ready::ReadyText,
+    s3_listener::S3Listener,
 };
 use crate::{
     admin::wait_for_cluster,
@@ -30,18 +22,19 @@ use crate::{
 
 /// Between attempts to create a bucket while there is no leader.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// If its buckets take longer, a gateway opens its port without them.
+/// If its buckets take longer, a gateway serves without them.
 const START_LIMIT: Duration = Duration::from_secs(5);
 
 /// Starts the gateway of `dulse server`, and returns its address.
 pub(super) async fn start_in_server(
+    listener: S3Listener,
     settings: S3Settings,
     cluster: GatewayConfig,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
-    serve(settings, (cluster, true), at, metrics, tasks).await
+    serve(listener, settings, (cluster, true), at, metrics, tasks).await
 }
 
 /// Runs a standalone gateway until it is told to stop.
@@ -52,8 +45,10 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let client = Client::with_trust(&args.master, at.identity.as_ref(), authorities);
         let client = client.map_err(|error| Exit::Usage(one_line(&error)))?;
         let http = PeerClient::for_public_ports(authorities);
+        let metrics = Metrics::default();
+        let listener = S3Listener::open(&at, settings.port, &metrics, tasks).await?;
         let cluster = wait_for_cluster(client, http, args.master.clone(), tasks).await;
-        let address = serve(settings, (cluster, false), &at, &Metrics::default(), tasks).await?;
+        let address = serve(listener, settings, (cluster, false), &at, &metrics, tasks).await?;
         let mut ready = ReadyText::default();
         ready.s3(&url(&at, address));
         ready.print();
@@ -69,15 +64,15 @@ impl Running for StandaloneGateway {
 }
 
 async fn serve(
+    listener: S3Listener,
     settings: S3Settings,
     (mut config, is_server): (GatewayConfig, bool),
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
-    let port = Port::open_for_clients(at, settings.port, "--s3-port").await;
-    let port = port.map_err(|error| Exit::Failed(one_line(&error)))?;
-    config.name = format!("{}:{}", at.advertise, port.address.port());
+    let address = listener.address;
+    config.name = format!("{}:{}", at.advertise, address.port());
     // A cluster has no two servers with one address; gateways may all be reached by 127.0.0.1.
     config.has_unique_name = is_server;
     config.keys = settings.keys;
@@ -92,18 +87,17 @@ async fn serve(
     let gateway = Gateway::open(config);
     gateway.spawn_workers(metrics, tasks);
     start(&gateway, settings.buckets, tasks).await?;
-    let (address, requests) = (port.address, RequestMetrics::register(metrics, "s3"));
     let mut config = settings.config;
     config.is_tls = at.tls.is_some();
     config.tasks = tasks.clone();
     config.metrics = metrics.clone();
     // A server has them on ports that fewer people reach.
     config.serves_metrics = !is_server;
-    port.serve(S3Port::with_config(gateway, config), requests, Clock::default(), tasks);
+    listener.hand_over(S3Port::with_config(gateway, config));
     Ok(address)
 }
 
-/// Precedes the first response, so that a passing health check implies the master keys and the buckets. If the
+/// Precedes the gateway's first response, so that a passing readiness check implies the master keys and the buckets. If the
 /// catalog is unavailable, it goes on in the background, and requests get 503 meanwhile.
 async fn start(gateway: &Gateway, buckets: Vec<String>, tasks: &Tasks) -> Result<(), Exit> {
     gateway.set_starting(true);

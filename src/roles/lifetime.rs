@@ -4,7 +4,7 @@
 //! The first SIGTERM or SIGINT begins an orderly stop, the second ends the process at once. The
 //! failure of an essential task also causes an orderly stop, with exit code 1.
 
-use std::time::Duration;
+use std::{io::IsTerminal, time::Duration};
 
 use dulse_shared::net::{public_tls::PublicTls, tasks::Tasks};
 use tokio::signal::unix::{Signal, SignalKind};
@@ -41,7 +41,8 @@ pub(super) fn run<R: Running>(
     let connections = connection_threads()?;
     let tasks = Tasks::placed(connections.clone(), runtime.handle().clone());
     let outcome = runtime.block_on(async {
-        if let Some(tls) = tls {
+        // Without a terminal, SIGHUP is a service manager's reload, and must not end the process.
+        if tls.is_some() || !std::io::stderr().is_terminal() {
             let hangups = listen_for(SignalKind::hangup())?;
             tasks.spawn("certificate", reload_certificate(tls, hangups, tasks.clone()));
         }
@@ -86,12 +87,13 @@ async fn run_until_stopped<R: Running>(
 }
 
 /// Reloads the TLS certificate of the client ports at each SIGHUP.
-async fn reload_certificate(tls: PublicTls, mut hangups: Signal, tasks: Tasks) {
+async fn reload_certificate(tls: Option<PublicTls>, mut hangups: Signal, tasks: Tasks) {
     let reload = async {
         while hangups.recv().await.is_some() {
-            match tls.read_again() {
-                Ok(()) => tracing::info!("TLS certificate reloaded"),
-                Err(error) => tracing::error!(
+            match tls.as_ref().map(PublicTls::read_again) {
+                None => tracing::info!("ignoring SIGHUP: there is no TLS certificate to reload"),
+                Some(Ok(())) => tracing::info!("TLS certificate reloaded"),
+                Some(Err(error)) => tracing::error!(
                     "cannot reload the TLS certificate, keeping the current one: {error}"
                 ),
             }

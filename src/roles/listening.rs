@@ -7,12 +7,16 @@ use std::{
 };
 
 use dulse_shared::net::{
-    address::{ServerAddress, bare, default_cluster_port},
+    address::{ServerAddress, bare, default_cluster_port, is_loopback},
     listening::Listening,
+    public_url::HOST_PLACEHOLDER,
 };
 
 use super::ready::reachable_host;
-use crate::{flags::ListenArgs, process::Exit};
+use crate::{
+    flags::{FidApiArgs, ListenArgs},
+    process::Exit,
+};
 
 /// For a server without `--peers`.
 pub(crate) fn from_args(args: &ListenArgs) -> Result<Listening, Exit> {
@@ -53,9 +57,27 @@ fn build(bind: &str, advertise: &str, args: &ListenArgs) -> Result<Listening, Ex
              name or IP address of this machine"
         )));
     }
-    let (identity, tokens) = (args.secret.server_identity(bind)?, args.tokens.keys(bind)?);
+    let (identity, tokens) = (args.secret.server_identity(bind)?, args.tokens.keys()?);
     let (bind, advertise, tls) = (bind.to_owned(), bracketed(advertise), args.tls.read(advertise)?);
     Ok(Listening { bind, advertise, identity, tokens, tls })
+}
+
+/// For a role that serves the fid API.
+pub(super) fn warn_of_open_writes(at: &Listening, fid_api: FidApiArgs) {
+    if !fid_api.s3_only && at.tokens.write.is_none() && !is_loopback(&at.bind) {
+        tracing::warn!(
+            "the fid API on {} accepts unauthenticated writes: pass --s3-only or \
+             --jwt-signing-key-file, or restrict network access",
+            at.bind
+        );
+    }
+}
+
+/// The default of `--public-url`, if it is not the advertised address. A server that listens everywhere but
+/// advertises loopback, as a container does, has no address that would work for its other clients.
+pub(super) fn default_public_url(at: &Listening, port: u16) -> Option<String> {
+    let has_other_clients = is_unspecified(&at.bind) && is_loopback(&at.advertise);
+    (has_other_clients && port != 0).then(|| format!("{HOST_PLACEHOLDER}:{port}"))
 }
 
 /// The URL of a public port, for use on this machine. With TLS it has the name in the certificate.
@@ -67,7 +89,7 @@ pub(crate) fn url(at: &Listening, public: SocketAddr) -> String {
 }
 
 /// Whether one of the addresses of `host` is one of this machine's: only those can be bound.
-fn is_this_machine(host: &str) -> bool {
+pub(crate) fn is_this_machine(host: &str) -> bool {
     let addresses = (bare(host), 0).to_socket_addrs();
     addresses.is_ok_and(|mut addresses| addresses.any(|to| UdpSocket::bind(to).is_ok()))
 }

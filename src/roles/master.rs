@@ -32,6 +32,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
         cluster_port: cluster_port(args.cluster_port, args.port, "master")?,
     };
     let listening = listening::for_master(&args.cluster.peers, args.port, &args.listen)?;
+    listening::warn_of_open_writes(&listening, args.fid_api);
     mounts::await_disks(std::slice::from_ref(&dir));
     let config = master_config(dir, ports, &listening, &args.cluster);
     let options = master_options(&args.cluster, args.fid_api);

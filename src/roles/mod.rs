@@ -6,10 +6,12 @@ mod listening;
 mod master;
 mod mounts;
 mod ready;
+mod s3_listener;
 mod server;
 mod volume;
 
 pub(crate) use gateway::run_gateway;
+pub(crate) use listening::is_this_machine;
 pub(crate) use master::run_master;
 pub(crate) use server::run_server;
 pub(crate) use volume::run_volume;

@@ -34,8 +34,15 @@ const QUIET_AFTER_START: Duration = Duration::from_secs(600);
 pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     let cluster_port = cluster_port(args.cluster_port, args.port, "volume")?;
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
-    let setup = VolumeSetup { dirs, port: args.port, cluster_port, masters: args.master };
+    let setup = VolumeSetup {
+        dirs,
+        port: args.port,
+        client_port: args.port,
+        cluster_port,
+        masters: args.master,
+    };
     let listening = listening::from_args(&args.listen)?;
+    listening::warn_of_open_writes(&listening, args.fid_api);
     // Only a restore uses it, but an invalid one is refused in any case.
     args.catalog.database()?;
     mounts::await_disks(&setup.dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
@@ -91,6 +98,8 @@ impl Running for VolumeServer {
 pub(super) struct VolumeSetup {
     pub(super) dirs: Vec<DirConfig>,
     pub(super) port: u16,
+    /// The port of the process, which several disks share.
+    pub(super) client_port: u16,
     pub(super) cluster_port: u16,
     pub(super) masters: Vec<ServerAddress>,
 }
@@ -105,7 +114,9 @@ pub(super) fn volume_config(
         listening: listening.clone(),
         port: setup.port,
         cluster_port: setup.cluster_port,
-        public_url: args.public_url,
+        public_url: args
+            .public_url
+            .or_else(|| listening::default_public_url(listening, setup.client_port)),
         masters: setup.masters,
         data_center: args.data_center,
         rack: args.rack,

@@ -23,6 +23,7 @@ mod contradictions;
 mod copies;
 mod day;
 mod deaths;
+mod deployment;
 mod dir_limits;
 mod disk_identity;
 mod durability;

@@ -204,7 +204,7 @@ impl BackupWriter {
         let wanted = VolumeEntry::new(spec.id, spec.collection.clone());
         let mut last =
             io::Error::other("cannot back up the volume: no server with a replica is reachable");
-        for server in health.servers.iter().filter(|s| holders.iter().any(|h| h.url == s.url)) {
+        for server in health.servers.iter().filter(|s| holders.iter().any(|h| s.is_at(h))) {
             let transfer = self.copy(&server.cluster_url, &wanted, verify).await;
             remove(&self.staging().join(PART))?;
             match transfer {

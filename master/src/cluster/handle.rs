@@ -23,7 +23,9 @@ use tokio::sync::{RwLock, watch};
 
 use super::{
     ClusterLog,
-    boards::{AwaitedServers, CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard},
+    boards::{
+        AwaitedServers, CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard, StopTurns,
+    },
     leases::Leases,
     rebuild_budget::RebuildBudget,
     rollback,
@@ -53,6 +55,7 @@ pub(crate) struct Cluster {
     pub(crate) colocations: ColocationBoard,
     pub(crate) convergence: ConvergenceBoard,
     pub(crate) awaited_servers: AwaitedServers,
+    pub(crate) stop_turns: Mutex<StopTurns>,
     /// Held shared while foreign volumes are admitted. A recovery holds it exclusively, to stop
     /// admissions.
     pub(crate) admissions: RwLock<()>,
@@ -88,6 +91,7 @@ impl Cluster {
             colocations: ColocationBoard::default(),
             convergence: ConvergenceBoard::default(),
             awaited_servers: AwaitedServers::default(),
+            stop_turns: Mutex::default(),
             clock,
             admissions: RwLock::default(),
             decisions: tokio::sync::Mutex::default(),

@@ -15,6 +15,7 @@ pub(crate) mod disks;
 mod masters;
 mod progress;
 mod report;
+pub(crate) mod restart;
 mod s3_status;
 mod servers;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use axum::{
     extract::{Request, State},
-    http::StatusCode,
+    http::{HeaderMap, StatusCode},
     response::Response,
 };
 use dulse_shared::{
@@ -10,13 +10,13 @@ use dulse_shared::{
         gateway::Caller,
         token::{Claim, bearer},
     },
-    wire::{AssignResponse, Problem},
+    wire::{AssignResponse, Location, Problem},
 };
 
 use super::{
-    location_filter::require_known_location, params::Params, render::json, state::HttpState,
+    client_location::for_client, location_filter::require_known_location, params::Params,
+    render::json, state::HttpState,
 };
-use crate::assign::Assignment;
 
 /// Takes `count`, `collection`, `replication`, `ttl`, `disk`, `dataCenter`, `rack`, `dataNode`,
 /// `writableVolumeCount` and `cm`. Responds with 503 while no volume is writable.
@@ -39,17 +39,13 @@ pub(super) async fn assign(
     let claim = Claim { fid: assignment.fid, may_list, more: assignment.count.saturating_sub(1) };
     let auth = state.tokens.write.as_ref().map(|key| key.sign(claim, now_secs)).unwrap_or_default();
     let shown = bearer(&auth);
-    let mut response = json(StatusCode::OK, &params, &response_body(assignment, auth))?;
+    let Location { url, public_url } = match caller {
+        Caller::Public => for_client(&assignment.place, &head.headers),
+        Caller::Gateway => for_client(&assignment.place, &HeaderMap::new()),
+    };
+    let body =
+        AssignResponse { fid: assignment.fid, url, public_url, count: assignment.count, auth };
+    let mut response = json(StatusCode::OK, &params, &body)?;
     response.headers_mut().extend(shown);
     Ok(response)
-}
-
-fn response_body(assignment: Assignment, auth: String) -> AssignResponse {
-    AssignResponse {
-        fid: assignment.fid,
-        url: assignment.place.url.clone(),
-        public_url: assignment.place.public_url.clone(),
-        count: assignment.count,
-        auth,
-    }
 }

@@ -69,6 +69,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route("/lookup", get(lookup::lookup_for_peer))
         .route("/volume-servers", get(lookup::volume_servers))
         .merge(super::backup::routes())
+        .merge(super::restart::cluster_routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
         .route("/heartbeat", post(heartbeat).layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES)))
         .with_state(state.clone())

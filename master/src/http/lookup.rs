@@ -6,13 +6,14 @@ use axum::{
     Json,
     body::Body,
     extract::{Request, State},
-    http::{HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
     response::Response,
 };
 use dulse_shared::{
     id::{Fid, VolumeId},
     net::{
         gateway::Caller,
+        public_url::{HOST_PLACEHOLDER, with_host},
         token::{TokenKeys, bearer},
     },
     wire::{Code, Epoch, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup, Problem},
@@ -20,7 +21,7 @@ use dulse_shared::{
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::Serialize;
 
-use super::{params::Params, render::json, state::HttpState};
+use super::{client_location::for_client, params::Params, render::json, state::HttpState};
 use crate::{
     cluster::Cluster,
     volume_layout::{Layouts, PlacedVolume, ServerLocation},
@@ -71,11 +72,11 @@ pub(super) async fn lookup(
     let now_secs = state.cluster.clock.wall_secs();
     let auth = signed.map(|(key, fid)| key.sign(fid, now_secs)).unwrap_or_default();
     if params.flag("verbose")? {
-        return json(StatusCode::OK, &params, &verbose(id, volume, &holders, auth));
+        return json(StatusCode::OK, &params, &verbose(id, volume, &holders, &head.headers, auth));
     }
     let payload = LookupResponse {
         volume_id: id.to_string(),
-        locations: holders.into_iter().map(location).collect(),
+        locations: holders.into_iter().map(|place| for_client(place, &head.headers)).collect(),
     };
     let mut response = json(StatusCode::OK, &params, &payload)?;
     response.headers_mut().extend(bearer(&auth));
@@ -92,7 +93,7 @@ pub(super) async fn lookup_for_peer(
     let holders = &available(&state.cluster, &layouts, id)?.holders;
     let mut locations: Vec<PeerLocation> = state.cluster.read(|_, topology| {
         let peer = |place: &Arc<ServerLocation>| PeerLocation {
-            public: location(place),
+            public: for_peer(place),
             cluster_url: topology.server(place.server).map(|server| server.cluster_url.clone()),
         };
         holders.iter().map(peer).collect()
@@ -118,6 +119,7 @@ pub(super) async fn volume_servers(State(state): State<HttpState>) -> Json<Vec<N
 pub(super) async fn redirect(
     State(state): State<HttpState>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let path = uri.path();
     let fid = fid_in(path)?;
@@ -127,7 +129,7 @@ pub(super) async fn redirect(
     let place = volume.holders.choose(&mut rand::rng());
     let place = place.ok_or_else(|| unavailable(&state.cluster, fid.volume))?;
     let asked = uri.path_and_query().map_or(path, PathAndQuery::as_str);
-    let target = state.relay.http.url(&place.public_url, asked);
+    let target = state.relay.http.url(&for_client(place, &headers).public_url, asked);
     let target = HeaderValue::from_str(&target).map_err(|_| {
         let message = format!(
             "cannot redirect to the volume server: its public address {:?} is not valid in a \
@@ -233,18 +235,24 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     Problem::new(Code::VolumeUnavailable, message)
 }
 
-fn location(place: &ServerLocation) -> Location {
-    Location { url: place.url.clone(), public_url: place.public_url.clone() }
+/// The volume server fills in the placeholder for its own client.
+fn for_peer(place: &ServerLocation) -> Location {
+    let public_url = match place.follows_request_host {
+        true => with_host(&place.public_url, HOST_PLACEHOLDER),
+        false => place.public_url.clone(),
+    };
+    Location { url: place.url.clone(), public_url }
 }
 
 fn verbose(
     id: VolumeId,
     volume: &PlacedVolume,
     holders: &[&ServerLocation],
+    headers: &HeaderMap,
     auth: String,
 ) -> VerboseLookup {
     let verbose_location = |place: &&ServerLocation| VerboseLocation {
-        location: location(place),
+        location: for_client(place, headers),
         data_center: place.data_center.clone(),
         rack: place.rack.clone(),
     };

@@ -6,6 +6,7 @@
 mod assign;
 mod backup;
 mod client_body;
+mod client_location;
 mod cluster;
 mod collection;
 mod deprecated;
@@ -17,6 +18,7 @@ mod lookup;
 mod params;
 mod relay;
 mod render;
+mod restart;
 mod routes;
 mod state;
 mod status;

@@ -221,6 +221,7 @@ mod tests {
         let place = ServerLocation {
             server: dulse_shared::id::ServerId::from(1),
             public_url: url.clone(),
+            follows_request_host: false,
             url,
             data_center: String::new(),
             rack: String::new(),

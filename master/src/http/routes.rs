@@ -20,7 +20,7 @@ use super::{
         long_poll::LongPoll,
         volume_map::{self, MapCache},
     },
-    events, grow, health, lookup,
+    events, grow, health, lookup, restart,
     state::HttpState,
     status, submit, ui, vacuum,
 };
@@ -44,6 +44,7 @@ pub(crate) fn public_router(state: HttpState) -> Router {
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
         .route("/cluster/healthz", get(health::readyz))
+        .route("/cluster/safe-to-stop", get(restart::safe_to_stop))
         .route("/metrics", get(health::metrics))
         .route("/favicon.ico", get(async || StatusCode::NO_CONTENT))
         .route("/", get(ui::cluster))

@@ -16,6 +16,7 @@ use dulse_shared::{
 
 use super::{
     client_body::{ClientBody, Passage},
+    client_location::for_client,
     location_filter::require_known_location,
     params::{Params, bad_request},
     relay::{Target, Upload},
@@ -81,7 +82,7 @@ async fn assign_and_send(
             (assignment, stored)
         }
     };
-    json(StatusCode::CREATED, &params, &response_body(&assignment, stored))
+    json(StatusCode::CREATED, &params, &response_body(&assignment, head, stored))
 }
 
 /// Tries one volume after another while they refuse.
@@ -136,12 +137,13 @@ fn target<'a>(
     Target { place: &assignment.place, fid, stamp, query, headers: &head.headers, token }
 }
 
-fn response_body(assignment: &Assignment, stored: UploadResponse) -> SubmitResponse {
+fn response_body(assignment: &Assignment, head: &Parts, stored: UploadResponse) -> SubmitResponse {
+    let server = for_client(&assignment.place, &head.headers).public_url;
     SubmitResponse {
         etag: stored.etag,
         fid: assignment.fid.to_string(),
         file_name: stored.name,
-        file_url: format!("{}/{}", assignment.place.public_url, assignment.fid),
+        file_url: format!("{server}/{}", assignment.fid),
         size: stored.size,
     }
 }

@@ -283,6 +283,7 @@ impl World {
                 server: shown.server,
                 url: shown.url,
                 public_url: String::new(),
+                follows_request_host: false,
                 data_center: String::new(),
                 rack: String::new(),
             };

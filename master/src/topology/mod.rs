@@ -11,8 +11,8 @@ pub(crate) mod contradiction;
 mod roster;
 mod server;
 
+pub(crate) use dulse_shared::net::public_url::host_of;
 pub(crate) use roster::{Received, Rejection, SILENCE_LIMIT, Topology};
 pub(crate) use server::{
-    Change, Loss, VolumeServer, has_healthy_replica, host_of, replica_bytes, usable_bytes,
-    with_index,
+    Change, Loss, VolumeServer, has_healthy_replica, replica_bytes, usable_bytes, with_index,
 };

@@ -10,6 +10,7 @@ use dulse_shared::{
     capacity::Work,
     clock::BootTime,
     id::{ServerId, VolumeId},
+    net::public_url::{HOST_PLACEHOLDER, host_of},
     traffic::Traffic,
     wire::{
         Condition, DirReport, DiskType, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
@@ -51,8 +52,10 @@ pub(crate) struct VolumeServer {
     pub(crate) version: String,
     /// `host:port` of its public listener, for the cluster.
     pub(crate) url: String,
-    /// The address for clients.
+    /// The address for clients. `{host}` is replaced by the advertised host.
     pub(crate) public_url: String,
+    /// Whether it had that placeholder.
+    pub(crate) follows_request_host: bool,
     /// `host:port` of its cluster listener.
     pub(crate) cluster_url: String,
     /// Never empty.
@@ -96,6 +99,7 @@ impl VolumeServer {
             version: String::new(),
             url: String::new(),
             public_url: String::new(),
+            follows_request_host: false,
             cluster_url: String::new(),
             data_center: String::new(),
             rack: String::new(),
@@ -145,7 +149,8 @@ impl VolumeServer {
         let before = self.clone_identity();
         self.version.clone_from(&heartbeat.version);
         self.url.clone_from(&heartbeat.url);
-        self.public_url.clone_from(&heartbeat.public_url);
+        self.follows_request_host = host_of(&heartbeat.public_url) == HOST_PLACEHOLDER;
+        self.public_url = heartbeat.public_url.replace(HOST_PLACEHOLDER, host_of(&heartbeat.url));
         if self.public_url.is_empty() {
             self.public_url.clone_from(&heartbeat.url);
         }
@@ -333,11 +338,6 @@ pub(crate) const fn replica_bytes(report: &VolumeReport) -> u64 {
         report.size_bytes,
         report.live_needles.saturating_add(report.garbage_needles.saturating_mul(2)),
     )
-}
-
-/// The machine of a server at this address.
-pub(crate) fn host_of(url: &str) -> &str {
-    url.rsplit_once(':').map_or(url, |(host, _)| host)
 }
 
 /// Bounds the memory that one server's report can take.

@@ -102,6 +102,7 @@ impl<'a> ServerEntry<'a> {
             server: server.id,
             url: server.url.clone(),
             public_url: server.public_url.clone(),
+            follows_request_host: server.follows_request_host,
             data_center: server.data_center.clone(),
             rack: server.rack.clone(),
         });

@@ -113,6 +113,9 @@ pub(crate) struct ServerLocation {
     pub(crate) url: String,
     /// The address for clients.
     pub(crate) public_url: String,
+    /// Whether each client gets the host of its own request in it.
+    #[serde(default)]
+    pub(crate) follows_request_host: bool,
     pub(crate) data_center: String,
     pub(crate) rack: String,
 }

@@ -21,19 +21,10 @@ pub(super) async fn put_policy(cx: &Context, body: Vec<u8>) -> S3Result<Response
     let text = text.map_err(Error::MalformedPolicy)?;
     let policy = admission::for_bucket(cx.store(), &text, &cx.head.bucket).await?;
     require_access_control(cx.store().catalog()).await?;
-    // A misspelled name would deny nobody.
     for name in policy.denied_users() {
-        if !cx.gateway.identities.user_exists(cx.store(), name).await? {
-            return Err(Error::MalformedPolicy(format!("the user {name:?} does not exist")).into());
-        }
+        cx.gateway.identities.require_denied_user(cx.store(), name).await?;
     }
-    let check =
-        |bucket: &rows::Bucket| match policy.is_public() && bucket.blocks().block_public_policy {
-            true => Err(Error::BlockedPublicAccess(
-                "access denied: the bucket's public access block forbids public policies",
-            )),
-            false => Ok(()),
-        };
+    let check = |bucket: &rows::Bucket| admission::check_public_access_block(&policy, bucket);
     bucket_policies::set(cx.store(), &cx.head.bucket, Some(&text), check).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

@@ -61,7 +61,7 @@ pub(super) async fn respond(
         "/healthz" | "/readyz" | "/metrics" if has_query => None,
         "/minio/health/cluster" if head.query.get("maintenance") == Some("true") => {
             Some(not_implemented(
-                "the maintenance check is not implemented: use `dulse cluster wait --healthy`",
+                "the maintenance check is not implemented: use `dulse cluster wait --healthy`, or the master's /cluster/safe-to-stop",
             ))
         }
         "/healthz" | "/minio/health/live" => Some(StatusCode::OK.into_response()),

@@ -69,7 +69,6 @@ pub(crate) async fn create_user(
     rights: Option<Rights>,
     policy: Option<(&str, &str)>,
 ) -> Result<UserRow> {
-    check_name("user", name)?;
     require_access_control(store.catalog()).await?;
     let id = store.random().max(1);
     let mut user = UserRow { created_ms: now_ms(store), id, rights, ..UserRow::default() };
@@ -79,19 +78,27 @@ pub(crate) async fn create_user(
     }
     let mut txn = store.begin();
     loop {
-        let taken = txn.lookup([Table::Users.key(name), Table::AccessKeys.key(name)]).await?;
-        if taken.iter().any(|found| found.row.is_some()) || sessions::is_temporary(name) {
-            return fault(
-                AccountFault::Exists,
-                format!("a user or access key named {name} already exists"),
-            );
-        }
-        refuse_former_owner(store, name).await?;
+        check_new_user(store, &mut txn, name).await?;
         txn.writes.put(Table::Users.key(name), &user)?;
         if txn.commit().await? {
             return Ok(user);
         }
     }
+}
+
+/// Fails unless a new user can have this name.
+pub(crate) async fn check_new_user(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    name: &str,
+) -> Result<()> {
+    check_name("user", name)?;
+    let taken = txn.lookup([Table::Users.key(name), Table::AccessKeys.key(name)]).await?;
+    if taken.iter().any(|found| found.row.is_some()) || sessions::is_temporary(name) {
+        let message = format!("a user or access key named {name} already exists");
+        return fault(AccountFault::Exists, message);
+    }
+    refuse_former_owner(store, name).await
 }
 
 /// A new user must not inherit the buckets of a deleted one.
@@ -154,7 +161,7 @@ async fn read_user(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Resu
     Ok(UserRow { created_ms: now_ms(store), rights, ..UserRow::default() })
 }
 
-async fn edit_user(
+pub(crate) async fn edit_user(
     store: &Store,
     name: &str,
     change: impl Fn(&mut UserRow) -> Result<()>,
@@ -183,7 +190,7 @@ pub(crate) async fn delete_policy(store: &Store, user: &str, name: &str) -> Resu
     edit_user(store, user, remove).await
 }
 
-fn insert_policy(user: &mut UserRow, name: &str, text: &str) -> Result<()> {
+pub(crate) fn insert_policy(user: &mut UserRow, name: &str, text: &str) -> Result<()> {
     check_name("policy", name)?;
     user.policies.insert(name.to_owned(), text.to_owned());
     let bytes: usize = user.policies.values().map(String::len).sum();
@@ -239,7 +246,11 @@ pub(crate) async fn create_key(
 }
 
 /// Makes room for one more key of a user, by deleting its expired keys if need be. Returns its name.
-async fn stage_member(store: &Store, txn: &mut Transaction<'_>, name: &str) -> Result<String> {
+pub(crate) async fn stage_member(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    name: &str,
+) -> Result<String> {
     let user = read_user(store, txn, name).await?;
     txn.writes.put(Table::Users.key(name), &user)?;
     let keys = keys_of(store, name).await?;

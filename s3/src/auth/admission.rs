@@ -5,7 +5,7 @@ use dulse_catalog::FeatureLevel;
 use super::policy::{document::Policy, validation::validate};
 use crate::{
     error::{Error, Result},
-    metadata::store::Store,
+    metadata::{rows::Bucket, store::Store},
 };
 
 /// The policy of a user or a session.
@@ -15,6 +15,15 @@ pub(crate) async fn for_identity(store: &Store, text: &str) -> Result<Policy> {
 
 pub(crate) async fn for_bucket(store: &Store, text: &str, bucket: &str) -> Result<Policy> {
     admit(store, Policy::for_bucket(text, bucket).map_err(Error::MalformedPolicy)?).await
+}
+
+pub(crate) fn check_public_access_block(policy: &Policy, bucket: &Bucket) -> Result<()> {
+    match policy.is_public() && bucket.blocks().block_public_policy {
+        true => Err(Error::BlockedPublicAccess(
+            "access denied: the bucket's public access block forbids public policies",
+        )),
+        false => Ok(()),
+    }
 }
 
 async fn admit(store: &Store, policy: Policy) -> Result<Policy> {

@@ -54,6 +54,14 @@ impl Identities {
         Ok(self.is_configured(name) || find_user(store, name).await?.is_some())
     }
 
+    /// For a name that a new policy denies: a misspelled one would deny nobody.
+    pub(crate) async fn require_denied_user(&self, store: &Store, name: &str) -> Result<()> {
+        match self.user_exists(store, name).await? {
+            true => Ok(()),
+            false => Err(Error::MalformedPolicy(format!("the user {name:?} does not exist"))),
+        }
+    }
+
     /// The configured key, or else the first user with every permission, preferably not a named one.
     pub(crate) async fn administrator(&self, store: &Store) -> Result<String> {
         if let Some(root) = &self.configured {

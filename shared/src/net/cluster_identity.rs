@@ -58,7 +58,18 @@ fn failed(error: impl fmt::Display) -> IdentityError {
 impl ClusterIdentity {
     /// Makes a certificate of the cluster that has this secret.
     pub fn new(secret: &ClusterSecret) -> Result<Self, IdentityError> {
-        let minted = Minted::new(secret).map_err(failed)?;
+        Self::accepting(secret, &[])
+    }
+
+    /// The same, but it also accepts members with one of the `others`, while the secret is being changed.
+    pub fn accepting(
+        secret: &ClusterSecret,
+        others: &[ClusterSecret],
+    ) -> Result<Self, IdentityError> {
+        let mut minted = Minted::new(secret).map_err(failed)?;
+        for other in others {
+            minted.authorities.extend(Minted::new(other).map_err(failed)?.authorities);
+        }
         Ok(Self {
             calling: Arc::new(minted.calling().map_err(failed)?),
             answering: Arc::new(minted.answering()?),
@@ -98,8 +109,8 @@ impl fmt::Debug for ClusterIdentity {
 impl ClusterIdentity {
     /// One that takes the servers of one cluster for its own, and shows them another's certificate.
     pub(super) fn of_another_cluster(trusted: &ClusterSecret, own: &ClusterSecret) -> Self {
-        let authority = Minted::new(trusted).unwrap().authority;
-        let config = Minted { authority, ..Minted::new(own).unwrap() }.calling().unwrap();
+        let authorities = Minted::new(trusted).unwrap().authorities;
+        let config = Minted { authorities, ..Minted::new(own).unwrap() }.calling().unwrap();
         Self { calling: Arc::new(config), ..Self::new(own).unwrap() }
     }
 
@@ -113,9 +124,9 @@ impl ClusterIdentity {
     }
 }
 
-/// The authority's certificate, a member's, and the member's key.
+/// The certificates of the trusted CAs, a member's, and the member's key.
 struct Minted {
-    authority: CertificateDer<'static>,
+    authorities: Vec<CertificateDer<'static>>,
     member: CertificateDer<'static>,
     member_key: PrivatePkcs8KeyDer<'static>,
 }
@@ -130,7 +141,7 @@ impl Minted {
         let member =
             member_params()?.signed_by(&member_key, &Issuer::from_params(&params, &key))?;
         Ok(Self {
-            authority: authority.der().clone(),
+            authorities: vec![authority.der().clone()],
             member: member.der().clone(),
             member_key: member_key.into(),
         })
@@ -163,7 +174,7 @@ impl Minted {
 
     fn roots(&self) -> Result<RootCertStore, rustls::Error> {
         let mut roots = RootCertStore::empty();
-        roots.add(self.authority.clone())?;
+        self.authorities.iter().try_for_each(|authority| roots.add(authority.clone()))?;
         Ok(roots)
     }
 

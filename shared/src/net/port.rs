@@ -14,6 +14,7 @@ use super::{
     listening::Listening,
     metrics::RequestMetrics,
     origin::refuse_browsers,
+    own_ports,
     secure_transport::SecureTransport,
     server::{Answer, spawn_server},
     tasks::Tasks,
@@ -85,7 +86,9 @@ impl Port {
         flag: &'static str,
     ) -> Result<Self, BindError> {
         let secure = at.tls.as_ref().map(SecureTransport::with_clients);
-        Ok(Self { secure, ..Self::open(&at.bind, port, flag).await? })
+        let port = Self::open(&at.bind, port, flag).await?;
+        own_ports::register(&at.advertise, port.address);
+        Ok(Self { secure, ..port })
     }
 
     /// The same for the servers of a cluster.
@@ -96,7 +99,9 @@ impl Port {
     ) -> Result<Self, BindError> {
         let host = if at.identity.is_some() { &at.bind } else { LOOPBACK };
         let secure = at.identity.as_ref().map(SecureTransport::with_members);
-        Ok(Self { secure, ..Self::open(host, port, flag).await? })
+        let port = Self::open(host, port, flag).await?;
+        own_ports::register(&at.advertise, port.address);
+        Ok(Self { secure, ..port })
     }
 
     /// `host:port` by which others reach a cluster port, if they reach this server as `advertised`.

@@ -19,6 +19,7 @@ mod masters;
 mod problem;
 mod recovery;
 mod replica;
+mod restart;
 mod s3_status;
 mod scrub;
 mod timeline;
@@ -68,6 +69,7 @@ pub use replica::{
     ChangeCopies, Configure, CopiesChanged, CopyNeedles, CopyReport, DescribedNeedles, Discard,
     LogReport, LogTip, Neighbour,
 };
+pub use restart::{PREPARE_STOP_ROUTE, SYNCING_VOLUMES_ROUTE};
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
 pub use timeline::Timeline;

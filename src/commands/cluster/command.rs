@@ -55,6 +55,23 @@ pub(crate) enum ClusterCommand {
     },
     #[command(subcommand)]
     Masters(MastersCommand),
+    /// Wait until a server may stop in a rolling restart, and reserve its turn; exit code 1 on timeout.
+    ///
+    /// It may stop once no replica, shard or master is missing. Stop it within a minute: no other server gets
+    /// a turn meanwhile, or until its replicas are back.
+    #[command(
+        before_help = "Example:\n  dulse cluster prepare-stop 10.0.0.2:8080 && systemctl restart dulse"
+    )]
+    PrepareStop {
+        /// The volume server.
+        #[arg(value_name = "HOST:PORT")]
+        server: String,
+        /// Maximum time to wait.
+        #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_interval)]
+        timeout: Duration,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
     /// Suspend replica repair for a volume server during planned downtime.
     ///
     /// Run this before stopping the server. Until it returns, its volumes are read-only and served by their
@@ -180,6 +197,9 @@ impl ClusterCommand {
                 command::cluster_events(&master.connect(None)?, follow, output.json).await
             }
             Self::Masters(command) => return command.run().await,
+            Self::PrepareStop { server, timeout, admin } => {
+                command::prepare_stop(&admin.connect()?, &server, timeout).await
+            }
             Self::Maintenance { server, time, admin } => {
                 let change = ChangeCopies::WaitFor { server, secs: time.as_secs() };
                 command::change_copies(&admin.connect()?, &change).await

@@ -8,6 +8,7 @@ use dulse_s3::{AccessAdmin, KeyInfo, Keys, Permission, gc_lease_holder, list_acc
 use tokio::net::TcpStream;
 
 use super::{
+    apply::ApplyArgs,
     catalog::{self, CatalogCommand},
     keys::{self, KeyCommand},
     maintenance::{DataArgs, RebuildArgs},
@@ -62,6 +63,7 @@ pub(crate) enum S3Command {
         #[command(flatten)]
         admin: S3AdminArgs,
     },
+    Apply(ApplyArgs),
     #[command(flatten)]
     Keys(KeyCommand),
     #[command(flatten)]
@@ -126,6 +128,7 @@ impl S3Command {
             S3Command::Env { endpoint, key_file, admin } => {
                 print_env(endpoint, &key_file, &admin).await?
             }
+            S3Command::Apply(args) => args.run().await?,
             S3Command::Keys(command) => keys::run(command).await?,
             S3Command::Users(command) => users::run(command).await?,
             S3Command::Usage(command) => usage::run(command).await?,

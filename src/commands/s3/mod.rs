@@ -1,5 +1,6 @@
 //! The subcommands of `dulse s3`.
 
+mod apply;
 mod catalog;
 mod command;
 mod keys;

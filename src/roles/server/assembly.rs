@@ -21,6 +21,7 @@ use crate::{
         listening::{self, default_dir},
         mounts,
         ready::ReadyText,
+        s3_listener::S3Listener,
         volume::MAX_NEEDLE_BYTES,
     },
 };
@@ -80,9 +81,11 @@ fn serve<S: Storage>(
 ) -> Result<(), Exit> {
     lifetime::run(plan.listening.tls.clone(), async |tasks| {
         let metrics = Metrics::default();
+        // A second server in the same directory should hear about that first, so this error waits.
+        let listener = S3Listener::open(&plan.listening, s3.port, &metrics, tasks).await;
         let storage = start_storage(&metrics, tasks).await?;
         let gateway = storage.gateway_config()?;
-        let s3 = start_in_server(s3, gateway, &plan.listening, &metrics, tasks).await?;
+        let s3 = start_in_server(listener?, s3, gateway, &plan.listening, &metrics, tasks).await?;
         storage.note_s3(s3.port());
         announce(plan, &storage, s3);
         Ok(storage)

@@ -32,6 +32,7 @@ pub(super) struct ServerPlan<'a> {
 impl<'a> ServerPlan<'a> {
     pub(super) fn new(args: &'a ServerArgs) -> Result<Self, Exit> {
         let listening = listening::for_master(&args.cluster.peers, args.master_port, &args.listen)?;
+        listening::warn_of_open_writes(&listening, args.fid_api);
         let address = |port, given, role| {
             let (host, cluster_port) =
                 (listening.advertise.clone(), cluster_port(given, port, role)?);
@@ -62,8 +63,13 @@ impl<'a> ServerPlan<'a> {
         address: &ServerAddress,
         masters: Vec<ServerAddress>,
     ) -> VolumeServerConfig {
-        let setup =
-            VolumeSetup { dirs, port: address.port, cluster_port: address.cluster_port, masters };
+        let setup = VolumeSetup {
+            dirs,
+            port: address.port,
+            client_port: self.volume.port,
+            cluster_port: address.cluster_port,
+            masters,
+        };
         volume_config(setup, &self.listening, self.args.store.clone())
     }
 }

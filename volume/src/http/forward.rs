@@ -18,6 +18,7 @@ use dulse_shared::{
     net::{
         gateway::{Caller, ServerPorts},
         peer::PeerError,
+        public_url::{HOST_PLACEHOLDER, host_of, request_host},
     },
     wire::{Code, Neighbour, PeerLocation, PeerLookup, Problem},
 };
@@ -138,7 +139,9 @@ pub(super) async fn read_from_holder(
     };
     if mode == ReadMode::Redirect {
         let path = request.uri.path_and_query().map_or("/", PathAndQuery::as_str);
-        let target = HeaderValue::try_from(state.http.url(&first.public.public_url, path));
+        let host = request_host(&request.headers).unwrap_or(host_of(&first.public.url));
+        let server = first.public.public_url.replace(HOST_PLACEHOLDER, host);
+        let target = HeaderValue::try_from(state.http.url(&server, path));
         let target = target.map(|target| [(header::LOCATION, target)]);
         return Ok(target.ok().map(|to| (StatusCode::TEMPORARY_REDIRECT, to).into_response()));
     }

@@ -27,6 +27,7 @@ mod query;
 mod read;
 mod router;
 mod s3_guard;
+mod startup;
 mod state;
 mod status;
 #[cfg(test)]

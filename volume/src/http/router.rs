@@ -65,6 +65,11 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
     if let Some(response) = pages::serve(state, request) {
         return response;
     }
+    if request.uri.path() == "/startupz" && request.method.is_safe() {
+        return Box::pin(state.startup.check(&state.settings))
+            .await
+            .map(IntoResponse::into_response);
+    }
     let begun = state.settings.clock.boot();
     let permitted = match state.caller {
         Caller::Gateway => Ok(()),

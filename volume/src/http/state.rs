@@ -18,7 +18,7 @@ use dulse_shared::{
     traffic::TrafficCounter,
 };
 
-use super::{directory::Directory, holders::Holders, upload::UploadBudget};
+use super::{directory::Directory, holders::Holders, startup::Startup, upload::UploadBudget};
 use crate::{
     cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
     store::Store,
@@ -70,6 +70,7 @@ pub struct PublicPort {
     pub(super) gateway: Arc<GatewayClient>,
     pub(super) holders: Arc<Holders>,
     pub(super) directory: Arc<Directory>,
+    pub(super) startup: Arc<Startup>,
     /// Whose requests this instance serves. Requests for a manifest's chunks inherit it.
     pub(super) caller: Caller,
     /// Whether public callers are refused all needles.
@@ -92,6 +93,7 @@ impl PublicPort {
             gateway,
             holders,
             directory,
+            startup: Arc::default(),
             caller,
             s3_only: false,
         }

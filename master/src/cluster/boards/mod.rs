@@ -7,6 +7,7 @@ mod colocation;
 mod continuation;
 mod convergence;
 mod events;
+mod stop_turn;
 
 pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
 pub use colocation::Colocation;
@@ -14,3 +15,4 @@ pub(crate) use colocation::{ColocationBoard, Colocations, Permission};
 pub(crate) use continuation::AwaitedServers;
 pub(crate) use convergence::{ConvergenceBoard, Settings};
 pub(crate) use events::{EventBoard, NumberedEvent};
+pub(crate) use stop_turn::{StopTurn, StopTurns};

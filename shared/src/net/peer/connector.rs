@@ -27,6 +27,7 @@ use super::{CallError, PeerError, innermost, unreachable};
 use crate::net::{
     cluster_identity::ClusterIdentity,
     cluster_trust::{Distrust, causes},
+    own_ports,
     public_tls::{Authorities, explain, name_of},
 };
 
@@ -104,7 +105,8 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let address = uri.authority().map_or_else(String::new, ToString::to_string);
         let host = uri.host().unwrap_or_default().to_owned();
-        let (connecting, expected) = (self.tcp.call(uri), self.expected.clone());
+        let own = own_ports::find(&address).and_then(|own| format!("http://{own}").parse().ok());
+        let (connecting, expected) = (self.tcp.call(own.unwrap_or(uri)), self.expected.clone());
         Box::pin(async move {
             let opening = async {
                 let stream = connecting.await.map_err(|error| no_connection(&address, &error))?;

@@ -186,8 +186,27 @@ pub(super) fn master_cluster_proxy(live: Arc<LiveRoles>) -> Router {
 /// The volume server's public port, or the same routes for the S3 gateway.
 pub(super) struct VolumeProxy(pub(super) Arc<LiveRoles>, pub(super) Caller);
 
+impl VolumeProxy {
+    /// The process has started once every running disk has.
+    async fn probe_startup(&self, request: Request) -> Response {
+        let (head, _) = request.into_parts();
+        let running: Vec<_> = self.0.volumes.read().iter().flatten().cloned().collect();
+        let mut response = none_running("volume server");
+        for server in running.iter().filter(|server| !server.is_avoided()) {
+            response = server.public.answer(Request::from_parts(head.clone(), Body::empty())).await;
+            if !response.status().is_success() {
+                break;
+            }
+        }
+        response
+    }
+}
+
 impl Answer for VolumeProxy {
     async fn answer(&self, request: Request) -> Response {
+        if request.uri().path() == "/startupz" {
+            return Box::pin(self.probe_startup(request)).await;
+        }
         let mut servers = self.0.servers_for(PublicPort::volume_in(request.uri().path()));
         // The S3 gateway holds fids that were assigned before the stall, and takes others if refused.
         let is_upload = matches!(*request.method(), Method::PUT | Method::POST);

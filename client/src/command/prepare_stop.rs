@@ -1,0 +1,54 @@
+//! `dulse cluster prepare-stop`: waits for a server's turn in a rolling restart.
+
+use std::time::Duration;
+
+use dulse_shared::wire::{Code, PREPARE_STOP_ROUTE};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Outcome;
+use crate::{client::Client, error::ClientError};
+
+const PAUSE: Duration = Duration::from_millis(250);
+/// Longer than any election. After that the whole cluster is probably stopping, and waiting protects nothing.
+const LEADERLESS_LIMIT: Duration = Duration::from_secs(10);
+
+/// Returns once `server` may stop, and prints on stderr what it waits for.
+pub async fn prepare_stop(
+    client: &Client,
+    server: &str,
+    limit: Duration,
+) -> Result<Outcome, ClientError> {
+    let began = Instant::now();
+    let (mut last_response_at, mut printed) = (began, String::new());
+    loop {
+        let call = client.post_to_the_leader(PREPARE_STOP_ROUTE, &server, LEADERLESS_LIMIT / 2);
+        let reason = match timeout(LEADERLESS_LIMIT, call).await {
+            Ok(Ok(None)) => {
+                eprintln!("{server} may stop now");
+                return Ok(Outcome::Done);
+            }
+            Ok(Ok(Some(reason))) => {
+                last_response_at = Instant::now();
+                reason
+            }
+            Ok(Err(error)) if error.code() == Some(Code::BadRequest) => return Err(error),
+            Ok(Err(error)) if error.code() == Some(Code::NoRoute) => {
+                eprintln!(
+                    "error: the leader runs an older version: use `dulse cluster wait --healthy`"
+                );
+                return Ok(Outcome::Partial);
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "no master responds".to_owned(),
+        };
+        if began.elapsed() >= limit || last_response_at.elapsed() >= LEADERLESS_LIMIT {
+            eprintln!("error: stopping {server} is not safe: {reason}");
+            return Ok(Outcome::Partial);
+        }
+        if reason != printed {
+            eprintln!("waiting: {reason}");
+            printed = reason;
+        }
+        sleep(PAUSE).await;
+    }
+}

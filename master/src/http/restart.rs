@@ -1,0 +1,46 @@
+//! The routes that pace a rolling restart: `/cluster/safe-to-stop`, and two on the cluster port.
+
+use axum::{
+    Json, Router,
+    extract::{State, rejection::JsonRejection},
+    routing::post,
+};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Code, Member, PREPARE_STOP_ROUTE, Problem, SYNCING_VOLUMES_ROUTE},
+};
+use serde_json::{Value, json};
+
+use super::{cluster::parsed, state::HttpState};
+use crate::health::restart;
+
+pub(super) fn cluster_routes() -> Router<HttpState> {
+    Router::new()
+        .route(PREPARE_STOP_ROUTE, post(prepare_stop))
+        .route(SYNCING_VOLUMES_ROUTE, post(syncing_volumes))
+}
+
+/// Waiting cannot help a cluster that is configured without redundancy, so that is only reported.
+pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> Result<Json<Value>, Problem> {
+    let assessment = state.assessor.current().await;
+    if let Some(reason) = restart::obstacle(&state.cluster, &assessment) {
+        return Err(Problem::new(Code::NotReady, format!("do not stop a server yet: {reason}")));
+    }
+    let is_redundant = assessment.tolerance.servers != Some(0) && assessment.tolerance.masters > 0;
+    Ok(Json(json!({ "status": if is_redundant { "safe" } else { "not_redundant" } })))
+}
+
+async fn prepare_stop(
+    State(state): State<HttpState>,
+    body: Result<Json<String>, JsonRejection>,
+) -> Result<Json<Option<String>>, Problem> {
+    let (address, assessment) = (parsed(body, "stop")?, state.assessor.as_leader()?);
+    restart::take_turn(&state.cluster, &assessment, &address).map(Json)
+}
+
+async fn syncing_volumes(
+    State(state): State<HttpState>,
+    body: Result<Json<Member>, JsonRejection>,
+) -> Result<Json<Vec<VolumeId>>, Problem> {
+    restart::syncing_volumes(&state.cluster, parsed(body, "startup")?).map(Json)
+}

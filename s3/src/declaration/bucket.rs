@@ -1,0 +1,109 @@
+//! Compares one bucket with its declaration, and applies that.
+
+use dulse_catalog::Problem;
+use dulse_shared::wire::Code;
+
+use super::declared::{DeclaredBucket, DeclaredUser};
+use crate::{
+    api::check_bucket_name,
+    auth::{admission, identities::Identities},
+    error::{Error, Result},
+    metadata::{
+        bucket_policies, buckets, object_lock,
+        rows::{Bucket, Quota, Versioning},
+        store::Store,
+        usage,
+    },
+};
+
+/// Returns what would change, and the access that the bucket grants without a declaration.
+pub(super) async fn plan(
+    store: &Store,
+    identities: &Identities,
+    users: &[DeclaredUser],
+    declared: &DeclaredBucket,
+) -> Result<(Vec<&'static str>, Vec<String>), Problem> {
+    check_bucket_name(&declared.name).map_err(|text| Problem::new(Code::BadRequest, text))?;
+    let (is_new, (stored, policy)) = match bucket_policies::find(store, &declared.name).await {
+        Err(Error::NoSuchBucket) => (true, Default::default()),
+        found => (false, found?),
+    };
+    if let Some(text) = policy_of(declared) {
+        let policy = admission::for_bucket(store, text, &declared.name).await?;
+        admission::check_public_access_block(&policy, &stored)?;
+        for name in policy.denied_users() {
+            if users.iter().all(|user| user.name != name) {
+                identities.require_denied_user(store, name).await?;
+            }
+        }
+    }
+    let mut wanted = stored.clone();
+    set_versioning_and_lock(&mut wanted, declared)?;
+    let changes = [
+        (is_new, "create"),
+        (wanted.versioning != stored.versioning, "set versioning"),
+        (wanted.settings != stored.settings, "enable object lock"),
+        (declared.quota.is_some() && quota_of(declared) != stored.quota, "set quota"),
+        (declared.policy.is_some() && policy_of(declared) != policy.as_deref(), "set policy"),
+    ];
+    let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
+    let undeclared = (declared.policy.is_none() && policy.is_some()).then(|| "policy".to_owned());
+    Ok((changes.collect(), undeclared.into_iter().collect()))
+}
+
+pub(super) async fn apply(
+    store: &Store,
+    identities: &Identities,
+    declared: &DeclaredBucket,
+) -> Result<()> {
+    let name = &declared.name;
+    if buckets::find(store, name).await == Err(Error::NoSuchBucket) {
+        let (now, owner) = (store.now().await?, identities.administrator(store).await?);
+        let mut bucket = Bucket { created_ms: now.latest_ms(), owner, ..Bucket::default() };
+        set_versioning_and_lock(&mut bucket, declared)?;
+        match buckets::create(store, name, &bucket).await {
+            Ok(_) | Err(Error::BucketAlreadyExists | Error::BucketAlreadyOwned) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    buckets::edit(store, name, |bucket| set_versioning_and_lock(bucket, declared)).await?;
+    if declared.quota.is_some() {
+        usage::set_quota(store, name, quota_of(declared)).await?;
+    }
+    match declared.policy.as_deref() {
+        None => Ok(()),
+        Some("") => bucket_policies::set(store, name, None, |_| Ok(())).await,
+        Some(text) => {
+            let policy = admission::for_bucket(store, text, name).await?;
+            let check = |bucket: &Bucket| admission::check_public_access_block(&policy, bucket);
+            bucket_policies::set(store, name, Some(text), check).await
+        }
+    }
+}
+
+fn set_versioning_and_lock(bucket: &mut Bucket, declared: &DeclaredBucket) -> Result<()> {
+    match (declared.object_lock, object_lock::is_enabled(bucket)) {
+        (Some(true), false) => object_lock::enable(bucket),
+        (Some(false), true) => {
+            return Err(Error::InvalidBucketState("object lock cannot be disabled"));
+        }
+        _ => {}
+    }
+    match declared.versioning {
+        Some(true) => bucket.versioning = Some(Versioning::Enabled),
+        Some(false) if object_lock::is_enabled(bucket) => {
+            return Err(Error::InvalidBucketState("object lock requires versioning"));
+        }
+        Some(false) => bucket.versioning = bucket.versioning.map(|_| Versioning::Suspended),
+        None => {}
+    }
+    Ok(())
+}
+
+fn policy_of(declared: &DeclaredBucket) -> Option<&str> {
+    declared.policy.as_deref().filter(|text| !text.is_empty())
+}
+
+fn quota_of(declared: &DeclaredBucket) -> Option<Quota> {
+    declared.quota.filter(|quota| *quota != Quota::default())
+}

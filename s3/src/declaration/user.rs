@@ -1,0 +1,153 @@
+//! Compares one user with its declaration, and applies that.
+
+use std::ops::RangeInclusive;
+
+use super::declared::DeclaredUser;
+use crate::{
+    api::check_bucket_name,
+    auth::{accounts, admission, sessions},
+    error::{AccountFault, Error, Result},
+    metadata::{
+        access_keys::{self, AccessKey, Keys},
+        keys::Table,
+        permissions::{ALL_BUCKETS, Rights},
+        store::Store,
+        transaction::Transaction,
+        users::{self, UserRow},
+    },
+};
+
+const ACCESS_KEY_BYTES: RangeInclusive<usize> = 3..=64;
+const SECRET_KEY_BYTES: RangeInclusive<usize> = 8..=128;
+/// With the policies, the user's row still fits a commit.
+const MAX_PERMISSIONS: usize = 200;
+
+/// Returns what would change, and the access that the user has without a declaration.
+pub(super) async fn plan(
+    store: &Store,
+    declared: &DeclaredUser,
+) -> Result<(Vec<&'static str>, Vec<String>)> {
+    let DeclaredUser { name, key, permissions, policies } = declared;
+    let stored = users::find(store.catalog(), name).await?;
+    let mut changes = Vec::new();
+    if stored.is_none() {
+        accounts::check_new_user(store, &mut store.begin(), name).await?;
+        changes.push("create");
+    }
+    for text in policies.iter().flat_map(|policies| policies.values()) {
+        admission::for_identity(store, text).await?;
+    }
+    let stored = stored.unwrap_or_default();
+    let mut wanted = stored.clone();
+    set_access(&mut wanted, declared)?;
+    changes.extend((wanted.rights != stored.rights).then_some("set permissions"));
+    changes.extend((wanted.policies != stored.policies).then_some("set policies"));
+
+    let mut undeclared = Vec::new();
+    if let Some(key) = key {
+        check_form(key)?;
+        let is_changed = stage_key(store, &mut store.begin(), name, key).await?;
+        changes.extend(is_changed.then_some("set access key"));
+        let others = accounts::keys_of(store, name).await?.into_iter().map(|(id, _)| id);
+        undeclared.extend(others.filter(|id| *id != key.access_key).map(|id| format!("key {id}")));
+    }
+    undeclared
+        .extend((permissions.is_none() && stored.rights.is_some()).then(|| "permissions".into()));
+    undeclared
+        .extend((policies.is_none() && !stored.policies.is_empty()).then(|| "policies".into()));
+    Ok((changes, undeclared))
+}
+
+pub(super) async fn apply(store: &Store, declared: &DeclaredUser) -> Result<()> {
+    let name = &declared.name;
+    if let Err(error) = accounts::create_user(store, name, None, None).await
+        && users::find(store.catalog(), name).await?.is_none()
+    {
+        return Err(error);
+    }
+    accounts::edit_user(store, name, |user| set_access(user, declared)).await?;
+    let Some(key) = &declared.key else { return Ok(()) };
+    let mut txn = store.begin();
+    while stage_key(store, &mut txn, name, key).await? {
+        if txn.get::<AccessKey>(Table::AccessKeys.key(&key.access_key)).await?.is_none() {
+            accounts::stage_member(store, &mut txn, name).await?;
+        }
+        if txn.commit().await? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn set_access(user: &mut UserRow, declared: &DeclaredUser) -> Result<()> {
+    if let Some(permissions) = &declared.permissions {
+        if permissions.len() > MAX_PERMISSIONS {
+            return Err(invalid(format!("at most {MAX_PERMISSIONS} permissions are allowed")));
+        }
+        for bucket in permissions.keys().filter(|bucket| *bucket != ALL_BUCKETS) {
+            check_bucket_name(bucket).map_err(invalid)?;
+        }
+        // An empty list would let the user create buckets.
+        let rights: Rights = permissions.clone().into_iter().collect();
+        user.rights = Some(rights).filter(|rights| !rights.is_empty());
+    }
+    if let Some(policies) = &declared.policies {
+        user.policies.clear();
+        policies.iter().try_for_each(|(name, text)| accounts::insert_policy(user, name, text))?;
+    }
+    Ok(())
+}
+
+/// Returns whether the key is new or has another secret. One that was deactivated or given an expiry date
+/// keeps that: a repeated run must not undo a revocation.
+async fn stage_key(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    user: &str,
+    key: &Keys,
+) -> Result<bool> {
+    let Keys { access_key, secret_key } = key;
+    let [stored, namesake] =
+        txn.lookup([Table::AccessKeys.key(access_key), Table::Users.key(access_key)]).await?;
+    let row = match stored.decode::<AccessKey>()?.map(|row| row.value) {
+        Some(row) if row.user.as_deref() == Some(user) => {
+            if row.secret(&store.keyring, access_key)? == *secret_key {
+                return Ok(false);
+            }
+            row
+        }
+        None if namesake.row.is_none() || access_key == user => {
+            let created_ms = Some(store.clock.wall_ns() / 1_000_000);
+            AccessKey { user: Some(user.to_owned()), created_ms, ..AccessKey::default() }
+        }
+        _ => {
+            let message = format!("the access key {access_key} belongs to another user");
+            return Err(Error::Account(AccountFault::Exists, message));
+        }
+    };
+    let row = AccessKey { secret_key: secret_key.clone(), ..row };
+    access_keys::stage_with_secret(txn, &store.keyring, access_key, row).await?;
+    Ok(true)
+}
+
+fn check_form(Keys { access_key, secret_key }: &Keys) -> Result<()> {
+    // Others would be taken for separators in an Authorization header.
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    let problem =
+        if !ACCESS_KEY_BYTES.contains(&access_key.len()) || !access_key.bytes().all(is_plain) {
+            "the access key must have 3 to 64 letters, digits and characters of ._-"
+        } else if sessions::is_temporary(access_key) {
+            "the access key has the prefix of temporary credentials"
+        } else if !SECRET_KEY_BYTES.contains(&secret_key.len())
+            || !secret_key.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            "the secret key must have 8 to 128 printable ASCII characters, without spaces"
+        } else {
+            return Ok(());
+        };
+    Err(invalid(problem.to_owned()))
+}
+
+fn invalid(message: String) -> Error {
+    Error::Account(AccountFault::InvalidInput, message)
+}

@@ -1,0 +1,155 @@
+//! `dulse s3 apply`: reads a file that declares buckets, users and policies, and applies it.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use dulse_s3::{AccessAdmin, Declaration, DeclaredBucket, DeclaredUser, Keys, Permission, Quota};
+use dulse_shared::{size::ByteSize, text_file};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::output::print_line;
+use crate::{
+    admin::request_failed,
+    flags::{KeyFileArgs, RootKeyArgs, S3AdminArgs},
+    process::Exit,
+};
+
+/// Create or update the buckets, users and policies that a file declares.
+///
+/// It can be repeated, and deletes no bucket, user or access key.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  dulse s3 apply s3.toml --dry-run\n  dulse s3 apply s3.toml")]
+pub(crate) struct ApplyArgs {
+    /// The declaration: JSON if the name ends in .json, otherwise TOML.
+    file: PathBuf,
+    /// Show the changes without making them.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    root_key: RootKeyArgs,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    #[serde(default)]
+    buckets: Vec<BucketEntry>,
+    #[serde(default)]
+    users: Vec<UserEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct BucketEntry {
+    name: String,
+    versioning: Option<bool>,
+    object_lock: Option<bool>,
+    quota: Option<String>,
+    policy: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct UserEntry {
+    name: String,
+    access_key: Option<String>,
+    access_key_file: Option<PathBuf>,
+    secret_key_file: Option<PathBuf>,
+    permissions: Option<BTreeMap<String, Permission>>,
+    policies: Option<BTreeMap<String, Value>>,
+}
+
+impl ApplyArgs {
+    pub(super) async fn run(self) -> Result<(), Exit> {
+        let mut declaration = read(&self.file).map_err(|problem| {
+            Exit::Usage(format!("cannot use {}: {problem}", self.file.display()))
+        })?;
+        declaration.root_key = self.root_key.read()?;
+        let admin = AccessAdmin::new(self.admin.catalog()?).with_key_file(self.key_file.read()?);
+        let applied = admin.apply(&declaration, self.dry_run, |line| print_line(&line)).await;
+        applied.map_err(request_failed)?;
+        if self.dry_run {
+            print_line("dry run: nothing was changed");
+        }
+        Ok(())
+    }
+}
+
+fn read(path: &Path) -> Result<Declaration, String> {
+    let text = text_file::read(path).map_err(|error| error.to_string())?;
+    let file: File = if path.extension().is_some_and(|it| it.eq_ignore_ascii_case("json")) {
+        serde_json::from_str(&text).map_err(|error| error.to_string())?
+    } else {
+        // The parser's own message quotes the line, where a secret may have been pasted.
+        toml::from_str(&text).map_err(|error| {
+            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+            format!("line {}: {}", 1 + before.filter(|it| *it == b'\n').count(), error.message())
+        })?
+    };
+    let (dir, mut declaration) = (path.parent().unwrap_or(path), Declaration::default());
+    for entry in file.buckets {
+        let subject = format!("bucket {:?}", entry.name);
+        declaration.buckets.push(bucket(entry).map_err(|error| format!("{subject}: {error}"))?);
+    }
+    for entry in file.users {
+        let subject = format!("user {:?}", entry.name);
+        declaration.users.push(user(entry, dir).map_err(|error| format!("{subject}: {error}"))?);
+    }
+    Ok(declaration)
+}
+
+fn bucket(entry: BucketEntry) -> Result<DeclaredBucket, String> {
+    let mut bucket = DeclaredBucket::default();
+    bucket.name = entry.name;
+    (bucket.versioning, bucket.object_lock) = (entry.versioning, entry.object_lock);
+    bucket.policy = entry.policy.map(policy_text);
+    if let Some(size) = entry.quota {
+        let quota = bucket.quota.insert(Quota::default());
+        if !size.is_empty() {
+            quota.max_bytes = Some(size.parse::<ByteSize>().map_err(|error| error.to_string())?.0);
+        }
+    }
+    Ok(bucket)
+}
+
+/// Relative paths start at `dir`.
+fn user(entry: UserEntry, dir: &Path) -> Result<DeclaredUser, String> {
+    let read_key = |file: PathBuf| {
+        let path = dir.join(file);
+        let key = text_file::read(&path).map(|text| text.trim().to_owned());
+        key.map_err(|error| format!("cannot read {}: {error}", path.display()))
+    };
+    let access_key = match (entry.access_key, entry.access_key_file) {
+        (Some(_), Some(_)) => return Err("give access-key or access-key-file, not both".to_owned()),
+        (key, file) => file.map(read_key).transpose()?.or(key),
+    };
+    let mut user = DeclaredUser::default();
+    user.key = match (access_key, entry.secret_key_file) {
+        (None, None) => None,
+        (Some(_), None) => return Err("an access key requires secret-key-file".to_owned()),
+        (access_key, Some(file)) => Some(Keys {
+            access_key: access_key.unwrap_or_else(|| entry.name.clone()),
+            secret_key: read_key(file)?,
+        }),
+    };
+    (user.name, user.permissions) = (entry.name, entry.permissions);
+    let as_text = |(name, policy)| (name, policy_text(policy));
+    user.policies = entry.policies.map(|policies| policies.into_iter().map(as_text).collect());
+    Ok(user)
+}
+
+/// A policy is a table, or a string of JSON.
+fn policy_text(policy: Value) -> String {
+    match policy {
+        Value::String(text) => text,
+        table => table.to_string(),
+    }
+}

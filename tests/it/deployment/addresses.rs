@@ -1,0 +1,62 @@
+//! The addresses that clients get, and by which a process reaches itself.
+
+use reqwest::Method;
+
+use super::command;
+use crate::{
+    harness::{Server, free_port},
+    http::{get, send},
+    masters::submit,
+    s3_client::Caller,
+};
+
+#[test]
+fn with_the_settings_of_the_image_each_client_gets_urls_with_the_host_that_it_used() {
+    let port = free_port();
+    let image = Server::builder().env("DULSE_BIND", "0.0.0.0").env("DULSE_ADVERTISE", "127.0.0.1");
+    let server = image.port("volume-port", port).start();
+    for host in ["sibling", "10.1.2.3", "[fd00::1]", "127.0.0.1"] {
+        let (sent, expected) = (format!("{host}:9333"), format!("{host}:{port}"));
+        let ask = |method, path: &str, body: &str| {
+            let headers = [("host", &*sent), ("content-type", "application/octet-stream")];
+            send(method, &format!("{}{path}", server.master_url()), &headers, body.into())
+        };
+        let stored = ask(Method::POST, "/submit", "data").json();
+        let fid = stored["fid"].as_str().unwrap();
+        assert_eq!(stored["fileUrl"], format!("{expected}/{fid}"));
+        let redirect = ask(Method::GET, &format!("/{fid}"), "").header("location");
+        assert_eq!(redirect.unwrap(), format!("http://{expected}/{fid}"));
+        let found = ask(Method::GET, &format!("/dir/lookup?fileId={fid}"), "").json();
+        for location in [&ask(Method::GET, "/dir/assign", "").json(), &found["locations"][0]] {
+            assert_eq!([&location["url"], &location["publicUrl"]], [&expected; 2]);
+        }
+        for path in ["/", "/dir/status", "/cluster/health"] {
+            assert!(!ask(Method::GET, path, "").text().contains("{host}"), "{path}");
+        }
+    }
+}
+
+#[test]
+fn a_volume_server_redirects_to_the_host_that_its_client_used() {
+    let holder = Server::builder().flag("--public-url={host}:81").start();
+    let fid = submit(&holder.master_url(), "data");
+    let other = holder.volume_server().flag("--read-mode=redirect").start();
+    let url = format!("{}/{fid}", other.volume_url());
+    let response = send(Method::GET, &url, &[("host", "files.example:82")], Vec::new());
+    assert_eq!(response.header("location").unwrap(), format!("http://files.example:81/{fid}"));
+
+    let (code, text) = command(&["volume", "--public-url={hostname}:81"]);
+    assert!(code == 2 && text.contains("the only placeholder"), "{text}");
+}
+
+#[test]
+fn a_server_works_under_a_name_that_it_cannot_resolve() {
+    let server =
+        Server::builder().flag("--bind=127.0.0.1").flag("--advertise=store.invalid").start();
+    let fid = submit(&server.master_url(), "data");
+    assert_eq!(get(&format!("{}/{fid}", server.volume_url())).text(), "data");
+    let s3 = Caller::of(&server);
+    s3.put("/photos", Vec::new());
+    s3.put("/photos/a", b"data".to_vec());
+    assert_eq!(s3.get("/photos/a").text(), "data");
+}

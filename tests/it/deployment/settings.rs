@@ -1,0 +1,68 @@
+//! Settings as orchestrators and service managers pass them.
+
+use std::fs;
+
+use rustix::process::Signal;
+
+use super::{LIMIT, command, succeed};
+use crate::{
+    harness::{Server, eventually, free_port},
+    masters::submit,
+};
+
+const PORTS: [&str; 5] =
+    ["master-port", "master-cluster-port", "volume-port", "volume-cluster-port", "s3-port"];
+
+fn file_with_ports(settings: &str) -> tempfile::NamedTempFile {
+    let ports = PORTS.map(|name| format!("{name} = {}\n", free_port())).concat();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, ports + settings).unwrap();
+    file
+}
+
+#[test]
+fn the_service_links_of_kubernetes_are_ignored_and_logged() {
+    let file = file_with_ports("");
+    let server =
+        Server::builder().default_ports().flag(format!("--config={}", file.path().display()));
+    let names = ["DULSE_PORT", "DULSE_MASTER_PORT", "DULSE_S3_PORT", "DULSE_VOLUME_PORT"];
+    let server = names.iter().fold(server, |it, name| it.env(name, "tcp://127.0.0.1:1")).start();
+    for name in names {
+        assert!(server.stderr().contains(&format!("ignoring {name},")), "{}", server.stderr());
+    }
+}
+
+#[test]
+fn commands_find_the_cluster_by_the_configuration_file_of_its_server() {
+    let file =
+        file_with_ports("ip = '127.0.0.2'\ndefault-replication = '000'\nscrub-rate = '5MB'\n");
+    let config = format!("--config={}", file.path().display());
+    let _server = Server::builder().default_ports().flag(&config).start();
+    assert!(succeed(&["put", file.path().to_str().unwrap(), &config]).contains(','));
+    succeed(&["cluster", "wait", "--healthy", &config]);
+    assert!(command(&["status", &config]).1.contains("127.0.0.2"));
+    assert!(succeed(&["cluster", "masters", "list", &config]).contains("leader"));
+
+    let (code, text) = command(&["master", &config]);
+    assert!(code == 2 && text.contains("unexpected argument"), "a server ignores nothing: {text}");
+    fs::write(&file, "scrub-rat = '5MB'").unwrap();
+    let (code, text) = command(&["status", &config]);
+    assert!(code == 2 && text.contains("scrub-rat"), "{text}");
+}
+
+#[test]
+fn only_an_open_fid_api_is_warned_about() {
+    for is_closed in [false, true] {
+        let server = Server::builder().flag("--bind=0.0.0.0").flag("--advertise=127.0.0.1");
+        let server = server.flag(format!("--s3-only={is_closed}")).start();
+        assert_eq!(server.stderr().contains("unauthenticated writes"), !is_closed);
+    }
+}
+
+#[test]
+fn a_reload_does_not_end_a_server_without_a_certificate() {
+    let server = Server::builder().start();
+    server.signal(Signal::HUP);
+    eventually("the log line", LIMIT, || server.stderr().contains("SIGHUP").then_some(()));
+    submit(&server.master_url(), "data");
+}

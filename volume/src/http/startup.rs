@@ -1,0 +1,72 @@
+//! `/startupz`: whether this server's replicas have caught up since its start.
+//!
+//! The set of awaited volumes only shrinks, so the probe passes for good, and no later failure or repair takes
+//! this server out of service.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use dulse_shared::{
+    clock::BootTime,
+    id::VolumeId,
+    net::peer::PeerError,
+    wire::{Code, Member, Problem, SYNCING_VOLUMES_ROUTE},
+};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
+
+use super::state::HttpSettings;
+
+/// Within the second that Kubernetes gives a probe by default.
+const CALL_LIMIT: Duration = Duration::from_millis(800);
+/// A volume that never gets in sync must not keep the server's other volumes from their clients.
+const CATCH_UP_LIMIT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(super) struct Startup {
+    /// The volumes that were syncing in each of the leader's responses, and the time of the first.
+    awaited: Mutex<Option<(BTreeSet<VolumeId>, BootTime)>>,
+}
+
+impl Startup {
+    pub(super) async fn check(&self, settings: &HttpSettings) -> Result<(), Problem> {
+        let is_over = |(volumes, since): &(BTreeSet<VolumeId>, BootTime)| {
+            volumes.is_empty() || settings.clock.since(*since) >= CATCH_UP_LIMIT
+        };
+        if self.awaited.lock().as_ref().is_some_and(is_over) {
+            return Ok(());
+        }
+        let syncing = ask_leader(settings).await.ok_or_else(|| {
+            Problem::new(Code::NotReady, "the server is starting: no leader has acknowledged it")
+        })?;
+        let mut awaited = self.awaited.lock();
+        let (volumes, _) = awaited.get_or_insert_with(|| (syncing.clone(), settings.clock.boot()));
+        volumes.retain(|id| syncing.contains(id));
+        match volumes.len() {
+            0 => Ok(()),
+            count => Err(Problem::new(
+                Code::NotReady,
+                format!("the server is starting: waiting for {count} of its replicas to catch up"),
+            )),
+        }
+    }
+}
+
+async fn ask_leader(settings: &HttpSettings) -> Option<BTreeSet<VolumeId>> {
+    let member = Member { server: settings.store.server(), run: settings.store.shared().run };
+    let masters: Vec<String> = settings.masters.reachable().iter().map(|it| it.cluster()).collect();
+    let peers = &settings.links.peers;
+    let mut calls = FuturesUnordered::new();
+    for master in &masters {
+        calls.push(peers.post(master, SYNCING_VOLUMES_ROUTE, &member, CALL_LIMIT));
+    }
+    let mut has_older_master = false;
+    while let Some(response) = calls.next().await {
+        match response {
+            Ok(volumes) => return Some(volumes),
+            Err(PeerError::Refused { status: 404, .. }) => has_older_master = true,
+            Err(_) => {}
+        }
+    }
+    // An older leader cannot tell, and is upgraded only after this server is ready.
+    has_older_master.then(BTreeSet::new)
+}
