@@ -33,6 +33,7 @@ pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
         Command::Get(args) => run_interruptible(args.run()),
         Command::Delete(args) => run_interruptible(args.run()),
         Command::Lookup(args) => run_interruptible(args.run()),
+        Command::Changes(args) => run_interruptible(args.run()),
         Command::Status(args) => run_interruptible(args.run()),
         Command::Cluster(command) => run_interruptible(command.run()),
         Command::Collection(command) => run_interruptible(command.run()),

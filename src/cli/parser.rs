@@ -10,7 +10,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand, error
 use super::{config_file, seaweedfs_flags, server_file::Roles, service_links, settings::Settings};
 use crate::{
     commands::{
-        CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
+        ChangesArgs, CheckArgs, ClusterCommand, CollectionCommand, DeleteArgs, ExportArgs, GetArgs,
         ImportEcArgs, LookupArgs, PutArgs, S3GatewayArgs, StatusArgs, VolumeArgs,
         benchmark::BenchmarkArgs, refuse_master_flag,
     },
@@ -52,6 +52,7 @@ pub(crate) enum Command {
     Get(GetArgs),
     Delete(DeleteArgs),
     Lookup(LookupArgs),
+    Changes(ChangesArgs),
     Status(StatusArgs),
     #[command(subcommand)]
     Cluster(ClusterCommand),

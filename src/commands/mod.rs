@@ -4,6 +4,7 @@
 
 mod backup;
 pub(crate) mod benchmark;
+mod changes;
 mod cluster;
 mod collection;
 mod files;
@@ -13,6 +14,7 @@ mod s3;
 mod status;
 mod volume;
 
+pub(crate) use changes::ChangesArgs;
 pub(crate) use cluster::{ClusterCommand, refuse_master_flag};
 pub(crate) use collection::CollectionCommand;
 pub(crate) use files::{DeleteArgs, GetArgs, LookupArgs, PutArgs};

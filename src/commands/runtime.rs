@@ -7,7 +7,7 @@ use dulse_client::{ClientError, command::Outcome};
 use crate::process::{Exit, Signals, one_line};
 
 /// The signal that ends other programs when their output is closed.
-const SIGPIPE: i32 = 13;
+pub(super) const SIGPIPE: i32 = 13;
 
 /// Runs a command until it ends or a signal arrives. Dropping it removes its unfinished files.
 pub(crate) fn run_interruptible(

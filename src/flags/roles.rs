@@ -10,7 +10,7 @@ use dulse_shared::{
 use dulse_volume::config::{MinFreeSpace, ReadMode, parse_max_volumes};
 
 use super::{
-    CatalogArgs, FidApiArgs, ListenArgs,
+    CatalogArgs, ChangesTokenArgs, FidApiArgs, ListenArgs,
     coding::CodingArgs,
     gateway::S3Args,
     raft::RaftArgs,
@@ -232,4 +232,6 @@ pub(crate) struct StoreArgs {
     /// Rack of this server.
     #[arg(long, value_name = "NAME", env = "DULSE_RACK", default_value = "DefaultRack")]
     pub(crate) rack: String,
+    #[command(flatten)]
+    pub(crate) changes_token: ChangesTokenArgs,
 }

@@ -1,4 +1,5 @@
-//! The flags that name the cluster secret and the JWT signing keys, and the reading of their files.
+//! The flags that name the cluster secret, the JWT signing keys and the change feed's token, and the reading
+//! of their files.
 //!
 //! A secret is never a flag's value, because other users can read arguments and environments. Loose
 //! file permissions are only a warning, because containers often mount secrets that way.
@@ -94,6 +95,32 @@ impl TokenArgs {
             ));
         }
         Ok(TokenKeys::new(write.as_deref(), read.as_deref()))
+    }
+}
+
+/// The token of the change feed.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ChangesTokenArgs {
+    /// File containing the bearer token of the change feed, the same on every volume server.
+    #[arg(long, value_name = "FILE", env = "DULSE_CHANGES_TOKEN_FILE")]
+    changes_token_file: Option<PathBuf>,
+}
+
+impl ChangesTokenArgs {
+    pub(crate) fn read(&self) -> Result<Option<String>, Exit> {
+        let Some(path) = &self.changes_token_file else { return Ok(None) };
+        let name = path.display();
+        let text =
+            read_file(path).map_err(|error| Exit::Usage(format!("cannot read {name}: {error}")))?;
+        let token = text.trim();
+        if !(16..=1024).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic())
+        {
+            return Err(Exit::Usage(format!(
+                "the token in {name} must have 16 to 1024 printable ASCII characters, without \
+                 spaces: create one with `openssl rand -hex 20`"
+            )));
+        }
+        Ok(Some(token.to_owned()))
     }
 }
 

@@ -46,9 +46,10 @@ pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
     // Only a restore uses it, but an invalid one is refused in any case.
     args.catalog.database()?;
     mounts::await_disks(&setup.dirs.iter().map(|dir| dir.path.clone()).collect::<Vec<_>>());
+    let options = volume_options(args.fid_api, &args.store)?;
     let config = volume_config(setup, &listening, args.store);
     lifetime::run(listening.tls.clone(), async |tasks| {
-        start(config, args.fid_api, (&args.listen, &args.catalog), &listening, tasks).await
+        start(config, options, (&args.listen, &args.catalog), &listening, tasks).await
     })
 }
 
@@ -69,14 +70,14 @@ pub(super) fn with_limits(dirs: Vec<VolumeDir>, args: &StoreArgs) -> Result<Vec<
 
 async fn start(
     config: VolumeServerConfig,
-    fid_api: FidApiArgs,
+    options: VolumeOptions,
     (listen, catalog): (&ListenArgs, &CatalogArgs),
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<VolumeServer, Exit> {
     let restore = InPlaceRestore::find(&config.dirs)?;
     let restore = restore.begin(listen, &config.masters, catalog).await?;
-    let volume = start_volume(config, fid_api, &Metrics::default(), tasks).await?;
+    let volume = start_volume(config, options, &Metrics::default(), tasks).await?;
     volume.ready().await;
     restore.finish().await?;
     let url = listening::url(listening, volume.public_address());
@@ -133,14 +134,21 @@ pub(super) fn volume_config(
     }
 }
 
+pub(super) fn volume_options(fid_api: FidApiArgs, args: &StoreArgs) -> Result<VolumeOptions, Exit> {
+    let mut options = VolumeOptions::default();
+    options.s3_only = fid_api.s3_only;
+    if let Some(token) = args.changes_token.read()? {
+        options.enable_change_feed(&token);
+    }
+    Ok(options)
+}
+
 pub(super) async fn start_volume(
     config: VolumeServerConfig,
-    fid_api: FidApiArgs,
+    options: VolumeOptions,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<VolumeServer, Exit> {
-    let mut options = VolumeOptions::default();
-    options.s3_only = fid_api.s3_only;
     VolumeServer::start_with(config, options, Clock::System, metrics.clone(), tasks)
         .await
         .map_err(|error| Exit::Failed(one_line(&error)))

@@ -15,6 +15,7 @@ mod bad_requests;
 mod bad_starts;
 mod benchmark;
 mod capacity;
+mod change_feed;
 mod cluster_commands;
 mod cluster_port;
 mod cluster_secret;

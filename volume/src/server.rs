@@ -43,7 +43,7 @@ use crate::{
         open::Opener,
         volume::Shared,
     },
-    http::{HttpSettings, PublicPort},
+    http::{FeedToken, HttpSettings, PublicPort},
     io::blocking::on_blocking_pool,
     maintenance::{Maintenance, purge},
     replication::{Replicator, warn_primaries},
@@ -74,6 +74,14 @@ pub enum VolumeStartError {
 pub struct VolumeOptions {
     /// Refuses all requests for needles on the public port.
     pub s3_only: bool,
+    feed_token: Option<FeedToken>,
+}
+
+impl VolumeOptions {
+    /// Serves `/changes` to the bearers of this token.
+    pub fn enable_change_feed(&mut self, token: &str) {
+        self.feed_token = Some(FeedToken::new(token));
+    }
 }
 
 /// A running volume server.
@@ -185,7 +193,7 @@ impl VolumeServer {
         tasks.spawn("server directory", port.clone().follow_directory());
         let gateway_port = port.for_gateways();
         server.gateway_port = Some(gateway_port.clone());
-        let port = server.routes.insert(port.with_s3_only(options.s3_only));
+        let port = server.routes.insert(port.with_access(options.s3_only, options.feed_token));
         public.serve(port.clone(), requests, clock.clone(), tasks);
         let requests = RequestMetrics::register(&metrics, "volume_cluster");
         let routes = cluster_routes(replicator, maintenance, server.masters.clone(), run);

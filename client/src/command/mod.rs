@@ -4,6 +4,7 @@
 //! it happens, and the others go on.
 
 mod backup;
+mod changes;
 mod cluster_events;
 mod cluster_status;
 mod cluster_wait;
@@ -28,6 +29,7 @@ mod vacuum;
 mod work;
 
 pub use backup::{backup, report_backup};
+pub use changes::{ChangesRequest, changes};
 pub use cluster_events::cluster_events;
 #[expect(deprecated, reason = "released names stay exported")]
 pub use cluster_status::cluster_status;

@@ -57,7 +57,7 @@ impl OneDisk {
             [&masters[..], &[address_of(&master, listening.advertise.clone())]].concat();
         let restore = restore.begin(&args.listen, &reachable, &args.s3.catalog).await?;
         let config = plan.volume_config(dirs, &plan.volume, masters);
-        let volume = start_volume(config, args.fid_api, metrics, tasks).await?;
+        let volume = start_volume(config, plan.volume_options, metrics, tasks).await?;
         report_colocation(&master, dir, listening)?;
         volume.ready().await;
         master.finalize_upgrade_if_alone().await;

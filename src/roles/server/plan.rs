@@ -8,7 +8,7 @@ use dulse_shared::{
     net::{address::ServerAddress, listening::Listening},
     wire::DiskType,
 };
-use dulse_volume::{DirConfig, VolumeServerConfig};
+use dulse_volume::{DirConfig, VolumeServerConfig, server::VolumeOptions};
 
 use crate::{
     flags::{ServerArgs, VolumeDir},
@@ -16,7 +16,7 @@ use crate::{
     roles::{
         listening::{self, cluster_port},
         master::{MasterPorts, master_config, master_options},
-        volume::{VolumeSetup, volume_config, with_limits},
+        volume::{VolumeSetup, volume_config, volume_options, with_limits},
     },
 };
 
@@ -27,6 +27,7 @@ pub(super) struct ServerPlan<'a> {
     /// As advertised. A port may still be 0.
     pub(super) master: ServerAddress,
     pub(super) volume: ServerAddress,
+    pub(super) volume_options: VolumeOptions,
 }
 
 impl<'a> ServerPlan<'a> {
@@ -40,7 +41,8 @@ impl<'a> ServerPlan<'a> {
         };
         let master = address(args.master_port, args.master_cluster_port, "master")?;
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
-        Ok(Self { args, listening, master, volume })
+        let volume_options = volume_options(args.fid_api, &args.store)?;
+        Ok(Self { args, listening, master, volume, volume_options })
     }
 
     pub(super) fn master_config(

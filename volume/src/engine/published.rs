@@ -14,7 +14,10 @@ use super::{
     map::{Entry, NeedleMap},
     verified::Place,
 };
-use crate::{disk::VolumeFile, format::RowSize};
+use crate::{
+    disk::VolumeFile,
+    format::{Offset, RowSize},
+};
 
 /// The most map entries that are copied under one lock.
 const ENTRIES_AT_ONCE: usize = 4096;
@@ -112,9 +115,13 @@ impl Published {
 
     pub(super) fn locate(&self, key: NeedleKey) -> Option<Located> {
         let Entry { offset, size } = self.map.lookup(key)?;
+        Some(self.record_at(offset, size))
+    }
+
+    pub(super) fn record_at(&self, offset: Offset, size: RowSize) -> Located {
         let offset = offset.as_bytes();
         let (dat, revision, is_own) = (self.dat.clone(), self.revision, offset >= self.own_from);
-        Some(Located { dat, revision, offset, size, is_own })
+        Located { dat, revision, offset, size, is_own }
     }
 
     /// Drops the uncommitted version of `key` if it precedes the commit index `end`.

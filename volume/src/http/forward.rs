@@ -79,14 +79,23 @@ pub(super) async fn write_target(
     state: &PublicPort,
     request: &Parts,
 ) -> Result<Option<ServerPorts>, Problem> {
-    let Some(Fid { volume: id, .. }) = fid_of(request) else {
-        return Ok(None);
-    };
+    match fid_of(request) {
+        Some(fid) => towards_primary(state, request, fid.volume).await,
+        None => Ok(None),
+    }
+}
+
+/// The next server on the way to a volume's primary, or `None` if the way ends here.
+pub(super) async fn towards_primary(
+    state: &PublicPort,
+    request: &Parts,
+    id: VolumeId,
+) -> Result<Option<ServerPorts>, Problem> {
     let store = &state.settings.store;
     match store.volume(id) {
         Some(_) if forward_count(request) >= MAX_FORWARDS => Ok(None),
         Some(volume) => Ok(store.neighbours().primary(&volume).map(neighbour_ports)),
-        None => Ok(Box::pin(find(state, request)).await?.into_iter().next().map(holder_ports)),
+        None => Ok(Box::pin(find(state, request, id)).await?.into_iter().next().map(holder_ports)),
     }
 }
 
@@ -115,6 +124,21 @@ pub(super) async fn forward_write(
     }
 }
 
+/// Forwards a read to one server, and returns its response whatever that is.
+pub(super) async fn forward_read(
+    state: &PublicPort,
+    request: &Parts,
+    server: &ServerPorts,
+    limit: Duration,
+) -> Result<Response, Problem> {
+    let cause = match timeout(limit, send(state, server, forwarded(request, Body::empty()))).await {
+        Ok(Ok(response)) => return Ok(response),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("{} does not respond", server.public),
+    };
+    Err(Problem::new(Code::VolumeUnavailable, format!("cannot forward the request: {cause}")))
+}
+
 /// Proxies or redirects a read of a volume that this server lacks. `None` means that the caller
 /// reports it as not found.
 pub(super) async fn read_from_holder(
@@ -127,7 +151,10 @@ pub(super) async fn read_from_holder(
     {
         return Ok(Some(response));
     }
-    let found = if mode == ReadMode::Local { Ok(Vec::new()) } else { find(state, request).await };
+    let found = match fid_of(request).filter(|_| mode != ReadMode::Local) {
+        Some(fid) => find(state, request, fid.volume).await,
+        None => Ok(Vec::new()),
+    };
     if let (ReadMode::Proxy, Err(LookupError::NoMaster(volume))) = (mode, &found)
         && let Some(response) = search(state, request, *volume).await
     {
@@ -195,13 +222,15 @@ fn read_timeout(request: &Parts) -> Duration {
 }
 
 /// Asks the masters which other servers have the volume.
-async fn find(state: &PublicPort, request: &Parts) -> Result<Vec<PeerLocation>, LookupError> {
+async fn find(
+    state: &PublicPort,
+    request: &Parts,
+    id: VolumeId,
+) -> Result<Vec<PeerLocation>, LookupError> {
     let settings = &state.settings;
-    let id = fid_of(request).map(|fid| fid.volume);
-    let id = id.filter(|id| settings.store.unserved_reason(*id).is_none());
-    let Some(id) = id.filter(|_| forward_count(request) == 0) else {
+    if settings.store.unserved_reason(id).is_some() || forward_count(request) > 0 {
         return Ok(Vec::new());
-    };
+    }
     let path = format!("/lookup?volumeId={id}");
     let unavailable = |text| LookupError::Unavailable(Problem::new(Code::VolumeUnavailable, text));
     for master in settings.masters.reachable() {

@@ -5,6 +5,7 @@
 //! converts the errors of the lower layers.
 
 mod byte_ranges;
+mod changes;
 mod content_headers;
 mod delete;
 mod directory;
@@ -35,5 +36,6 @@ mod tests;
 mod upload;
 mod write;
 
+pub(crate) use changes::FeedToken;
 pub use holding::Holding;
 pub use state::{HttpSettings, PublicPort};

@@ -24,7 +24,7 @@ use dulse_shared::{
 use futures_util::FutureExt;
 
 use super::{
-    delete, forward,
+    changes, delete, forward,
     needle_path::{self, NeedlePath},
     pages,
     query::Query,
@@ -69,6 +69,9 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
         return Box::pin(state.startup.check(&state.settings))
             .await
             .map(IntoResponse::into_response);
+    }
+    if request.uri.path() == "/changes" {
+        return Box::pin(changes::serve(state, request)).await;
     }
     let begun = state.settings.clock.boot();
     let permitted = match state.caller {

@@ -18,7 +18,10 @@ use dulse_shared::{
     traffic::TrafficCounter,
 };
 
-use super::{directory::Directory, holders::Holders, startup::Startup, upload::UploadBudget};
+use super::{
+    changes::FeedToken, directory::Directory, holders::Holders, startup::Startup,
+    upload::UploadBudget,
+};
 use crate::{
     cluster::masters::Masters, config::ReadMode, maintenance::Maintenance, replication::Replicator,
     store::Store,
@@ -75,6 +78,8 @@ pub struct PublicPort {
     pub(super) caller: Caller,
     /// Whether public callers are refused all needles.
     pub(super) s3_only: bool,
+    /// `None` disables the change feed.
+    pub(super) feed_token: Option<FeedToken>,
 }
 
 impl PublicPort {
@@ -96,11 +101,12 @@ impl PublicPort {
             startup: Arc::default(),
             caller,
             s3_only: false,
+            feed_token: None,
         }
     }
 
-    pub(crate) fn with_s3_only(self, s3_only: bool) -> Self {
-        Self { s3_only, ..self }
+    pub(crate) fn with_access(self, s3_only: bool, feed_token: Option<FeedToken>) -> Self {
+        Self { s3_only, feed_token, ..self }
     }
 
     /// The same routes for S3 gateways, which need no tokens and follow no redirects.

@@ -19,7 +19,8 @@ use crate::{
     },
     erasure::LOST,
     format::{
-        BlockChecksums, DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, record_len,
+        BlockChecksums, DecodeError, HEAD_LEN, Head, Needle, NeedleMeta, NewNeedle, Tail,
+        record_len,
     },
     replica::Reads,
 };
@@ -209,20 +210,29 @@ async fn read_large(
     located: Located,
     cookie: Option<Cookie>,
 ) -> Result<LargeNeedle, ReadError> {
-    let bytes = read_record(&located, 0..HEAD_LEN as u64).await.map_err(|e| context.io(e))?;
-    let mut head = [0; HEAD_LEN];
-    head.copy_from_slice(&bytes);
-    let corrupt = |error| context.corrupt(&error);
-    let head = Head::parse(&head, context.volume.version()).map_err(corrupt)?;
-    let tail = read_record(&located, head.tail_start()..head.record_len()).await;
-    let tail = tail.map_err(|error| context.io(error))?;
-    let tail = head.parse_tail(tail, located.is_own).map_err(corrupt)?;
-    context.check(head.header().key, head.header().size, &located)?;
+    let (head, tail) = read_frame(context, &located).await?;
     let is_other = cookie.is_some_and(|cookie| cookie != head.header().cookie);
     if is_other || is_expired(context.volume, &tail.meta, tail.ts) {
         return Err(ReadError::NotFound);
     }
     Ok(LargeNeedle::new(context.volume.clone(), located, &head, tail))
+}
+
+/// Reads and verifies all of a record but its data.
+pub(crate) async fn read_frame(
+    context: Context<'_>,
+    located: &Located,
+) -> Result<(Head, Tail), ReadError> {
+    let bytes = read_record(located, 0..HEAD_LEN as u64).await.map_err(|e| context.io(e))?;
+    let mut head = [0; HEAD_LEN];
+    head.copy_from_slice(&bytes);
+    let corrupt = |error| context.corrupt(&error);
+    let head = Head::parse(&head, context.volume.version()).map_err(corrupt)?;
+    let tail = read_record(located, head.tail_start()..head.record_len()).await;
+    let tail = tail.map_err(|error| context.io(error))?;
+    let tail = head.parse_tail(tail, located.is_own).map_err(corrupt)?;
+    context.check(head.header().key, head.header().size, located)?;
+    Ok((head, tail))
 }
 
 /// Reads part of a record.

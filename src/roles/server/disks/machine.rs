@@ -4,14 +4,13 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use dulse_master::{MasterConfig, MasterOptions};
 use dulse_shared::net::{address::ServerAddress, metrics::Metrics};
-use dulse_volume::VolumeServerConfig;
+use dulse_volume::{VolumeServerConfig, server::VolumeOptions};
 use parking_lot::Mutex;
 
 use super::{
     routing::LiveRoles,
     state::{Condition, State},
 };
-use crate::flags::FidApiArgs;
 
 /// The interval at which tasks poll the state.
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -24,7 +23,7 @@ pub(super) struct Machine {
     /// Their directories are chosen whenever they start.
     pub(super) masters: Vec<MasterConfig>,
     pub(super) master_options: MasterOptions,
-    pub(super) fid_api: FidApiArgs,
+    pub(super) volume_options: VolumeOptions,
     pub(super) metrics: Metrics,
     pub(super) state: Mutex<State>,
     pub(super) live: Arc<LiveRoles>,

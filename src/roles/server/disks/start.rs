@@ -79,7 +79,7 @@ impl SeveralDisks {
             volumes,
             masters: plan.master_configs(),
             master_options: plan.server.master_options(),
-            fid_api: plan.server.args.fid_api,
+            volume_options: plan.server.volume_options,
             metrics: metrics.clone(),
         });
         let supervisor = Supervisor::spawn(&machine, tasks);
@@ -156,7 +156,7 @@ struct ProcessPorts {
 impl ProcessPorts {
     /// Binds the ports of the process, and checks that those of its roles are free.
     async fn open(plan: &DiskPlan<'_>) -> Result<Self, Exit> {
-        let ServerPlan { args, listening: at, master, volume } = &plan.server;
+        let ServerPlan { args, listening: at, master, volume, .. } = &plan.server;
         let failed = |error| Exit::Failed(one_line(&error));
         let volume = Port::open_for_clients(at, volume.port, VOLUME_FLAGS[0]).await;
         let mut ports = Self { master: None, volume: volume.map_err(failed)? };

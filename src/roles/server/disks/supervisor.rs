@@ -129,11 +129,13 @@ async fn supervise_volume(machine: Arc<Machine>, disk: usize, supervisor: Tasks)
 async fn run_volume(run: &RoleRun<'_>) -> StopReason {
     let (machine, disk) = (run.machine, run.mounted.disk);
     let config = machine.volumes[disk].clone();
-    let server =
-        match run.start(start_volume(config, machine.fid_api, &run.metrics, &run.tasks)).await {
-            Ok(server) => Arc::new(server),
-            Err(reason) => return reason,
-        };
+    let server = match run
+        .start(start_volume(config, machine.volume_options, &run.metrics, &run.tasks))
+        .await
+    {
+        Ok(server) => Arc::new(server),
+        Err(reason) => return reason,
+    };
     machine.state.lock().disks[disk].volume_failure = None;
     let serve = async {
         machine.live.set_volume(disk, LiveVolume::of(&server, false));

@@ -12,7 +12,7 @@
 //!
 //! `volume_log` is the state that all of these share. `checkpoint` stores it in the [`sidecar`].
 //! `buffered` lets replication read new records from memory. `snapshot` exposes the files for a
-//! transfer, and `repair` overwrites a corrupt record.
+//! transfer, `follow` reads the log for the change feed, and `repair` overwrites a corrupt record.
 
 mod append;
 mod batching;
@@ -21,6 +21,7 @@ mod checkpoint;
 mod commit;
 mod existing;
 mod fill;
+mod follow;
 mod index_file;
 mod outbox;
 mod pending;
@@ -34,6 +35,7 @@ mod validate;
 mod volume_log;
 mod write;
 
+pub(crate) use self::follow::{Gap, LogPosition, follow};
 pub use self::{
     append::RecordBytes,
     fill::end_of_data,

@@ -1,0 +1,76 @@
+//! The file in which a follower keeps its cursors. It is replaced atomically, by one process at a time.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, TryLockError},
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::{
+    disk::{fsync_dir, parent},
+    id::VolumeId,
+};
+use serde::{Deserialize, Serialize};
+
+const FORMAT: u32 = 1;
+
+/// A volume's cursor is empty until its listing has begun.
+pub(super) type Cursors = BTreeMap<VolumeId, String>;
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    format: u32,
+    cursors: Vec<(VolumeId, String)>,
+}
+
+pub(super) struct CursorFile {
+    path: PathBuf,
+    pub(super) saved: Cursors,
+    _lock: File,
+}
+
+impl CursorFile {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let lock = File::create(path.with_added_extension("lock"))?;
+        lock.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("another process uses it"),
+            TryLockError::Error(error) => error,
+        })?;
+        let saved = match fs::read(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Cursors::new(),
+            bytes => decode(&bytes?)?,
+        };
+        Ok(Self { path: path.to_owned(), saved, _lock: lock })
+    }
+
+    pub(super) fn save(&mut self, cursors: &Cursors) -> io::Result<()> {
+        let stored = Stored { format: FORMAT, cursors: cursors.clone().into_iter().collect() };
+        let staged = self.path.with_added_extension("new");
+        let mut file = File::create(&staged)?;
+        file.write_all(&serde_json::to_vec(&stored)?)?;
+        file.sync_all()?;
+        fs::rename(staged, &self.path)?;
+        fsync_dir(parent(&self.path))?;
+        self.saved.clone_from(cursors);
+        Ok(())
+    }
+}
+
+fn decode(bytes: &[u8]) -> io::Result<Cursors> {
+    match serde_json::from_slice(bytes) {
+        Ok(Stored { format: FORMAT, cursors }) => Ok(cursors.into_iter().collect()),
+        _ if bytes.is_empty() => Ok(Cursors::new()),
+        _ => Err(io::Error::other("it is not a cursor file of this version: choose another name")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn format_1_is_pinned() {
+        let cursors = super::decode(br#"{"format":1,"cursors":[[3,"a"],[4,""]]}"#).unwrap();
+        assert_eq!((cursors.len(), &*cursors[&"3".parse().unwrap()]), (2, "a"));
+        assert!(super::decode(br#"{"format":2,"cursors":[]}"#).is_err());
+    }
+}

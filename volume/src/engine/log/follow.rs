@@ -1,0 +1,96 @@
+//! Follows a volume's log from a position that a consumer keeps. Only committed records are returned.
+//!
+//! A position is valid on every replica, and holds back no compaction: one that is overtaken gets a [`Gap`].
+
+use std::io;
+
+use dulse_shared::id::LogIndex;
+
+use super::{index_file::load_rows, volume_log::Log};
+use crate::{
+    disk::OpenMode,
+    engine::volume::{Located, Volume},
+    format::IndexRow,
+};
+
+/// A place between two records.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LogPosition {
+    /// The index of the next record.
+    pub(crate) next: LogIndex,
+    /// Identifies all that precedes it: the epoch of the last record. A restored volume begins a new log after
+    /// its needles, so at the start of a log this is the file offset.
+    pub(crate) history: u64,
+}
+
+/// Why the log does not continue from a position.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Gap {
+    /// A vacuum or erasure coding has removed the next record.
+    Compacted,
+    /// The position belongs to another history, as after a restore.
+    Diverged,
+}
+
+/// The committed records after a position.
+pub(crate) struct LogPage {
+    pub(crate) records: Vec<(IndexRow, Located)>,
+    /// The position after them.
+    pub(crate) end: LogPosition,
+    /// The index after the last record that readers of this replica see.
+    pub(crate) committed: LogIndex,
+    /// Whether this replica has further records, whose fate it does not know yet.
+    pub(crate) has_uncommitted: bool,
+}
+
+/// At most `limit` records from `position` on; without one, the empty page at the log's end. Blocks on the disk.
+pub(crate) fn follow(
+    volume: &Volume,
+    position: Option<LogPosition>,
+    limit: u64,
+) -> io::Result<Result<LogPage, Gap>> {
+    let log = volume.try_lock_log()?;
+    let (extent, committed) = (log.replica.log(), log.indexed);
+    let from = position.unwrap_or_else(|| position_at(&log, committed));
+    // At the start of a log, a compaction changes the history too.
+    let is_same_history = from.next <= extent.end && from == position_at(&log, from.next);
+    if from.next < extent.begin && (is_same_history || from.next == LogIndex::default()) {
+        return Ok(Err(Gap::Compacted));
+    }
+    if !is_same_history {
+        return Ok(Err(Gap::Diverged));
+    }
+    let count = committed.0.saturating_sub(from.next.0).min(limit);
+    Ok(Ok(LogPage {
+        records: if count == 0 { Vec::new() } else { locate(volume, &log, from.next, count)? },
+        end: position_at(&log, from.next.after(count)),
+        committed,
+        has_uncommitted: committed < extent.end,
+    }))
+}
+
+fn position_at(log: &Log, next: LogIndex) -> LogPosition {
+    let epoch = log.replica.log().history.epoch_before(next);
+    LogPosition { next, history: epoch.map_or(log.start.offset, |epoch| epoch.0) }
+}
+
+/// The index file ends with one row for each committed record, in log order.
+fn locate(
+    volume: &Volume,
+    log: &Log,
+    first: LogIndex,
+    count: u64,
+) -> io::Result<Vec<(IndexRow, Located)>> {
+    let incomplete = || io::Error::other("the index file is incomplete: restart the volume server");
+    let row_bytes = volume.width.row_len() as u64;
+    let start = log.idx.len().checked_sub((log.indexed.0 - first.0) * row_bytes);
+    let start = start.filter(|_| !log.idx_is_broken).ok_or_else(incomplete)?;
+    let idx = volume.dir.files().open(&volume.name.idx(volume.dir.path()), OpenMode::Read)?;
+    let mut rows = Vec::new();
+    load_rows(&*idx, volume.width, start..start + count * row_bytes, |row| rows.push(row))?;
+    if rows.len() as u64 != count {
+        return Err(incomplete());
+    }
+    let published = volume.published();
+    Ok(rows.into_iter().map(|row| (row, published.record_at(row.offset, row.size))).collect())
+}

@@ -1,0 +1,62 @@
+//! A consumer's place in the feed of one volume. Consumers store its text, so that form is kept.
+
+use std::{fmt, str::FromStr};
+
+use dulse_shared::id::{ClusterId, LogIndex, NeedleKey, VolumeId};
+
+use crate::engine::log::LogPosition;
+
+/// As text: `1.CLUSTER.VOLUME.HISTORY.NEXT.KEY`, with the key 0 after the listing.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Cursor {
+    pub(super) cluster: ClusterId,
+    pub(super) volume: VolumeId,
+    /// During the listing, the position at which it began.
+    pub(super) position: LogPosition,
+    /// The next key of the listing.
+    pub(super) listing: Option<NeedleKey>,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { cluster, volume, position: LogPosition { next, history }, listing } = self;
+        let key = listing.map_or(0, NeedleKey::as_u64);
+        write!(f, "1.{cluster}.{volume}.{history}.{}.{key}", next.0)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        parse(text).ok_or("expected the cursor of a previous response")
+    }
+}
+
+fn parse(text: &str) -> Option<Cursor> {
+    let ["1", cluster, volume, history, next, key] = text.split('.').collect::<Vec<_>>()[..] else {
+        return None;
+    };
+    Some(Cursor {
+        cluster: cluster.parse().ok()?,
+        volume: volume.parse().ok()?,
+        position: LogPosition {
+            next: LogIndex(next.parse().ok()?),
+            history: history.parse().ok()?,
+        },
+        listing: NeedleKey::new(key.parse().ok()?),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_1_is_pinned() {
+        let text = "1.875a01f286ed36d026811df131a8fe0d.3.2.17.40";
+        let cursor: Cursor = text.parse().unwrap();
+        assert_eq!(cursor.position, LogPosition { next: LogIndex(17), history: 2 });
+        assert_eq!((cursor.listing, cursor.to_string()), (NeedleKey::new(40), text.to_owned()));
+    }
+}

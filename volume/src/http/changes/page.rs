@@ -1,0 +1,127 @@
+//! One page of a volume's feed: first the listing of its live needles, then its log.
+//!
+//! The log continues from where the listing began, so it repeats whatever changed meanwhile. No record is
+//! ever skipped without an error.
+
+use std::sync::Arc;
+
+use dulse_shared::{
+    id::{ClusterId, Fid, NeedleKey},
+    wire::{Code, Problem},
+};
+use serde::Serialize;
+
+use super::cursor::Cursor;
+use crate::{
+    engine::{
+        log::{Gap, follow},
+        volume::{Located, Volume},
+    },
+    format::RowSize,
+    io::{
+        blocking::on_blocking_pool,
+        reader::{Context, ReadError, read_frame},
+    },
+    replica::Reads,
+};
+
+/// Each takes two small reads, so a page from a cold hard disk takes a few seconds.
+const PAGE_CHANGES: usize = 250;
+
+#[derive(Serialize)]
+pub(super) struct Page {
+    changes: Vec<Change>,
+    cursor: String,
+    /// Whether acknowledged changes may follow.
+    more: bool,
+}
+
+#[derive(Serialize)]
+struct Change {
+    fid: Fid,
+    op: &'static str,
+    time_ms: u64,
+}
+
+pub(super) enum FeedError {
+    /// Changes were missed, for this reason.
+    Missed(&'static str),
+    Failed(Problem),
+}
+
+/// `reads` is what this replica may serve.
+pub(super) async fn read(
+    cluster: ClusterId,
+    volume: &Arc<Volume>,
+    reads: Reads,
+    cursor: Option<Cursor>,
+) -> Result<Page, FeedError> {
+    if cursor.is_some_and(|cursor| cursor.cluster != cluster) {
+        return Err(FeedError::Missed("diverged"));
+    }
+    let mut listing = cursor.map_or(NeedleKey::new(1), |cursor| cursor.listing);
+    let limit = if listing.is_some() { 0 } else { PAGE_CHANGES as u64 };
+    let (followed, position) = (volume.clone(), cursor.map(|cursor| cursor.position));
+    let log = match on_blocking_pool(move || follow(&followed, position, limit)).await {
+        Ok(Ok(log)) => log,
+        Ok(Err(Gap::Compacted)) => return Err(FeedError::Missed("compacted")),
+        Ok(Err(Gap::Diverged)) => return Err(FeedError::Missed("diverged")),
+        Err(error) => return Err(unavailable(volume, &error)),
+    };
+    let mut changes = Vec::new();
+    // A replica that lags behind the start of the listing would leave needles out.
+    if listing.is_some() && log.end.next <= log.committed {
+        (changes, listing) = list(volume, listing).await?;
+    }
+    for (row, located) in &log.records {
+        changes.push(describe(volume, row.key, located).await.map_err(|error| match error {
+            // Garbage is never repaired, but a new listing gets past it.
+            ReadError::Corrupt { .. } => FeedError::Missed("corrupt"),
+            error => unavailable(volume, &error),
+        })?);
+    }
+    let may_lag = reads != Reads::Committed && log.has_uncommitted;
+    let more = listing.is_some() || log.end.next < log.committed || may_lag;
+    let cursor = Cursor { cluster, volume: volume.id(), position: log.end, listing };
+    Ok(Page { changes, cursor: cursor.to_string(), more })
+}
+
+/// The live needles from `first` on, and the key after them.
+async fn list(
+    volume: &Arc<Volume>,
+    first: Option<NeedleKey>,
+) -> Result<(Vec<Change>, Option<NeedleKey>), FeedError> {
+    let (live, next) = volume.published().needles_from(first);
+    let mut changes = Vec::new();
+    for &(key, _) in live.iter().take(PAGE_CHANGES) {
+        let Some(located) = volume.locate(key) else { continue };
+        changes.push(describe(volume, key, &located).await.map_err(|error| match error {
+            ReadError::Corrupt { .. } => {
+                volume.ask_to_mend(Some(key));
+                let message =
+                    format!("{error}; unless a replica repairs it, run `dulse volume scrub`");
+                FeedError::Failed(Problem::new(Code::Corrupt, message))
+            }
+            error => unavailable(volume, &error),
+        })?);
+    }
+    Ok((changes, live.get(PAGE_CHANGES).map(|(key, _)| *key).or(next)))
+}
+
+async fn describe(
+    volume: &Arc<Volume>,
+    key: NeedleKey,
+    located: &Located,
+) -> Result<Change, ReadError> {
+    let (head, tail) = read_frame(Context { volume, key }, located).await?;
+    Ok(Change {
+        fid: Fid { volume: volume.id(), key, cookie: head.header().cookie },
+        op: if located.size == RowSize::Tombstone { "delete" } else { "put" },
+        time_ms: tail.ts.0 / 1_000_000,
+    })
+}
+
+fn unavailable(volume: &Volume, cause: &dyn std::fmt::Display) -> FeedError {
+    let message = format!("cannot read the changes of volume {}: {cause}", volume.id());
+    FeedError::Failed(Problem::new(Code::VolumeUnavailable, message))
+}
