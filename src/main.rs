@@ -24,6 +24,7 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    dulse_shared::version::set(env!("BUILD_VERSION"));
     match cli::Cli::read(std::env::args_os()).and_then(cli::run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(exit) => exit.report(),

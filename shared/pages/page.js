@@ -11,8 +11,17 @@ let heard = Date.now(), isAsking = false, isWanted = false;
 /// Whether somebody selects text there, or is at a link by the keyboard. How the cluster is never waits.
 function isBusy(part) {
   const selection = getSelection();
-  const isHeld = part.querySelector(':focus-visible') || !selection.isCollapsed && part.contains(selection.anchorNode);
+  // A click is lost if its target is replaced while the mouse button is down.
+  if (part.querySelector('button:active')) return true;
+  const isHeld = part.querySelector('a:focus-visible') || !selection.isCollapsed && part.contains(selection.anchorNode);
   return isHeld && !['health', 'numbers', 'server'].includes(part.id);
+}
+
+/// An action's button keeps the focus, although its row changes with every heartbeat.
+function replace(shown, part) {
+  const focused = shown.querySelector('button:focus')?.outerHTML;
+  shown.replaceWith(part);
+  [...part.querySelectorAll('button')].find(button => button.outerHTML === focused)?.focus({ preventScroll: true });
 }
 
 async function refresh() {
@@ -27,7 +36,7 @@ async function refresh() {
     document.title = page.title;
     for (const part of page.querySelectorAll('[data-live]')) {
       const shown = document.getElementById(part.id);
-      if (shown && shown.outerHTML !== part.outerHTML && !isBusy(shown)) shown.replaceWith(part);
+      if (shown && shown.outerHTML !== part.outerHTML && !isBusy(shown)) replace(shown, part);
     }
     heard = Date.now();
   } catch { /* The page says when nobody answers. */ }
@@ -100,6 +109,8 @@ function draw(figure, data) {
     const [column, label, shade] = name.split(':');
     return {
       column, label: label.replaceAll('_', ' '), stroke: color(shade), width: 1.5, points: { show: false, filter: alone },
+      // Not everybody can tell red from green.
+      dash: shade === 'errors' ? [5, 3] : [],
       value: (_, value) => value == null ? '–' : say(value),
     };
   });
@@ -133,10 +144,14 @@ function draw(figure, data) {
 async function graphs(isNew) {
   if (!figures.length || document.hidden) return;
   try {
-    const answer = await fetch(`/ui/history.json?span=${span}`, { cache: 'no-store' });
-    const data = await answer.json();
-    if (isNew || !plots.length) plots = figures.map(figure => draw(figure, data));
-    else plots.forEach(plot => plot.show(data));
+    const sourceOf = figure => figure.dataset.source ?? 'history';
+    const data = {};
+    for (const source of new Set(figures.map(sourceOf))) {
+      const answer = await fetch(`/ui/${source}.json?span=${span}`, { cache: 'no-store' });
+      data[source] = await answer.json();
+    }
+    if (isNew || !plots.length) plots = figures.map(figure => draw(figure, data[sourceOf(figure)]));
+    else plots.forEach((plot, i) => plot.show(data[sourceOf(figures[i])]));
   } catch { /* The page says when nobody answers. */ }
 }
 

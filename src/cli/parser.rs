@@ -22,7 +22,7 @@ use crate::{
 #[derive(Debug, Parser)]
 #[command(
     name = "dulse",
-    version,
+    version = env!("BUILD_VERSION"),
     before_help = "Examples:\n  \
         dulse server                            run a single-node store\n  \
         dulse put README.md                     upload a file, print its fid\n  \

@@ -216,6 +216,7 @@ impl VolumeServer {
         let reports = ReportContext {
             store: self.store.clone(),
             introduction,
+            tls: config.listening.tls.clone(),
             peers: PeerClient::new(config.listening.identity.as_ref()),
             tasks: tasks.clone(),
             acknowledged: acknowledge,

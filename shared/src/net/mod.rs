@@ -1,6 +1,7 @@
 //! Listening, calling peers, background tasks, telemetry.
 
 pub mod address;
+pub mod admin_key;
 pub mod batcher;
 pub mod body_budget;
 pub mod cluster_identity;

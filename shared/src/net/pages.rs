@@ -13,7 +13,7 @@ use http::{HeaderValue, Uri, header};
 use crate::{
     history::{History, Span},
     size::ByteSize,
-    wire::{Code, Problem},
+    wire::{Code, DirReport, Problem},
 };
 
 const POLICY: HeaderValue = HeaderValue::from_static("default-src 'self'; frame-ancestors 'none'");
@@ -25,6 +25,7 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/style.css", CSS, include_str!("../../pages/style.css")),
     ("/ui/page.js", SCRIPT, include_str!("../../pages/page.js")),
+    ("/ui/actions.js", SCRIPT, include_str!("../../pages/actions.js")),
     ("/ui/units.js", SCRIPT, include_str!("../../pages/units.js")),
     ("/ui/icon.svg", "image/svg+xml", include_str!("../../pages/icon.svg")),
     ("/ui/uplot.js", SCRIPT, include_str!("../../pages/uplot.js")),
@@ -62,18 +63,35 @@ const ASSETS: &[(&str, &str, &str)] = &[
 pub struct Frame {
     /// The address of a master; empty on its own pages.
     pub cluster: String,
-    /// Where somebody is, one of [`Frame::TABS`].
+    /// Where somebody is, one of [`Frame::tabs`].
     pub tab: &'static str,
 }
 
 impl Frame {
-    /// The parts of the pages, and where each is at a master.
+    /// The original tabs. [`Frame::tabs`] has all.
     pub const TABS: [(&'static str, &'static str); 4] = [
         ("Cluster", "/ui"),
         ("Volumes", "/ui/volumes"),
         ("Events", "/ui/events"),
         ("Files", "/ui/files"),
     ];
+
+    /// The tabs, and the path of each on a master.
+    pub fn tabs(&self) -> Vec<(&'static str, &'static str)> {
+        let [cluster, volumes, events, files] = Self::TABS;
+        vec![cluster, volumes, ("Collections", "/ui/collections"), events, files]
+    }
+
+    /// The CSS class of a disk's bar. It warns from twice the reserve, as the alert does, or from 85 %.
+    pub fn disk_shade(&self, dir: &DirReport) -> &'static str {
+        if dir.is_low {
+            "bad"
+        } else if dir.free_bytes / 2 < dir.min_free_bytes || dir.used_percent() >= 85 {
+            "warn"
+        } else {
+            "good"
+        }
+    }
 
     /// Whether this is the part that somebody is in.
     pub fn is_at(&self, tab: &str) -> bool {

@@ -18,6 +18,7 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use x509_cert::der::Decode;
 
 use super::{address::bare, cluster_identity::provider, cluster_trust::find_tls};
 use crate::text_file;
@@ -52,6 +53,7 @@ struct Certificate {
     /// By which others call the server.
     name: String,
     current: RwLock<Arc<CertifiedKey>>,
+    expires_at_secs: RwLock<Option<u64>>,
 }
 
 impl ResolvesServerCert for Certificate {
@@ -69,7 +71,9 @@ impl PublicTls {
         authorities: Authorities,
     ) -> Result<Self, CertificateError> {
         let current = RwLock::new(authorities.read_certificate(&chain_file, &key_file, &name)?);
-        let certificate = Arc::new(Certificate { chain_file, key_file, name, current });
+        let expires_at_secs = RwLock::new(first_expiry(&current.read().cert));
+        let certificate =
+            Arc::new(Certificate { chain_file, key_file, name, current, expires_at_secs });
         let answering = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13, &TLS12])
             .map_err(|error| unusable(&certificate.chain_file, &error))?
@@ -81,15 +85,34 @@ impl PublicTls {
     /// Reads both again: connections that are made from now on get the new certificate. One that cannot
     /// be used changes nothing.
     pub fn read_again(&self) -> Result<(), CertificateError> {
-        let Certificate { chain_file, key_file, name, current } = &*self.certificate;
+        let Certificate { chain_file, key_file, name, current, expires_at_secs } =
+            &*self.certificate;
         let read = self.authorities.read_certificate(chain_file, key_file, name)?;
+        *expires_at_secs.write() = first_expiry(&read.cert);
         *current.write() = read;
         Ok(())
+    }
+
+    /// When the certificate in use, or an intermediate one, expires, in Unix time.
+    pub fn expires_at_secs(&self) -> Option<u64> {
+        *self.certificate.expires_at_secs.read()
     }
 
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         self.answering.clone().into()
     }
+}
+
+/// The chain has just been verified, so it does not need the certificates that have already expired.
+fn first_expiry(chain: &[CertificateDer<'_>]) -> Option<u64> {
+    let parsed = chain.iter().filter_map(|der| {
+        x509_cert::Certificate::from_der(der)
+            .inspect_err(|error| tracing::warn!("cannot read a certificate's expiry: {error}"))
+            .ok()
+    });
+    let ends =
+        parsed.map(|one| one.tbs_certificate.validity.not_after.to_unix_duration().as_secs());
+    ends.filter(|secs| *secs >= UnixTime::now().as_secs()).min()
 }
 
 /// A file that was joined from several may have a byte order mark before each section.

@@ -11,6 +11,7 @@ mod coding_work;
 mod condition;
 mod event;
 mod feature_level;
+mod gateway_report;
 mod heartbeat;
 mod job;
 mod lineage;
@@ -51,6 +52,7 @@ pub use coding_work::{
 pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};
 pub use feature_level::{FeatureLevel, FinalizedUpgrade, ServerLevels, WithLevel};
+pub use gateway_report::{GatewayOrders, GatewayReport, SignatureCheck};
 pub use heartbeat::{
     DirReport, ForeignVolume, Heartbeat, HeartbeatAnswer, LEASE, MAX_UNSERVED, RefusedVolume,
     UnservedVolume, VolumeReport, Warning, bounded_sentence,

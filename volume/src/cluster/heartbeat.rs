@@ -22,6 +22,7 @@ use dulse_shared::{
     net::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
+        public_tls::PublicTls,
         tasks::Tasks,
     },
     traffic::TrafficCounter,
@@ -34,6 +35,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    heartbeat_path::heartbeat_path,
     masters::{Masters, Outcome},
     warnings::warnings,
     watch::Watcher,
@@ -82,6 +84,7 @@ pub(crate) struct ReportContext {
     pub(crate) store: Store,
     pub(crate) introduction: Introduction,
     pub(crate) peers: PeerClient,
+    pub(crate) tls: Option<PublicTls>,
     pub(crate) tasks: Tasks,
     /// Set once a leading master has acknowledged a report.
     pub(crate) acknowledged: watch::Sender<bool>,
@@ -236,8 +239,8 @@ impl Reporter {
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) =
             (self.master.cluster(), self.context.store.shared().clock.boot());
-        let response =
-            self.context.peers.post(&cluster_port, &self.path(), &heartbeat, TIMEOUT).await;
+        let path = heartbeat_path(&self.context.store, self.context.tls.as_ref());
+        let response = self.context.peers.post(&cluster_port, &path, &heartbeat, TIMEOUT).await;
         let WithSettings { message, codes_by_default, timeline, .. } =
             response.map_err(|error| self.failure(error))?;
         if timeline < self.context.store.level().timeline() {
@@ -269,20 +272,6 @@ impl Reporter {
             self.record_position(position).await;
         }
         Ok(pause)
-    }
-
-    /// The request path. Its query carries what the released `Heartbeat` has no field for.
-    fn path(&self) -> String {
-        let devices = self.context.store.data_dirs().iter().map(|dir| dir.device().to_string());
-        let (devices, timeline) =
-            (devices.collect::<Vec<_>>().join(","), self.context.store.level().timeline());
-        let path = format!("/heartbeat?file_systems={devices}&timeline={timeline}");
-        match Witness::of(&self.context.store).latest() {
-            Some(CatalogPosition { tenure, index }) => {
-                format!("{path}&tenure={tenure}&index={index}")
-            }
-            None => path,
-        }
     }
 
     async fn record_position(&self, position: CatalogPosition) {
@@ -318,7 +307,7 @@ impl Reporter {
             server: store.server(),
             incarnation: introduction.incarnation,
             cluster: store.cluster(),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: dulse_shared::version::current().to_owned(),
             url: introduction.url,
             public_url: introduction.public_url,
             cluster_url: introduction.cluster_url,

@@ -7,6 +7,7 @@
 
 pub mod admin;
 pub mod heartbeat;
+mod heartbeat_path;
 pub mod masters;
 mod warnings;
 mod watch;

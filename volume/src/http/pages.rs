@@ -124,7 +124,7 @@ impl Overview {
             VolumeLine { report, overhead_bytes, state, local, last_scrub_secs, scrub_findings }
         });
         Self {
-            version: env!("CARGO_PKG_VERSION"),
+            version: dulse_shared::version::current(),
             url: settings.url.clone(),
             cluster: settings.store.cluster(),
             masters: settings.masters.reported_to(),

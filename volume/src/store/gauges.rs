@@ -62,6 +62,11 @@ impl Collector for StoreGauges {
         let free = free.map(|(report, dir)| (report.dir.clone(), signed(dir.free_bytes())));
         let help = "Free disk space per data directory; 0 if the directory was missing at startup";
         encode_family(encoder, "disk_free_bytes", help, "dir", free)?;
+        let trash = dirs.iter().zip(store.data_dirs()).map(|(report, dir)| {
+            (report.dir.clone(), signed(dir.space().trash().purgeable_bytes()))
+        });
+        let help = "Bytes of deleted volumes and shards in the trash of each data directory";
+        encode_family(encoder, "trash_bytes", help, "dir", trash)?;
         let kept = dirs.iter().map(|dir| (dir.dir.clone(), signed(dir.min_free_bytes)));
         let help = "Free space threshold below which a data directory receives no new data";
         encode_family(encoder, "disk_min_free_bytes", help, "dir", kept)

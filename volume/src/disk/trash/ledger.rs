@@ -42,7 +42,7 @@ impl TrashLedger {
         Self { trash, moving, sizes, purgeable_bytes, is_abandoned, open_shards }
     }
 
-    pub(in crate::disk) fn purgeable_bytes(&self) -> u64 {
+    pub(crate) fn purgeable_bytes(&self) -> u64 {
         if self.is_abandoned() { 0 } else { self.purgeable_bytes.load(Ordering::Relaxed) }
     }
 

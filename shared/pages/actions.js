@@ -1,0 +1,145 @@
+// The dialog of an administrative action: credentials, a preview, a confirmation, and progress.
+// Requests are signed, so the secret never leaves this tab. Text from the server is only ever set as text.
+
+import { hmac, sha256, utf8 } from './sha256.js';
+
+const POLL_MS = 1000, STORED = 'dulse-admin';
+
+const dialog = document.getElementById('action');
+const form = dialog.querySelector('form');
+const part = name => document.getElementById(`action-${name}`);
+const base64 = bytes => btoa(String.fromCharCode(...bytes));
+const credentials = () => JSON.parse(sessionStorage.getItem(STORED));
+
+/// The button's data, and the preview once there is one. A response counts only while its attempt is this one.
+let attempt = null;
+
+function signIn() {
+  const { access, secret } = form.elements;
+  const key = [...sha256(utf8(`dulse-admin:${secret.value.trim()}`))];
+  sessionStorage.setItem(STORED, JSON.stringify({ access: access.value.trim(), key }));
+  secret.value = '';
+}
+
+async function send(request) {
+  const { access, key } = credentials();
+  const body = JSON.stringify(request), now = Math.floor(Date.now() / 1000);
+  const signature = base64(hmac(Uint8Array.from(key), `${now}\n${base64(sha256(utf8(body)))}`));
+  const headers = { 'Content-Type': 'application/json', 'X-Dulse-Signature': `${now}:${signature}:${encodeURIComponent(access)}` };
+  const response = await fetch('/ui/actions', { method: 'POST', headers, body });
+  if (response.ok) return response.json();
+  if (response.status === 403) sessionStorage.removeItem(STORED);
+  // A proxy's error is not JSON.
+  const { error } = await response.json().catch(() => ({ error: `status ${response.status}` }));
+  throw Object.assign(new Error(error), { isFinal: response.status < 500 });
+}
+
+function chosenAction({ action, server, volume }) {
+  const { minutes, percent, code } = form.elements;
+  const options = {
+    maintenance: { secs: minutes.valueAsNumber * 60 },
+    vacuum: { garbage_threshold: percent.valueAsNumber / 100 },
+    encode: { code: code.value.trim() || null },
+  };
+  return { do: action, server, volume: volume && Number(volume), ...options[action] };
+}
+
+/// The browser does not validate the fields of a disabled group.
+function offer(group, isOffered) {
+  group.hidden = group.disabled = !isOffered;
+}
+
+/// `stage` is `input`, `refused`, `waiting`, `preview`, `running`, `done` or `failed`.
+function show(stage, message = '') {
+  const hasStarted = ['running', 'done', 'failed'].includes(stage);
+  dialog.dataset.stage = stage;
+  offer(part('credentials'), !credentials() && !hasStarted);
+  for (const group of form.querySelectorAll('[data-for]')) {
+    offer(group, group.dataset.for === attempt.target.action && !hasStarted);
+  }
+  offer(part('loss'), stage === 'preview' && Boolean(attempt.preview.loss));
+  form.elements.accept.checked = false;
+  part('message').textContent = message;
+  part('message').className = { refused: 'bad', failed: 'bad', done: 'good' }[stage] ?? '';
+  part('progress').hidden = stage !== 'running';
+  part('sign-out').hidden = !credentials() || hasStarted;
+  part('close').textContent = hasStarted ? 'Close' : 'Cancel';
+  part('next').textContent = stage === 'preview' ? 'Confirm' : 'Preview';
+  part('next').hidden = hasStarted;
+  part('next').disabled = stage === 'waiting';
+}
+
+function reset(target) {
+  attempt = { target };
+  show('input');
+}
+
+async function preview() {
+  const mine = attempt = { target: attempt.target, action: chosenAction(attempt.target) };
+  show('waiting', 'Preparing the preview…');
+  try {
+    mine.preview = await send({ step: 'preview', action: mine.action });
+    if (attempt === mine) show('preview', mine.preview.message);
+  } catch (error) {
+    if (attempt === mine) show('refused', error.message);
+  }
+}
+
+function showProgress({ state, message, left }) {
+  attempt.total = Math.max(attempt.total ?? 0, left);
+  if (left < attempt.total) part('progress').value = 1 - left / attempt.total;
+  else part('progress').removeAttribute('value');
+  show(state, message);
+}
+
+async function start() {
+  const mine = attempt, { action } = mine;
+  showProgress({ state: 'running', message: 'Starting…', left: 0 });
+  try {
+    let outcome = await send({ step: 'start', action, accepted_loss: mine.preview.loss });
+    const { ticket } = outcome;
+    while (attempt === mine) {
+      showProgress(outcome);
+      if (outcome.state !== 'running') return;
+      await new Promise(resolve => setTimeout(resolve, POLL_MS));
+      if (attempt !== mine) return;
+      // The work outlasts an election, and a restart of this master.
+      outcome = await send({ step: 'progress', action, ticket }).catch(error => {
+        if (error.isFinal) throw error;
+        return { ...outcome, message: `Cannot get the progress, retrying: ${error.message}` };
+      });
+    }
+  } catch (error) {
+    const doubt = error.isFinal ? '' : '\nThe action may have started: see the events.';
+    if (attempt === mine) show('failed', error.message + doubt);
+  }
+}
+
+document.addEventListener('click', event => {
+  const button = event.target.closest('button[data-action]');
+  if (!button) return;
+  form.reset();
+  part('title').textContent = button.title;
+  reset({ ...button.dataset });
+  dialog.showModal();
+  if (credentials()) preview();
+});
+
+form.addEventListener('submit', event => {
+  event.preventDefault();
+  if (dialog.dataset.stage === 'preview') return void start();
+  if (!credentials()) signIn();
+  preview();
+});
+
+// Only what was previewed can be confirmed.
+form.addEventListener('input', event => event.target.closest('[data-for]') && reset(attempt.target));
+// The second click of a double click on Preview must not confirm.
+part('next').addEventListener('click', event => event.detail > 1 && event.preventDefault());
+
+part('sign-out').addEventListener('click', () => {
+  sessionStorage.removeItem(STORED);
+  reset(attempt.target);
+});
+part('close').addEventListener('click', () => dialog.close());
+dialog.addEventListener('close', () => { if (!dialog.open) attempt = null; });

@@ -1,0 +1,62 @@
+//! What an S3 gateway reports to every master once a second, and the response.
+//!
+//! Only gateways know the S3 keys, and a master may be unable to connect to one. So the signatures that
+//! a master needs verified travel in its response, and the verdicts in the next report.
+
+use serde::{Deserialize, Serialize};
+
+use crate::traffic::Traffic;
+
+/// The state of one gateway.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GatewayReport {
+    /// Random for each start. Several gateways may have one address.
+    pub run: u64,
+    /// Its advertised `host:port`.
+    pub address: String,
+    pub version: String,
+    /// In Unix time. `None` without TLS.
+    pub certificate_expires_at_secs: Option<u64>,
+    /// S3 requests since its start.
+    pub traffic: Traffic,
+    /// Those of them that were refused through the client's fault.
+    pub client_errors: u64,
+    /// This is its last report.
+    pub is_stopping: bool,
+    /// By [`SignatureCheck::id`], whether an administrator made the signature.
+    pub verdicts: Vec<(u64, bool)>,
+}
+
+impl GatewayReport {
+    /// `POST` on a master's cluster port, which returns [`GatewayOrders`].
+    pub const ROUTE: &str = "/s3-gateways";
+}
+
+/// A master's response to a [`GatewayReport`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GatewayOrders {
+    /// The `host:port` of the other masters' cluster ports.
+    pub other_masters: Vec<String>,
+    pub checks: Vec<SignatureCheck>,
+}
+
+/// The signature of an action on the admin pages.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SignatureCheck {
+    pub id: u64,
+    pub access_key: String,
+    pub string_to_sign: String,
+    pub signature: String,
+}
+
+impl SignatureCheck {
+    /// With a random id.
+    pub fn new(access_key: String, string_to_sign: String, signature: String) -> Self {
+        Self { id: rand::random(), access_key, string_to_sign, signature }
+    }
+}

@@ -1,0 +1,27 @@
+//! The path of a heartbeat request. Its query carries what the released `Heartbeat` has no field for.
+
+use dulse_shared::{net::public_tls::PublicTls, wire::CatalogPosition};
+
+use crate::store::{Store, Witness};
+
+pub(super) fn heartbeat_path(store: &Store, tls: Option<&PublicTls>) -> String {
+    let dirs = || store.data_dirs().iter();
+    let trash_bytes: u64 = dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum();
+    let mut query = vec![
+        format!("file_systems={}", list(dirs().map(|dir| dir.device()))),
+        format!("timeline={}", store.level().timeline()),
+        format!("free_bytes={}", list(dirs().map(|dir| dir.free_bytes()))),
+        format!("trash_bytes={trash_bytes}"),
+    ];
+    if let Some(secs) = tls.and_then(PublicTls::expires_at_secs) {
+        query.push(format!("certificate_expires_at_secs={secs}"));
+    }
+    if let Some(CatalogPosition { tenure, index }) = Witness::of(store).latest() {
+        query.push(format!("tenure={tenure}&index={index}"));
+    }
+    format!("/heartbeat?{}", query.join("&"))
+}
+
+fn list(numbers: impl Iterator<Item = u64>) -> String {
+    numbers.map(|number| number.to_string()).collect::<Vec<_>>().join(",")
+}
