@@ -298,15 +298,14 @@ impl Client {
 
     /// What a master saw happen after `since_ms`, the time of an event; after 0 all that it remembers.
     pub async fn events(&self, since_ms: u64) -> Result<EventList, ClientError> {
-        self.events_as(since_ms).await
+        self.fetch_from_master(&format!("/cluster/events?since={since_ms}")).await
     }
 
-    pub(crate) async fn events_as<T: DeserializeOwned>(
+    pub(crate) async fn fetch_from_master<T: DeserializeOwned>(
         &self,
-        since_ms: u64,
+        path: &str,
     ) -> Result<T, ClientError> {
-        let path = format!("/cluster/events?since={since_ms}");
-        self.inner.masters.fetch(&path, LOOKUP_LIMIT).await
+        self.inner.masters.fetch(path, LOOKUP_LIMIT).await
     }
 
     /// Has a volume, or all, read again from their disks, by every server that has them.

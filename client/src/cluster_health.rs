@@ -6,7 +6,7 @@ use dulse_shared::wire::{CodingStatus, FeatureLevel, MasterReport, S3Status, War
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 
-use crate::{client::Client, error::ClientError};
+use crate::{client::Client, error::ClientError, inventory::Inventory};
 
 /// A master answers from memory.
 const LIMIT: Duration = Duration::from_secs(3);
@@ -54,6 +54,8 @@ pub(crate) struct HealthReport {
     pub(crate) summary: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tolerance: Option<Tolerance>,
+    #[serde(flatten)]
+    pub(crate) inventory: Inventory,
 }
 
 /// The further losses that the cluster survives, and how many there are of each.

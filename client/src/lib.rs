@@ -29,6 +29,7 @@ mod copies_work;
 mod deprecated;
 mod download;
 mod error;
+mod inventory;
 mod location_cache;
 mod masters;
 mod masters_work;

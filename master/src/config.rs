@@ -4,7 +4,7 @@ use std::{num::NonZeroU32, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use dulse_shared::{
     id::{ClusterId, ReplicaPlacement},
-    net::{address::ServerAddress, listening::Listening},
+    net::{address::ServerAddress, admin_key::AdminKey, listening::Listening},
     wire::ErasurePolicy,
 };
 
@@ -60,6 +60,8 @@ pub struct MasterOptions {
     /// Whether the default replication follows from the cluster's shape, and not from a flag. Volumes that were
     /// created under such a default get more replicas when it rises.
     pub is_replication_implicit: bool,
+    /// Derived from the admin token.
+    pub admin_key: Option<AdminKey>,
 }
 
 impl MasterOptions {
@@ -83,6 +85,7 @@ impl Default for MasterOptions {
             erasure_after: Duration::from_secs(3_600),
             shard_repair_delay: Duration::from_secs(15 * 60),
             is_replication_implicit: false,
+            admin_key: None,
         }
     }
 }

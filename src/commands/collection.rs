@@ -9,13 +9,21 @@ use dulse_shared::{
 
 use super::runtime::to_exit;
 use crate::{
-    flags::{AdminArgs, ConfirmArgs},
+    flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs},
     process::Exit,
 };
 
 /// Administer collections.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CollectionCommand {
+    /// List the collections with their sizes, and the size of the trash.
+    #[command(before_help = "Example:\n  dulse collection list --json")]
+    List {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        master: ClientArgs,
+    },
     /// Set the replication of a collection, including its existing volumes.
     #[command(before_help = "Examples:\n  \
         dulse collection replication pictures 001\n  \
@@ -46,6 +54,11 @@ pub(crate) enum CollectionCommand {
 impl CollectionCommand {
     pub(crate) async fn run(self) -> Result<(), Exit> {
         let (change, admin) = match self {
+            Self::List { output, master } => {
+                return to_exit(
+                    command::list_collections(&master.connect(None)?, output.json).await,
+                );
+            }
             Self::Replication { collection, placement, admin } => {
                 (ChangeCopies::Replicate { collection, placement }, admin)
             }

@@ -9,7 +9,7 @@ use crate::{
     process::Exit,
 };
 
-/// Show cluster health, masters, volume servers and volume states.
+/// Show cluster health, disk usage, masters, volume servers, gateways and their versions.
 #[derive(Debug, Args)]
 #[command(before_help = "Examples:\n  dulse status\n  dulse status --json --master a:9333,b:9333")]
 pub(crate) struct StatusArgs {

@@ -9,7 +9,7 @@ use dulse_shared::{
 
 use super::{backup::RestoreVolumeArgs, runtime::to_exit};
 use crate::{
-    flags::{AdminArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio},
+    flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, VolumeServerArgs, parse_ratio},
     process::Exit,
 };
 
@@ -33,6 +33,16 @@ pub(crate) struct VolumeArgs {
 /// Administer the volumes of a running cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum VolumeCommand {
+    /// Show a volume's state, replicas and shards.
+    #[command(before_help = "Example:\n  dulse volume show 3")]
+    Show {
+        #[arg(value_name = "ID")]
+        volume: VolumeId,
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        master: ClientArgs,
+    },
     /// Verify the checksums of stored needles and report corruption.
     #[command(before_help = "Examples:\n  \
         dulse volume scrub\n  \
@@ -155,6 +165,9 @@ pub(crate) enum VolumeCommand {
 impl VolumeCommand {
     pub(crate) async fn run(self) -> Result<(), Exit> {
         to_exit(match self {
+            Self::Show { volume, output, master } => {
+                command::show_volume(&master.connect(None)?, volume, output.json).await
+            }
             Self::Scrub { volume, output, admin } => {
                 command::scrub(&admin.connect()?, volume, output.json).await
             }

@@ -2,6 +2,7 @@
 //!
 //! Doc comments on clap's items are the text of `--help`.
 
+mod admin_token;
 mod catalog;
 mod client;
 mod coding;

@@ -11,6 +11,7 @@ use dulse_volume::config::{MinFreeSpace, ReadMode, parse_max_volumes};
 
 use super::{
     CatalogArgs, FidApiArgs, ListenArgs,
+    admin_token::AdminTokenArgs,
     coding::CodingArgs,
     gateway::S3Args,
     raft::RaftArgs,
@@ -159,6 +160,8 @@ pub(crate) struct ClusterArgs {
     pub(crate) coding: CodingArgs,
     #[command(flatten)]
     pub(crate) raft: RaftArgs,
+    #[command(flatten)]
+    pub(crate) admin_token: AdminTokenArgs,
 }
 
 /// A volume server's settings for its volumes.

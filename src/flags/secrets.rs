@@ -113,7 +113,7 @@ fn read(path: &Path) -> Result<ClusterSecret, String> {
     text.parse().map_err(|error| format!("the cluster secret file {name}: {error}"))
 }
 
-fn read_file(path: &Path) -> io::Result<String> {
+pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let mut text = text_file::read(path)?;
     if path.metadata()?.permissions().mode() & OTHERS != 0 {
         let name = path.display();

@@ -9,6 +9,7 @@ use dulse_s3::{Gateway, GatewayConfig, S3Port};
 use dulse_shared::{
     clock::Clock,
     net::{
+        address::master_address,
         listening::Listening,
         metrics::{Metrics, RequestMetrics},
         peer::PeerClient,
@@ -37,11 +38,12 @@ const START_LIMIT: Duration = Duration::from_secs(5);
 pub(super) async fn start_in_server(
     settings: S3Settings,
     cluster: GatewayConfig,
+    master_cluster: SocketAddr,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
-    serve(settings, (cluster, true), at, metrics, tasks).await
+    serve(settings, (cluster, true), vec![master_cluster.to_string()], at, metrics, tasks).await
 }
 
 /// Runs a standalone gateway until it is told to stop.
@@ -53,7 +55,10 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let client = client.map_err(|error| Exit::Usage(one_line(&error)))?;
         let http = PeerClient::for_public_ports(authorities);
         let cluster = wait_for_cluster(client, http, args.master.clone(), tasks).await;
-        let address = serve(settings, (cluster, false), &at, &Metrics::default(), tasks).await?;
+        let masters = args.master.iter().filter_map(|master| master_address(master).ok());
+        let masters = masters.map(|master| master.cluster()).collect();
+        let address =
+            serve(settings, (cluster, false), masters, &at, &Metrics::default(), tasks).await?;
         let mut ready = ReadyText::default();
         ready.s3(&url(&at, address));
         ready.print();
@@ -71,6 +76,7 @@ impl Running for StandaloneGateway {
 async fn serve(
     settings: S3Settings,
     (mut config, is_server): (GatewayConfig, bool),
+    masters: Vec<String>,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
@@ -99,7 +105,9 @@ async fn serve(
     config.metrics = metrics.clone();
     // A server has them on ports that fewer people reach.
     config.serves_metrics = !is_server;
-    port.serve(S3Port::with_config(gateway, config), requests, Clock::default(), tasks);
+    let s3 = S3Port::with_config(gateway, config);
+    s3.spawn_reports(masters, at, address.port(), tasks);
+    port.serve(s3, requests, Clock::default(), tasks);
     Ok(address)
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
     let listening = listening::for_master(&args.cluster.peers, args.port, &args.listen)?;
     mounts::await_disks(std::slice::from_ref(&dir));
     let config = master_config(dir, ports, &listening, &args.cluster);
-    let options = master_options(&args.cluster, args.fid_api);
+    let options = master_options(&args.cluster, args.fid_api)?;
     lifetime::run(listening.tls.clone(), async |tasks| {
         start(config, options, &listening, tasks).await
     })
@@ -95,11 +95,15 @@ pub(super) fn master_config(
     }
 }
 
-pub(super) fn master_options(args: &ClusterArgs, fid_api: FidApiArgs) -> MasterOptions {
+pub(super) fn master_options(
+    args: &ClusterArgs,
+    fid_api: FidApiArgs,
+) -> Result<MasterOptions, Exit> {
     let mut options = args.coding.apply(args.raft.options());
+    options.admin_key = args.admin_token.key()?;
     options.s3_only = fid_api.s3_only;
     options.is_replication_implicit = args.default_replication.is_none();
-    options
+    Ok(options)
 }
 
 /// With `--peers`, the default is two replicas.

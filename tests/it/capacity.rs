@@ -116,7 +116,7 @@ impl SmallDisks {
 }
 
 /// A directory that a tmpfs can be mounted on, if this process may.
-fn mount_point() -> Option<TempDir> {
+pub fn mount_point() -> Option<TempDir> {
     let dir = tempfile::tempdir().unwrap();
     let mut probe = Command::new("unshare");
     probe.args(["--mount", "mount", "-t", "tmpfs", "dulse-test"]).arg(dir.path());
@@ -127,7 +127,11 @@ fn mount_point() -> Option<TempDir> {
     Some(dir)
 }
 
-fn on_small_disk(server: ServerBuilder, mount_point: &TempDir, size_mb: usize) -> ServerBuilder {
+pub fn on_small_disk(
+    server: ServerBuilder,
+    mount_point: &TempDir,
+    size_mb: usize,
+) -> ServerBuilder {
     let script = format!("mount -t tmpfs -o size={size_mb}m dulse-test \"$0\" && exec \"$@\"");
     let dir = mount_point.path().to_str().unwrap();
     server.dir(dir).run_by(&["unshare", "--mount", "sh", "-c", &script, dir])

@@ -132,6 +132,7 @@ fn the_last_server_of_three_gives_one_account_and_says_what_it_does_not_know() {
         health["volumes"].as_object().unwrap().values().filter_map(Value::as_u64).sum();
     assert_eq!(metric(last, "dulse_volumes_unavailable"), Some(volumes));
     let page = page(last);
-    assert!(page.contains(&format!(">{volumes}</b> volumes unavailable")), "{page}");
+    let noun = if volumes == 1 { "volume" } else { "volumes" };
+    assert!(page.contains(&format!(">{volumes}</b> {noun} unavailable")), "{page}");
     assert!(page.contains(&format!("{}/submit", addresses.url(0))), "{page}");
 }

@@ -10,6 +10,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod admin_pages;
 mod backup;
 mod bad_requests;
 mod bad_starts;

@@ -13,6 +13,7 @@ use std::{
 use axum::{body::Body, http::Request};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use dulse_shared::{
+    clock::Clock,
     net::{
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
@@ -60,9 +61,13 @@ impl Files {
     /// A new certificate for a server with these names.
     fn sign(&self, names: &[&str]) {
         let names = names.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let (names, key) = (CertificateParams::new(names).unwrap(), KeyPair::generate().unwrap());
+        self.issue(&CertificateParams::new(names).unwrap());
+    }
+
+    fn issue(&self, params: &CertificateParams) {
+        let key = KeyPair::generate().unwrap();
         let issuer = Issuer::from_params(&self.params, &self.authority_key);
-        let certificate = names.signed_by(&key, &issuer).unwrap();
+        let certificate = params.signed_by(&key, &issuer).unwrap();
         write_pem(&self.key, "PRIVATE KEY", key.serialized_der());
         write_pem(&self.chain, "CERTIFICATE", certificate.der());
     }
@@ -97,6 +102,38 @@ fn client(master: &Server, args: &[&str], authority: Option<&Path>) -> Output {
 
 fn words(output: &[u8]) -> String {
     String::from_utf8_lossy(output).trim().to_owned()
+}
+
+#[test]
+fn a_certificate_that_expires_tomorrow_warns_for_every_role_until_it_is_renewed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (files, tomorrow) = (Files::new(dir.path()), Clock::System.wall_secs() + 86_400);
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    params.not_after = time::OffsetDateTime::UNIX_EPOCH + Duration::from_secs(tomorrow);
+    files.issue(&params);
+    let (server, known) = (start(Role::Server, &files, None), Some(files.authority.as_path()));
+    let notice = || {
+        let status = words(&client(&server, &["status"], known).stdout);
+        status.lines().find(|line| line.starts_with("CERTIFICATE_EXPIRING")).map(str::to_owned)
+    };
+    eventually("a notice that names all roles", LIMIT, || {
+        notice().filter(|line| {
+            ["master", "volume server", "gateway"].iter().all(|it| line.contains(it))
+        })
+    });
+    assert!(client(&server, &["cluster", "wait", "--healthy"], known).status.success());
+    let metrics = runtime().block_on(async {
+        let http =
+            PeerClient::for_public_ports(Some(&Authorities::read(&files.authority).unwrap()));
+        let body = http.download(&server.master_url().replace("https://", ""), "/metrics").await;
+        words(&axum::body::to_bytes(body.unwrap(), usize::MAX).await.unwrap())
+    });
+    let series = metrics.lines().filter(|line| line.starts_with("dulse_certificate_expiry"));
+    assert_eq!(series.filter(|line| line.ends_with(&format!(" {tomorrow}"))).count(), 3);
+
+    files.sign(&["127.0.0.1"]);
+    server.signal(Signal::HUP);
+    eventually("the notice to clear", LIMIT, || notice().is_none().then_some(()));
 }
 
 #[test]

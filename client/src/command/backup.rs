@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use dulse_shared::plural::counted;
+
 use super::{Outcome, say};
 use crate::{
     backup::{BackupWriter, CopySummary, Manifest, Verify},
@@ -27,7 +29,10 @@ pub fn report_backup(
     summary: CopySummary,
 ) -> Result<Outcome, ClientError> {
     let (CopySummary { total, copied, retained, failed }, dir) = (summary, dir.display());
-    say::data(&format!("{dir} has {total} volumes, {copied} of them copied in this run"))?;
+    say::data(&format!(
+        "{dir} has {}, {copied} of them copied in this run",
+        counted(total, "volume")
+    ))?;
     if retained > 0 {
         say::data(&format!("{retained} of them are no longer in the cluster, and stay in {dir}"))?;
     }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use chrono::DateTime;
-use dulse_shared::wire::ClusterEvent;
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, say};
@@ -19,8 +18,11 @@ struct EventList {
 
 #[derive(Serialize, Deserialize)]
 struct NumberedEvent {
-    #[serde(flatten)]
-    event: ClusterEvent,
+    at_ms: u64,
+    /// Text, because a newer master may have more kinds.
+    kind: String,
+    server: String,
+    text: String,
     /// Masters of release dfcfa25 do not send it.
     #[serde(skip_serializing_if = "Option::is_none")]
     number: Option<u64>,
@@ -33,11 +35,11 @@ pub async fn cluster_events(
     json: bool,
 ) -> Result<Outcome, ClientError> {
     let mut seen_ms = 0;
-    let mut told: EventList = client.events_as(seen_ms).await?;
+    let mut told = fetch(client, seen_ms).await?;
     loop {
         for numbered in &told.events {
             print(numbered, json)?;
-            seen_ms = numbered.event.at_ms;
+            seen_ms = numbered.at_ms;
         }
         if !follow {
             return Ok(Outcome::Done);
@@ -46,12 +48,16 @@ pub async fn cluster_events(
     }
 }
 
+async fn fetch(client: &Client, seen_ms: u64) -> Result<EventList, ClientError> {
+    client.fetch_from_master(&format!("/cluster/events?since={seen_ms}&kinds=all")).await
+}
+
 /// What happened a moment later, once a master can be asked.
 async fn next(client: &Client, seen_ms: u64) -> EventList {
     let mut is_told = false;
     loop {
         tokio::time::sleep(PAUSE).await;
-        match client.events_as(seen_ms).await {
+        match fetch(client, seen_ms).await {
             Ok(told) => return told,
             Err(error) if !is_told => {
                 say::error(&error);
@@ -62,12 +68,11 @@ async fn next(client: &Client, seen_ms: u64) -> EventList {
     }
 }
 
-fn print(numbered: &NumberedEvent, json: bool) -> Result<(), ClientError> {
+fn print(event: &NumberedEvent, json: bool) -> Result<(), ClientError> {
     if json {
-        return say::json(numbered);
+        return say::json(event);
     }
-    let event = &numbered.event;
     let at = i64::try_from(event.at_ms).ok().and_then(DateTime::from_timestamp_millis);
     let at = at.unwrap_or_default().format("%F %T");
-    say::data(&format!("{at}  {:<15}  {}", event.kind.words(), event.text))
+    say::data(&format!("{at}  {:<15}  {}", event.kind.replace('_', " "), event.text))
 }

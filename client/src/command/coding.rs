@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dulse_shared::{
     id::VolumeId,
+    plural::counted,
     size::ByteSize,
     wire::{ChangeCoding, CodedVolume, CodingStage, CodingStatus, ErasureCode, ShardState},
 };
@@ -182,7 +183,7 @@ pub(super) fn savings_line(status: &CodingStatus) -> String {
     let CodingStatus { policy, saved_bytes, coded_volumes, .. } = status;
     let effect = if *saved_bytes < 0 { "more than replicas" } else { "saved" };
     let size = ByteSize(saved_bytes.unsigned_abs());
-    format!("coding    {policy}, {coded_volumes} volumes coded, {size} {effect}\n")
+    format!("coding    {policy}, {} coded, {size} {effect}\n", counted(coded_volumes, "volume"))
 }
 
 /// What coding saves, and the tolerance in failure domains.

@@ -2,7 +2,10 @@
 
 use std::fmt::Write;
 
-use dulse_shared::wire::{AbsentServer, RecoveredServer, RecoveryReport, StartRecovery};
+use dulse_shared::{
+    plural::counted,
+    wire::{AbsentServer, RecoveredServer, RecoveryReport, StartRecovery},
+};
 
 use super::{Outcome, say, table::add_table};
 use crate::{client::Client, error::ClientError};
@@ -44,8 +47,10 @@ fn render(report: &RecoveryReport, is_dry_run: bool) -> String {
     let RecoveryReport { cluster, restored, known, next_key, next_volume_id, .. } = report;
     let (did, go) =
         if is_dry_run { ("would recover", "would continue") } else { ("recovered", "continue") };
-    let mut text =
-        format!("{did} {restored} volumes of cluster {cluster} ({known} already known)\n");
+    let mut text = format!(
+        "{did} {} of cluster {cluster} ({known} already known)\n",
+        counted(restored, "volume")
+    );
     // Writing into a String cannot fail.
     let _ = writeln!(text, "needle keys {go} at {next_key}, volume IDs at {next_volume_id}");
     let row = |server: &RecoveredServer| {

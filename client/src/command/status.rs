@@ -2,9 +2,15 @@
 
 use std::fmt::Write;
 
-use dulse_shared::{size::ByteSize, wire::S3Status};
+use dulse_shared::{plural::counted, size::ByteSize, wire::S3Status};
 
-use super::{Outcome, coding, masters::add_masters, say, table::add_table};
+use super::{
+    Outcome, coding,
+    inventory::{add_inventory, usage_line},
+    masters::add_masters,
+    say,
+    table::add_table,
+};
 use crate::{
     client::Client,
     cluster_health::{self, ClusterHealth, Finding, HealthReport, HealthyServer, Tolerance},
@@ -32,8 +38,10 @@ fn render(status: &HealthReport) -> String {
         erasure_coding,
         summary: meaning,
         tolerance,
+        inventory,
     } = status;
     let mut text = format!("{}features  level {feature_level}\n", summary(health));
+    text.extend(inventory.disk_usage.as_ref().map(usage_line));
     match tolerance {
         Some(tolerance) => {
             text.extend(erasure_coding.as_ref().map(coding::savings_line));
@@ -54,6 +62,7 @@ fn render(status: &HealthReport) -> String {
     let servers = health.servers.iter().map(server_row).collect();
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
     add_table(&mut text, head, servers);
+    add_inventory(&mut text, inventory);
     text
 }
 
@@ -76,29 +85,30 @@ pub(super) fn finding_line(finding: &Finding) -> String {
 }
 
 fn tolerance_line(Tolerance { losses, of }: &Tolerance) -> String {
-    let masters = format!("{} of {} masters (availability)", losses.masters, of.masters);
+    let masters = format!("{} of {} (availability)", losses.masters, counted(of.masters, "master"));
     let (Some(servers), Some(disks), Some(machines)) =
         (losses.servers, losses.disks, losses.machines)
     else {
         return format!("tolerates losing {masters}\n");
     };
     format!(
-        "tolerates losing {servers} of {} volume servers, {disks} of {} disks or {machines} of {} machines (data), \
+        "tolerates losing {servers} of {}, {disks} of {} or {machines} of {} (data), \
          and {masters}\n",
-        of.servers, of.disks, of.machines
+        counted(of.servers, "volume server"),
+        counted(of.disks, "disk"),
+        counted(of.machines, "machine")
     )
 }
 
 fn s3_line(status: &S3Status) -> String {
     let S3Status { gc_backlog, gc_backlog_age_secs, quarantined_needles, .. } = status;
+    let needles = counted(quarantined_needles, "needle");
     let size = ByteSize(status.quarantined_bytes);
     let age = match gc_backlog {
         0 => String::new(),
         _ => format!(" (oldest {gc_backlog_age_secs} s)"),
     };
-    format!(
-        "S3        {quarantined_needles} needles in quarantine ({size}), GC backlog {gc_backlog}{age}\n"
-    )
+    format!("S3        {needles} in quarantine ({size}), GC backlog {gc_backlog}{age}\n")
 }
 
 pub(super) fn server_row(server: &HealthyServer) -> [String; 5] {
@@ -107,7 +117,7 @@ pub(super) fn server_row(server: &HealthyServer) -> [String; 5] {
         state += &format!(", {}", server.plan);
     }
     if server.volumes_behind > 0 {
-        state += &format!(", {} volumes out of date", server.volumes_behind);
+        state += &format!(", {} out of date", counted(server.volumes_behind, "volume"));
     }
     [
         server.url.clone(),
@@ -161,6 +171,7 @@ mod tests {
             erasure_coding: None,
             summary: None,
             tolerance: None,
+            inventory: crate::inventory::Inventory::default(),
         });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{Code, Problem},
+};
 
 use crate::topology::{Topology, VolumeServer};
 
@@ -30,4 +33,8 @@ pub(crate) fn find_server<'a>(
                 format!("unknown volume server {address}; connected servers: {}", known.join(", "));
             Problem::new(Code::BadRequest, message)
         })
+}
+
+pub(crate) fn no_such_volume(id: VolumeId) -> Problem {
+    Problem::new(Code::VolumeNotFound, format!("volume {id} does not exist in this cluster"))
 }

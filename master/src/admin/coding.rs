@@ -21,11 +21,7 @@ const ATTEMPTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) async fn change_coding(cluster: &Cluster, change: ChangeCoding) -> Result<(), Problem> {
-    if cluster.feature_level() < FeatureLevel::ERASURE_CODING {
-        let message =
-            "erasure coding needs a finalized upgrade: run `dulse cluster finalize-upgrade`";
-        return Err(Problem::new(Code::Conflict, message));
-    }
+    check_level(cluster)?;
     let (id, verb) = match change {
         ChangeCoding::Encode { volume, .. } => (volume, "encode"),
         ChangeCoding::Decode { volume } => (volume, "decode"),
@@ -58,7 +54,16 @@ pub(crate) async fn change_coding(cluster: &Cluster, change: ChangeCoding) -> Re
     Err(Problem::new(Code::Conflict, format!("cannot {verb} volume {id}: {obstacle}")))
 }
 
-fn plan(
+pub(super) fn check_level(cluster: &Cluster) -> Result<(), Problem> {
+    if cluster.feature_level() < FeatureLevel::ERASURE_CODING {
+        let message =
+            "erasure coding needs a finalized upgrade: run `dulse cluster finalize-upgrade`";
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    Ok(())
+}
+
+pub(super) fn plan(
     cluster: &Cluster,
     id: VolumeId,
     change: ChangeCoding,

@@ -8,16 +8,21 @@ use crate::{cluster::Cluster, cluster_state::Command};
 /// A server that is down for longer counts as lost.
 const LONGEST_WAIT_SECS: u64 = 24 * 3600;
 
-pub(super) async fn set_maintenance(
-    cluster: &Cluster,
-    address: &str,
-    secs: u64,
-) -> Result<String, Problem> {
+pub(super) fn check_period(secs: u64) -> Result<(), Problem> {
     if secs > LONGEST_WAIT_SECS {
         let message = "the maintenance period must not exceed one day: for a longer outage, stop \
                        the server and let its volumes be re-replicated";
         return Err(Problem::new(Code::BadRequest, message));
     }
+    Ok(())
+}
+
+pub(super) async fn set_maintenance(
+    cluster: &Cluster,
+    address: &str,
+    secs: u64,
+) -> Result<String, Problem> {
+    check_period(secs)?;
     let server =
         cluster.read(|_, topology| find_server(topology, address).map(|found| found.id))?;
     let until_secs = cluster.clock.wall_secs() + secs;

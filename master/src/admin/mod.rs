@@ -2,9 +2,10 @@
 //! loops in `control` and `coding` then copy the data, so the work survives a change of leader.
 //!
 //! `dispatch` is the entry point for commands on replicas, servers and collections, and `coding` for erasure
-//! coding.
+//! coding. `actions` adds previews and progress to them, for the admin pages.
 
-mod addresses;
+pub(crate) mod actions;
+pub(crate) mod addresses;
 pub(crate) mod coding;
 pub(crate) mod colocation;
 pub(crate) mod dispatch;

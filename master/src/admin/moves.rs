@@ -6,6 +6,7 @@
 
 use dulse_shared::{
     id::{ServerId, VolumeId},
+    plural::counted,
     wire::{Code, CopiesChanged, Problem, ShardId, VolumeState},
 };
 
@@ -131,8 +132,10 @@ pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<Copie
         )
     });
     if under_way > 0 {
-        let summary =
-            format!("moving {under_way} replicas; each volume is read-only while it is copied");
+        let summary = format!(
+            "moving {}; each volume is read-only while it is copied",
+            counted(under_way, "replica")
+        );
         return Ok(CopiesChanged {
             left: if is_dry_run { 0 } else { under_way },
             ..completed(summary)
@@ -177,7 +180,10 @@ fn balance_shards(cluster: &Cluster, is_dry_run: bool) -> Option<CopiesChanged> 
     let under_way = moves_under_way(&cluster.coding);
     if under_way > 0 {
         let left = if is_dry_run { 0 } else { under_way };
-        return Some(CopiesChanged { left, ..completed(format!("moving {under_way} shards")) });
+        return Some(CopiesChanged {
+            left,
+            ..completed(format!("moving {}", counted(under_way, "shard")))
+        });
     }
     let (planned, lines) = cluster.read(|state, topology| {
         let planned = plan_shard_moves(ClusterView { state, topology }, &survey);

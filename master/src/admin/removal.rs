@@ -11,6 +11,7 @@ use dulse_catalog::placement::DATA_LOSS_KEY;
 use dulse_shared::{
     id::{Collection, ServerId},
     net::peer::PeerClient,
+    plural::counted,
     wire::{Code, Commit, CopiesChanged, FeatureLevel, Incarnation, Member, Problem, VolumeConfig},
 };
 
@@ -96,7 +97,7 @@ pub(crate) async fn drain(
     if left == 0 {
         return Ok(conclude(address, departure(cluster, peers, server).await?));
     }
-    let mut summary = format!("draining {address}: {left} volume(s) remaining");
+    let mut summary = format!("draining {address}: {} remaining", counted(left, "volume"));
     for obstacle in obstacles {
         summary += &format!("; {obstacle}");
     }
@@ -105,6 +106,32 @@ pub(crate) async fn drain(
                  narrower one or are decoded";
     }
     Ok(CopiesChanged { left, ..completed(summary) })
+}
+
+/// What a drain would do, or why it would be refused.
+pub(super) fn preview_drain(cluster: &Cluster, address: &str) -> Result<String, Problem> {
+    let (server, mut lines) = cluster.read(|state, topology| {
+        let server = find_server(topology, address)?.id;
+        if !state.leaving.contains(&server) {
+            check_others(state, topology, server, address)?;
+        }
+        let held = state.configs().filter(|it| it.has_member(server) || it.has_shard_on(server));
+        let effect = match held.map(|config| config.id).collect::<Vec<_>>() {
+            ids if ids.is_empty() => format!("{address} has no volumes, and will get none."),
+            ids => format!(
+                "{address} will get no new volumes, and its data of {} will move to other servers. \
+                 A volume is read-only while it is copied.",
+                named(ids)
+            ),
+        };
+        let mut lines = vec![effect];
+        lines.extend(obstacles(state, topology, server).iter().map(ToString::to_string));
+        Ok::<_, Problem>((server, lines))
+    })?;
+    if is_narrowing(cluster, server) {
+        lines.push("Erasure-coded volumes will get a narrower code, or be decoded.".to_owned());
+    }
+    Ok(lines.join("\n"))
 }
 
 /// The state of a drain that has moved all volumes.
@@ -230,21 +257,16 @@ async fn await_exit(cluster: &Cluster, address: &str) {
     }
 }
 
-/// Gives up a dead server, and deletes the volumes that no other server has.
-pub(crate) async fn forget(
-    cluster: &Cluster,
-    address: &str,
-    is_sure: bool,
-) -> Result<CopiesChanged, Problem> {
-    await_exit(cluster, address).await;
-    let unknown = cluster.read(|state, topology| {
-        let problem = find_gone(state, topology, address).err()?;
-        (problem.code == Code::BadRequest)
-            .then(|| forget_unknown(state, topology, address, problem))
-    });
-    if let Some(outcome) = unknown {
-        return outcome;
-    }
+/// What forgetting a server would do.
+pub(super) struct ForgetPlan {
+    server: ServerId,
+    run: Incarnation,
+    lost: Deletions,
+    /// Describes the data that would be lost, if any.
+    pub(super) warning: Option<String>,
+}
+
+pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan, Problem> {
     let (server, run, lost, has_shards) = cluster.read(|state, topology| {
         let (server, run) = find_gone(state, topology, address)?;
         let is_gone = |holder: Member| {
@@ -263,7 +285,7 @@ pub(crate) async fn forget(
             |config| !loses_shards(config) && cluster.coding.survey().has_enough_shards(config);
         Ok::<_, Problem>((server, run, lost, state.configs().filter(is_only).any(has_shards)))
     })?;
-    if !lost.volumes.is_empty() && !is_sure {
+    let warning = (!lost.volumes.is_empty()).then(|| {
         let mut summary = format!(
             "{address} has the only replica, or an irreplaceable shard, of {}: forgetting the server loses this data",
             lost.names()
@@ -272,7 +294,29 @@ pub(crate) async fn forget(
             summary += "; its shards are still readable, and would go to the trash: save their files \
                      first with `dulse export --may-lose`";
         }
-        return Ok(CopiesChanged { is_asked: true, ..completed(summary) });
+        summary
+    });
+    Ok(ForgetPlan { server, run, lost, warning })
+}
+
+/// Gives up a dead server, and deletes the volumes that no other server has.
+pub(crate) async fn forget(
+    cluster: &Cluster,
+    address: &str,
+    is_sure: bool,
+) -> Result<CopiesChanged, Problem> {
+    await_exit(cluster, address).await;
+    let unknown = cluster.read(|state, topology| {
+        let problem = find_gone(state, topology, address).err()?;
+        (problem.code == Code::BadRequest)
+            .then(|| forget_unknown(state, topology, address, problem))
+    });
+    if let Some(outcome) = unknown {
+        return outcome;
+    }
+    let ForgetPlan { server, run, lost, warning } = plan_forget(cluster, address)?;
+    if let Some(warning) = warning.filter(|_| !is_sure) {
+        return Ok(CopiesChanged { is_asked: true, ..completed(warning) });
     }
     let given_up = match lost.volumes.len() {
         0 => "no volumes were lost".to_owned(),

@@ -1,8 +1,8 @@
 //! Derives events by comparing the current state with the last one observed. Pure.
 //!
 //! Each master derives its own, so they show what that master saw, in that order. A server that it
-//! has never seen cannot leave, and one that is running when the master starts joins once. Volumes
-//! have no events: a server has thousands, which would displace all others.
+//! has never seen cannot leave, and one that is running when the master starts joins once. The events
+//! of volumes are in `activity`.
 
 use std::collections::BTreeMap;
 

@@ -23,7 +23,10 @@ use tokio::sync::{RwLock, watch};
 
 use super::{
     ClusterLog,
-    boards::{AwaitedServers, CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard},
+    boards::{
+        AwaitedServers, CodingBoard, ColocationBoard, ConvergenceBoard, EventBoard, GatewayBoard,
+        MasterBoard,
+    },
     leases::Leases,
     rebuild_budget::RebuildBudget,
     rollback,
@@ -48,6 +51,8 @@ pub(crate) struct Cluster {
     pub(crate) log: Arc<dyn ClusterLog>,
     pub(crate) clock: Clock,
     pub(crate) events: EventBoard,
+    pub(crate) gateways: GatewayBoard,
+    pub(crate) masters: MasterBoard,
     pub(crate) leases: Leases,
     pub(crate) coding: CodingBoard,
     pub(crate) colocations: ColocationBoard,
@@ -83,6 +88,8 @@ impl Cluster {
             volume_size_limit_bytes,
             started: clock.boot(),
             events: EventBoard::default(),
+            gateways: GatewayBoard::default(),
+            masters: MasterBoard::default(),
             leases: Leases::default(),
             coding: CodingBoard::default(),
             colocations: ColocationBoard::default(),
@@ -203,6 +210,13 @@ impl Cluster {
         self.events.record(happened, self.wall_ms());
     }
 
+    fn observe_volumes(&self, new: &Layouts) {
+        let (old, mut observer) = (self.layouts(), self.events.volume_observer.lock());
+        for (kind, text) in self.log.read(|state| observer.observe(state, &old, new)) {
+            self.events.record_activity(kind, "", text, self.wall_ms());
+        }
+    }
+
     pub(crate) fn wall_ms(&self) -> u64 {
         self.clock.wall_ns() / 1_000_000
     }
@@ -268,6 +282,7 @@ impl Cluster {
             self.volume_size_limit_bytes.unwrap_or_else(|| volume_size_limit(topology));
         let layouts = self.log.read(|state| Layouts::build(state, topology, limit_bytes));
         self.events.record(self.events.observe_servers(topology), self.wall_ms());
+        self.observe_volumes(&layouts);
         self.layouts.send_if_modified(|present| {
             let is_new = **present != layouts;
             if is_new {

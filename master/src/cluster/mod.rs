@@ -3,9 +3,10 @@
 //! - `handle`: the replicated state, the topology and the layouts built from both, within `rebuild_budget`.
 //! - `log`: reads and proposes changes to the replicated state. `forward`: takes a request to the leader.
 //! - `leases`, `key_range`: what the leader grants from memory.
-//! - `boards`, `events`: what the loops publish.
+//! - `boards`, `events`, `activity`: what the loops publish.
 //! - `upgrade`, `rollback`: raising the feature level, and detecting masters that lost history.
 
+pub(crate) mod activity;
 pub(crate) mod boards;
 mod events;
 pub(crate) mod forward;

@@ -11,4 +11,5 @@
 pub(crate) mod growth;
 pub(crate) mod heartbeat;
 pub(crate) mod liveness;
+pub(crate) mod master_probes;
 pub(crate) mod replication;

@@ -6,8 +6,8 @@ use dulse_shared::wire::{CodingStatus, MasterReport, Member, S3Status, Warning};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, masters, progress, s3_status, servers, tolerance::Tolerance, uploads,
-    volumes,
+    Health, Report, disks, masters, processes, progress, s3_status, servers, tolerance::Tolerance,
+    uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -84,6 +84,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         report.notices.extend(upgrade::notice(state));
         (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
     });
+    processes::examine(&mut report, &processes::list(cluster), cluster.clock.wall_secs());
     report.findings.extend(cluster.log.findings());
     report.findings.extend(s3_status::findings(cluster, s3.as_ref()));
     report.findings.extend(coding::findings(&erasure_coding));

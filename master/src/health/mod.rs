@@ -4,8 +4,8 @@
 //! for. Each check calls the function that serves the request or plans the work, and each finding
 //! names a cause and a remedy.
 //!
-//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `tolerance`: the
-//!   checks.
+//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `tolerance`,
+//!   `processes`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
 
@@ -13,6 +13,7 @@ mod assessment;
 mod assessor;
 pub(crate) mod disks;
 mod masters;
+pub(crate) mod processes;
 mod progress;
 mod report;
 mod s3_status;

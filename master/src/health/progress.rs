@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use dulse_shared::{
     id::{Collection, VolumeId},
+    plural::counted,
     wire::{VolumeConfig, VolumeState},
 };
 
@@ -137,7 +138,10 @@ fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterV
         } else if !held.is_empty() {
             report.notice(
                 "DRAINING",
-                format!("{url} is being drained, and still holds data of {} volumes", held.len()),
+                format!(
+                    "{url} is being drained, and still holds data of {}",
+                    counted(held.len(), "volume")
+                ),
             );
         }
     }

@@ -12,17 +12,18 @@ use axum::{
     routing::{any, get, post},
 };
 use dulse_shared::{
-    net::{feature_level::caller_level, gateway::gateway_routes},
+    net::{address::ServerAddress, feature_level::caller_level, gateway::gateway_routes},
     wire::{
         CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
-        CopiesChanged, FeatureLevel, FinalizedUpgrade, Heartbeat, HeartbeatAnswer, Masters,
-        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Timeline, Warning, Watch,
-        WatchAnswer, WithLevel, WithPosition, WithSettings,
+        CopiesChanged, FeatureLevel, FinalizedUpgrade, GatewayOrders, GatewayReport, Heartbeat,
+        HeartbeatAnswer, Masters, Problem, RecoveryOutcome, ServerLevels, StartRecovery, Timeline,
+        Warning, Watch, WatchAnswer, WithLevel, WithPosition, WithSettings,
     },
 };
 use serde::Deserialize;
 
 use super::{
+    actions::{self, MAX_ACTION_BYTES},
     lookup,
     state::{HttpState, Serving},
 };
@@ -36,12 +37,16 @@ use crate::{
         Assignment,
         forward::{self, ASSIGN, AssignCall, GROW, GrowCall, Grown},
     },
-    cluster::{boards::Colocations, rollback, upgrade},
+    cluster::{
+        boards::{Colocations, ProcessInfo},
+        rollback, upgrade,
+    },
     cluster_state::desired::DefaultReplication,
-    control::heartbeat,
+    control::{heartbeat, master_probes::PROCESS_ROUTE},
     convergence::DEFAULT_REPLICATION_ROUTE,
     health::{ASSESSMENT_ROUTE, Assessment},
     recovery::{continuation, takeover},
+    topology::ServerDetails,
 };
 
 /// A full report of 100,000 volumes, the most that a server can have, takes about 40 MB.
@@ -65,11 +70,17 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route(ChangeCoding::ROUTE, post(change_coding))
         .route(ServerLevels::ROUTE, get(levels))
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
+        .route(PROCESS_ROUTE, get(process))
+        .route(GatewayReport::ROUTE, post(gateway_report))
         .route("/watch", get(watch))
         .route("/lookup", get(lookup::lookup_for_peer))
         .route("/volume-servers", get(lookup::volume_servers))
         .merge(super::backup::routes())
         .layer(DefaultBodyLimit::max(MAX_SMALL_BYTES))
+        .route(
+            actions::LEADER_ROUTE,
+            post(actions::act_as_leader).layer(DefaultBodyLimit::max(MAX_ACTION_BYTES)),
+        )
         .route("/heartbeat", post(heartbeat).layer(DefaultBodyLimit::max(MAX_HEARTBEAT_BYTES)))
         .with_state(state.clone())
         .merge(gateway_routes(for_gateways.with_state::<()>(state)))
@@ -115,6 +126,23 @@ async fn assessment(State(state): State<HttpState>) -> Result<Json<Arc<Assessmen
 
 async fn default_replication(State(state): State<HttpState>) -> Json<DefaultReplication> {
     Json(state.cluster.convergence.settings().default_replication)
+}
+
+async fn process(State(state): State<HttpState>) -> Json<ProcessInfo> {
+    Json(state.cluster.masters.own())
+}
+
+async fn gateway_report(
+    State(state): State<HttpState>,
+    body: Result<Json<GatewayReport>, JsonRejection>,
+) -> Result<Json<GatewayOrders>, Problem> {
+    let (cluster, report) = (&state.cluster, parsed(body, "gateway report")?);
+    let others = cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
+    let others = others.filter_map(|master| master.address.parse::<ServerAddress>().ok());
+    let mut orders = GatewayOrders::default();
+    orders.other_masters = others.map(|address| address.cluster()).collect();
+    orders.checks = cluster.gateways.receive(report, cluster.clock.boot());
+    Ok(Json(orders))
 }
 
 async fn levels(State(state): State<HttpState>) -> Json<ServerLevels> {
@@ -198,6 +226,25 @@ struct StoredTimeline {
     timeline: Timeline,
 }
 
+/// [`ServerDetails`] as a query, with commas in its list.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct DetailsQuery {
+    free_bytes: String,
+    trash_bytes: u64,
+    certificate_expires_at_secs: Option<u64>,
+}
+
+impl From<DetailsQuery> for ServerDetails {
+    fn from(query: DetailsQuery) -> Self {
+        Self {
+            free_bytes: query.free_bytes.split(',').map_while(|bytes| bytes.parse().ok()).collect(),
+            trash_bytes: query.trash_bytes,
+            certificate_expires_at_secs: query.certificate_expires_at_secs,
+        }
+    }
+}
+
 type HeartbeatResponse = WithSettings<WithPosition<WithLevel<HeartbeatAnswer>>>;
 
 async fn heartbeat(
@@ -206,6 +253,7 @@ async fn heartbeat(
     seen: Result<Query<CatalogPosition>, QueryRejection>,
     file_systems: Result<Query<FileSystems>, QueryRejection>,
     Query(stored): Query<StoredTimeline>,
+    Query(details): Query<DetailsQuery>,
     body: Result<Json<Heartbeat>, JsonRejection>,
 ) -> Result<Json<HeartbeatResponse>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
@@ -229,7 +277,10 @@ async fn heartbeat(
     let tenure = rollback::examine(&state.cluster, seen).await;
     let message = heartbeat::receive(&state.cluster, heartbeat).await?;
     let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
-    state.cluster.update_topology(|topology, _| ((), topology.note_file_systems(server, devices)));
+    state.cluster.update_topology(|topology, _| {
+        topology.note_details(server, details.into());
+        ((), topology.note_file_systems(server, devices))
+    });
     let (feature_level, codes_by_default) =
         state.cluster.log.read(|state| (state.feature_level, state.codes_by_default));
     let codes_by_default = (feature_level >= FeatureLevel::CONVERGENCE).then_some(codes_by_default);

@@ -15,7 +15,7 @@ use super::{
     render::json,
     state::HttpState,
 };
-use crate::cluster::boards::NumberedEvent;
+use crate::cluster::boards::{NumberedEvent, Scope};
 
 #[derive(Serialize)]
 struct EventsResponse {
@@ -38,11 +38,16 @@ pub(super) async fn events(
             "invalid since={since}: expected the `at_ms` of the last event received"
         ))
     })?;
+    let scope = match params.value("kinds") {
+        None => Scope::Released,
+        Some("all") => Scope::All,
+        Some(kinds) => return Err(bad_request(format!("invalid kinds={kinds}: expected `all`"))),
+    };
     let board = &state.cluster.events;
     if cursor_ms.is_some() || params.has("wait") {
-        long_poll.wait(&params, || !board.since(since_ms).is_empty()).await?;
+        long_poll.wait(&params, || !board.since(since_ms, scope).is_empty()).await?;
     }
-    let events = board.since(since_ms);
-    let cursor = cursors.format(events.last().map_or(since_ms, |last| last.event.at_ms));
+    let events = board.since(since_ms, scope);
+    let cursor = cursors.format(events.last().map_or(since_ms, |last| last.at_ms));
     json(StatusCode::OK, &params, &EventsResponse { events, cursor })
 }

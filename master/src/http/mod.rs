@@ -3,12 +3,16 @@
 //! Handlers parse, call the layers below and render. They decide nothing. Errors are `Problem`s,
 //! which the listener turns into responses.
 
+mod actions;
+mod admin_auth;
 mod assign;
 mod backup;
 mod client_body;
 mod cluster;
 mod collection;
+mod collection_list;
 mod deprecated;
+mod disk_usage;
 mod events;
 mod grow;
 mod health;
@@ -26,6 +30,7 @@ mod tests;
 mod ui;
 mod vacuum;
 mod view;
+mod volume_detail;
 
 pub(crate) use cluster::cluster_routes;
 pub(crate) use relay::Relay;

@@ -14,7 +14,7 @@ use dulse_shared::{
 };
 
 use super::{
-    assign, collection,
+    actions, admin_auth, assign, collection, collection_list,
     deprecated::{
         event_cursor::EventCursors,
         long_poll::LongPoll,
@@ -22,7 +22,7 @@ use super::{
     },
     events, grow, health, lookup,
     state::HttpState,
-    status, submit, ui, vacuum,
+    status, submit, ui, vacuum, volume_detail,
 };
 
 pub(crate) fn public_router(state: HttpState) -> Router {
@@ -40,6 +40,8 @@ pub(crate) fn public_router(state: HttpState) -> Router {
         .route("/cluster/status", get(status::cluster_status))
         .route("/cluster/health", get(health::cluster_health))
         .route("/cluster/erasure-coding", get(health::erasure_coding))
+        .route("/cluster/collections", get(collection_list::as_json))
+        .route("/cluster/volumes/{id}", get(volume_detail::as_json))
         .merge(long_polling(&state))
         .route("/healthz", get(health::healthz))
         .route("/readyz", get(health::readyz))
@@ -51,10 +53,14 @@ pub(crate) fn public_router(state: HttpState) -> Router {
         .route("/ui/", get(ui::cluster))
         .route("/ui/index.html", get(ui::cluster))
         .route("/ui/volumes", get(ui::volumes))
+        .route("/ui/volumes/{id}", get(volume_detail::as_page))
+        .route("/ui/collections", get(collection_list::as_page))
+        .route("/ui/actions", post(actions::act))
         .route("/ui/events", get(ui::events))
         .route("/ui/files", get(ui::files))
         .route("/ui/status.json", get(ui::status_json))
         .route("/ui/history.json", get(ui::history))
+        .route("/ui/s3-history.json", get(ui::s3_history))
         .route("/ui/{asset}", get(ui::assets))
         .route("/{fid}", any(lookup::redirect))
         .fallback(unknown_route)
@@ -83,7 +89,7 @@ fn for_friends(state: &HttpState) -> Router<HttpState> {
     if state.needs_tokens() { routes.route_layer(from_fn(refuse_pages)) } else { routes }
 }
 
-/// Refuses unauthenticated administration if clients need tokens or S3 keys.
+/// Refuses unauthenticated administration if clients need tokens or S3 keys, or there is an admin token.
 async fn refuse_administration(
     State(state): State<HttpState>,
     request: Request,
@@ -92,7 +98,12 @@ async fn refuse_administration(
     let why = match state.tokens.write {
         _ if state.s3_only => "by --s3-only",
         Some(_) => "when uploads require a JWT",
-        None => return Ok(next.run(request).await),
+        None => {
+            if state.admin_key.is_some() {
+                admin_auth::check_token(&state, request.headers())?;
+            }
+            return Ok(next.run(request).await);
+        }
     };
     let message = format!(
         "{} is disabled {why}: use the `dulse volume` and `dulse collection` commands",
@@ -123,6 +134,7 @@ async fn wrong_method(method: Method, uri: Uri) -> Problem {
         "/submit" => {
             format!("/submit requires POST, not {method}: upload with `curl -F file=@FILE`")
         }
+        "/ui/actions" => format!("/ui/actions requires POST, not {method}"),
         path => format!("{path} requires GET, not {method}"),
     };
     Problem::new(Code::MethodNotAllowed, message)

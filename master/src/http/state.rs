@@ -10,6 +10,7 @@ use dulse_shared::{
     history::History,
     id::{Collection, NeedleKey, ReplicaPlacement, VolumeId},
     net::{
+        admin_key::AdminKey,
         gateway::{Caller, PLAIN_KEY_BIT, fid_api_closed},
         metrics::Metrics,
         peer::PeerClient,
@@ -52,6 +53,9 @@ pub(crate) struct Serving {
     pub(crate) s3_port: OnceLock<u16>,
     /// What the graphs show.
     pub(crate) history: History,
+    pub(crate) s3_history: History,
+    /// Derived from the admin token.
+    pub(crate) admin_key: Option<AdminKey>,
     pub(crate) tasks: Tasks,
     pub(crate) watches: Watches,
 }

@@ -200,6 +200,8 @@ impl Rig {
             metrics: Metrics::default(),
             s3_port: OnceLock::new(),
             history: History::default(),
+            s3_history: History::default(),
+            admin_key: None,
             tasks,
         });
         // Past the time in which a started master waits for servers to join.

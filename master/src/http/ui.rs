@@ -26,8 +26,9 @@ use super::{
     render::json,
     routes::no_route,
     state::HttpState,
-    view::{EventView, StatusView, VolumeView, all_volumes, event_views, status_view},
+    view::{EventView, ServerView, StatusView, VolumeView, all_volumes, event_views, status_view},
 };
+use crate::cluster::boards::Scope;
 
 #[derive(Template)]
 #[template(path = "cluster.html")]
@@ -104,13 +105,23 @@ impl ClusterPage<'_> {
         }
     }
 
+    fn version_of(&self, master: &str) -> &str {
+        let process = self.view.information.versions.iter().find(|it| it.address == master);
+        process.and_then(|process| process.info.version.as_deref()).unwrap_or("unknown")
+    }
+
+    /// Its address, or its id if another server has had that address too.
+    fn unique_name<'a>(&self, server: &'a ServerView) -> &'a str {
+        if server.shares_address { &server.id } else { &server.url }
+    }
+
     fn page_of(&self, master: &str) -> String {
         let address = master.parse::<ServerAddress>().map(|address| address.public());
         self.http.url(&address.unwrap_or_default(), "/ui")
     }
 }
 
-fn frame(tab: &'static str) -> Frame {
+pub(super) fn frame(tab: &'static str) -> Frame {
     Frame { cluster: String::new(), tab }
 }
 
@@ -118,7 +129,7 @@ pub(super) async fn cluster(
     State(state): State<HttpState>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (view, now) = (status_view(&state).await, state.history.now());
+    let (view, now) = (status_view(&state, Scope::All).await, state.history.now());
     let (http, is_open) = (&state.relay.http, state.is_open());
     let host =
         headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());
@@ -142,7 +153,7 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Result<
         .replace("sort=-Copies", "sort=-Replicas");
     let uri = renamed.parse().unwrap_or(uri);
     let table = Table::new(volumes, &VOLUME_COLUMNS, &uri, |volume| {
-        let VolumeView { id, collection, ttl, disk, .. } = volume;
+        let (VolumeView { id, ttl, disk, .. }, collection) = (volume, volume.collection_label());
         let (state, servers) = (volume.state_words(), volume.servers.join(" "));
         format!("{id} {collection} {state} {ttl} {disk} {servers}")
     });
@@ -150,9 +161,9 @@ pub(super) async fn volumes(State(state): State<HttpState>, uri: Uri) -> Result<
 }
 
 pub(super) async fn events(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
-    let events = event_views(&state, usize::MAX);
+    let events = event_views(&state, usize::MAX, Scope::All);
     let table = Table::new(events, &[], &uri, |one| {
-        format!("{} {}", one.event.kind.words(), one.event.text)
+        format!("{} {}", one.event.kind_words(), one.event.text)
     });
     page(EventsPage { frame: frame("Events"), table }.render())
 }
@@ -174,12 +185,17 @@ pub(super) async fn history(State(state): State<HttpState>, uri: Uri) -> Respons
     graphs(&state.history, &uri)
 }
 
+pub(super) async fn s3_history(State(state): State<HttpState>, uri: Uri) -> Response {
+    graphs(&state.s3_history, &uri)
+}
+
 /// The status pages' data as JSON.
 pub(super) async fn status_json(
     State(state): State<HttpState>,
     uri: Uri,
 ) -> Result<Response, Problem> {
     let params = Params::from_query(uri.query());
-    let view = StatusView { volumes: all_volumes(&state), ..status_view(&state).await };
+    let view =
+        StatusView { volumes: all_volumes(&state), ..status_view(&state, Scope::Released).await };
     json(StatusCode::OK, &params, &with_layouts(&state, view))
 }

@@ -7,17 +7,21 @@ use dulse_shared::{
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
-        ClusterEvent, CodingStatus, DirReport, FeatureLevel, MasterReport, S3Status, VolumeConfig,
+        CodingStatus, Condition, DirReport, FeatureLevel, MasterReport, S3Status, VolumeConfig,
         VolumeReport, Warning,
     },
 };
 use serde::Serialize;
 
-use super::{state::HttpState, status};
+use super::{disk_usage::DiskUsage, state::HttpState, status};
 use crate::{
-    cluster::boards::NumberedEvent,
+    cluster::boards::{GatewayView, NumberedEvent, Scope},
     cluster_state::ClusterState,
-    health::{Assessment, Health, Tolerance, disks, severity},
+    health::{
+        Assessment, Health, Tolerance, disks,
+        processes::{self, Process},
+        severity,
+    },
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
     topology::{Topology, VolumeServer},
@@ -80,6 +84,9 @@ pub(super) struct Information {
     pub(super) s3: Option<S3Status>,
     pub(super) erasure_coding: CodingStatus,
     pub(super) tolerance: Tolerance,
+    pub(super) disk_usage: DiskUsage,
+    pub(super) gateways: Vec<GatewayView>,
+    pub(super) versions: Vec<Process>,
 }
 
 /// The cluster's totals.
@@ -117,6 +124,9 @@ pub(super) struct ServerView {
     pub(super) state: &'static str,
     /// Its drain or maintenance, in words.
     pub(super) plan: String,
+    /// It is dead, and another server has or had its address.
+    #[serde(skip)]
+    pub(super) shares_address: bool,
     pub(super) heard_secs_ago: f64,
     pub(super) volumes: usize,
     pub(super) max_volumes: u64,
@@ -129,8 +139,7 @@ pub(super) struct ServerView {
 #[derive(Serialize)]
 pub(super) struct EventView {
     #[serde(flatten)]
-    pub(super) event: ClusterEvent,
-    number: u64,
+    pub(super) event: NumberedEvent,
     pub(super) secs_ago: u64,
 }
 
@@ -163,14 +172,15 @@ pub(super) struct VolumeView {
 }
 
 /// The current status, without the list of volumes.
-pub(super) async fn status_view(state: &HttpState) -> StatusView {
+pub(super) async fn status_view(state: &HttpState, events: Scope) -> StatusView {
     let assessment = state.assessor.current().await;
     let (leadership, layouts) = (state.cluster.log.leadership(), state.cluster.layouts());
+    let information = Information::of(state, &assessment);
     state.cluster.read(|replicated, topology| StatusView {
         version: status::VERSION,
         cluster: replicated.cluster.map(|id| id.to_string()),
         health: assessment.health.clone(),
-        information: Information::of(&assessment, replicated),
+        information,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
         term: leadership.term,
@@ -183,19 +193,18 @@ pub(super) async fn status_view(state: &HttpState) -> StatusView {
         volumes: Vec::new(),
         refused: refused(replicated, topology),
         contradictions: layouts.contradictions.iter().map(ToString::to_string).collect(),
-        events: event_views(state, EVENTS_SHOWN),
+        events: event_views(state, EVENTS_SHOWN, events),
     })
 }
 
 /// The last events, newest first.
-pub(super) fn event_views(state: &HttpState, most: usize) -> Vec<EventView> {
+pub(super) fn event_views(state: &HttpState, most: usize, scope: Scope) -> Vec<EventView> {
     let now_ms = state.cluster.clock.wall_ns() / 1_000_000;
-    let view = |NumberedEvent { event, number }| EventView {
+    let view = |event: NumberedEvent| EventView {
         secs_ago: now_ms.saturating_sub(event.at_ms) / 1_000,
         event,
-        number,
     };
-    state.cluster.events.newest(most).into_iter().map(view).collect()
+    state.cluster.events.newest(most, scope).into_iter().map(view).collect()
 }
 
 /// The same without volumes, for frequent polling.
@@ -207,9 +216,10 @@ pub(super) async fn health_view(state: &HttpState) -> HealthView {
     for volume in state.cluster.layouts().volumes.values() {
         *volumes.entry(volume.status.word()).or_default() += 1;
     }
+    let information = Information::of(state, &assessment);
     state.cluster.read(|replicated, topology| HealthView {
         health: assessment.health.clone(),
-        information: Information::of(&assessment, replicated),
+        information,
         cluster: replicated.cluster,
         leader: leader_address(&leadership),
         is_leader: leadership.is_leader,
@@ -221,13 +231,16 @@ pub(super) async fn health_view(state: &HttpState) -> HealthView {
 }
 
 impl Information {
-    fn of(assessment: &Assessment, replicated: &ClusterState) -> Self {
+    fn of(state: &HttpState, assessment: &Assessment) -> Self {
         Self {
-            feature_level: replicated.feature_level,
+            feature_level: state.cluster.feature_level(),
             notices: assessment.notices.clone(),
             s3: assessment.s3.clone(),
             erasure_coding: assessment.erasure_coding.clone(),
             tolerance: assessment.tolerance,
+            disk_usage: DiskUsage::of(&state.cluster),
+            gateways: state.cluster.gateways.views(state.cluster.clock.boot()),
+            versions: processes::list(&state.cluster),
         }
     }
 }
@@ -296,6 +309,8 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
             (false, true) => "stopped",
             (false, false) => "gone",
         },
+        shares_address: !server.is_alive
+            && topology.servers().any(|other| other.id != server.id && other.url == server.url),
         plan: plan_for(replicated, server.id, now_secs),
         heard_secs_ago: now.since(server.last_seen).as_secs_f64(),
         volumes: server.volumes.len(),
@@ -326,7 +341,11 @@ fn volume_views(
     replicated.configs().map(view).collect()
 }
 
-fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) -> VolumeView {
+pub(super) fn volume_view(
+    config: &VolumeConfig,
+    topology: &Topology,
+    layouts: &Layouts,
+) -> VolumeView {
     // A volume that was committed after the layouts were built counts as not reported yet.
     let status =
         layouts.volumes.get(&config.id).map_or(VolumeStatus::NotThere, |volume| volume.status);
@@ -367,9 +386,17 @@ fn volume_view(config: &VolumeConfig, topology: &Topology, layouts: &Layouts) ->
 
 /// The message for a status, with the cause that a member reports.
 fn reason_in_words(status: VolumeStatus, config: &VolumeConfig, topology: &Topology) -> String {
+    let sentence = match status {
+        VolumeStatus::OnServer(Condition::Full) => {
+            "serves reads and deletes, and takes no new needles"
+        }
+        // That advice is for a client whose upload was refused.
+        _ => status.sentence().trim_end_matches("request a new fid from the master"),
+    };
+    let sentence = sentence.trim_end_matches(", or ").trim_end_matches(": ");
     match disks::reason_of(config, topology) {
-        Some(reason) => format!("{}; {reason}", status.sentence()),
-        None => status.sentence().to_owned(),
+        Some(reason) => format!("{sentence}; {reason}"),
+        None => sentence.to_owned(),
     }
 }
 
@@ -384,6 +411,11 @@ fn refused(replicated: &ClusterState, topology: &Topology) -> Vec<String> {
         }
     });
     refused.collect()
+}
+
+/// A collection's name on a page.
+pub(super) fn collection_label(name: &str) -> &str {
+    if name.is_empty() { "(default)" } else { name }
 }
 
 impl EventView {
@@ -404,6 +436,10 @@ impl ServerView {
 }
 
 impl VolumeView {
+    pub(super) fn collection_label(&self) -> &str {
+        collection_label(&self.collection)
+    }
+
     /// Its state, for people.
     pub(super) fn state_words(&self) -> String {
         self.state.replace('_', " ")

@@ -23,7 +23,7 @@ use prometheus_client::{
 
 use crate::{
     cluster::Cluster,
-    health::Assessor,
+    health::{Assessor, processes},
     topology::Topology,
     volume_layout::{Layouts, VolumeStatus},
 };
@@ -44,7 +44,11 @@ pub(crate) struct Gauges {
 
 impl Gauges {
     /// Adds them to the process' metrics.
-    pub(crate) fn register(metrics: &Metrics, assessor: Arc<Assessor>) -> Self {
+    pub(crate) fn register(
+        metrics: &Metrics,
+        cluster: Arc<Cluster>,
+        assessor: Arc<Assessor>,
+    ) -> Self {
         let build: Family<[(&'static str, &'static str); 2], Count> = Family::default();
         let labels = [("role", "master"), ("version", env!("CARGO_PKG_VERSION"))];
         build.get_or_create(&labels).set(1);
@@ -56,7 +60,8 @@ impl Gauges {
             metrics.register(|registry| registry.register(name, help, gauge.clone()));
             gauge
         };
-        let findings = Assessed { assessor, found: Mutex::default(), noticed: Mutex::default() };
+        let findings =
+            Assessed { cluster, assessor, found: Mutex::default(), noticed: Mutex::default() };
         metrics.register(|registry| registry.register_collector(Box::new(findings)));
         Self {
             is_leader: gauge("raft_is_leader", "1 if this master is the leader"),
@@ -100,6 +105,7 @@ impl Gauges {
 
 /// The metrics of the assessment. It is made for each scrape, because it looks at every volume.
 struct Assessed {
+    cluster: Arc<Cluster>,
     assessor: Arc<Assessor>,
     /// The count of each code. One that is no longer found stays, with a zero.
     found: Mutex<BTreeMap<String, u64>>,
@@ -138,6 +144,7 @@ impl Collector for Assessed {
             let gauge = ConstGauge::new(value as i64);
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
+        encode_certificates(&mut encoder, &self.cluster)?;
         let findings =
             recount(&self.found, assessment.health.findings.iter().map(|finding| &*finding.code));
         encode_family(
@@ -150,6 +157,19 @@ impl Collector for Assessed {
         let notices = recount(&self.noticed, assessment.notices.iter().map(|notice| &*notice.code));
         encode_family(&mut encoder, "health_notices", "Active notices, by code", "code", notices)
     }
+}
+
+fn encode_certificates(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fmt::Result {
+    // Gateways may share an address.
+    let mut earliest = BTreeMap::<String, u64>::new();
+    for process in processes::list(cluster) {
+        if let Some(secs) = process.info.certificate_expires_at_secs {
+            let known = earliest.entry(process.address).or_insert(secs);
+            *known = secs.min(*known);
+        }
+    }
+    let help = "When the TLS certificate of each master, volume server and gateway expires";
+    encode_family(encoder, "certificate_expiry_timestamp_seconds", help, "server", earliest)
 }
 
 fn recount<'a>(

@@ -14,7 +14,7 @@ use axum::{
 };
 use dulse_shared::{
     clock::Clock,
-    history::History,
+    history::{History, Look},
     net::{
         address::ServerAddress,
         gateway::Caller,
@@ -34,7 +34,9 @@ use crate::{
     cluster_state::desired::DefaultReplication,
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
-    control::{growth::Provisioner, liveness::Watches, replication::ReplicationController},
+    control::{
+        growth::Provisioner, liveness::Watches, master_probes, replication::ReplicationController,
+    },
     convergence,
     health::Assessor,
     http::{HttpState, Relay, Serving, cluster_routes, public_router},
@@ -230,6 +232,9 @@ fn serving(
 ) -> HttpState {
     let limit_bytes = config.volume_size_limit_bytes;
     let cluster = Arc::new(Cluster::new(Arc::new(raft.clone()), limit_bytes, clock));
+    if let Some(tls) = &config.listening.tls {
+        cluster.masters.own_tls.get_or_init(|| tls.clone());
+    }
     let default_replication = DefaultReplication {
         placement: config.default_replication,
         is_implicit: options.is_replication_implicit,
@@ -264,12 +269,14 @@ fn serving(
         tasks: tasks.clone(),
         s3_port: OnceLock::new(),
         history: History::default(),
+        s3_history: History::default(),
+        admin_key: options.admin_key,
     })
 }
 
 fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     let cluster = http.cluster.clone();
-    let gauges = Gauges::register(&http.metrics, http.assessor.clone());
+    let gauges = Gauges::register(&http.metrics, cluster.clone(), http.assessor.clone());
     let inner = tasks.clone();
     tasks.spawn("master tick", async move {
         while inner.pause(TICK).await {
@@ -282,6 +289,15 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
         let look = || traffic.look(&http_too.cluster, &http_too.assessor);
         http_too.history.keep(http_too.cluster.clock.clone(), inner, look).await;
     });
+    let (http_too, inner) = (http.clone(), tasks.clone());
+    tasks.spawn("S3 history", async move {
+        let look = || Look { traffic: http_too.cluster.gateways.traffic(), ..Look::default() };
+        http_too.s3_history.keep(http_too.cluster.clock.clone(), inner, look).await;
+    });
+    tasks.spawn(
+        "master probes",
+        master_probes::run(http.cluster.clone(), http.peers.clone(), tasks.clone()),
+    );
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());
     tasks.spawn("unfinished volumes", async move {
         while inner.pause(UNFINISHED_TICK).await {

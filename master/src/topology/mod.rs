@@ -13,6 +13,6 @@ mod server;
 
 pub(crate) use roster::{Received, Rejection, SILENCE_LIMIT, Topology};
 pub(crate) use server::{
-    Change, Loss, VolumeServer, has_healthy_replica, host_of, replica_bytes, usable_bytes,
-    with_index,
+    Change, Loss, ServerDetails, VolumeServer, has_healthy_replica, host_of, replica_bytes,
+    usable_bytes, with_index,
 };

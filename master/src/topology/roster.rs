@@ -13,7 +13,7 @@ use dulse_shared::{
     wire::{Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
 };
 
-use super::server::{Change, Loss, VolumeServer};
+use super::server::{Change, Loss, ServerDetails, VolumeServer};
 
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
@@ -134,6 +134,12 @@ impl Topology {
         let change = if server.file_systems == devices { Change::None } else { Change::Sizes };
         server.file_systems = devices;
         change
+    }
+
+    pub(crate) fn note_details(&mut self, server: ServerId, details: ServerDetails) {
+        if let Some(server) = self.servers.get_mut(&server) {
+            server.details = details;
+        }
     }
 
     /// A server, dead or alive.

@@ -42,6 +42,15 @@ pub(crate) enum Loss {
     Silent,
 }
 
+/// What only operators are shown. Earlier releases report none of it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct ServerDetails {
+    /// For each directory. Unlike in its [`DirReport`], the trash does not count as free.
+    pub(crate) free_bytes: Vec<u64>,
+    pub(crate) trash_bytes: u64,
+    pub(crate) certificate_expires_at_secs: Option<u64>,
+}
+
 /// A volume server that has reported at least once.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct VolumeServer {
@@ -64,6 +73,7 @@ pub(crate) struct VolumeServer {
     pub(crate) dirs: Vec<DirReport>,
     /// The device number of each directory's file system. Empty if the server does not report them.
     pub(crate) file_systems: Vec<u64>,
+    pub(crate) details: ServerDetails,
     pub(crate) volumes: BTreeMap<VolumeId, VolumeReport>,
     /// Volume files that belong to no cluster.
     pub(crate) foreign: Vec<ForeignVolume>,
@@ -102,6 +112,7 @@ impl VolumeServer {
             seq: 0,
             dirs: Vec::new(),
             file_systems: Vec::new(),
+            details: ServerDetails::default(),
             volumes: BTreeMap::new(),
             foreign: Vec::new(),
             unserved: Vec::new(),

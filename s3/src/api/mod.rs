@@ -37,6 +37,7 @@ mod probes;
 mod put;
 mod quota;
 mod read;
+mod reports;
 mod request;
 mod response;
 mod settings;

@@ -66,11 +66,11 @@ impl Default for PortConfig {
 
 /// Serves a gateway over HTTP.
 pub struct S3Port {
-    pipeline: Pipeline,
+    pub(super) pipeline: Pipeline,
     domains: Vec<String>,
     is_tls: bool,
     trusted_proxies: TrustedProxies,
-    observer: Arc<Observer>,
+    pub(super) observer: Arc<Observer>,
     served_metrics: Option<Metrics>,
 }
 

@@ -82,7 +82,8 @@ fn serve<S: Storage>(
         let metrics = Metrics::default();
         let storage = start_storage(&metrics, tasks).await?;
         let gateway = storage.gateway_config()?;
-        let s3 = start_in_server(s3, gateway, &plan.listening, &metrics, tasks).await?;
+        let master = storage.ports().master_cluster;
+        let s3 = start_in_server(s3, gateway, master, &plan.listening, &metrics, tasks).await?;
         storage.note_s3(s3.port());
         announce(plan, &storage, s3);
         Ok(storage)

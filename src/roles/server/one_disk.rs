@@ -50,7 +50,7 @@ impl OneDisk {
             cluster_of(&dirs).map(|cluster| volumes_beside([plan.volume.clone()], cluster));
         let config = plan.master_config(dir.join("master"), &plan.master, listening);
         let config = MasterConfig { beside, ..config };
-        let master = start_master(config, plan.master_options(), metrics, tasks).await?;
+        let master = start_master(config, plan.master_options()?, metrics, tasks).await?;
         let masters = masters(&master, listening, args.cluster.peers.clone());
         // The public port need not listen where the cluster port does.
         let reachable =

@@ -52,7 +52,7 @@ impl<'a> ServerPlan<'a> {
         master_config(dir, ports, listening, &self.args.cluster)
     }
 
-    pub(super) fn master_options(&self) -> MasterOptions {
+    pub(super) fn master_options(&self) -> Result<MasterOptions, Exit> {
         master_options(&self.args.cluster, self.args.fid_api)
     }
 

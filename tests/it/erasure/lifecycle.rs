@@ -33,7 +33,7 @@ fn a_coded_volume_serves_ranges_and_deletes_refuses_uploads_and_is_decoded_again
     // The next writable volume has only two replicas. The master also creates it unasked.
     assign(&cluster.master);
     let status = cluster.run(&["status"], 0);
-    assert!(status.contains("1 volumes coded") && status.contains("losing 1 of 4"), "{status}");
+    assert!(status.contains("1 volume coded") && status.contains("losing 1 of 4"), "{status}");
 
     cluster.servers.iter_mut().for_each(|server| server.kill9());
     cluster.all_files(".idx").iter().for_each(|index| std::fs::remove_file(index).unwrap());

@@ -7,10 +7,14 @@ mod colocation;
 mod continuation;
 mod convergence;
 mod events;
+mod gateways;
+mod masters;
 
 pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
 pub use colocation::Colocation;
 pub(crate) use colocation::{ColocationBoard, Colocations, Permission};
 pub(crate) use continuation::AwaitedServers;
 pub(crate) use convergence::{ConvergenceBoard, Settings};
-pub(crate) use events::{EventBoard, NumberedEvent};
+pub(crate) use events::{EventBoard, NumberedEvent, Scope};
+pub(crate) use gateways::{GatewayBoard, GatewayView};
+pub(crate) use masters::{MasterBoard, ProcessInfo};

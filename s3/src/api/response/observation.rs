@@ -14,6 +14,7 @@ use bytes::Bytes;
 use dulse_shared::{
     clock::{BootTime, Clock},
     net::{metrics::Metrics, server::RequestInfo},
+    traffic::TrafficCounter,
 };
 use hyper::body::{Frame, SizeHint};
 use prometheus_client::metrics::{
@@ -28,6 +29,8 @@ use crate::api::request::body::RequestBody;
 
 /// As nginx logs a client that left before the response.
 const CLIENT_CLOSED: u16 = 499;
+/// How the names of the operations begin that change nothing.
+const READS: [&str; 5] = ["Get", "Head", "List", "Preflight", "Unknown"];
 
 type ByOperation = [(&'static str, &'static str); 1];
 type ByStatus = [(&'static str, u16); 1];
@@ -39,6 +42,9 @@ pub(crate) struct Observer {
     latency: Family<ByOperation, Histogram>,
     received_bytes: Family<ByOperation, Counter>,
     sent_bytes: Family<ByOperation, Counter>,
+    /// For the reports to the masters.
+    pub(crate) traffic: TrafficCounter,
+    pub(crate) client_errors: Counter,
 }
 
 impl Observer {
@@ -54,6 +60,8 @@ impl Observer {
         let observer = Self {
             clock,
             log,
+            traffic: TrafficCounter::default(),
+            client_errors: Counter::default(),
             requests: metrics.add(
                 "s3_requests",
                 "S3 requests by operation and status",
@@ -82,6 +90,17 @@ impl Observer {
         drop(observer.received_bytes.get_or_create(&operation));
         drop(observer.sent_bytes.get_or_create(&operation));
         observer
+    }
+
+    fn count_traffic(&self, entry: &Entry, latency: std::time::Duration) {
+        let is_read = READS.iter().any(|prefix| entry.operation.starts_with(prefix));
+        let bytes = if is_read { entry.bytes_sent } else { entry.bytes_received };
+        // Clients probe for features, and get 501.
+        let is_server_error = entry.status >= 500 && entry.status != 501;
+        self.traffic.note(is_read, is_server_error, bytes, latency);
+        if entry.status >= 400 && !is_server_error {
+            self.client_errors.inc();
+        }
     }
 }
 
@@ -177,6 +196,7 @@ impl Drop for Observation {
         observer.latency.get_or_create(&operation).observe(latency.as_secs_f64());
         observer.received_bytes.get_or_create(&operation).inc_by(entry.bytes_received);
         observer.sent_bytes.get_or_create(&operation).inc_by(entry.bytes_sent);
+        observer.count_traffic(entry, latency);
         if let Some(log) = &observer.log {
             let now = OffsetDateTime::UNIX_EPOCH
                 + std::time::Duration::from_millis(observer.clock.wall_ns() / 1_000_000);

@@ -78,7 +78,7 @@ impl SeveralDisks {
             dirs,
             volumes,
             masters: plan.master_configs(),
-            master_options: plan.server.master_options(),
+            master_options: plan.server.master_options()?,
             fid_api: plan.server.args.fid_api,
             metrics: metrics.clone(),
         });

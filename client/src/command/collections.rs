@@ -1,0 +1,56 @@
+//! `dulse collection list`: all collections with their sizes, and the trash.
+
+use dulse_shared::{plural::counted, size::ByteSize};
+use serde::{Deserialize, Serialize};
+
+use super::{Outcome, say, table::add_table};
+use crate::{client::Client, error::ClientError};
+
+#[derive(Serialize, Deserialize)]
+struct CollectionList {
+    collections: Vec<Collection>,
+    trash_bytes: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Collection {
+    name: String,
+    volumes: usize,
+    coded_volumes: usize,
+    replication: Vec<String>,
+    live_needles: u64,
+    live_bytes: u64,
+    garbage_bytes: u64,
+}
+
+/// Prints the collections. Their sizes are those of one replica.
+pub async fn list_collections(client: &Client, json: bool) -> Result<Outcome, ClientError> {
+    let list: CollectionList = client.fetch_from_master("/cluster/collections").await?;
+    if json {
+        say::json(&list)?;
+    } else {
+        let count = counted(list.collections.len(), "collection");
+        let mut text = format!("{count}, {} in the trash\n", ByteSize(list.trash_bytes));
+        let head = ["COLLECTION", "VOLUMES", "CODED", "NEEDLES", "LIVE", "GARBAGE", "REPLICATION"];
+        add_table(&mut text, head, list.collections.iter().map(row).collect());
+        say::data(text.trim_end())?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// The default collection is shown as commands take it.
+pub(super) fn label(name: &str) -> &str {
+    if name.is_empty() { "''" } else { name }
+}
+
+fn row(collection: &Collection) -> [String; 7] {
+    [
+        label(&collection.name).to_owned(),
+        collection.volumes.to_string(),
+        collection.coded_volumes.to_string(),
+        collection.live_needles.to_string(),
+        ByteSize(collection.live_bytes).to_string(),
+        ByteSize(collection.garbage_bytes).to_string(),
+        collection.replication.join(", "),
+    ]
+}

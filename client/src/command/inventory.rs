@@ -1,0 +1,54 @@
+//! The disk usage, gateways and versions in `dulse status`.
+
+use chrono::DateTime;
+use dulse_shared::size::ByteSize;
+
+use super::table::add_table;
+use crate::inventory::{DiskUsage, Gateway, Inventory, Process, ServerUsage, Usage};
+
+pub(super) fn usage_line(usage: &DiskUsage) -> String {
+    let [live, garbage, trash, free] = sizes(&usage.total);
+    format!("disks     {live} live, {garbage} garbage, {trash} trash, {free} free\n")
+}
+
+pub(super) fn add_inventory(text: &mut String, inventory: &Inventory) {
+    if let Some(usage) = inventory.disk_usage.as_ref().filter(|usage| usage.servers.len() > 1) {
+        let head = ["DISKS OF", "LIVE", "GARBAGE", "TRASH", "FREE"];
+        add_table(text, head, usage.servers.iter().map(usage_row).collect());
+    }
+    let head = ["GATEWAY", "STATE", "REQUESTS", "CLIENT ERRORS", "SERVER ERRORS"];
+    add_table(text, head, inventory.gateways.iter().map(gateway_row).collect());
+    let head = ["ROLE", "ADDRESS", "VERSION", "CERTIFICATE EXPIRES"];
+    add_table(text, head, inventory.versions.iter().map(version_row).collect());
+}
+
+fn sizes(usage: &Usage) -> [String; 4] {
+    let all = [usage.live_bytes, usage.garbage_bytes, usage.trash_bytes, usage.free_bytes];
+    all.map(|bytes| ByteSize(bytes).to_string())
+}
+
+fn usage_row(server: &ServerUsage) -> [String; 5] {
+    let [live, garbage, trash, free] = sizes(&server.usage);
+    [server.address.clone(), live, garbage, trash, free]
+}
+
+fn gateway_row(gateway: &Gateway) -> [String; 5] {
+    [
+        gateway.address.clone(),
+        if gateway.is_alive { "alive" } else { "gone" }.to_owned(),
+        gateway.requests.to_string(),
+        gateway.client_errors.to_string(),
+        gateway.server_errors.to_string(),
+    ]
+}
+
+fn version_row(process: &Process) -> [String; 4] {
+    let expiry =
+        process.certificate_expires_at_secs.and_then(|secs| DateTime::from_timestamp(secs, 0));
+    [
+        process.role.clone(),
+        process.address.clone(),
+        process.version.as_deref().unwrap_or("unknown").to_owned(),
+        expiry.map_or_else(|| "-".to_owned(), |at| at.format("%F %R UTC").to_string()),
+    ]
+}

@@ -1,0 +1,12 @@
+//! The actions of the admin pages. Each has a preview that changes nothing, a start, and progress.
+//!
+//! No master keeps state for them: a start returns a ticket, with which any later leader can tell the
+//! progress.
+
+mod encoding;
+mod jobs;
+mod request;
+mod steps;
+
+pub(crate) use request::{ActionRequest, Outcome, Step};
+pub(crate) use steps::perform;

@@ -1,0 +1,135 @@
+//! The request and the response of an action, in JSON.
+
+use std::{collections::BTreeMap, fmt};
+
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    wire::{CopiesChanged, ErasureCode},
+};
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ActionRequest {
+    pub(crate) step: Step,
+    pub(crate) action: Action,
+    /// For a start: the `loss` of the preview.
+    pub(super) accepted_loss: Option<String>,
+    /// For progress: that of the start.
+    pub(super) ticket: Option<Ticket>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Step {
+    Preview,
+    Start,
+    Progress,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
+pub(crate) enum Action {
+    Drain {
+        server: String,
+    },
+    CancelDrain {
+        server: String,
+    },
+    Maintenance {
+        server: String,
+        secs: u64,
+    },
+    Forget {
+        server: String,
+    },
+    /// Without the braces, unknown fields would be ignored.
+    Balance {},
+    Vacuum {
+        volume: Option<VolumeId>,
+        garbage_threshold: f64,
+    },
+    Scrub {
+        volume: Option<VolumeId>,
+    },
+    Encode {
+        volume: VolumeId,
+        code: Option<ErasureCode>,
+    },
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Drain { server } => write!(f, "drain {server}"),
+            Self::CancelDrain { server } => write!(f, "cancel the drain of {server}"),
+            Self::Maintenance { server, secs } => write!(f, "maintenance of {server} for {secs} s"),
+            Self::Forget { server } => write!(f, "forget {server}"),
+            Self::Balance {} => f.write_str("balance the volume servers"),
+            Self::Vacuum { volume: Some(id), .. } => write!(f, "vacuum volume {id}"),
+            Self::Vacuum { volume: None, .. } => f.write_str("vacuum all volumes"),
+            Self::Scrub { volume: Some(id) } => write!(f, "scrub volume {id}"),
+            Self::Scrub { volume: None } => f.write_str("scrub all volumes"),
+            Self::Encode { volume, .. } => write!(f, "encode volume {volume}"),
+        }
+    }
+}
+
+/// What a start has begun.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Ticket {
+    pub(super) jobs: Vec<ServerJobs>,
+    /// Why servers got no jobs.
+    pub(super) skipped: Vec<String>,
+    pub(super) code: Option<ErasureCode>,
+}
+
+/// The scrubs or vacuums of one server.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ServerJobs {
+    pub(super) server: ServerId,
+    /// Its incarnation, as text: JavaScript would round the number.
+    pub(super) run: String,
+    /// How many jobs of each volume had completed before.
+    pub(super) completed: BTreeMap<VolumeId, u64>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    Preview,
+    Running,
+    Done,
+    Failed,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Outcome {
+    pub(super) state: State,
+    pub(super) message: String,
+    /// The remaining work, in a unit of the action's own.
+    pub(super) left: u64,
+    /// The data that the action would destroy.
+    pub(super) loss: Option<String>,
+    pub(super) ticket: Option<Ticket>,
+}
+
+impl Outcome {
+    pub(super) fn new(state: State, message: String) -> Self {
+        Self { state, message, left: 0, loss: None, ticket: None }
+    }
+
+    pub(super) fn running(message: String, left: u64) -> Self {
+        Self { left, ..Self::new(State::Running, message) }
+    }
+}
+
+impl From<CopiesChanged> for Outcome {
+    fn from(CopiesChanged { done, left, is_asked }: CopiesChanged) -> Self {
+        match left {
+            _ if is_asked => Self::new(State::Failed, format!("nothing was changed: {done}")),
+            0 => Self::new(State::Done, done),
+            _ => Self::running(done, left as u64),
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Asks the other masters for their version and certificate, and records their arrivals and failures
+//! as events. Raft cannot tell a follower about other followers, and no decision depends on this.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use dulse_shared::net::{
+    address::ServerAddress,
+    peer::{PeerClient, PeerError},
+    tasks::Tasks,
+};
+use futures_util::future::join_all;
+
+use crate::cluster::{Cluster, activity::Activity, boards::ProcessInfo};
+
+/// `GET` on a master's cluster port. Returns its [`ProcessInfo`].
+pub(crate) const PROCESS_ROUTE: &str = "/process";
+const INTERVAL: Duration = Duration::from_secs(1);
+const LIMIT: Duration = Duration::from_secs(2);
+/// A master is unreachable after this many failed probes in a row.
+const MAX_MISSES: u32 = 3;
+
+pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) {
+    let mut prober = Prober { cluster, peers, misses: BTreeMap::new() };
+    while tasks.pause(INTERVAL).await {
+        tokio::select! {
+            () = prober.round() => {}
+            () = tasks.stopped() => {}
+        }
+    }
+}
+
+struct Prober {
+    cluster: Arc<Cluster>,
+    peers: PeerClient,
+    /// By address.
+    misses: BTreeMap<String, u32>,
+}
+
+impl Prober {
+    async fn round(&mut self) {
+        let others = self.cluster.log.masters().into_iter().filter(|master| !master.is_this_one);
+        let others: Vec<String> = others.map(|master| master.address).collect();
+        let infos = join_all(others.iter().map(|address| self.probe(address))).await;
+        let mut before = std::mem::take(&mut self.misses);
+        for (address, info) in others.into_iter().zip(infos) {
+            let misses = self.note(&address, info, before.remove(&address).unwrap_or(0));
+            self.misses.insert(address, misses);
+        }
+        for address in before.keys() {
+            self.cluster.masters.others.lock().remove(address);
+            self.record(Activity::MasterRemoved, address, "was removed from the cluster");
+        }
+    }
+
+    async fn probe(&self, address: &str) -> Option<ProcessInfo> {
+        let address = address.parse::<ServerAddress>().ok()?.cluster();
+        match self.peers.fetch(&address, PROCESS_ROUTE, LIMIT).await {
+            // A master of an older version has no such route.
+            Err(PeerError::Refused { status: 404, .. }) => Some(ProcessInfo::default()),
+            response => response.ok(),
+        }
+    }
+
+    /// Returns the new number of misses.
+    fn note(&self, address: &str, info: Option<ProcessInfo>, misses: u32) -> u32 {
+        let mut known = self.cluster.masters.others.lock();
+        let Some(info) = info else {
+            if misses == MAX_MISSES - 1 {
+                known.remove(address);
+                self.record(Activity::MasterLeft, address, "is unreachable");
+            }
+            return misses.saturating_add(1);
+        };
+        let is_new = known.insert(address.to_owned(), info).is_none();
+        if misses >= MAX_MISSES {
+            self.record(Activity::MasterReturned, address, "is reachable again");
+        } else if is_new {
+            self.record(Activity::MasterJoined, address, "joined");
+        }
+        0
+    }
+
+    fn record(&self, kind: Activity, address: &str, what: &str) {
+        let text = format!("master {address} {what}");
+        self.cluster.events.record_activity(kind, address, text, self.cluster.wall_ms());
+    }
+}

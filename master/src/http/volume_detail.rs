@@ -1,0 +1,95 @@
+//! One volume with its replicas and shards: the page `/ui/volumes/ID`, and `/cluster/volumes/ID` in JSON.
+
+use askama::Template;
+use axum::{
+    extract::State,
+    http::{StatusCode, Uri},
+    response::Response,
+};
+use dulse_shared::{
+    id::{ServerId, VolumeId},
+    net::pages::{Frame, page},
+    wire::{Problem, ShardState, ShardStatus, VolumeConfig, VolumeReport, VolumeState},
+};
+use serde::Serialize;
+
+use super::{
+    params::{Params, bad_request},
+    render::json,
+    state::HttpState,
+    ui::frame,
+    view::{VolumeView, volume_view},
+};
+use crate::{admin::addresses::no_such_volume, coding::coding_status, topology::Topology};
+
+#[derive(Serialize)]
+struct VolumeDetail {
+    #[serde(flatten)]
+    volume: VolumeView,
+    replicas: Vec<ReplicaView>,
+    shards: Vec<ShardStatus>,
+}
+
+#[derive(Serialize)]
+struct ReplicaView {
+    server: String,
+    role: &'static str,
+    state: &'static str,
+    /// The last one, even if the server is unreachable.
+    report: Option<VolumeReport>,
+}
+
+#[derive(Template)]
+#[template(path = "volume.html")]
+struct VolumePage {
+    frame: Frame,
+    detail: VolumeDetail,
+    now_secs: u64,
+}
+
+fn detail(state: &HttpState, uri: &Uri) -> Result<VolumeDetail, Problem> {
+    let id = uri.path().rsplit('/').next().unwrap_or_default();
+    let id = id.parse::<VolumeId>().map_err(|error| bad_request(error.to_string()))?;
+    state.cluster.cluster_id()?;
+    let coded = coding_status(&state.cluster).volumes.into_iter().find(|coded| coded.id == id);
+    let layouts = state.cluster.layouts();
+    state.cluster.read(|replicated, topology| {
+        let config = replicated.volume(id).ok_or_else(|| no_such_volume(id))?;
+        Ok(VolumeDetail {
+            volume: volume_view(config, topology, &layouts),
+            replicas: replicas(config, topology),
+            shards: coded.map(|coded| coded.shards).unwrap_or_default(),
+        })
+    })
+}
+
+fn replicas(config: &VolumeConfig, topology: &Topology) -> Vec<ReplicaView> {
+    let view = |id: ServerId, role| {
+        let server = topology.server(id);
+        let report = server.and_then(|server| server.volumes.get(&config.id)).cloned();
+        let state = match &report {
+            _ if !server.is_some_and(|server| server.is_alive) => "unreachable",
+            Some(report) => report.condition.word(),
+            None => "missing",
+        };
+        ReplicaView { server: topology.name_of(id), role, state, report }
+    };
+    let mut replicas = Vec::new();
+    for member in &config.members {
+        let is_primary = replicas.is_empty() && config.state == VolumeState::Writable;
+        replicas.push(view(member.server, if is_primary { "primary" } else { "replica" }));
+    }
+    if let VolumeState::Repairing { target } = config.state {
+        replicas.push(view(target, "catching up"));
+    }
+    replicas
+}
+
+pub(super) async fn as_page(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+    let (detail, now_secs) = (detail(&state, &uri)?, state.cluster.clock.wall_secs());
+    page(VolumePage { frame: frame("Volumes"), detail, now_secs }.render())
+}
+
+pub(super) async fn as_json(State(state): State<HttpState>, uri: Uri) -> Result<Response, Problem> {
+    json(StatusCode::OK, &Params::from_query(uri.query()), &detail(&state, &uri)?)
+}

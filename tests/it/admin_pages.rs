@@ -1,0 +1,7 @@
+//! The admin pages: what they and the commands show, and their actions. `scripts/check admin-pages` uses
+//! them in a browser.
+
+mod actions;
+mod credentials;
+mod inventory;
+mod operator;
