@@ -290,6 +290,11 @@ impl Reporter {
                 let dir = self.first_dir();
                 BeatError::OtherCluster(format!("cannot use data directory {dir}: {message}"))
             }
+            PeerError::Refused { mut url, status, code, message } => {
+                // The query changes all the time, and the log suppresses only identical messages.
+                url.truncate(url.find('?').unwrap_or(url.len()));
+                BeatError::Master(PeerError::Refused { url, status, code, message })
+            }
             error => BeatError::Master(error),
         }
     }
