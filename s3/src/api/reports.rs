@@ -81,7 +81,7 @@ impl Reporter {
         join_all(masters.iter().map(|master| self.send(master, &last, LAST_REPORT_LIMIT))).await;
     }
 
-    /// Returns the other masters.
+    /// Returns all masters that this one knows, including itself.
     async fn exchange(&self, master: &str) -> Option<Vec<String>> {
         let orders = self.send(master, &self.report(), LIMIT).await?;
         if !orders.checks.is_empty() {
@@ -90,7 +90,7 @@ impl Reporter {
             report.verdicts = verdicts.into_iter().flatten().collect();
             self.send(master, &report, LIMIT).await;
         }
-        Some(orders.other_masters)
+        Some(orders.other_masters.into_iter().chain([master.to_owned()]).collect())
     }
 
     async fn send(
