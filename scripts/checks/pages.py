@@ -16,11 +16,13 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 from browser import Browser  # noqa: E402
 from cluster import Cluster, Node  # noqa: E402
 from many_servers import ManyServers  # noqa: E402
+from s3_client import S3  # noqa: E402
 from servers import ScriptError, Server, free_port, get_json, request, say  # noqa: E402
 
 DULSE = os.environ["DULSE"]
 VERDICT = "return document.querySelector('#health h1').textContent.toLowerCase()"
 FITS = "return document.documentElement.scrollWidth <= innerWidth"
+ROOT_KEY = ("operator", "the-secret-key-of-this-check")
 AT_RISK_S, RENDER_MS = 3, 200
 
 
@@ -70,11 +72,19 @@ def a_night(pages):
     for server in cluster.volume_servers:
         # So slow that a look every two seconds sees it.
         server.command.append("--repair-rate=8MB")
+    port = free_port()
+    gateway = Node("s3", DULSE, "data/gateway", port, [])
+    gateway.command = [DULSE, "s3", f"--s3-port={port}", f"--master={cluster.peers}"]
+    gateway.env |= {"DULSE_S3_ACCESS_KEY": ROOT_KEY[0], "DULSE_S3_SECRET_KEY": ROOT_KEY[1]}
     is_over = threading.Event()
     try:
         cluster.start()
+        gateway.start()
+        s3 = S3(gateway.address, *ROOT_KEY)
+        wait_for(lambda: s3.call("PUT", "photos")[0] == 200)
         master = cluster.masters[0].address
         clients = [threading.Thread(target=use, args=(master, is_over), daemon=True) for _ in range(3)]
+        clients.append(threading.Thread(target=use_s3, args=(s3, is_over), daemon=True))
         for client in clients:
             client.start()
         browser.look()
@@ -100,6 +110,7 @@ def a_night(pages):
         tables(pages, master)
     finally:
         is_over.set()
+        gateway.kill9()
         cluster.kill_all()
 
 
@@ -114,6 +125,17 @@ def use(master, is_over):
             for url in stored[-4:]:
                 address, path = url.split("/", 1)
                 request(address, "GET", f"/{path}", timeout=5)
+        except OSError:
+            pass
+
+
+def use_s3(s3, is_over):
+    """Overwrites an object and reads it."""
+    while not is_over.wait(0.1):
+        try:
+            s3.call("PUT", "photos/latest", os.urandom(60_000), timeout=5)
+            for _ in range(3):
+                s3.call("GET", "photos/latest", timeout=5)
         except OSError:
             pass
 
