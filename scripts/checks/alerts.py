@@ -113,6 +113,7 @@ def play(cluster, prometheus):
         ("a volume server is killed", a_server_killed, ["DulseVolumeServerGone", "DulseCopiesMissing"]),
         ("both servers of a volume are killed", both_servers_killed, ["DulseVolumesUnavailable"]),
         ("a disk has less room than is to stay free", disk_low, ["DulseDiskLow"]),
+        ("a certificate has one day left", certificate_expiring, ["DulseCertificateExpiring"]),
         ("a byte of the only copy of a file changes", byte_changed, ["DulseDataDamaged", "DulseRequestsFail"]),
     ):
         cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"))
@@ -175,6 +176,19 @@ def disk_low(cluster):
     server = cluster.volume_servers[0]
     usual = server.command
     restart(server, [*usual[:-1], "--min-free-space=99%"])
+    yield
+    restart(server, usual)
+
+
+@contextmanager
+def certificate_expiring(cluster):
+    """A volume server gets a self-signed certificate that is valid for one day."""
+    server = cluster.volume_servers[0]
+    usual, cert, key = server.command, f"{server.directory}.crt", f"{server.directory}.key"
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "1", "-subj", "/CN=dulse",
+                    "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
+                    "-out", cert, "-keyout", key], check=True, capture_output=True)
+    restart(server, [*usual, f"--tls-cert-file={cert}", f"--tls-key-file={key}", f"--tls-ca-file={cert}"])
     yield
     restart(server, usual)
 

@@ -102,3 +102,13 @@ groups:
           description: >-
             Free space is under twice `--min-free-space`, the level at which new files stop. Add a volume server and run
             `dulse cluster balance`, or delete files and run `dulse volume vacuum`.
+
+      - alert: DulseCertificateExpiring
+        expr: min by (server) (dulse_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The TLS certificate of {{ $labels.server }} expires in {{ $value | humanizeDuration }}"
+          description: >-
+            Replace the files of `--tls-cert-file` and `--tls-key-file`, and send the server SIGHUP.

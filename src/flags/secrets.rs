@@ -147,7 +147,7 @@ fn read(path: &Path) -> Result<(ClusterSecret, Vec<ClusterSecret>), String> {
     Ok((secret, others))
 }
 
-fn read_file(path: &Path) -> io::Result<String> {
+pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let mut text = text_file::read(path)?;
     if path.metadata()?.permissions().mode() & OTHERS != 0 {
         let name = path.display();

@@ -6,7 +6,9 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use dulse_client::Client;
 use dulse_postgres::SelectedCatalog;
 use dulse_s3::{Gateway, GatewayConfig, S3Port};
-use dulse_shared::net::{listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks};
+use dulse_shared::net::{
+    address::master_address, listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks,
+};
 
 use super::{
     lifetime::{Running, run},
@@ -30,11 +32,13 @@ pub(super) async fn start_in_server(
     listener: S3Listener,
     settings: S3Settings,
     cluster: GatewayConfig,
+    master_cluster: SocketAddr,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
 ) -> Result<SocketAddr, Exit> {
-    serve(listener, settings, (cluster, true), at, metrics, tasks).await
+    let masters = vec![master_cluster.to_string()];
+    serve(listener, settings, (cluster, true), masters, at, metrics, tasks).await
 }
 
 /// Runs a standalone gateway until it is told to stop.
@@ -48,7 +52,10 @@ pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
         let metrics = Metrics::default();
         let listener = S3Listener::open(&at, settings.port, &metrics, tasks).await?;
         let cluster = wait_for_cluster(client, http, args.master.clone(), tasks).await;
-        let address = serve(listener, settings, (cluster, false), &at, &metrics, tasks).await?;
+        let masters = args.master.iter().filter_map(|master| master_address(master).ok());
+        let masters = masters.map(|master| master.cluster()).collect();
+        let address =
+            serve(listener, settings, (cluster, false), masters, &at, &metrics, tasks).await?;
         let mut ready = ReadyText::default();
         ready.s3(&url(&at, address));
         ready.print();
@@ -67,6 +74,7 @@ async fn serve(
     listener: S3Listener,
     settings: S3Settings,
     (mut config, is_server): (GatewayConfig, bool),
+    masters: Vec<String>,
     at: &Listening,
     metrics: &Metrics,
     tasks: &Tasks,
@@ -93,7 +101,9 @@ async fn serve(
     config.metrics = metrics.clone();
     // A server has them on ports that fewer people reach.
     config.serves_metrics = !is_server;
-    listener.hand_over(S3Port::with_config(gateway, config));
+    let s3 = S3Port::with_config(gateway, config);
+    s3.spawn_reports(masters, at, address.port(), tasks);
+    listener.hand_over(s3);
     Ok(address)
 }
 

@@ -14,5 +14,6 @@ mod server;
 pub(crate) use dulse_shared::net::public_url::host_of;
 pub(crate) use roster::{Received, Rejection, SILENCE_LIMIT, Topology};
 pub(crate) use server::{
-    Change, Loss, VolumeServer, has_healthy_replica, replica_bytes, usable_bytes, with_index,
+    Change, Loss, ServerDetails, VolumeServer, has_healthy_replica, replica_bytes, usable_bytes,
+    with_index,
 };

@@ -85,7 +85,9 @@ fn serve<S: Storage>(
         let listener = S3Listener::open(&plan.listening, s3.port, &metrics, tasks).await;
         let storage = start_storage(&metrics, tasks).await?;
         let gateway = storage.gateway_config()?;
-        let s3 = start_in_server(listener?, s3, gateway, &plan.listening, &metrics, tasks).await?;
+        let master = storage.ports().master_cluster;
+        let s3 = start_in_server(listener?, s3, gateway, master, &plan.listening, &metrics, tasks)
+            .await?;
         storage.note_s3(s3.port());
         announce(plan, &storage, s3);
         Ok(storage)

@@ -7,6 +7,8 @@ mod colocation;
 mod continuation;
 mod convergence;
 mod events;
+mod gateways;
+mod masters;
 mod stop_turn;
 
 pub(crate) use coding::{CodingBoard, CodingSettings, Survey, spare_shards};
@@ -14,5 +16,7 @@ pub use colocation::Colocation;
 pub(crate) use colocation::{ColocationBoard, Colocations, Permission};
 pub(crate) use continuation::AwaitedServers;
 pub(crate) use convergence::{ConvergenceBoard, Settings};
-pub(crate) use events::{EventBoard, NumberedEvent};
+pub(crate) use events::{EventBoard, NumberedEvent, Scope};
+pub(crate) use gateways::{GatewayBoard, GatewayView};
+pub(crate) use masters::{MasterBoard, ProcessInfo};
 pub(crate) use stop_turn::{StopTurn, StopTurns};
