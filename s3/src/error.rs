@@ -61,6 +61,13 @@ pub(crate) enum Error {
     NoSuchMasterKey(String),
     #[error("{0}")]
     MasterKeyUnavailable(String),
+    /// An invalid notification rule or target.
+    #[error("{0}")]
+    EventSetting(String),
+    #[error("the queue of one of the bucket's event targets is full: try again later")]
+    QueueFull,
+    #[error("a bucket can have at most {0} listeners at once: close one, or use a target")]
+    TooManyListeners(usize),
     #[error("too many concurrent changes to the same resource: try again")]
     Contention,
     #[error("another request is completing this multipart upload")]

@@ -18,6 +18,7 @@ mod gateway;
 mod metadata;
 #[cfg(test)]
 mod simulation;
+mod target_admin;
 mod workers;
 
 pub use access_admin::{AccessAdmin, KeyInfo, Question, UserInfo, Verdict};
@@ -37,9 +38,11 @@ pub use metadata::encryption::{
     key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
 };
 pub use metadata::{
+    events::targets::{TargetEndpoint, TargetSettings},
     permissions::{Permission, Permission as Right},
     rows::Quota,
 };
+pub use target_admin::{TargetAdmin, TargetInfo};
 pub use workers::{
     backup,
     bucket_metrics::BucketUsage,

@@ -13,7 +13,6 @@ pub(super) fn read(operation: &str) -> Option<S3Result<Response>> {
     let (root, content) = match operation {
         "GetBucketAccelerateConfiguration" => ("AccelerateConfiguration", ""),
         "GetBucketLogging" => ("BucketLoggingStatus", ""),
-        "GetBucketNotificationConfiguration" => ("NotificationConfiguration", ""),
         "GetBucketRequestPayment" => ("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
         "GetBucketReplication" => {
             return Some(Err(s3_error!(ReplicationConfigurationNotFoundError)));

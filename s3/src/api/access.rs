@@ -20,6 +20,7 @@ use crate::{
     error::{Error, Result},
     metadata::{
         buckets,
+        events::kind::Kind,
         history::EtagPattern,
         keys::ObjectPath,
         objects::{self, Found},
@@ -67,7 +68,16 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
         true => BucketRules { bucket, policy: None },
         false => cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?,
     };
-    require(cx, action, cx.resource())
+    // Tools describe a bucket with the permission of HeadBucket, and an empty configuration shows no more.
+    if action == Action::GetBucketNotification
+        && cx.grounds.rules.bucket.notifications.is_empty()
+        && matches!(decide(cx, action, cx.resource(), None)?, Decision::NotAllowed)
+        && require(cx, Action::ListBucket, cx.resource()).is_ok()
+    {
+        return Ok(());
+    }
+    require(cx, action, cx.resource())?;
+    require_implied(cx, action, cx.resource(), &RequestKeys::of(cx))
 }
 
 fn check_new_bucket(cx: &Context) -> S3Result<()> {
@@ -173,11 +183,19 @@ pub(super) async fn edit_version(
     let Access::Version(action) = cx.operation.access else {
         return Err(Error::internal("this operation does not change a version").into());
     };
+    let kind = match action {
+        Action::PutObjectTagging => Kind::PutTags,
+        Action::DeleteObjectTagging => Kind::DeleteTags,
+        Action::PutObjectAcl => Kind::Acl,
+        Action::PutObjectRetention => Kind::Retention,
+        Action::PutObjectLegalHold => Kind::LegalHold,
+        _ => return Err(Error::internal("this operation has no kind of event").into()),
+    };
     let authorized_change = |metadata: &mut ObjectMetadata| {
         require_on_version(cx, action.on_version(cx.version_id()), metadata)?;
         Ok(change(metadata)?)
     };
-    objects::edit(cx.store(), cx.path(), cx.version_id(), authorized_change).await
+    objects::edit(cx.store(), cx.path(), cx.version_id(), kind, authorized_change).await
 }
 
 /// Without a policy all keys of DeleteObjects are alike, so the request is refused before its body is read.

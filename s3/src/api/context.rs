@@ -22,7 +22,10 @@ use crate::{
     data::ingest::Payload,
     error::{Error, Result},
     gateway::Gateway,
-    metadata::{keys::ObjectPath, objects::CurrentRows, rows::Object, store::Store, xml::Element},
+    metadata::{
+        events::entry::Requester, keys::ObjectPath, objects::CurrentRows, rows::Object,
+        store::Store, xml::Element,
+    },
 };
 
 pub(super) struct Context {
@@ -33,6 +36,8 @@ pub(super) struct Context {
     pub(super) operation: &'static Operation,
     pub(super) principal: Principal,
     pub(super) origin: Origin,
+    /// For events. It moves into the confined store.
+    pub(super) requester: Option<Box<Requester>>,
     pub(super) grounds: Grounds,
     /// The verified XML body.
     pub(super) document: Option<Element>,
@@ -80,8 +85,9 @@ impl Context {
         }
         let rows = self.grounds.rows.get_mut().as_deref();
         let revision = rows.and_then(|[bucket, _]| Some(bucket.row.as_ref()?.revision));
-        let store =
+        let mut store =
             self.store().confined_to(&self.head.bucket, &self.grounds.rules.bucket, revision);
+        store.requester = self.requester.take();
         self.gateway.storage = Arc::new(self.gateway.storage.with_store(store));
     }
 

@@ -15,7 +15,7 @@ use super::{
     absent_settings, bucket_access,
     context::Context,
     delete_objects::delete_objects,
-    errors, listing,
+    errors, listing, notifications,
     operations::Handlers,
     quota,
     request::{
@@ -61,6 +61,8 @@ async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
         "ListMultipartUploads" => Box::pin(listing::list_uploads(cx)).await,
         "DeleteObjects" => Box::pin(delete_objects(cx)).await,
         "GetBucketPolicy" => Box::pin(bucket_access::policy(cx)).await,
+        "GetBucketNotificationConfiguration" => Ok(notifications::get(cx)),
+        "PutBucketNotificationConfiguration" => Box::pin(notifications::put(cx)).await,
         "GetBucketUsage" => Box::pin(quota::usage(cx)).await,
         "PutBucketQuota" => Box::pin(quota::put(cx)).await,
         "DeleteBucketQuota" => Box::pin(quota::set(cx, None)).await,

@@ -11,6 +11,8 @@ use super::{
     context::{Context, Grounds},
     dispatch::Dispatcher,
     errors::ErrorElements,
+    listen::listen,
+    notifications,
     post::Success,
     quota, read,
     request::{
@@ -130,6 +132,7 @@ impl Pipeline {
         members::check_headers(&head, operation)?;
         let mut context = Context {
             gateway: self.gateway.clone(),
+            requester: notifications::requester(&head, entry),
             head,
             operation,
             principal,
@@ -152,6 +155,9 @@ impl Pipeline {
         verifier: Option<ChunkVerifier>,
     ) -> S3Result<Response> {
         let Context { head, operation, .. } = &context;
+        if operation.name == "ListenBucketNotification" {
+            return Box::pin(listen(context, self.gateway.clone(), &self.tasks)).await;
+        }
         if head.method.is_safe() {
             return self.dispatcher.call(context).await;
         }

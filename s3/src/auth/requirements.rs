@@ -31,6 +31,8 @@ pub(crate) fn implied<'a>(
             (has(Key::LockMode), Action::PutObjectRetention),
             (has(Key::LegalHold), Action::PutObjectLegalHold),
         ],
+        // Events show what a listing does.
+        Action::ListenBucketNotification => vec![(true, Action::ListBucket)],
         Action::GetObjectAttributes => vec![(true, Action::GetObject)],
         Action::GetObjectVersionAttributes => vec![(true, Action::GetObjectVersion)],
         _ => Vec::new(),

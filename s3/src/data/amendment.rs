@@ -20,6 +20,10 @@ use crate::{
             bucket_default,
             envelope::{self, Sse},
         },
+        events::{
+            kind::Kind,
+            outbox::{self, Change},
+        },
         history::{History, Preconditions},
         keys::ObjectPath,
         object_lock,
@@ -63,6 +67,7 @@ pub(crate) async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Optio
         let commit = async {
             let earlier = history.amend(&mut txn.writes, &version, now)?;
             earlier.enqueue(&mut txn.writes, now.garbage_due_ms)?;
+            outbox::stage(store, &mut txn, Change::new(Kind::Copy, &history, &version)).await?;
             let is_committed = storage.fids.commit(store, &mut txn, &mut needles).await?;
             if !is_committed {
                 // The next attempt may reject the request, and then no rebuild must apply this one.

@@ -25,6 +25,10 @@ use crate::{
         clock::Time,
         codec::Stored,
         encryption::{digests, envelope::DataKey, secret::Secret},
+        events::{
+            kind::Kind,
+            outbox::{self, Change},
+        },
         garbage::Garbage,
         history::Preconditions,
         keys::{self, ObjectPath},
@@ -178,6 +182,7 @@ async fn assemble(
     };
     request.expected.verify(&object)?;
     check_quota(store, &mut store.begin(), &history, &object).await?;
+    outbox::check_room(store, Change::new(Kind::Multipart, &history, &object)).await?;
     let part_table = encrypted::conceal(&mut object, &closed.value, &parts, key.as_ref())?;
 
     let record = Record::new(*path, object.clone()).in_bucket(&history.bucket);
@@ -193,6 +198,7 @@ async fn assemble(
         check_quota(store, &mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(closed);
+        outbox::stage(store, &mut txn, Change::new(Kind::Multipart, &history, &version)).await?;
         if storage.fids.commit(store, &mut txn, manifests).await? {
             digests::reveal_object(&mut version, key.as_ref())?;
             return Ok(version);

@@ -17,6 +17,7 @@ use crate::{
             envelope::{self, Sse},
             secret::random_bytes,
         },
+        events::outbox::{self, Change},
         garbage::Garbage,
         history::{History, Preconditions},
         keys::{self, ObjectPath},
@@ -57,6 +58,7 @@ pub(crate) async fn put_object(
         ..Object::default()
     };
     check_quota(store, &mut store.begin(), &history, &object).await?;
+    outbox::check_room(store, Change::new(store.creation(), &history, &object)).await?;
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
     on_version(&history.bucket, &history.next_version(object.clone()))?;
     let record = Record::new(path, object).in_bucket(&history.bucket);
@@ -79,6 +81,8 @@ pub(crate) async fn put_object(
             let mut version = history.put(&mut txn.writes, object.clone(), now)?;
             check_quota(store, &mut txn, &history, &version).await?;
             on_version(&history.bucket, &version)?;
+            outbox::stage(store, &mut txn, Change::new(store.creation(), &history, &version))
+                .await?;
             if storage.fids.commit(store, &mut txn, &mut needles).await? {
                 digests::reveal_object(&mut version, key.as_ref())?;
                 return Ok(version);

@@ -8,6 +8,7 @@ use super::{
     object_lock, restore,
     rows::{Bucket, Metering, Object, Versioning},
     store::Store,
+    transaction::Transaction,
     uploads,
 };
 use crate::error::{Error, Result};
@@ -94,7 +95,15 @@ pub(crate) async fn edit(
     name: &str,
     change: impl Fn(&mut Bucket) -> Result<()>,
 ) -> Result<()> {
-    let mut txn = store.begin().anchored();
+    edit_in(store.begin().anchored(), name, change).await
+}
+
+/// Like [`edit`], for a caller that decides whether the change needs an anchor.
+pub(crate) async fn edit_in(
+    mut txn: Transaction<'_>,
+    name: &str,
+    change: impl Fn(&mut Bucket) -> Result<()>,
+) -> Result<()> {
     loop {
         let stored = txn.get::<Bucket>(keys::bucket(name)).await?.ok_or(Error::NoSuchBucket)?;
         let mut bucket = stored.value.clone();

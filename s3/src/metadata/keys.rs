@@ -9,6 +9,10 @@ use crate::error::{Error, Result};
 
 /// No bucket's name contains a slash, and no counter's key may contain NUL.
 const LARGE_UPLOADS: &str = "/large";
+/// Begins the name of a queue's counter, and of no bucket.
+const EVENT_COUNTS: &str = ":";
+/// Begins the name of a listener's queue, which thus sorts behind all targets.
+pub(crate) const LISTENER: &str = "~";
 
 /// The kinds of rows, by the first byte of their keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,8 +28,10 @@ pub(crate) enum Table {
     Gateways = b'g',
     Holds = b'h',
     Users = b'i',
+    Slots = b'j',
     BackupSeries = b'k',
     BucketPolicies = b'l',
+    Events = b'n',
     Objects = b'o',
     Parts = b'p',
     Quarantine = b'q',
@@ -33,6 +39,7 @@ pub(crate) enum Table {
     Clock = b't',
     Uploads = b'u',
     Versions = b'v',
+    Targets = b'w',
     Garbage = b'x',
     GarbageRetries = b'y',
     SessionSalt = b'z',
@@ -107,7 +114,7 @@ pub(crate) fn name_of(key: &str) -> &str {
 pub(crate) fn bucket_of(key: &str) -> Option<&str> {
     use Table::{BucketPolicies, Buckets, Objects, Uploads, Usage, Versions};
     let name = name_of(key);
-    if Usage.contains(key) {
+    if Usage.contains(key) && !name.starts_with(EVENT_COUNTS) {
         return Some(name.strip_suffix(LARGE_UPLOADS).unwrap_or(name));
     }
     let tables = [Buckets, Objects, Versions, Uploads, BucketPolicies];
@@ -193,11 +200,44 @@ pub(crate) fn extent_of(retained_key: &str) -> (u64, u64) {
 
 /// The hash keeps one object's needles together, in keys short enough to claim all in one commit.
 pub(crate) fn quarantine(path: ObjectPath<'_>, fid: Fid) -> String {
-    let hash = u128::from_be_bytes(Md5::digest(object(path)).into()) >> 64;
+    let hash = hash_of(path);
     Table::Quarantine.key(format_args!("{hash:016x}\0{fid}"))
 }
 
 /// Whether two quarantine rows may belong to the same object.
 pub(crate) fn is_same_quarantine_group(one: &str, other: &str) -> bool {
     field(one, 0) == field(other, 0)
+}
+
+pub(crate) fn hash_of(path: ObjectPath<'_>) -> u64 {
+    (u128::from_be_bytes(Md5::digest(object(path)).into()) >> 64) as u64
+}
+
+/// One of 65,536 rows, with the last sequence number of the keys that have such a hash.
+pub(crate) fn slot(hash: u64) -> String {
+    Table::Slots.key(format_args!("{:04x}", hash >> 48))
+}
+
+/// Whether the row is that of a target, and not of a listener.
+pub(crate) fn is_target(key: &str) -> bool {
+    Table::Targets.contains(key) && !name_of(key).starts_with(LISTENER)
+}
+
+pub(crate) fn event_counts(queue: &str) -> String {
+    Table::Usage.joined(&[EVENT_COUNTS, queue])
+}
+
+/// The prefix of a queue's entries.
+pub(crate) fn events(queue: &str) -> String {
+    Table::Events.joined(&[queue, "\0"])
+}
+
+pub(crate) fn event(queue: &str, sequence: u64, hash: u64) -> String {
+    Table::Events.key(format_args!("{queue}\0{sequence:016x}\0{hash:016x}"))
+}
+
+/// The sequence number, and the hash of bucket and key.
+pub(crate) fn event_of(event_key: &str) -> (u64, u64) {
+    let number = |index| u64::from_str_radix(field(event_key, index), 16).unwrap_or_default();
+    (number(1), number(2))
 }

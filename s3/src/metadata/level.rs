@@ -14,3 +14,14 @@ pub(crate) async fn require_access_control(catalog: &dyn Catalog) -> Result<()> 
         )),
     }
 }
+
+/// For event targets, notification rules and listeners.
+pub(crate) async fn require_events(catalog: &dyn Catalog) -> Result<()> {
+    match catalog.feature_level().await? >= FeatureLevel::CONVERGENCE {
+        true => Ok(()),
+        false => Err(Error::InvalidRequest(
+            "event notifications need feature level 3: upgrade every server, then run `dulse \
+             cluster finalize-upgrade`",
+        )),
+    }
+}

@@ -9,6 +9,7 @@ pub(crate) mod buckets;
 pub(crate) mod clock;
 pub(crate) mod codec;
 pub(crate) mod encryption;
+pub(crate) mod events;
 pub(crate) mod garbage;
 pub(crate) mod history;
 pub(crate) mod holds;

@@ -7,6 +7,10 @@ use super::{
     buckets,
     clock::Time,
     codec::{self, Lookup},
+    events::{
+        kind::Kind,
+        outbox::{self, Change},
+    },
     history::{History, Preconditions, StoredVersion},
     keys::{self, ObjectPath},
     lifecycle,
@@ -233,6 +237,40 @@ pub(crate) async fn find_with_bucket(
     }
 }
 
+/// Whose deletion it is, which its event tells.
+#[derive(Clone, Copy)]
+pub(crate) enum Deleter {
+    Client,
+    Lifecycle,
+}
+
+impl Deleter {
+    fn kind(self, adds_marker: bool) -> Kind {
+        match (self, adds_marker) {
+            (Self::Client, false) => Kind::Delete,
+            (Self::Client, true) => Kind::Marker,
+            (Self::Lifecycle, false) => Kind::Expiry,
+            (Self::Lifecycle, true) => Kind::ExpiryMarker,
+        }
+    }
+}
+
+/// Adds [`History::delete`] and its event to a transaction.
+pub(crate) async fn stage_delete(
+    store: &Store,
+    txn: &mut Transaction<'_>,
+    history: &History<'_>,
+    deleter: Deleter,
+    now: Time,
+) -> Result<Option<Object>> {
+    let marker = history.delete(&mut txn.writes, now)?;
+    if let Some(version) = marker.as_ref().or(history.current.as_ref().map(|row| &row.value)) {
+        let change = Change::new(deleter.kind(marker.is_some()), history, version);
+        outbox::stage(store, txn, change).await?;
+    }
+    Ok(marker)
+}
+
 /// Deletes the current version, and returns the delete marker if one was added.
 pub(crate) async fn delete(
     store: &Store,
@@ -243,7 +281,8 @@ pub(crate) async fn delete(
     loop {
         let history = read_history(&mut txn, path, Purpose::Put).await?;
         preconditions.check(history.current.as_ref(), &store.keyring)?;
-        let marker = history.delete(&mut txn.writes, store.now().await?)?;
+        let marker =
+            stage_delete(store, &mut txn, &history, Deleter::Client, store.now().await?).await?;
         if txn.writes.is_empty() || txn.commit().await? {
             return Ok(marker);
         }
@@ -275,7 +314,8 @@ pub(crate) async fn delete_version(
             txn = txn.anchored();
         }
         preconditions.check(Some(&version), &store.keyring)?;
-        stage_removal(&mut txn, &version, governance, store.now().await?).await?;
+        let now = store.now().await?;
+        stage_removal(store, &mut txn, &version, governance, Deleter::Client, now).await?;
         if txn.commit().await? {
             return Ok(Some(version.value));
         }
@@ -285,15 +325,18 @@ pub(crate) async fn delete_version(
 
 /// Adds the permanent deletion of a version to a transaction, unless object lock forbids it.
 pub(crate) async fn stage_removal(
+    store: &Store,
     txn: &mut Transaction<'_>,
     version: &StoredVersion,
     governance: Governance,
+    deleter: Deleter,
     now: Time,
 ) -> Result<()> {
     object_lock::check_deletable(&version.value.metadata, governance, now)?;
     txn.require(version);
     let history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
-    history.remove(&mut txn.writes, version, now)
+    history.remove(&mut txn.writes, version, now)?;
+    outbox::stage(store, txn, Change::new(deleter.kind(false), &history, &version.value)).await
 }
 
 /// Changes the metadata of a version, and returns the result.
@@ -301,6 +344,7 @@ pub(crate) async fn edit<E: From<Error>>(
     store: &Store,
     path: ObjectPath<'_>,
     id: Option<&str>,
+    kind: Kind,
     change: impl Fn(&mut ObjectMetadata) -> Result<(), E>,
 ) -> Result<Object, E> {
     let (mut txn, mut turn) = (store.begin().anchored(), None);
@@ -311,6 +355,9 @@ pub(crate) async fn edit<E: From<Error>>(
         txn.require(&version);
         if object != version.value {
             txn.writes.put(version.key, &object)?;
+            let bucket = txn.get::<Bucket>(keys::bucket(path.bucket)).await?;
+            let bucket = &bucket.ok_or(Error::NoSuchBucket)?.value;
+            outbox::stage(store, &mut txn, Change { kind, path, bucket, version: &object }).await?;
         }
         if txn.commit().await? {
             return Ok(object);

@@ -12,6 +12,7 @@ use super::{
         envelope::{Envelope, PartEnvelope},
         secret::Blob,
     },
+    events::rules::Rule,
     keys,
 };
 use crate::error::{Error, Result};
@@ -51,6 +52,11 @@ pub(crate) struct Bucket {
     pub(crate) metering: Metering,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) quota: Option<Quota>,
+    /// Its subscriptions to event targets. Format 3, like its listeners.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notifications: Vec<Rule>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) listeners: Vec<Rule>,
 }
 
 /// The state of a bucket's usage counter.
@@ -211,9 +217,12 @@ pub(crate) struct Part {
 }
 
 impl RowValue for Bucket {
-    const NEWEST_FORMAT: u32 = 2;
+    const NEWEST_FORMAT: u32 = 3;
 
     fn format(&self) -> u32 {
+        if !self.notifications.is_empty() || !self.listeners.is_empty() {
+            return 3;
+        }
         let has_access_control = !self.acl.is_canned()
             || self.policy_digest.is_some()
             || self.ownership.is_some()

@@ -18,6 +18,7 @@ use super::{
     bucket_scope::BucketScope,
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
+    events::{entry::Requester, kind::Kind, room::Room},
     keys::Table,
     progress::Progress,
     rows::Bucket,
@@ -30,6 +31,8 @@ use crate::error::{Error, Result};
 pub(crate) struct Store {
     catalog: Arc<dyn Catalog>,
     shared: Arc<Shared>,
+    /// The request that it is confined for, if that can change something.
+    pub(crate) requester: Option<Box<Requester>>,
 }
 
 /// What a gateway's store has in common with those that are confined to a bucket.
@@ -45,6 +48,7 @@ pub(crate) struct Shared {
     pub(crate) turns: Turns,
     pub(crate) keyring: Keyring,
     pub(crate) progress: Progress,
+    pub(crate) event_room: Room,
 }
 
 impl Deref for Store {
@@ -74,14 +78,25 @@ impl Store {
             turns: Turns::default(),
             keyring: Keyring::default(),
             progress: Progress::default(),
+            event_room: Room::default(),
         };
-        Self { catalog, shared: Arc::new(shared) }
+        Self { catalog, shared: Arc::new(shared), requester: None }
     }
 
     /// The same store behind a [`BucketScope`].
     pub(crate) fn confined_to(&self, name: &str, bucket: &Bucket, revision: Option<u64>) -> Self {
         let catalog = Arc::new(BucketScope::new(self.catalog.clone(), name, bucket, revision));
-        Self { catalog, shared: self.shared.clone() }
+        Self { catalog, shared: self.shared.clone(), requester: None }
+    }
+
+    /// The kind of event for an object that is stored in one piece.
+    pub(crate) fn creation(&self) -> Kind {
+        self.requester.as_ref().and_then(|requester| requester.creation).unwrap_or(Kind::Put)
+    }
+
+    /// The cluster's id for events. Empty while the masters are unreachable, which must not delay those.
+    pub(crate) async fn cluster_name(&self) -> String {
+        self.catalog.cluster_id().await.map(|id| id.to_string()).unwrap_or_default()
     }
 
     pub(crate) fn catalog(&self) -> &dyn Catalog {

@@ -11,6 +11,7 @@ use dulse_shared::wire::behind_all;
 
 use super::{
     codec::{self, Lookup, RowValue, Stored},
+    keys::Table,
     walk::Walk,
 };
 use crate::error::{Error, Result};
@@ -130,6 +131,14 @@ impl<'a> Transaction<'a> {
         self.writes.delete(row.key.clone());
     }
 
+    /// Like [`Self::claim`] for many different rows, without its search for an equal condition.
+    pub(crate) fn claim_all<T>(&mut self, rows: &[Stored<T>]) {
+        for row in rows {
+            self.conditions.expect.push((row.key.clone(), row.revision));
+            self.writes.delete(row.key.clone());
+        }
+    }
+
     /// Returns whether the commit was applied, and leaves the transaction empty for the next attempt.
     pub(crate) async fn commit(&mut self) -> Result<bool> {
         let rows = mem::take(&mut self.writes).0.into_iter().collect();
@@ -154,7 +163,11 @@ impl<'a> Transaction<'a> {
 
     /// Whether the catalog shows every write of a commit. If not, the outcome is still unknown.
     async fn is_visible(&self, commit: &Commit) -> bool {
-        let rows = || commit.rows.iter().filter(|(key, _)| !counter::is_counter(key));
+        // Others change these at once, and the commit is atomic, so the remaining rows speak for them.
+        let is_shared = |key: &str| {
+            counter::is_counter(key) || Table::Events.contains(key) || Table::Slots.contains(key)
+        };
+        let rows = || commit.rows.iter().filter(|(key, _)| !is_shared(key));
         // An absent row alone proves nothing: another commit may have moved or replaced it.
         if rows().all(|(_, value)| value.is_none()) {
             return false;

@@ -27,6 +27,7 @@ use crate::{
     metadata::{
         buckets,
         clock::DAY_MS,
+        events::kind::Kind,
         history::{EtagPattern, Preconditions},
         keys::ObjectPath,
         lifecycle,
@@ -221,7 +222,12 @@ async fn edit(store: &Store, path: ObjectPath<'_>, id: &str, operation: &Operati
         }
         Ok(())
     };
-    objects::edit(store, path, Some(id), change).await.map(drop)
+    let kind = match operation {
+        Operation::Tag(..) => Kind::PutTags,
+        Operation::LegalHold(..) => Kind::LegalHold,
+        _ => Kind::Retention,
+    };
+    objects::edit(store, path, Some(id), kind, change).await.map(drop)
 }
 
 fn listed((number, body): (u32, String)) -> ListedPart {

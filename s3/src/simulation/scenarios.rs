@@ -200,7 +200,7 @@ fn undeletable_garbage_backs_off_alone_and_is_reported() {
     assert_eq!(finish(collector.collect(storage)), Ok(()), "none is retried at once");
 
     finish(status::publish(&storage.store)).unwrap();
-    let status = finish(status::read(&storage.store)).unwrap();
+    let status = finish(status::read(&storage.store)).unwrap().status;
     assert_eq!((status.gc_backlog, &*status.findings[0].0), (600, "S3_GC_BACKLOG"));
     cluster.world().undeletable.clear();
     cluster.settle(1, GRACE);
@@ -228,7 +228,7 @@ fn a_clock_that_jumps_ahead_ends_no_retention_and_expires_nothing_until_confirme
     assert_eq!(cluster.change(A, delete.clone()), Err(Error::Locked));
     assert_eq!(cluster.get(A).unwrap(), "kept");
     finish(status::publish(store)).unwrap();
-    assert_eq!(finish(status::read(store)).unwrap().findings[0].0, "S3_CLOCK_UNCONFIRMED");
+    assert_eq!(finish(status::read(store)).unwrap().status.findings[0].0, "S3_CLOCK_UNCONFIRMED");
     finish(store.confirm_clock()).unwrap();
     cluster.settle(1, GRACE);
     assert_eq!(cluster.change(A, delete), Ok(()));

@@ -22,6 +22,7 @@ use crate::{
         clock::ClockRow,
         codec::{self, RowValue},
         encryption::{envelope::Envelope, key_file::KeyVersion},
+        events::targets::{Pause, Target, Token},
         garbage::{Garbage, QUEUES},
         holds::Hold,
         keys::{self, Table},
@@ -169,6 +170,10 @@ impl References {
         if Table::AccessKeys.contains(key) {
             let sealed = codec::decode::<AccessKey>(key, value)?.sealed_secret;
             self.master_keys.extend(sealed.map(|sealed| sealed.master_key));
+        } else if keys::is_target(key) {
+            if let Some(Token::Sealed(sealed)) = codec::decode::<Target>(key, value)?.token {
+                self.master_keys.insert(sealed.master_key);
+            }
         } else if Table::Uploads.contains(key) {
             self.add_master_key(codec::decode::<Upload>(key, value)?.encryption.as_deref());
         } else if Table::Parts.contains(key) {
@@ -226,6 +231,10 @@ pub fn restored_value(
     value: Arc<str>,
     wall_ms: u64,
 ) -> Result<Option<Arc<str>>, Problem> {
+    if keys::is_target(key) {
+        let paused = Target { paused_by: Some(Pause::Restore), ..codec::decode(key, &value)? };
+        return Ok(Some(codec::encode(&paused)?));
+    }
     if !Table::Clock.contains(key) {
         return Ok(Some(value));
     }

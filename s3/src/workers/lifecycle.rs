@@ -3,7 +3,13 @@
 //! Each deletion depends on the bucket's row and on every row that justified it. After a conflict it is
 //! left to the next pass. Different keys are handled concurrently, so that their commits share round trips.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use dulse_catalog::Row;
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -16,7 +22,7 @@ use crate::{
         keys::{self, ObjectPath, Table},
         lifecycle::{self, Rule},
         object_lock::Governance,
-        objects::{self, Purpose},
+        objects::{self, Deleter, Purpose},
         outdated,
         rows::{Bucket, Object, Upload},
         store::Store,
@@ -41,7 +47,8 @@ pub(crate) async fn expire(store: &Store) -> Result<()> {
     while let Some((key, row)) = buckets.next_row().await? {
         let expired = async {
             let bucket = Stored::<Bucket>::decode(&key, &row)?;
-            let pass = Pass { store, rules: lifecycle::rules(&bucket.value)?, bucket };
+            let revision = AtomicU64::new(bucket.revision);
+            let pass = Pass { store, revision, rules: lifecycle::rules(&bucket.value)?, bucket };
             pass.expire_current()
                 .await
                 .and(pass.expire_noncurrent().await)
@@ -57,6 +64,8 @@ pub(crate) async fn expire(store: &Store) -> Result<()> {
 struct Pass<'a> {
     store: &'a Store,
     bucket: Stored<Bucket>,
+    /// The latest revision of the bucket's row that differs from `bucket` only in its listeners.
+    revision: AtomicU64,
     rules: Vec<Rule>,
 }
 
@@ -88,9 +97,27 @@ impl Pass<'_> {
 
     fn begin(&self) -> Transaction<'_> {
         let mut txn = self.store.begin();
-        txn.require(&self.bucket);
+        let revision = self.revision.load(Ordering::Relaxed);
+        txn.require(&Stored { key: self.bucket.key.clone(), revision, value: () });
         outdated::require_current(&mut txn);
         txn
+    }
+
+    /// Listeners rewrite the bucket's row as they come and go, which must not void the rest of the pass.
+    async fn commit(&self, mut txn: Transaction<'_>) -> Result<bool> {
+        if txn.commit().await? {
+            return Ok(true);
+        }
+        let known = &self.bucket;
+        if let Some(mut current) =
+            codec::get::<Bucket>(self.store.catalog(), known.key.clone()).await?
+        {
+            current.value.listeners.clone_from(&known.value.listeners);
+            if current.value == known.value {
+                self.revision.store(current.revision, Ordering::Relaxed);
+            }
+        }
+        Ok(false)
     }
 
     fn find_rule(&self, version: &StoredVersion, applies: impl Fn(&Rule) -> bool) -> Option<&Rule> {
@@ -120,9 +147,9 @@ impl Pass<'_> {
         let (mut txn, path) = (self.begin(), ObjectPath::of_row(&current.key));
         txn.require(current);
         let history = objects::read_history(&mut txn, path, Purpose::Put).await?;
-        match history.delete(&mut txn.writes, now) {
-            Ok(_) => txn.commit().await.map(drop),
-            Err(Error::Locked) => Ok(()),
+        match objects::stage_delete(self.store, &mut txn, &history, Deleter::Lifecycle, now).await {
+            Ok(_) => self.commit(txn).await.map(drop),
+            Err(Error::Locked | Error::QueueFull) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -191,9 +218,11 @@ impl Pass<'_> {
                 return Ok(false);
             }
         }
-        match objects::stage_removal(&mut txn, version, Governance::Enforce, now).await {
-            Ok(()) => txn.commit().await,
-            Err(Error::Locked) => Ok(false),
+        let (governance, deleter) = (Governance::Enforce, Deleter::Lifecycle);
+        match objects::stage_removal(self.store, &mut txn, version, governance, deleter, now).await
+        {
+            Ok(()) => self.commit(txn).await,
+            Err(Error::Locked | Error::QueueFull) => Ok(false),
             Err(error) => Err(error),
         }
     }
@@ -218,7 +247,7 @@ impl Pass<'_> {
         if upload.value.closed_by != uploads::CLOSED_BY_REBUILD && self.rules.iter().any(is_due) {
             let mut txn = self.begin();
             uploads::stage_abort(self.store, &mut txn, upload, now).await?;
-            txn.commit().await?;
+            self.commit(txn).await?;
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ pub mod backup;
 pub(crate) mod bucket_metrics;
 pub(crate) mod check;
 pub(crate) mod collector;
+pub(crate) mod events;
 pub(crate) mod lifecycle;
 pub(crate) mod master_keys;
 pub(crate) mod metrics;

@@ -10,6 +10,7 @@ use crate::{
     metadata::{
         buckets,
         codec::Stored,
+        events::targets,
         garbage::{Garbage, QUEUES},
         keys::{self, Table},
         lifecycle,
@@ -100,6 +101,8 @@ pub(super) async fn remove_marker(store: &Store, marker: &Stored<Marker>) -> Res
         txn.writes.delete(key.to_string());
         txn.commit().await?;
     }
+    // No gateway may have been running to do so.
+    targets::pause_outdated(store).await?;
     txn.claim(marker);
     txn.commit().await.map(drop)
 }

@@ -10,6 +10,10 @@ use tokio::{sync::watch, time::timeout};
 use super::{
     bucket_metrics::BucketMetrics,
     collector::Collector,
+    events::{
+        metrics::EventMetrics,
+        supervisor::{self, Supervisor},
+    },
     lifecycle,
     master_keys::{self, KeyWatcher},
     metrics::WorkerMetrics,
@@ -17,7 +21,7 @@ use super::{
 };
 use crate::{
     data::storage::Storage,
-    error::Result,
+    error::{Error, Result},
     metadata::{access_keys, lease, outdated, restore},
 };
 
@@ -31,6 +35,8 @@ const SETTLING_TICKS: u32 = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 /// The name of the worker that follows the key file.
 const MASTER_KEYS: &str = "master_keys";
+/// The name of the worker that delivers events.
+const EVENTS: &str = "events";
 /// A gateway that cannot deregister within this time stops all the same.
 const DEREGISTER_LIMIT: Duration = Duration::from_secs(1);
 
@@ -66,6 +72,7 @@ struct Scheduler {
     storage: Arc<Storage>,
     collector: Collector,
     metrics: WorkerMetrics,
+    event_metrics: EventMetrics,
     bucket_metrics: Option<BucketMetrics>,
     state: Mutex<State>,
 }
@@ -84,12 +91,12 @@ pub(crate) fn spawn(
     has_unique_name: bool,
     bucket_metrics: Option<BucketMetrics>,
     has_started: watch::Sender<bool>,
-    metrics: &Metrics,
+    registry: &Metrics,
     tasks: &Tasks,
 ) {
     let collector = Collector::default();
     let metrics = WorkerMetrics::register(
-        metrics,
+        registry,
         collector.deleted_needles.clone(),
         storage.store.progress.lifecycle_rows.clone(),
     );
@@ -97,6 +104,7 @@ pub(crate) fn spawn(
     let scheduler = Arc::new(Scheduler {
         storage,
         collector,
+        event_metrics: EventMetrics::register(registry, metrics.errors_of(EVENTS)),
         metrics,
         bucket_metrics,
         state: Mutex::default(),
@@ -110,6 +118,7 @@ pub(crate) fn spawn(
         }
         has_started.send_replace(true);
         inner.spawn("s3 worker", scheduler.clone().watch_keys(keys, inner.clone()));
+        spawn_until_stopped(&inner, scheduler.clone().deliver_events(inner.clone()));
         for (worker, name, ticks) in WORKERS {
             spawn_until_stopped(&inner, scheduler.clone().repeat(worker, name, ticks));
         }
@@ -167,14 +176,7 @@ impl Scheduler {
             while !self.may_run(worker).await {
                 tokio::time::sleep(tick).await;
             }
-            let error = self.run(worker).await.err();
-            if let Some(error) = &error {
-                self.metrics.errors_of(name).inc();
-                if last_error.as_ref() != Some(error) {
-                    tracing::warn!("S3: the {name} worker failed and will retry: {error}");
-                }
-            }
-            last_error = error;
+            self.report(name, self.run(worker).await.err(), &mut last_error);
             tokio::time::sleep((tick * ticks).min(grace * 4)).await;
         }
     }
@@ -197,6 +199,31 @@ impl Scheduler {
         if timeout(DEREGISTER_LIMIT, keys.deregister()).await != Ok(Ok(())) {
             tracing::info!("S3: cannot deregister this gateway, so its registration will expire");
         }
+    }
+
+    async fn deliver_events(self: Arc<Self>, tasks: Tasks) {
+        let (mut supervisor, mut last_error) = (Supervisor::default(), None);
+        while tasks.pause(supervisor::POLL_INTERVAL).await {
+            let state = *self.state.lock();
+            if !state.has_lease || state.is_restoring {
+                supervisor = Supervisor::default();
+                continue;
+            }
+            let error =
+                supervisor.reconcile(&self.storage, &self.event_metrics, &tasks).await.err();
+            self.report(EVENTS, error, &mut last_error);
+        }
+    }
+
+    /// Counts every failed pass, and logs an error unless the pass before had the same.
+    fn report(&self, name: &'static str, error: Option<Error>, last_error: &mut Option<Error>) {
+        if let Some(error) = &error {
+            self.metrics.errors_of(name).inc();
+            if last_error.as_ref() != Some(error) {
+                tracing::warn!("S3: the {name} worker failed and will retry: {error}");
+            }
+        }
+        *last_error = error;
     }
 
     async fn may_run(&self, worker: Worker) -> bool {
@@ -238,7 +265,9 @@ impl Scheduler {
                 if state.has_lease {
                     status::publish(store).await?;
                 }
-                self.metrics.show(&status::read(store).await?);
+                let published = status::read(store).await?;
+                self.metrics.show(&published.status);
+                self.event_metrics.show(&published.event_targets);
                 Ok(())
             }
             Worker::SecretKeys => secret_keys::seal_all(store).await,

@@ -1,10 +1,11 @@
-//! Seals the stored secret keys that are in plaintext, or that an earlier version of the master key has sealed.
+//! Seals the stored secret keys and tokens that are in plaintext, or that an earlier version of the master key has sealed.
 
 use crate::{
     error::{Error, Result},
     metadata::{
         access_keys::{self, AccessKey},
-        encryption::secret_keys::sealing_version,
+        encryption::{key_file::KeyVersion, secret_keys::sealing_version},
+        events::targets::{self, Target, Token},
         keys::{self, Table},
         store::Store,
     },
@@ -32,6 +33,29 @@ pub(crate) async fn seal_all(store: &Store) -> Result<()> {
         let opened = AccessKey { secret_key, ..row.value.clone() };
         access_keys::stage_with_secret(&mut txn, &store.keyring, access_key, opened).await?;
         txn.commit().await?;
+    }
+    result.and(seal_tokens(store, &active).await)
+}
+
+async fn seal_tokens(store: &Store, active: &KeyVersion) -> Result<()> {
+    let mut result = Ok(());
+    for row in targets::all(store).await? {
+        let (name, mut txn) = (keys::name_of(&row.key), store.begin());
+        let opened = match &row.value.token {
+            None => continue,
+            Some(Token::Sealed(sealed)) if sealed.master_key == *active => continue,
+            Some(token) => token.open(&store.keyring, name),
+        };
+        match opened {
+            Err(Error::MasterKeyUnavailable(_)) => {}
+            Err(error) => result = Err(error),
+            Ok(text) => {
+                txn.require(&row);
+                let token = Some(Token::new(&mut txn, &store.keyring, name, &text).await?);
+                txn.writes.put(row.key, &Target { token, ..row.value })?;
+                txn.commit().await?;
+            }
+        }
     }
     result
 }

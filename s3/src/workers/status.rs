@@ -1,8 +1,9 @@
 //! Measures the garbage backlog, the quarantine and the clock, and publishes them for the masters to show.
 
-use dulse_shared::wire::S3Status;
+use dulse_shared::wire::{EventTargetStatus, S3Status};
+use serde::{Deserialize, Serialize};
 
-use super::master_keys;
+use super::{events, master_keys};
 use crate::{
     error::Result,
     metadata::{
@@ -22,9 +23,18 @@ const STALLED_GRACE_PERIODS: u64 = 4;
 /// A wall clock further than this from trusted time is a finding.
 const MAX_CLOCK_GAP_MS: u64 = 10 * 60_000;
 
-impl RowValue for S3Status {}
+/// The row. Older readers ignore the targets.
+#[derive(PartialEq, Default, Serialize, Deserialize)]
+pub(crate) struct Published {
+    #[serde(flatten)]
+    pub(crate) status: S3Status,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) event_targets: Vec<EventTargetStatus>,
+}
 
-pub(crate) async fn read(store: &Store) -> Result<S3Status> {
+impl RowValue for Published {}
+
+pub(crate) async fn read(store: &Store) -> Result<Published> {
     Ok(codec::get(store.catalog(), Table::Status.prefix())
         .await?
         .map(|row| row.value)
@@ -50,6 +60,7 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
         status.quarantined_bytes += bytes;
     }
     status.findings = findings(store, &status).await?;
+    let status = Published { status, event_targets: events::status::measure_all(store).await? };
     if status != read(store).await? {
         let mut txn = store.begin();
         txn.writes.put(Table::Status.prefix(), &status)?;

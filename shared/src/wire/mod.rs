@@ -10,6 +10,7 @@ mod coding_status;
 mod coding_work;
 mod condition;
 mod event;
+mod event_status;
 mod feature_level;
 mod heartbeat;
 mod job;
@@ -50,6 +51,7 @@ pub use coding_work::{
 };
 pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};
+pub use event_status::EventTargetStatus;
 pub use feature_level::{FeatureLevel, FinalizedUpgrade, ServerLevels, WithLevel};
 pub use heartbeat::{
     DirReport, ForeignVolume, Heartbeat, HeartbeatAnswer, LEASE, MAX_UNSERVED, RefusedVolume,

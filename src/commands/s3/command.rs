@@ -13,6 +13,7 @@ use super::{
     maintenance::{DataArgs, RebuildArgs},
     master_keys::{AddMasterKeyArgs, MasterKeysArgs},
     output::print_line,
+    targets::{self, TargetCommand},
     usage::{self, UsageCommand},
     users::{self, UserCommand},
 };
@@ -72,6 +73,8 @@ pub(crate) enum S3Command {
     MasterKeys(MasterKeysArgs),
     #[command(subcommand)]
     Catalog(CatalogCommand),
+    #[command(subcommand)]
+    Target(TargetCommand),
     /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
     /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
@@ -132,6 +135,7 @@ impl S3Command {
             S3Command::AddMasterKey(args) => args.run()?,
             S3Command::MasterKeys(args) => args.run().await?,
             S3Command::Catalog(command) => catalog::run(command).await?,
+            S3Command::Target(command) => targets::run(command).await?,
             S3Command::Check { quarantine, accept_loss, data } => {
                 let maintenance = data.connect().await?;
                 if quarantine {

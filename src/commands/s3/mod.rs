@@ -6,6 +6,7 @@ mod keys;
 mod maintenance;
 mod master_keys;
 mod output;
+mod targets;
 mod usage;
 mod users;
 

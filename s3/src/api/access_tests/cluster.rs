@@ -180,8 +180,15 @@ impl Cluster {
         request
     }
 
+    pub(super) async fn respond(&self, request: Request<Body>) -> Response {
+        self.port.answer(request).await
+    }
+
     pub(super) async fn deliver(&self, request: Request<Body>) -> Answer {
-        let (head, body) = self.port.answer(request).await.into_parts();
+        let (head, body) = self.respond(request).await.into_parts();
+        let is_endless =
+            head.headers.get("content-type").is_some_and(|it| it == "text/event-stream");
+        let body = if is_endless { Body::empty() } else { body };
         let text = String::from_utf8(to_bytes(body, usize::MAX).await.unwrap().into()).unwrap();
         Answer { status: head.status.as_u16(), headers: head.headers, text }
     }

@@ -124,6 +124,7 @@ pub(super) const SETTINGS: &[(&str, &str)] = &[
         "encryption",
         "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>",
     ),
+    ("notification", "<NotificationConfiguration/>"),
     ("quota", "<Quota><MaxBytes>1000000</MaxBytes></Quota>"),
 ];
 
@@ -237,6 +238,7 @@ pub(super) fn request_of(
 ) -> (String, Vec<(&'static str, &'static str)>) {
     let target = match operation.subresource {
         "" => path.to_owned(),
+        "events" => format!("{path}?events=s3%3AObjectCreated%3APut"),
         "list-type" => format!("{path}?list-type=2"),
         "uploadId" if operation.method == "PUT" => format!("{upload}&partNumber=2"),
         "uploadId" => upload.to_owned(),

@@ -6,6 +6,7 @@ mod can_i;
 mod cluster;
 mod credentials;
 mod evasion;
+mod events;
 mod fixture;
 mod iam_guide;
 mod interposed;

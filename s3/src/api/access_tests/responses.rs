@@ -209,7 +209,6 @@ async fn settings_that_cannot_be_set_read_as_those_of_a_new_bucket() {
     for (name, document, content) in [
         ("accelerate", "AccelerateConfiguration", ""),
         ("logging", "BucketLoggingStatus", ""),
-        ("notification", "NotificationConfiguration", ""),
         ("requestPayment", "RequestPaymentConfiguration", "Payer"),
     ] {
         let setting = root(&cluster.as_root(&format!("GET /bucket?{name}"), "").await);

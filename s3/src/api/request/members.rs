@@ -45,8 +45,16 @@ const REPEATED_HEADERS: &[&str] = &[
     "x-amz-tagging-directive",
     "x-amz-website-redirect-location",
 ];
-const REPEATED_PARAMETERS: &[&str] =
-    &["delimiter", "encoding-type", "fetch-owner", "max-keys", "metadata", "prefix"];
+const REPEATED_PARAMETERS: &[&str] = &[
+    "delimiter",
+    "encoding-type",
+    "fetch-owner",
+    "max-keys",
+    "metadata",
+    "ping",
+    "prefix",
+    "suffix",
+];
 
 /// s3cmd sends back what HeadObject returned.
 const RESPONSE_HEADERS: &[&str] = &[
@@ -69,7 +77,6 @@ const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
     "annotation",
     "append",
     "default-storage-class",
-    "events",
     "intelligent-tiering",
     "inventory",
     "lambdaArn",
@@ -78,7 +85,6 @@ const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
     "metadataConfiguration",
     "metadataTable",
     "metrics",
-    "notification",
     "part",
     "renameObject",
     "replication",
@@ -105,10 +111,10 @@ pub(crate) fn check_parameters(
     operation: &Operation,
     is_anonymous: bool,
 ) -> S3Result<()> {
-    if head.query.has("events") {
+    if head.query.has("events") && head.bucket.is_empty() {
         return Err(s3_error!(
             NotImplemented,
-            "listening for bucket notifications is not implemented: list the bucket instead"
+            "listening for the notifications of all buckets is not implemented: name a bucket"
         ));
     }
     for (index, (name, value)) in head.query.pairs().enumerate() {
@@ -121,7 +127,9 @@ pub(crate) fn check_parameters(
                     "the S3 subresource or parameter {name:?} is not implemented for this {method} request; docs/s3.md lists the missing features"
                 ));
             }
-        } else if head.query.pairs().take(index).any(|(earlier, _)| earlier == name) {
+        } else if name != "events"
+            && head.query.pairs().take(index).any(|(earlier, _)| earlier == name)
+        {
             return Err(s3_error!(InvalidRequest, "the request parameter {name} is given twice"));
         } else if !value.is_empty() {
             check_value(name, value)?;

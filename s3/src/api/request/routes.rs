@@ -242,8 +242,23 @@ pub(crate) const ON_BUCKET: &[Operation] = &[
         "GetBucketNotificationConfiguration",
         "GET",
         "notification",
-        Bucket(Action::ListBucket),
+        Bucket(Action::GetBucketNotification),
     ),
+    operation(
+        "PutBucketNotificationConfiguration",
+        "PUT",
+        "notification",
+        Bucket(Action::PutBucketNotification),
+    )
+    .body(BodyKind::XmlTree)
+    .headers(&[&["x-amz-skip-destination-validation"]]),
+    operation(
+        "ListenBucketNotification",
+        "GET",
+        "events",
+        Bucket(Action::ListenBucketNotification),
+    )
+    .parameters(&["ping", "prefix", "suffix"]),
     operation("GetBucketReplication", "GET", "replication", Bucket(Action::ListBucket)),
     operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket)),
     operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket)),

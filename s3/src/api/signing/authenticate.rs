@@ -118,6 +118,20 @@ pub(crate) async fn authenticate(
     Ok(Authenticated { principal: unexpired(gateway, credential)?, signing, chunks })
 }
 
+/// The caller of a request that goes on, with its present permissions. `head` is normalized.
+pub(crate) async fn reauthenticate(
+    gateway: &Gateway,
+    head: &Head,
+    caller: &Principal,
+) -> S3Result<Principal> {
+    let Some(earlier) = caller.credential() else { return Ok(Principal::Anonymous) };
+    let credential = credential_of(gateway, &earlier.access_key, || head.header(TOKEN)).await?;
+    if credential.secret_key != earlier.secret_key {
+        return Err(mismatch(head));
+    }
+    unexpired(gateway, credential)
+}
+
 /// A form's signature covers its policy, which has an expiration of its own.
 pub(crate) async fn authenticate_form(gateway: &Gateway, form: &Form) -> S3Result<Authenticated> {
     let has_any = |names: [&str; 2]| names.iter().any(|name| form.field(name).is_some());

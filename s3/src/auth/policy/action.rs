@@ -78,6 +78,9 @@ actions! {
         GetBucketCORS Read Never,
         PutBucketCORS All Never,
         GetBucketLocation Read Never,
+        GetBucketNotification Read Never,
+        PutBucketNotification All Never,
+        ListenBucketNotification Read Never,
         GetBucketObjectLockConfiguration Read Never,
         PutBucketObjectLockConfiguration All Never,
         GetBucketOwnershipControls Read Never,
@@ -171,7 +174,10 @@ impl Action {
     pub(crate) fn is_listing(self) -> bool {
         matches!(
             self,
-            Self::ListBucket | Self::ListBucketVersions | Self::ListBucketMultipartUploads
+            Self::ListBucket
+                | Self::ListBucketVersions
+                | Self::ListBucketMultipartUploads
+                | Self::ListenBucketNotification
         )
     }
 

@@ -4,14 +4,14 @@ use std::sync::LazyLock;
 
 use super::{action::Action, pattern::Pattern};
 
-/// Gateways of feature level 2 cannot load a policy with any other, so this list is frozen.
+/// Gateways of feature level 2 cannot load a policy with any other, so this list never grows.
 const SINCE_LEVEL_2: &str = "
     DeleteBucketWebsite ForceDeleteBucket GetAccelerateConfiguration GetAnalyticsConfiguration
-    GetBucketLogging GetBucketNotification GetBucketRequestPayment GetBucketWebsite
+    GetBucketLogging GetBucketRequestPayment GetBucketWebsite
     GetIntelligentTieringConfiguration GetInventoryConfiguration GetMetricsConfiguration
     GetObjectTorrent GetObjectVersionForReplication GetObjectVersionTorrent
-    GetReplicationConfiguration ListenBucketNotification ListenNotification
-    PutAccelerateConfiguration PutAnalyticsConfiguration PutBucketLogging PutBucketNotification
+    GetReplicationConfiguration ListenNotification
+    PutAccelerateConfiguration PutAnalyticsConfiguration PutBucketLogging
     PutBucketRequestPayment PutBucketWebsite PutIntelligentTieringConfiguration
     PutInventoryConfiguration PutMetricsConfiguration PutReplicationConfiguration ReplicateDelete
     ReplicateObject ReplicateTags RestoreObject";

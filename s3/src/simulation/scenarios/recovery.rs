@@ -105,7 +105,7 @@ fn an_outdated_lifecycle_rule_expires_nothing_before_or_after_the_rebuild() {
     assert_eq!(cluster.get(A).unwrap(), "known");
     finish(quarantine::purge(cluster.storage())).unwrap_err();
     finish(status::publish(store)).unwrap();
-    assert_eq!(finish(status::read(store)).unwrap().findings[0].0, "S3_CATALOG_OUTDATED");
+    assert_eq!(finish(status::read(store)).unwrap().status.findings[0].0, "S3_CATALOG_OUTDATED");
     assert_eq!(cluster.rebuild(OnConflict::Keep).disabled_lifecycles, [BUCKET]);
     finish(lifecycle::expire(store)).unwrap();
     cluster.purge_and_settle();

@@ -203,7 +203,7 @@ fn what_an_outdated_catalog_released_is_counted_and_can_be_undeleted_by_name() {
         let (storage, mut listed) = (cluster.storage(), 0);
         finish(retained::list(storage, |_| listed += 1)).unwrap();
         finish(status::publish(&storage.store)).unwrap();
-        let status = finish(status::read(&storage.store)).unwrap();
+        let status = finish(status::read(&storage.store)).unwrap().status;
         let bytes = cluster.network.list_needles().iter().map(|needle| needle.size).sum();
         assert_eq!((listed, status.quarantined_needles, status.quarantined_bytes), (4, 4, bytes));
         assert_eq!((status.gc_backlog, status.findings), (0, Vec::new()));

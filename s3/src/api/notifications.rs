@@ -1,0 +1,174 @@
+//! The operations on a bucket's notification rules, and what an event tells about its request.
+
+use axum::response::Response;
+use s3s::{S3Result, s3_error};
+
+use super::{
+    context::Context,
+    request::head::Head,
+    response::{
+        access_log::Entry,
+        xml_document::{NAMESPACE, element, respond},
+    },
+    xml_body::malformed,
+};
+use crate::{
+    auth::principals::User,
+    metadata::{
+        events::{
+            entry::Requester,
+            kind::{Dialect, Kind},
+            rules::Rule,
+            subscriptions,
+        },
+        xml::Element,
+    },
+};
+
+const ROOT: &str = "NotificationConfiguration";
+const MAX_ARN_BYTES: usize = 256;
+/// Of each header that is copied into events.
+const MAX_HEADER_BYTES: usize = 256;
+
+/// None for a request that changes nothing.
+pub(super) fn requester(head: &Head, entry: &Entry) -> Option<Box<Requester>> {
+    if head.method.is_safe() {
+        return None;
+    }
+    let header = |name| {
+        let value = head.header(name).unwrap_or_default();
+        &value[..value.floor_char_boundary(MAX_HEADER_BYTES)]
+    };
+    Some(Box::new(Requester {
+        creation: match entry.operation {
+            "PostObject" => Some(Kind::Post),
+            "CopyObject" => Some(Kind::Copy),
+            _ => None,
+        },
+        user: entry.user.clone().unwrap_or_default(),
+        address: entry.remote,
+        request_id: entry.request_id.clone(),
+        endpoint: [if entry.is_tls { "https://" } else { "http://" }, header("host")].concat(),
+        user_agent: header("user-agent").to_owned(),
+    }))
+}
+
+pub(super) fn get(cx: &Context) -> Response {
+    let rules: String = cx.grounds.rules.bucket.notifications.iter().map(write_rule).collect();
+    respond(&format!("<{ROOT} xmlns=\"{NAMESPACE}\">{rules}</{ROOT}>"))
+}
+
+fn write_rule(rule: &Rule) -> String {
+    let mut xml = element("Id", &rule.id) + &element("Queue", &rule.arn);
+    xml.extend(rule.events.iter().map(|name| element("Event", name)));
+    // Each service's clients expect its own spelling.
+    let names = match rule.dialect {
+        Dialect::Aws => ["Prefix", "Suffix"],
+        Dialect::Minio => ["prefix", "suffix"],
+    };
+    let mut filters = String::new();
+    for (name, value) in names.into_iter().zip([&rule.prefix, &rule.suffix]) {
+        if !value.is_empty() {
+            filters.extend([
+                "<FilterRule>",
+                &element("Name", name),
+                &element("Value", value),
+                "</FilterRule>",
+            ]);
+        }
+    }
+    if !filters.is_empty() {
+        xml.extend(["<Filter><S3Key>", &filters, "</S3Key></Filter>"]);
+    }
+    format!("<QueueConfiguration>{xml}</QueueConfiguration>")
+}
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let root = cx.document.as_ref().filter(|it| it.name == ROOT && it.text.trim().is_empty());
+    let root = root.ok_or_else(|| malformed(format!("it must be a {ROOT}")))?;
+    let mut rules = root.children.iter().map(read_rule).collect::<S3Result<Vec<_>>>()?;
+    for rule in rules.iter_mut().filter(|rule| rule.id.is_empty()) {
+        rule.id = format!("{:016x}", cx.store().random());
+    }
+    // A session's policy may confine an administrator's credentials to a tenant's bucket.
+    let is_administrator = cx.principal.user().is_some_and(User::is_administrator)
+        && cx.principal.session_policy().is_none();
+    subscriptions::configure(cx.store(), &cx.head.bucket, &rules, is_administrator).await?;
+    Ok(Response::default())
+}
+
+fn read_rule(configuration: &Element) -> S3Result<Rule> {
+    match &*configuration.name {
+        "QueueConfiguration" => {}
+        name @ ("TopicConfiguration"
+        | "CloudFunctionConfiguration"
+        | "EventBridgeConfiguration") => {
+            return Err(s3_error!(
+                NotImplemented,
+                "{name} is not implemented: use a QueueConfiguration with the ARN of a target"
+            ));
+        }
+        name => return Err(malformed(format!("unexpected content in {ROOT}/{name}"))),
+    }
+    let mut fields = configuration.clone();
+    let events: Vec<_> = fields.children.extract_if(.., |child| child.name == "Event").collect();
+    fields.check_children(&["Id", "Queue", "Filter"]).map_err(malformed)?;
+    let arn = text_of(fields.child("Queue"))?;
+    let (dialect, queue) = parse_arn(&arn)?;
+    let [prefix, suffix] = read_filter(fields.child("Filter"))?;
+    let events = events.iter().map(Some).map(text_of).collect::<S3Result<_>>()?;
+    Ok(Rule { id: text_of(fields.child("Id"))?, queue, arn, dialect, events, prefix, suffix })
+}
+
+/// Empty for an absent element.
+fn text_of(element: Option<&Element>) -> S3Result<String> {
+    match element {
+        Some(it) if !it.children.is_empty() => {
+            Err(malformed(format!("{} must contain only text", it.name)))
+        }
+        _ => Ok(element.map(|it| it.text.clone()).unwrap_or_default()),
+    }
+}
+
+/// The dialect, and the name of the target.
+fn parse_arn(arn: &str) -> S3Result<(Dialect, String)> {
+    let is_plain = arn.len() <= MAX_ARN_BYTES && arn.bytes().all(|byte| byte.is_ascii_graphic());
+    match arn.splitn(7, ':').collect::<Vec<_>>()[..] {
+        ["arn", "aws", "sqs", _, _, name] if is_plain => Ok((Dialect::Aws, name.to_owned())),
+        ["arn", "minio", "sqs", _, name, _] if is_plain => Ok((Dialect::Minio, name.to_owned())),
+        _ => Err(s3_error!(
+            InvalidArgument,
+            "a queue must be arn:aws:sqs:REGION:ACCOUNT:TARGET or arn:minio:sqs::TARGET:KIND, with \
+             a target that an operator has defined"
+        )),
+    }
+}
+
+/// The prefix and the suffix.
+fn read_filter(filter: Option<&Element>) -> S3Result<[String; 2]> {
+    filter.map_or(Ok(()), |filter| filter.check_children(&["S3Key"])).map_err(malformed)?;
+    let Some(key) = filter.and_then(|filter| filter.child("S3Key")) else {
+        return Ok(Default::default());
+    };
+    if !key.text.trim().is_empty() || key.children.iter().any(|it| it.name != "FilterRule") {
+        return Err(malformed("S3Key can only contain FilterRule elements"));
+    }
+    let (mut prefix, mut suffix) = (None, None);
+    for rule in &key.children {
+        rule.check_children(&["Name", "Value"]).map_err(malformed)?;
+        let value = text_of(Some(
+            rule.child("Value").ok_or_else(|| malformed("a FilterRule has no Value"))?,
+        ))?;
+        match &*text_of(rule.child("Name"))?.to_ascii_lowercase() {
+            "prefix" if prefix.is_none() => prefix = Some(value),
+            "suffix" if suffix.is_none() => suffix = Some(value),
+            _ => {
+                return Err(s3_error!(
+                    InvalidArgument,
+                    "a filter can only have one prefix and one suffix"
+                ));
+            }
+        }
+    }
+    Ok([prefix, suffix].map(Option::unwrap_or_default))
+}

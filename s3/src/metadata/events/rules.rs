@@ -1,0 +1,111 @@
+//! The rules in a bucket's row that say which changes go into which queue. Pure.
+//!
+//! At most one rule of a queue matches a change, so a commit adds at most one entry to each.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::kind::{self, Dialect, Kind};
+
+/// Each adds an entry to a commit, which is limited to 128 KiB.
+const MAX_TARGETS: usize = 4;
+/// Every request decodes its bucket's row.
+const MAX_RULES: usize = 50;
+const MAX_RULES_BYTES: usize = 16 << 10;
+/// More than there are different names.
+const MAX_EVENT_NAMES: usize = 40;
+const MAX_ID_BYTES: usize = 255;
+/// The longest key.
+const MAX_FILTER_BYTES: usize = 1_024;
+
+/// The serialized names are a stored format.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rule {
+    pub(crate) id: String,
+    /// The name of a target or a listener.
+    pub(crate) queue: String,
+    /// As the client wrote it. A listener has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) arn: String,
+    pub(crate) dialect: Dialect,
+    pub(crate) events: Vec<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) prefix: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) suffix: String,
+}
+
+impl Rule {
+    pub(crate) fn matches(&self, kind: Kind, key: &str) -> bool {
+        key.starts_with(&self.prefix) && key.ends_with(&self.suffix) && self.selects(kind)
+    }
+
+    fn selects(&self, kind: Kind) -> bool {
+        self.events.iter().any(|pattern| kind.is_selected_by(pattern, self.dialect))
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        self.queue == other.queue
+            && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
+            && (self.suffix.ends_with(&other.suffix) || other.suffix.ends_with(&self.suffix))
+            && Kind::ALL.into_iter().any(|kind| self.selects(kind) && other.selects(kind))
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), String> {
+        if self.id.len() > MAX_ID_BYTES {
+            return Err(format!("the id of a rule can have at most {MAX_ID_BYTES} bytes"));
+        }
+        if !(1..=MAX_EVENT_NAMES).contains(&self.events.len()) {
+            return Err(format!("a rule must name 1 to {MAX_EVENT_NAMES} events"));
+        }
+        if let Some(name) = self.events.iter().find(|name| !kind::is_known(name, self.dialect)) {
+            let name = &name[..name.floor_char_boundary(MAX_ID_BYTES)];
+            return Err(format!(
+                "the event {name:?} is not supported: use s3:ObjectCreated:*, s3:ObjectRemoved:*, \
+                 s3:ObjectTagging:*, s3:ObjectAcl:Put, s3:LifecycleExpiration:* or one of their members"
+            ));
+        }
+        for filter in [&self.prefix, &self.suffix] {
+            if filter.len() > MAX_FILTER_BYTES {
+                return Err(format!(
+                    "a prefix or suffix can have at most {MAX_FILTER_BYTES} bytes"
+                ));
+            }
+            if self.dialect == Dialect::Minio && filter.contains('*') {
+                return Err("a prefix or suffix cannot contain the wildcard *".to_owned());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks a bucket's whole configuration.
+pub(crate) fn validate(rules: &[Rule]) -> Result<(), String> {
+    let is_small = || serde_json::to_vec(rules).is_ok_and(|json| json.len() <= MAX_RULES_BYTES);
+    if rules.len() > MAX_RULES || !is_small() {
+        return Err(format!(
+            "a bucket can have at most {MAX_RULES} notification rules, of {MAX_RULES_BYTES} bytes together"
+        ));
+    }
+    if rules.iter().map(|rule| &rule.queue).collect::<BTreeSet<_>>().len() > MAX_TARGETS {
+        return Err(format!("a bucket can notify at most {MAX_TARGETS} targets"));
+    }
+    for (index, rule) in rules.iter().enumerate() {
+        rule.validate()?;
+        let earlier = &rules[..index];
+        if earlier.iter().any(|other| other.id == rule.id) {
+            return Err(format!("two rules have the id {:?}", rule.id));
+        }
+        if let Some(other) = earlier.iter().position(|other| other.overlaps(rule)) {
+            return Err(format!(
+                "rules {} and {} overlap: both would send the same event to target {}",
+                other + 1,
+                index + 1,
+                rule.queue
+            ));
+        }
+    }
+    Ok(())
+}

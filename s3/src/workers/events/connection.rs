@@ -1,0 +1,67 @@
+//! What connections to all kinds of targets share: URLs, TLS, the time limit and the text of errors.
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+};
+use url::Url;
+
+pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const MAX_URL_BYTES: usize = 2_048;
+/// An error can quote the peer, and is stored and printed.
+const MAX_ERROR_CHARS: usize = 300;
+
+/// The messages do not quote the URL, which may hold a password.
+pub(super) fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> {
+    if text.len() > MAX_URL_BYTES || text.contains(|it: char| it.is_whitespace() || it.is_control())
+    {
+        return Err(format!("a URL can have at most {MAX_URL_BYTES} bytes, and no white space"));
+    }
+    let expected = format!("the URL must begin with {plain}://HOST or {secure}://HOST");
+    let url = Url::parse(text).map_err(|cause| format!("{expected}: {cause}"))?;
+    if ![plain, secure].contains(&url.scheme()) || !url.has_host() {
+        return Err(expected);
+    }
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err("the URL must not contain credentials: use --token-file".to_owned());
+    }
+    Ok(url)
+}
+
+/// Trusts `certificates`, or else the operating system's if `needs_roots`.
+pub(super) fn tls_config(
+    certificates: Option<&str>,
+    needs_roots: bool,
+) -> Result<ClientConfig, String> {
+    let mut roots = RootCertStore::empty();
+    if let Some(pem) = certificates {
+        let invalid = |cause: &dyn Error| format!("invalid certificate in the CA file: {cause}");
+        for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
+            roots.add(certificate.map_err(|it| invalid(&it))?).map_err(|it| invalid(&it))?;
+        }
+        if roots.is_empty() || pem.contains("PRIVATE KEY") {
+            return Err("the CA file must contain PEM certificates, and no private key".to_owned());
+        }
+    } else if needs_roots {
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    }
+    let builder =
+        ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let builder =
+        builder.with_safe_default_protocol_versions().map_err(|error| describe(&error))?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// An error with its causes, on one line.
+pub(super) fn describe(error: &dyn Error) -> String {
+    let mut text = error.to_string();
+    for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
+        let cause = cause.to_string();
+        if !text.contains(&cause) {
+            text.extend([": ", &cause]);
+        }
+    }
+    text.chars().filter(|char| !char.is_control()).take(MAX_ERROR_CHARS).collect()
+}

@@ -1,0 +1,141 @@
+//! Runs one target's sender: when it polls, and how many events are under way at once.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
+use tokio::{
+    sync::{
+        OnceCell,
+        mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    },
+    time::{sleep, timeout},
+};
+
+use super::{
+    message::{Event, Recipient},
+    metrics::DeliveryCounters,
+    sender::{Chain, Outcome, Sender},
+    transport::Transport,
+};
+use crate::{
+    data::storage::Storage,
+    metadata::events::{
+        queue::{PAGE_ENTRIES, Queued},
+        targets::Target,
+    },
+};
+
+/// Also the number of a webhook's connections.
+const CONCURRENT_KEYS: usize = 32;
+/// The events of one interval share their scan, their confirmation and their acknowledgement.
+const BUSY_POLL: Duration = Duration::from_millis(40);
+const IDLE_POLL: Duration = Duration::from_millis(100);
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// While the target or the catalog is down.
+const OUTAGE_POLL: Duration = Duration::from_secs(1);
+/// Limits how fast the entries of failing keys are read again and again.
+const PAUSE_PER_SKIPPED: Duration = Duration::from_micros(200);
+const MAX_SKIPPING_PAUSE: Duration = Duration::from_secs(30);
+
+/// The pause between two scans of a queue that last had an entry so long ago.
+pub(crate) fn poll_interval(since_last_entry: Duration) -> Duration {
+    if since_last_entry < IDLE_AFTER { BUSY_POLL } else { IDLE_POLL }
+}
+
+pub(super) struct Delivery {
+    pub(super) storage: Arc<Storage>,
+    pub(super) name: String,
+    pub(super) target: Target,
+    pub(super) cluster: String,
+    pub(super) counters: DeliveryCounters,
+    /// Opened by the first event, so that a missing master key fails like any delivery.
+    pub(super) transport: OnceCell<Transport>,
+}
+
+impl Delivery {
+    /// Never ends, and can be dropped at any time. The sender bounds both channels.
+    pub(super) async fn run(self) {
+        let (chains, waiting) = unbounded_channel();
+        let (finished, outcomes) = unbounded_channel();
+        join(self.feed(chains, outcomes), self.deliver_all(waiting, finished)).await;
+    }
+
+    async fn deliver_all(
+        &self,
+        mut waiting: UnboundedReceiver<Chain>,
+        finished: UnboundedSender<Outcome>,
+    ) {
+        let mut running = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                Some(chain) = waiting.recv(), if running.len() < CONCURRENT_KEYS => {
+                    running.push(self.deliver(chain));
+                }
+                Some(outcome) = running.next() => drop(finished.send(outcome)),
+                else => return,
+            }
+        }
+    }
+
+    async fn feed(&self, chains: UnboundedSender<Chain>, mut outcomes: UnboundedReceiver<Outcome>) {
+        let store = &self.storage.store;
+        let mut sender = Sender::new(store, &self.name, &self.target, PAGE_ENTRIES);
+        let (mut last_entry_at, mut last_error) = (store.clock.boot(), None);
+        loop {
+            while let Ok(outcome) = outcomes.try_recv() {
+                sender.finish(outcome, store.clock.boot());
+            }
+            let started = store.clock.boot();
+            let taken = match sender.advance(store).await {
+                Ok(taken) => taken,
+                Err(error) => {
+                    self.counters.catalog_errors.inc();
+                    if last_error.as_ref() != Some(&error) {
+                        tracing::warn!(
+                            "S3: the events of target {} wait for the catalog: {error}",
+                            self.name
+                        );
+                    }
+                    last_error = Some(error);
+                    sleep(OUTAGE_POLL).await;
+                    continue;
+                }
+            };
+            let count = taken.len();
+            taken.into_iter().for_each(|chain| drop(chains.send(chain)));
+            // A request that hangs must not hold up the next page, nor a busy key make the sweep race ahead.
+            for _ in 0..count.max(sender.is_sending().into()) {
+                last_entry_at = started;
+                let Ok(Some(outcome)) = timeout(BUSY_POLL, outcomes.recv()).await else { break };
+                sender.finish(outcome, store.clock.boot());
+            }
+            if sender.is_outage() && count > 0 {
+                sleep(OUTAGE_POLL).await;
+            } else if !sender.has_more() {
+                let interval = poll_interval(store.clock.since(last_entry_at));
+                let skipping = MAX_SKIPPING_PAUSE.min(PAUSE_PER_SKIPPED * sender.skipped);
+                sleep(interval.saturating_sub(store.clock.since(started)).max(skipping)).await;
+            }
+        }
+    }
+
+    async fn deliver(&self, chain: Chain) -> Outcome {
+        for (position, entry) in chain.entries.iter().enumerate() {
+            if let Err(error) = self.send(entry).await {
+                self.counters.failures.inc();
+                return Outcome { chain, failure: Some((position, error)) };
+            }
+            self.counters.deliveries.inc();
+        }
+        Outcome { chain, failure: None }
+    }
+
+    async fn send(&self, entry: &Queued) -> Result<(), String> {
+        let open =
+            || async { Transport::open(&self.storage.store.keyring, &self.name, &self.target) };
+        let transport = self.transport.get_or_try_init(open).await?;
+        let message =
+            Event::decode(entry).and_then(|it| it.to_json(Recipient::Target, &self.cluster));
+        transport.send(&entry.key, message.map_err(|error| error.to_string())?).await
+    }
+}

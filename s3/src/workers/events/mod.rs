@@ -1,0 +1,13 @@
+//! Delivery of queued events to their targets.
+
+mod backoff;
+mod connection;
+pub(crate) mod delivery;
+pub(crate) mod message;
+pub(crate) mod metrics;
+mod nats;
+pub(crate) mod sender;
+pub(crate) mod status;
+pub(crate) mod supervisor;
+pub(crate) mod transport;
+mod webhook;

@@ -1,0 +1,207 @@
+//! Chooses the entries of a queue to send next, and records the outcomes. It has no timers and no network.
+//!
+//! A sender sweeps its queue from the start again and again. It hands out only durable entries, deletes only
+//! delivered ones, and keeps nothing that its successor would need.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use dulse_shared::clock::BootTime;
+
+use super::backoff::{Backoff, OUTAGE_KEYS};
+use crate::{
+    error::Result,
+    metadata::{
+        events::{
+            queue::{self, Page, Queued},
+            targets::{self, Target},
+        },
+        keys, outdated,
+        store::Store,
+    },
+};
+
+/// A sweep that cannot catch up starts again after this time, for retries and late commits.
+const MAX_SWEEP: Duration = Duration::from_secs(300);
+/// Bounds memory while the target is slow.
+const MAX_PAGES_IN_FLIGHT: usize = 2;
+
+/// Entries of one key, to be sent one after the other until one fails.
+pub(crate) struct Chain {
+    hash: u64,
+    pub(crate) entries: Vec<Queued>,
+}
+
+pub(crate) struct Outcome {
+    pub(crate) chain: Chain,
+    /// The position of the entry that failed, and why. Those before it were delivered.
+    pub(crate) failure: Option<(usize, String)>,
+}
+
+pub(crate) struct Sender {
+    name: String,
+    generation: u64,
+    page_entries: usize,
+    /// Where the sweep goes on. None begins a new one.
+    cursor: Option<String>,
+    /// Retries become due only here, so a key's later entries do not overtake its failed one.
+    sweep_start: BootTime,
+    /// The entries that this sweep has passed over.
+    pub(super) skipped: u32,
+    /// The keys that are being sent, and whether the sweep has passed over entries of theirs.
+    in_flight: BTreeMap<u64, bool>,
+    entries_in_flight: usize,
+    backoff: Backoff,
+    /// Whether the catalog was found current since it last failed, which a rollback would make it do.
+    is_verified: bool,
+    unacknowledged: Vec<Queued>,
+    unrecorded_failures: i64,
+    last_error: Option<String>,
+    recorded_error: Option<String>,
+}
+
+impl Sender {
+    pub(crate) fn new(store: &Store, name: &str, target: &Target, page_entries: usize) -> Self {
+        Self {
+            name: name.to_owned(),
+            generation: target.generation,
+            page_entries,
+            cursor: None,
+            sweep_start: store.clock.boot(),
+            skipped: 0,
+            in_flight: BTreeMap::new(),
+            entries_in_flight: 0,
+            backoff: Backoff::default(),
+            is_verified: false,
+            unacknowledged: Vec::new(),
+            unrecorded_failures: 0,
+            last_error: None,
+            recorded_error: target.last_error.clone(),
+        }
+    }
+
+    /// Whether the sweep has more pages, and can take one now.
+    pub(super) fn has_more(&self) -> bool {
+        self.cursor.is_some() && !self.is_saturated()
+    }
+
+    pub(super) fn is_outage(&self) -> bool {
+        self.backoff.is_outage()
+    }
+
+    pub(super) fn is_sending(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    fn is_saturated(&self) -> bool {
+        self.entries_in_flight >= MAX_PAGES_IN_FLIGHT * self.page_entries
+    }
+
+    /// Records the outcomes so far, and takes the next page. Each chain must come back to [`Self::finish`].
+    pub(crate) async fn advance(&mut self, store: &Store) -> Result<Vec<Chain>> {
+        let result = match self.record(store).await {
+            Ok(()) if self.is_saturated() => Ok(Vec::new()),
+            Ok(()) => self.take(store).await,
+            Err(error) => Err(error),
+        };
+        self.is_verified &= result.is_ok();
+        result
+    }
+
+    pub(crate) fn finish(&mut self, Outcome { chain, failure }: Outcome, now: BootTime) {
+        let Chain { hash, mut entries } = chain;
+        self.entries_in_flight -= entries.len();
+        let was_passed = self.in_flight.remove(&hash) == Some(true);
+        entries.truncate(failure.as_ref().map_or(usize::MAX, |(position, _)| *position));
+        if !entries.is_empty() && (self.backoff.succeed(hash, now) || was_passed) {
+            self.cursor = None;
+        }
+        self.unacknowledged.extend(entries);
+        if let Some((_, error)) = failure {
+            self.backoff.fail(hash, now);
+            self.unrecorded_failures += 1;
+            self.last_error = Some(error);
+        }
+    }
+
+    async fn record(&mut self, store: &Store) -> Result<()> {
+        queue::acknowledge(store, &self.name, &self.unacknowledged).await?;
+        self.unacknowledged.clear();
+        let error = self.last_error.as_deref().filter(|_| self.backoff.has_failures());
+        let failures = std::mem::take(&mut self.unrecorded_failures);
+        if failures > 0 || error != self.recorded_error.as_deref() {
+            targets::record_failures(store, &self.name, failures, error).await?;
+            if let (Some(error), None) = (error, &self.recorded_error) {
+                tracing::warn!(
+                    "S3: events for target {} fail, and will be retried: {error}",
+                    self.name
+                );
+            }
+            self.recorded_error = error.map(str::to_owned);
+        }
+        Ok(())
+    }
+
+    /// Unless it succeeds, the next call begins a new sweep.
+    async fn take(&mut self, store: &Store) -> Result<Vec<Chain>> {
+        let now = store.clock.boot();
+        let from = self.cursor.take().filter(|_| now.since(self.sweep_start) < MAX_SWEEP);
+        if from.is_none() {
+            (self.sweep_start, self.skipped) = (now, 0);
+        }
+        let Page { entries, next } =
+            self.select(queue::page(store, &self.name, from, self.page_entries).await?);
+        if !entries.is_empty() && !self.may_send(store, &entries).await? {
+            return Ok(Vec::new());
+        }
+        self.entries_in_flight += entries.len();
+        let chains = chains_of(entries);
+        self.in_flight.extend(chains.iter().map(|chain| (chain.hash, false)));
+        if next.is_none() {
+            self.backoff
+                .forget_untried(self.sweep_start, |hash| self.in_flight.contains_key(&hash));
+        }
+        self.cursor = next;
+        Ok(chains)
+    }
+
+    /// The part of a page whose keys are neither being sent nor waiting for a retry.
+    fn select(&mut self, page: Page) -> Page {
+        let mut entries = Vec::new();
+        for entry in page.entries {
+            if self.is_outage() && entries.len() == OUTAGE_KEYS {
+                return Page { entries, next: Some(entry.key) };
+            }
+            let (_, hash) = keys::event_of(&entry.key);
+            if let Some(was_passed) = self.in_flight.get_mut(&hash) {
+                *was_passed = true;
+            } else if self.backoff.is_due(hash, self.sweep_start) {
+                entries.push(entry);
+            } else {
+                self.skipped = self.skipped.saturating_add(1);
+            }
+        }
+        Page { entries, next: page.next }
+    }
+
+    /// It asks after the scan, so no event that follows a pause is sent.
+    async fn may_send(&mut self, store: &Store, entries: &[Queued]) -> Result<bool> {
+        self.is_verified = self.is_verified || outdated::is_current(store.catalog()).await?;
+        Ok(self.is_verified
+            && targets::is_active(store, &self.name, self.generation).await?
+            && queue::confirm(store, entries).await)
+    }
+}
+
+/// In the order of their first entries.
+fn chains_of(entries: Vec<Queued>) -> Vec<Chain> {
+    let (mut chains, mut positions) = (Vec::new(), BTreeMap::new());
+    for entry in entries {
+        let (_, hash) = keys::event_of(&entry.key);
+        let position = *positions.entry(hash).or_insert_with(|| {
+            chains.push(Chain { hash, entries: Vec::new() });
+            chains.len() - 1
+        });
+        chains[position].entries.push(entry);
+    }
+    chains
+}

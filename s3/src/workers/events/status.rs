@@ -1,0 +1,52 @@
+//! Measures each target's queue, for the published status and the command line.
+
+use dulse_shared::wire::EventTargetStatus;
+
+use crate::{
+    error::Result,
+    metadata::{
+        codec::Stored,
+        events::{
+            queue::{self, Counts},
+            targets::{self, Target},
+        },
+        keys,
+        store::Store,
+    },
+};
+
+pub(super) const PAUSED: &str = "paused";
+
+pub(crate) async fn measure(store: &Store, target: &Stored<Target>) -> Result<EventTargetStatus> {
+    let (name, target) = (keys::name_of(&target.key), &target.value);
+    let counts = Counts::read(store, name).await?;
+    let oldest_ms = queue::oldest_ms(store, name).await?;
+    let now_ms = store.now().await?.latest_ms();
+    let state = match (target.paused_by, &target.last_error) {
+        (Some(_), _) => PAUSED,
+        (None, Some(_)) => "failing",
+        (None, None) => "active",
+    };
+    let mut status = EventTargetStatus::default();
+    status.name = name.to_owned();
+    status.state = state.to_owned();
+    status.backlog = counts.backlog();
+    status.max_backlog = target.settings.max_backlog;
+    status.lag_secs = oldest_ms.map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms) / 1_000);
+    [status.delivered, status.failures, status.dropped] =
+        [counts.delivered, counts.failures, counts.dropped]
+            .map(|count| count.max(0).unsigned_abs());
+    Ok(status)
+}
+
+pub(crate) async fn measure_all(store: &Store) -> Result<Vec<EventTargetStatus>> {
+    let mut measured = Vec::new();
+    for target in targets::all(store).await? {
+        let name = keys::name_of(&target.key);
+        if let Err(error) = queue::correct_count(store, name).await {
+            tracing::debug!("S3: cannot check the counter of target {name}: {error}");
+        }
+        measured.push(measure(store, &target).await?);
+    }
+    Ok(measured)
+}

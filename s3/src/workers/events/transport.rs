@@ -1,0 +1,46 @@
+//! The connection to a target of any kind. An error is a sentence for the operator, without the token.
+
+use tokio::time::timeout;
+
+use super::{connection::RESPONSE_LIMIT, nats::Nats, webhook::Webhook};
+use crate::metadata::{
+    encryption::keyring::Keyring,
+    events::targets::{Target, TargetEndpoint, TargetSettings},
+};
+
+pub(crate) enum Transport {
+    Webhook(Box<Webhook>),
+    Nats(Box<Nats>),
+}
+
+impl Transport {
+    /// Validates the settings, and connects to nothing yet.
+    pub(crate) fn new(settings: &TargetSettings, token: Option<&str>) -> Result<Self, String> {
+        let certificates = settings.certificates.as_deref();
+        Ok(match &settings.endpoint {
+            TargetEndpoint::Webhook { url } => {
+                Self::Webhook(Box::new(Webhook::new(url, token, certificates)?))
+            }
+            TargetEndpoint::Nats { url, subject, user } => {
+                Self::Nats(Box::new(Nats::new(url, subject, user.as_deref(), token, certificates)?))
+            }
+        })
+    }
+
+    pub(crate) fn open(keyring: &Keyring, name: &str, target: &Target) -> Result<Self, String> {
+        let token = target.token.as_ref().map(|token| token.open(keyring, name)).transpose();
+        Self::new(&target.settings, token.map_err(|error| error.to_string())?.as_deref())
+    }
+
+    /// Succeeds once the target has acknowledged the message. A repetition must have the same `id`.
+    pub(crate) async fn send(&self, id: &str, message: Vec<u8>) -> Result<(), String> {
+        let sending = async {
+            match self {
+                Self::Webhook(webhook) => webhook.post(message).await,
+                Self::Nats(nats) => Box::pin(nats.publish(id, message)).await,
+            }
+        };
+        let late = |_| format!("no response within {} seconds", RESPONSE_LIMIT.as_secs());
+        timeout(RESPONSE_LIMIT, sending).await.map_err(late)?
+    }
+}

@@ -1,0 +1,26 @@
+//! The state of S3's event targets, which a gateway publishes in the same row as [`super::S3Status`].
+
+use serde::{Deserialize, Serialize};
+
+/// The queue of one target. It is shown without authentication, so it has no URL, bucket or key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct EventTargetStatus {
+    /// The name that the operator gave it.
+    pub name: String,
+    /// `active`, `failing` or `paused`.
+    pub state: String,
+    /// Events that await delivery.
+    pub backlog: u64,
+    /// The backlog at which the queue is full.
+    pub max_backlog: u64,
+    /// The age of the oldest of them.
+    pub lag_secs: u64,
+    /// Events that the target has acknowledged.
+    pub delivered: u64,
+    /// Attempts at delivery that failed.
+    pub failures: u64,
+    /// Events that found the queue full, since the target was last resumed.
+    pub dropped: u64,
+}

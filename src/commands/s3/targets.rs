@@ -1,0 +1,206 @@
+//! The commands for event targets.
+
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use dulse_client::command::add_table;
+use dulse_s3::{TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
+
+use super::output::print_line;
+use crate::{
+    admin::request_failed,
+    flags::{KeyFileArgs, OutputArgs, S3AdminArgs},
+    process::Exit,
+};
+
+/// More than a token or a CA file may have, so a file that is cut here is still refused.
+const MAX_READ_BYTES: u64 = 64 << 10;
+
+/// Manage the webhooks and NATS streams to which buckets can send events.
+#[derive(Debug, Subcommand)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 target add thumbnails --webhook http://10.0.0.5:8000/\n  \
+    dulse s3 target list")]
+pub(crate) enum TargetCommand {
+    Add(Box<AddArgs>),
+    /// Show each target and its queue.
+    #[command(before_help = "Example:\n  dulse s3 target list --json")]
+    List {
+        #[command(flatten)]
+        output: OutputArgs,
+        #[command(flatten)]
+        admin: S3AdminArgs,
+    },
+    /// Send a test message from this machine. Exit code 1 unless the target acknowledges it.
+    #[command(before_help = "Example:\n  dulse s3 target test thumbnails")]
+    Test {
+        #[command(flatten)]
+        key_file: KeyFileArgs,
+        #[command(flatten)]
+        target: Named,
+    },
+    /// Stop sending to a target. Its events are still queued.
+    #[command(before_help = "Example:\n  dulse s3 target pause thumbnails")]
+    Pause(Named),
+    /// Send to a target again, and reset its count of dropped events.
+    #[command(before_help = "Example:\n  dulse s3 target resume thumbnails")]
+    Resume(Named),
+    /// Remove a target that has no subscriptions and no queued events.
+    #[command(before_help = "Example:\n  dulse s3 target remove thumbnails")]
+    Remove {
+        /// Also delete the buckets' rules for it, and its queued events.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        target: Named,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Named {
+    /// The target's name.
+    name: String,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Define a target, and print the ARNs by which buckets subscribe to it.
+#[derive(Debug, Args)]
+#[command(
+    before_help = "Examples:\n  \
+        dulse s3 target add thumbnails --webhook http://10.0.0.5:8000/ --user alice\n  \
+        dulse s3 target add index --nats nats://10.0.0.6:4222 --subject s3.events",
+    group = ArgGroup::new("kind").required(true)
+)]
+pub(crate) struct AddArgs {
+    /// Post each event to this URL.
+    #[arg(long, value_name = "URL", group = "kind")]
+    webhook: Option<String>,
+    /// Publish each event to NATS JetStream at these servers, separated by commas.
+    #[arg(long, value_name = "URL", group = "kind", requires = "subject")]
+    nats: Option<String>,
+    /// A subject of an existing stream.
+    #[arg(long, conflicts_with = "webhook")]
+    subject: Option<String>,
+    /// Log in as this NATS user, with the token as the password.
+    #[arg(long, value_name = "NAME", conflicts_with = "webhook", requires = "token_file")]
+    nats_user: Option<String>,
+    /// File with the webhook's bearer token, or the NATS token.
+    #[arg(long, value_name = "PATH")]
+    token_file: Option<PathBuf>,
+    /// PEM certificates to trust for the target, instead of the operating system's.
+    #[arg(long, value_name = "PATH")]
+    ca_file: Option<PathBuf>,
+    /// Let the buckets of this owner subscribe, or with '*' all buckets. Can be repeated.
+    #[arg(long, value_name = "NAME")]
+    user: Vec<String>,
+    /// The number of events at which the queue is full [default: 1000000].
+    #[arg(long, value_name = "COUNT")]
+    max_backlog: Option<u64>,
+    /// Whether a full queue drops further events, or refuses their requests.
+    #[arg(long, value_name = "ACTION", default_value = "drop")]
+    when_full: WhenFull,
+    /// Replace all settings of an existing target, and keep its queue and subscriptions.
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    target: Named,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum WhenFull {
+    Drop,
+    Refuse,
+}
+
+pub(super) async fn run(command: TargetCommand) -> Result<(), Exit> {
+    let connect = |admin: &S3AdminArgs| admin.catalog().map(|it| TargetAdmin::new(it, None));
+    let (result, name, outcome) = match command {
+        TargetCommand::Add(args) => return add(*args).await,
+        TargetCommand::List { output, admin } => return list(&connect(&admin)?, &output).await,
+        TargetCommand::Test { key_file, target: Named { name, admin } } => {
+            let admin = TargetAdmin::new(admin.catalog()?, key_file.read()?);
+            (admin.test(&name).await, name, "acknowledged the test message")
+        }
+        TargetCommand::Pause(Named { name, admin }) => {
+            (connect(&admin)?.pause(&name).await, name, "is paused")
+        }
+        TargetCommand::Resume(Named { name, admin }) => {
+            (connect(&admin)?.resume(&name).await, name, "is active")
+        }
+        TargetCommand::Remove { force, target: Named { name, admin } } => {
+            (connect(&admin)?.remove(&name, force).await, name, "is removed")
+        }
+    };
+    result.map_err(request_failed)?;
+    print_line(&format!("target {name} {outcome}"));
+    Ok(())
+}
+
+async fn add(args: AddArgs) -> Result<(), Exit> {
+    let mut settings = TargetSettings::new(match args.nats.zip(args.subject) {
+        Some((url, subject)) => TargetEndpoint::Nats { url, subject, user: args.nats_user },
+        None => TargetEndpoint::Webhook { url: args.webhook.unwrap_or_default() },
+    });
+    settings.certificates = args.ca_file.as_deref().map(read_text).transpose()?;
+    settings.users = args.user;
+    settings.max_backlog = args.max_backlog.unwrap_or(settings.max_backlog);
+    settings.refuses_when_full = args.when_full == WhenFull::Refuse;
+    let token = args.token_file.as_deref().map(read_text).transpose()?;
+
+    let Named { name, admin } = args.target;
+    let admin = TargetAdmin::new(admin.catalog()?, args.key_file.read()?);
+    let token = token.as_deref().map(str::trim);
+    admin.add(&name, &settings, token, args.replace).await.map_err(request_failed)?;
+    let targets = admin.list().await.map_err(request_failed)?;
+    if let Some(TargetInfo { status, arn, minio_arn, .. }) =
+        targets.iter().find(|it| it.status.name == name)
+    {
+        print_line(&format!("target {name} is {}", status.state));
+        print_line(&format!("AWS's format:    {arn}\nMinIO's format:  {minio_arn}"));
+    }
+    Ok(())
+}
+
+fn read_text(path: &Path) -> Result<String, Exit> {
+    let text = File::open(path).and_then(|file| std::io::read_to_string(file.take(MAX_READ_BYTES)));
+    text.map_err(|error| Exit::Usage(format!("cannot read {}: {error}", path.display())))
+}
+
+async fn list(admin: &TargetAdmin, output: &OutputArgs) -> Result<(), Exit> {
+    let targets = admin.list().await.map_err(request_failed)?;
+    if output.json {
+        for target in &targets {
+            print_line(&serde_json::to_string(target).map_err(|it| Exit::Failed(it.to_string()))?);
+        }
+        return Ok(());
+    }
+    let row = |TargetInfo { status, url, users, .. }: &TargetInfo| {
+        [
+            status.name.clone(),
+            status.state.clone(),
+            status.backlog.to_string(),
+            format!("{} s", status.lag_secs),
+            status.failures.to_string(),
+            status.dropped.to_string(),
+            if users.is_empty() { "-".to_owned() } else { users.join(" ") },
+            url.clone(),
+        ]
+    };
+    let mut text = String::new();
+    let head = ["TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED", "USERS", "URL"];
+    add_table(&mut text, head, targets.iter().map(row).collect());
+    print_line(if text.is_empty() { "no targets" } else { text.trim() });
+    for TargetInfo { status, last_error, .. } in &targets {
+        if let Some(error) = last_error {
+            print_line(&format!("last error of {}: {error}", status.name));
+        }
+    }
+    Ok(())
+}
