@@ -24,6 +24,14 @@ pub(crate) enum Flaw {
     OnlyCatalogsRollBack,
     /// A change that makes deletion less eager is acknowledged before another store knows of it.
     AcknowledgeBeforeAnchor,
+    /// Events are queued by a second commit, after that of their change.
+    SeparateEnqueue,
+    /// A commit does not depend on the slot from which it took its sequence number.
+    NoSlotCondition,
+    /// Events are sent although the database's standby may lack their commits.
+    UnconfirmedPage,
+    /// An acknowledgement does not depend on the entries that it deletes.
+    UnconditionalAcknowledgement,
 }
 
 thread_local! {

@@ -2,6 +2,7 @@
 //! in-memory catalog and needle store, under a seeded scheduler, against a reference model of S3.
 
 mod backends;
+mod events;
 mod forks;
 mod invariants;
 mod ledger;
