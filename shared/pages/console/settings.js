@@ -2,6 +2,7 @@
 
 import { showAccess } from './access.js';
 import { badge, loadCard, onSubmit, openView } from './dom.js';
+import { showEvents } from './events.js';
 import { showLifecycle } from './lifecycle.js';
 import { call, unless, versioningOf } from './s3.js';
 import { showQuota } from './usage.js';
@@ -16,6 +17,7 @@ export function showSettings({ bucket }) {
   showEncryption(view.querySelector('#encryption'), bucket);
   showAccess(view, bucket);
   showLifecycle(view.querySelector('#lifecycle'), bucket);
+  showEvents(view.querySelector('#subscriptions'), bucket);
 }
 
 function showVersioning(card, bucket) {

@@ -36,6 +36,7 @@ const ASSETS: &[(&str, &str, &str)] = &[
     ("/ui/deletion.js", SCRIPT, include_str!("../../pages/console/deletion.js")),
     ("/ui/dom.js", SCRIPT, include_str!("../../pages/console/dom.js")),
     ("/ui/downloads.js", SCRIPT, include_str!("../../pages/console/downloads.js")),
+    ("/ui/events.js", SCRIPT, include_str!("../../pages/console/events.js")),
     ("/ui/files.js", SCRIPT, include_str!("../../pages/console/files.js")),
     ("/ui/iam.js", SCRIPT, include_str!("../../pages/console/iam.js")),
     ("/ui/lifecycle.js", SCRIPT, include_str!("../../pages/console/lifecycle.js")),
