@@ -64,6 +64,7 @@ mod s3_access;
 mod s3_client;
 mod s3_encryption;
 mod s3_env;
+mod s3_events;
 mod s3_garbage;
 mod s3_lifecycle;
 mod s3_lineage;

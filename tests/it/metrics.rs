@@ -72,12 +72,19 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
 
     let server = Server::builder().flag("--s3-gc-grace=2s").start();
     let others = &of_master | &of_volume_server;
-    // A bucket's series exist only while it does.
+    // A bucket's or a target's series exist only while it does.
     Caller::of(&server).put("/bucket", Vec::new());
     assert!(s3(&server, &["set-quota", "bucket", "--size=1", "--versions=1"]).0);
-    let quota = ("dulse_s3_bucket_quota_versions".to_owned(), "gauge".to_owned());
+    assert!(s3(&server, &["target", "add", "unused", "--webhook=http://hook.invalid/"]).0);
+    let late = [
+        "dulse_s3_bucket_quota_versions",
+        "dulse_s3_event_target_paused",
+        "dulse_s3_event_failures_total",
+    ];
+    let has_all =
+        |metrics: &Metrics| late.iter().all(|name| metrics.iter().any(|it| it.0 == *name));
     let of_server = eventually("the bucket's metrics", LIMIT, || {
-        Some(exposed(&server.master_url())).filter(|metrics| metrics.contains(&quota))
+        Some(exposed(&server.master_url())).filter(has_all)
     });
     assert_documented(&(&of_server - &others), "S3");
 }

@@ -132,7 +132,7 @@ fn listing_options_are_read_in_any_case_and_may_be_empty() {
 #[test]
 fn a_repeated_parameter_may_be_signed_in_the_order_in_which_it_is_sent() {
     let store = Store::start();
-    let query = "events=s3%3AObjectRemoved%3A%2A&events=s3%3AObjectCreated%3A%2A&ping=10&prefix=";
+    let query = "events=s3%3AObjectRemoved%3A%2A&events=s3%3AObjectCreated%3A%2A&ping=0&prefix=";
     let (credential, date) = store.credential(time::Duration::ZERO);
     let (host, scope) = (&store.caller.host, credential.split_once('/').unwrap().1);
     let sha256 = |text: &str| hex(digest(&SHA256, text.as_bytes()).as_ref());
@@ -146,7 +146,8 @@ fn a_repeated_parameter_may_be_signed_in_the_order_in_which_it_is_sent() {
     );
     let headers = [("x-amz-date", &*date), ("authorization", &authorization)];
     let send = |query: &str| store.unsigned(&format!("GET /bucket?{query}"), &headers, "");
-    assert!(refused(send(query), 501, "NotImplemented").contains("notifications"));
+    // The invalid value is noticed after the signature, and saves reading an endless response.
+    assert!(refused(send(query), 400, "InvalidArgument").contains("ping"));
     refused(send(&query.replace("Removed", "Accessed")), 403, "SignatureDoesNotMatch");
 }
 

@@ -1,0 +1,127 @@
+//! A webhook that records what it accepts.
+
+use std::{
+    io::{self, BufRead, BufReader, Read, Write},
+    net::TcpListener,
+    sync::Arc,
+    thread,
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use parking_lot::Mutex;
+use rustls::{ServerConfig, ServerConnection, StreamOwned, pki_types::PrivateKeyDer};
+use serde_json::Value;
+
+use super::LIMIT;
+use crate::harness::eventually;
+
+#[derive(Default)]
+struct State {
+    /// The head and the body of each request.
+    accepted: Vec<(String, Value)>,
+    redirected_prefix: Option<&'static str>,
+}
+
+pub(super) struct Hook {
+    pub(super) url: String,
+    state: Arc<Mutex<State>>,
+}
+
+impl Hook {
+    pub(super) fn start() -> Self {
+        Self::listen(None)
+    }
+
+    /// Writes the certificate to trust.
+    pub(super) fn with_tls(ca_file: &str) -> Self {
+        let identity = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let certificate = identity.cert.der().clone();
+        let pem = format!(
+            "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
+            BASE64.encode(&certificate)
+        );
+        std::fs::write(ca_file, pem).unwrap();
+        let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
+        let config =
+            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key);
+        Self::listen(Some(Arc::new(config.unwrap())))
+    }
+
+    fn listen(tls: Option<Arc<ServerConfig>>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let hook = Self {
+            url: format!("{scheme}://{}/", listener.local_addr().unwrap()),
+            state: Arc::default(),
+        };
+        let state = hook.state.clone();
+        thread::spawn(move || {
+            for socket in listener.incoming().flatten() {
+                let (state, tls) = (state.clone(), tls.clone());
+                thread::spawn(move || match tls {
+                    Some(tls) => {
+                        serve(StreamOwned::new(ServerConnection::new(tls).unwrap(), socket), &state)
+                    }
+                    None => serve(socket, &state),
+                });
+            }
+        });
+        hook
+    }
+
+    /// Answers the events of keys with this prefix with a redirect to a path that would accept them.
+    pub(super) fn redirect(&self, prefix: Option<&'static str>) {
+        self.state.lock().redirected_prefix = prefix;
+    }
+
+    pub(super) fn accepted(&self) -> Vec<(String, Value)> {
+        self.state.lock().accepted.clone()
+    }
+
+    /// A field of each accepted event's object, without immediate repetitions.
+    pub(super) fn objects(&self, field: &str) -> Vec<Value> {
+        let mut values: Vec<_> =
+            self.accepted().iter().map(|(_, it)| object_of(it)[field].clone()).collect();
+        values.dedup();
+        values
+    }
+
+    pub(super) fn await_keys(&self, keys: &[&str]) {
+        eventually(&format!("the events of {keys:?}"), LIMIT, || {
+            let accepted = self.objects("key");
+            keys.iter().all(|key| accepted.iter().any(|it| it == key)).then_some(())
+        });
+    }
+}
+
+fn object_of(message: &Value) -> &Value {
+    &message["Records"][0]["s3"]["object"]
+}
+
+fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
+    let mut stream = BufReader::new(stream);
+    loop {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            if stream.read_line(&mut head)? == 0 {
+                return Ok(());
+            }
+        }
+        let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+        let mut body = vec![0; length.unwrap().parse().unwrap()];
+        stream.read_exact(&mut body)?;
+        let message: Value = serde_json::from_slice(&body)?;
+        let (key, mut state) =
+            (object_of(&message)["key"].as_str().unwrap_or_default(), state.lock());
+        let response = match state.redirected_prefix {
+            Some(prefix) if key.starts_with(prefix) && head.starts_with("POST / ") => {
+                "HTTP/1.1 307 Moved\r\nlocation: /elsewhere\r\ncontent-length: 0\r\n\r\n"
+            }
+            _ => {
+                state.accepted.push((head, message));
+                "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok"
+            }
+        };
+        stream.get_mut().write_all(response.as_bytes())?;
+    }
+}

@@ -1,0 +1,105 @@
+//! Delivery to a real `nats-server`.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+    path::Path,
+    process::{Child, Command, Stdio},
+};
+
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use serde_json::{Value, json};
+
+use super::{LIMIT, await_sink, refuses, subscribe};
+use crate::{
+    backup::commands::{administer, back_up},
+    harness::{Server, eventually, free_port},
+    s3_protocol::store::Store,
+};
+
+/// Killed when it is dropped.
+struct Broker(Child, u16);
+
+impl Broker {
+    fn start(dir: &Path, port: u16) -> Self {
+        let mut command = Command::new("nats-server");
+        command.env("PATH", std::env::var("PATH").unwrap() + ":/usr/sbin");
+        command.args(["-js", "-a", "127.0.0.1", "--user", "dulse", "--pass", "secret"]);
+        command.args(["-p", &port.to_string(), "-sd"]).arg(dir).stderr(Stdio::null());
+        let broker = Self(command.spawn().expect("install nats-server"), port);
+        eventually("the broker", LIMIT, || TcpStream::connect(("127.0.0.1", port)).ok());
+        broker
+    }
+
+    /// Calls JetStream's API.
+    fn call(&self, operation: &str, body: &Value) -> Value {
+        let (mut socket, body) =
+            (TcpStream::connect(("127.0.0.1", self.1)).unwrap(), body.to_string());
+        socket.set_read_timeout(Some(LIMIT)).unwrap();
+        let login = json!({"user": "dulse", "pass": "secret", "verbose": false});
+        let request = format!(
+            "CONNECT {login}\r\nSUB reply 1\r\nPUB $JS.API.{operation} reply {}\r\n{body}\r\n",
+            body.len()
+        );
+        socket.write_all(request.as_bytes()).unwrap();
+        let reply =
+            BufReader::new(socket).lines().map(Result::unwrap).find(|line| line.starts_with('{'));
+        let reply: Value = serde_json::from_str(&reply.unwrap()).unwrap();
+        assert!(reply.get("error").is_none(), "{reply}");
+        reply
+    }
+
+    /// The keys of the stream's events.
+    fn keys(&self) -> Vec<Value> {
+        let count = self.call("STREAM.INFO.events", &json!({}))["state"]["messages"].as_u64();
+        let key = |number: u64| {
+            let stored = self.call("STREAM.MSG.GET.events", &json!({"seq": number}));
+            let data = BASE64.decode(stored["message"]["data"].as_str().unwrap()).unwrap();
+            serde_json::from_slice::<Value>(&data).unwrap()["Records"][0]["s3"]["object"]["key"]
+                .take()
+        };
+        (1..=count.unwrap()).map(key).collect()
+    }
+}
+
+impl Drop for Broker {
+    fn drop(&mut self) {
+        drop((self.0.kill(), self.0.wait()));
+    }
+}
+
+#[test]
+#[ignore = "needs nats-server"]
+fn a_stream_gets_each_event_once_despite_outages_and_repetitions() {
+    let (dir, port, store) = (tempfile::tempdir().unwrap(), free_port(), Store::start());
+    let (server, broker) = (&store.server, Broker::start(dir.path(), port));
+    let endpoint = format!("--nats nats://127.0.0.1:{port} --subject s3.events");
+    subscribe(&store, &endpoint);
+    refuses(server, "target test sink", "authorization");
+    let password = dir.path().join("password");
+    fs::write(&password, "secret").unwrap();
+    subscribe(
+        &store,
+        &format!("{endpoint} --replace --nats-user dulse --token-file {}", password.display()),
+    );
+
+    store.ok("PUT /bucket/first", &[], "");
+    refuses(server, "target test sink", "no stream");
+    assert_eq!(await_sink(server, "state", "failing")["backlog"], 1);
+    let stream = json!({"name": "events", "subjects": ["s3.events"], "duplicate_window": 3_600_000_000_000_u64});
+    broker.call("STREAM.CREATE.events", &stream);
+    await_sink(server, "state", "active");
+
+    drop(broker);
+    store.ok("PUT /bucket/second", &[], "");
+    await_sink(server, "state", "failing");
+    let backup = back_up(server);
+    let broker = Broker::start(dir.path(), port);
+    await_sink(server, "delivered", 2);
+
+    let restored = Server::builder().dir(backup.path()).start();
+    administer(&restored, "s3 target resume sink");
+    await_sink(&restored, "delivered", 2);
+    assert_eq!(broker.keys(), ["first", "second"]);
+}
