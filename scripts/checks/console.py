@@ -43,6 +43,7 @@ FLOWS: dict[str, Flow] = {
     "access": settings.access,
     "acl": settings.acl,
     "lifecycle": settings.lifecycle,
+    "events": settings.events,
     "encryption": settings.encryption,
     "restore-encrypted": versions.restore_encrypted,
     "users": users.users,

@@ -193,3 +193,23 @@ def encryption(page: Page, gateway: Gateway) -> None:
     page.fill("#encryption", algorithm="")
     page.press("#encryption", "Save", asks=True)
     gateway.expect("no default encryption", gateway.status(bucket, "encryption"), 404)
+
+
+def events(page: Page, gateway: Gateway) -> None:
+    bucket, card = gateway.create_bucket(), "#subscriptions"
+
+    def stored(path: str) -> list[str]:
+        return texts(gateway.xml(bucket, "notification"), f"QueueConfiguration/{path}")
+
+    gateway.command("target", "add", "hook", "--webhook=http://hook.invalid/", "--replace")
+    page.go(f"{bucket}/", "settings")
+    page.fill(card, destination="unknown")
+    page.press(card, "Subscribe", error="does not exist")
+    page.fill(card, **{"destination": "hook", "key-prefix": FOLDER})
+    page.press(card, "Subscribe")
+    page.fill(card, **{"destination": "arn:minio:sqs::hook:webhook", "key-prefix": "logs/"})
+    page.press(card, "Subscribe")
+    gateway.expect("two rules", stored("Filter/S3Key/FilterRule/Value"), [FOLDER, "logs/"])
+    page.picture("events")
+    page.press(card, "Delete", "AWS", asks=True)
+    gateway.expect("one rule", stored("Queue"), ["arn:minio:sqs::hook:webhook"])

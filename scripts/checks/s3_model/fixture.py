@@ -32,6 +32,9 @@ PUBLIC_POLICY = json.dumps(
         ],
     }
 )
+TARGET = "paused"
+TARGET_ARN = f"arn:aws:sqs:us-east-1:000000000000:{TARGET}"
+CREATED: Params = {"Events": ["s3:ObjectCreated:*"]}
 # What a valid request needs beyond the members that the model requires.
 BASES: dict[str, Params] = {
     "DeleteObjects": {"Delete": {"Objects": [{"Key": KEY}]}},
@@ -44,6 +47,10 @@ BASES: dict[str, Params] = {
     },
     "PutBucketLifecycle": {"LifecycleConfiguration": {"Rules": [RULE | {"Prefix": "old/"}]}},
     "PutBucketLifecycleConfiguration": {"LifecycleConfiguration": {"Rules": [RULE | {"Filter": {}}]}},
+    "PutBucketNotification": {"NotificationConfiguration": {"QueueConfiguration": CREATED | {"Queue": TARGET_ARN}}},
+    "PutBucketNotificationConfiguration": {
+        "NotificationConfiguration": {"QueueConfigurations": [CREATED | {"QueueArn": TARGET_ARN}]}
+    },
     "PutBucketOwnershipControls": {"OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}},
     "PutBucketPolicy": {"Policy": PUBLIC_POLICY},
     "PutBucketTagging": {"Tagging": {"TagSet": TAGS}},

@@ -21,7 +21,7 @@ from shapes import Params
 
 BUCKET_SUBRESOURCES = (
     *("acl", "cors", "encryption", "lifecycle", "object-lock", "ownershipControls", "policy", "publicAccessBlock"),
-    *("tagging", "uploads", "versioning", "versions"),
+    *("notification", "tagging", "uploads", "versioning", "versions"),
 )
 OTHER_USER = "other-user"
 CUSTOMER_KEY, OTHER_CUSTOMER_KEY = b"k" * 32, b"o" * 32

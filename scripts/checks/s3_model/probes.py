@@ -391,7 +391,7 @@ def tags_at_creation(f: Fixture, value: str) -> None:
     expect(f.call("GetBucketTagging")["TagSet"], [TAGS[0] | {f.member: value}])
 
 
-@probe(r"Put(?!\w*(Acl|Encryption|Ownership|AccessBlock))\w+\.(\w+\..+|TransitionDefaultMinimumObjectSize)")
+@probe(r"Put(?!\w*(Acl|Encryption|Notif|Ownership|AccessBlock))\w+\.(\w+\..+|TransitionDefaultMinimumObjectSize)")
 def configuration(f: Fixture, value: Any) -> None:
     parent = f.path.rpartition(".")[0]
     if f.member == "NewerNoncurrentVersions":

@@ -23,9 +23,10 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError
 
+import event_probes  # noqa: F401
 import probes
 import security_probes  # noqa: F401
-from fixture import SENT, Fixture
+from fixture import SENT, TARGET, Fixture
 from gateway import Gateway, Mismatch, checksum
 from process import ScriptError
 from s3_server import s3_server, start
@@ -58,7 +59,7 @@ class Classification:
         parents = [path[: dot.end()] + "*" for dot in re.finditer(r"\.", path)]
         whole = self.operation(operation)
         for table in (operation,) if is_error(whole) else (operation, "members"):
-            for name in (f"{path}={value}", path, *reversed(parents)):
+            for name in (f"{path}={value}", *(f"{parent}={value}" for parent in parents), path, *reversed(parents)):
                 if verdict := self.verdicts.get((table, name)):
                     self.unused.discard((table, name))
                     return verdict
@@ -148,6 +149,9 @@ def dulse_with_master_keys(scratch: Path) -> Iterator[int]:
         start(server)
         server.wait_until("it creates a bucket", lambda: s3.call("PUT", "ready")[0] == 200)
         server.wait_until("the master keys are active", lambda: encrypts("default") and encrypts(MASTER_KEY))
+        for words in (["add", TARGET, "--webhook=http://hook.invalid/"], ["pause", TARGET]):
+            command = [os.environ["DULSE"], "s3", "target", *words, f"--master={server.master}"]
+            subprocess.run(command, check=True, capture_output=True)
         yield server.s3_port
     finally:
         server.kill9()
