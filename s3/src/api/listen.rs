@@ -24,7 +24,7 @@ use crate::{
     metadata::events::{
         kind::Dialect,
         listeners,
-        queue::{self, Counts, PAGE_ENTRIES, Queued},
+        queue::{self, Counts, PAGE_ENTRIES, Page, Queued},
         rules::Rule,
     },
     workers::events::{
@@ -153,7 +153,11 @@ impl Connection {
         let (store, name) = (self.cx.store(), &self.rule.queue);
         queue::acknowledge(store, name, &self.unacknowledged).await?;
         self.unacknowledged.clear();
-        let page = queue::page(store, name, None, PAGE_ENTRIES).await?;
+        // Even the scan of an empty queue passes over its recently deleted rows.
+        let page = match Counts::read(store, name).await?.queued {
+            0 => Page::default(),
+            _ => queue::page(store, name, None, PAGE_ENTRIES).await?,
+        };
         if !page.entries.is_empty() && queue::confirm(store, &page.entries).await {
             let mut lines = Vec::new();
             for entry in &page.entries {

@@ -56,6 +56,7 @@ impl Counts {
     }
 }
 
+#[derive(Default)]
 pub(crate) struct Page {
     pub(crate) entries: Vec<Queued>,
     /// Where the next page begins, unless this is the last.

@@ -28,14 +28,11 @@ use crate::{
 /// Also the number of a webhook's connections.
 const CONCURRENT_KEYS: usize = 32;
 /// The events of one interval share their scan, their confirmation and their acknowledgement.
-const BUSY_POLL: Duration = Duration::from_millis(40);
+const BUSY_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(100);
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// While the target or the catalog is down.
 const OUTAGE_POLL: Duration = Duration::from_secs(1);
-/// Limits how fast the entries of failing keys are read again and again.
-const PAUSE_PER_SKIPPED: Duration = Duration::from_micros(200);
-const MAX_SKIPPING_PAUSE: Duration = Duration::from_secs(30);
 
 /// The pause between two scans of a queue that last had an entry so long ago.
 pub(crate) fn poll_interval(since_last_entry: Duration) -> Duration {
@@ -113,8 +110,7 @@ impl Delivery {
                 sleep(OUTAGE_POLL).await;
             } else if !sender.has_more() {
                 let interval = poll_interval(store.clock.since(last_entry_at));
-                let skipping = MAX_SKIPPING_PAUSE.min(PAUSE_PER_SKIPPED * sender.skipped);
-                sleep(interval.saturating_sub(store.clock.since(started)).max(skipping)).await;
+                sleep(interval.saturating_sub(store.clock.since(started))).await;
             }
         }
     }

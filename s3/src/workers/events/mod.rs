@@ -9,5 +9,7 @@ mod nats;
 pub(crate) mod sender;
 pub(crate) mod status;
 pub(crate) mod supervisor;
+#[cfg(test)]
+mod tests;
 pub(crate) mod transport;
 mod webhook;

@@ -1,7 +1,7 @@
 //! Chooses the entries of a queue to send next, and records the outcomes. It has no timers and no network.
 //!
-//! A sender sweeps its queue from the start again and again. It hands out only durable entries, deletes only
-//! delivered ones, and keeps nothing that its successor would need.
+//! A sender sweeps its queue from the start again and again, and follows its end in between. It hands out
+//! only durable entries, deletes only delivered ones, and keeps nothing that its successor would need.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,6 +22,13 @@ use crate::{
 
 /// A sweep that cannot catch up starts again after this time, for retries and late commits.
 const MAX_SWEEP: Duration = Duration::from_secs(300);
+/// How long a sweep follows the end of the queue. A new one has to pass over all recently deleted rows.
+const MIN_FOLLOWING: Duration = Duration::from_secs(1);
+/// It follows longer if a new one would read many entries of failing keys again.
+const FOLLOWING_PER_SKIPPED: Duration = Duration::from_micros(200);
+const MAX_FOLLOWING: Duration = Duration::from_secs(30);
+/// Most commits arrive within this time of taking their sequence number. The next sweep finds the others.
+const LOOKBACK_NS: u64 = 500_000_000;
 /// Bounds memory while the target is slow.
 const MAX_PAGES_IN_FLIGHT: usize = 2;
 
@@ -37,6 +44,14 @@ pub(crate) struct Outcome {
     pub(crate) failure: Option<(usize, String)>,
 }
 
+/// A key that is being sent.
+struct InFlight {
+    /// Of the last entry in its chain.
+    sequence: u64,
+    /// A later entry that the sweep has passed over meanwhile, and must return to.
+    passed: Option<String>,
+}
+
 pub(crate) struct Sender {
     name: String,
     generation: u64,
@@ -45,10 +60,14 @@ pub(crate) struct Sender {
     cursor: Option<String>,
     /// Retries become due only here, so a key's later entries do not overtake its failed one.
     sweep_start: BootTime,
-    /// The entries that this sweep has passed over.
-    pub(super) skipped: u32,
-    /// The keys that are being sent, and whether the sweep has passed over entries of theirs.
-    in_flight: BTreeMap<u64, bool>,
+    /// When this sweep first reached the end of the queue.
+    caught_up_at: Option<BootTime>,
+    /// The entries of failing keys that it passed over until then.
+    skipped: u32,
+    /// Whether more entries follow the last page.
+    is_behind: bool,
+    /// By the hash of bucket and key.
+    in_flight: BTreeMap<u64, InFlight>,
     entries_in_flight: usize,
     backoff: Backoff,
     /// Whether the catalog was found current since it last failed, which a rollback would make it do.
@@ -67,6 +86,8 @@ impl Sender {
             page_entries,
             cursor: None,
             sweep_start: store.clock.boot(),
+            caught_up_at: None,
+            is_behind: false,
             skipped: 0,
             in_flight: BTreeMap::new(),
             entries_in_flight: 0,
@@ -81,7 +102,7 @@ impl Sender {
 
     /// Whether the sweep has more pages, and can take one now.
     pub(super) fn has_more(&self) -> bool {
-        self.cursor.is_some() && !self.is_saturated()
+        self.is_behind && !self.is_saturated()
     }
 
     pub(super) fn is_outage(&self) -> bool {
@@ -110,10 +131,12 @@ impl Sender {
     pub(crate) fn finish(&mut self, Outcome { chain, failure }: Outcome, now: BootTime) {
         let Chain { hash, mut entries } = chain;
         self.entries_in_flight -= entries.len();
-        let was_passed = self.in_flight.remove(&hash) == Some(true);
+        let passed = self.in_flight.remove(&hash).and_then(|key| key.passed);
         entries.truncate(failure.as_ref().map_or(usize::MAX, |(position, _)| *position));
-        if !entries.is_empty() && (self.backoff.succeed(hash, now) || was_passed) {
+        if !entries.is_empty() && self.backoff.succeed(hash, now) {
             self.cursor = None;
+        } else if passed.is_some() && failure.is_none() {
+            self.cursor = self.cursor.take().min(passed);
         }
         self.unacknowledged.extend(entries);
         if let Some((_, error)) = failure {
@@ -144,24 +167,38 @@ impl Sender {
     /// Unless it succeeds, the next call begins a new sweep.
     async fn take(&mut self, store: &Store) -> Result<Vec<Chain>> {
         let now = store.clock.boot();
-        let from = self.cursor.take().filter(|_| now.since(self.sweep_start) < MAX_SWEEP);
+        let from = self.cursor.take().filter(|_| !self.is_sweep_over(now));
         if from.is_none() {
-            (self.sweep_start, self.skipped) = (now, 0);
+            (self.sweep_start, self.caught_up_at, self.skipped) = (now, None, 0);
         }
+        self.is_behind = false;
+        let recent = store.now().await?.stamp().saturating_sub(LOOKBACK_NS);
         let Page { entries, next } =
             self.select(queue::page(store, &self.name, from, self.page_entries).await?);
         if !entries.is_empty() && !self.may_send(store, &entries).await? {
             return Ok(Vec::new());
         }
         self.entries_in_flight += entries.len();
-        let chains = chains_of(entries);
-        self.in_flight.extend(chains.iter().map(|chain| (chain.hash, false)));
-        if next.is_none() {
+        for entry in &entries {
+            let (sequence, hash) = keys::event_of(&entry.key);
+            self.in_flight.insert(hash, InFlight { sequence, passed: None });
+        }
+        if next.is_none() && self.caught_up_at.is_none() {
+            self.caught_up_at = Some(now);
             self.backoff
                 .forget_untried(self.sweep_start, |hash| self.in_flight.contains_key(&hash));
         }
-        self.cursor = next;
-        Ok(chains)
+        self.is_behind = next.is_some();
+        self.cursor = next.or_else(|| Some(keys::event(&self.name, recent, 0)));
+        Ok(chains_of(entries))
+    }
+
+    fn is_sweep_over(&self, now: BootTime) -> bool {
+        let following = (FOLLOWING_PER_SKIPPED * self.skipped).clamp(MIN_FOLLOWING, MAX_FOLLOWING);
+        match self.caught_up_at {
+            Some(caught_up_at) => now.since(caught_up_at) >= following,
+            None => now.since(self.sweep_start) >= MAX_SWEEP,
+        }
     }
 
     /// The part of a page whose keys are neither being sent nor waiting for a retry.
@@ -171,12 +208,14 @@ impl Sender {
             if self.is_outage() && entries.len() == OUTAGE_KEYS {
                 return Page { entries, next: Some(entry.key) };
             }
-            let (_, hash) = keys::event_of(&entry.key);
-            if let Some(was_passed) = self.in_flight.get_mut(&hash) {
-                *was_passed = true;
+            let (sequence, hash) = keys::event_of(&entry.key);
+            if let Some(key) = self.in_flight.get_mut(&hash) {
+                if sequence > key.sequence {
+                    key.passed.get_or_insert(entry.key);
+                }
             } else if self.backoff.is_due(hash, self.sweep_start) {
                 entries.push(entry);
-            } else {
+            } else if self.caught_up_at.is_none() {
                 self.skipped = self.skipped.saturating_add(1);
             }
         }

@@ -1,0 +1,106 @@
+//! The order and the pace in which a sender hands out entries, under a manual clock.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_catalog::{Commit, MemoryCatalog};
+use dulse_shared::clock::Clock;
+use rand::{SeedableRng, rngs::StdRng};
+
+use super::{
+    backoff::OUTAGE_KEYS,
+    sender::{Chain, Outcome, Sender},
+};
+use crate::metadata::{
+    events::targets::{self, Pause, TargetEndpoint, TargetSettings},
+    keys,
+    store::Store,
+};
+
+const NOW_NS: u64 = 1_800_000_000_000_000_000;
+const SECOND: Duration = Duration::from_secs(1);
+
+struct Scene {
+    store: Store,
+    sender: Sender,
+}
+
+impl Scene {
+    /// With an old entry for each of these keys' hashes, numbered from 0.
+    async fn new(page_entries: usize, hashes: impl IntoIterator<Item = u64>) -> Self {
+        let (catalog, random) = (Arc::new(MemoryCatalog::default()), StdRng::seed_from_u64(0));
+        let store = Store::new(catalog, Clock::manual(NOW_NS), String::new(), SECOND, random);
+        let settings = TargetSettings::new(TargetEndpoint::Webhook { url: String::new() });
+        targets::put(&store, "hook", &settings, None, false).await.unwrap();
+        let target = targets::find(&mut store.begin(), "hook").await.unwrap().value;
+        let scene = Self { sender: Sender::new(&store, "hook", &target, page_entries), store };
+        for (sequence, hash) in (0..).zip(hashes) {
+            scene.enqueue(sequence, hash).await;
+        }
+        scene
+    }
+
+    async fn enqueue(&self, sequence: u64, hash: u64) {
+        let rows = vec![(keys::event("hook", sequence, hash), Some("".into()))];
+        let _ = self.store.catalog().commit(&Commit { rows, ..Commit::default() }).await.unwrap();
+    }
+
+    async fn take(&mut self) -> Vec<Chain> {
+        self.sender.advance(&self.store).await.unwrap()
+    }
+
+    /// Returns the chains' sequence numbers.
+    fn finish(&mut self, chains: Vec<Chain>, result: Result<(), &str>) -> Vec<u64> {
+        let entries = chains.iter().flat_map(|chain| &chain.entries);
+        let sequences = entries.map(|entry| keys::event_of(&entry.key).0).collect();
+        for chain in chains {
+            let failure = result.err().map(|error| (0, error.to_owned()));
+            self.sender.finish(Outcome { chain, failure }, self.store.clock.boot());
+        }
+        sequences
+    }
+
+    async fn round(&mut self, result: Result<(), &str>) -> Vec<u64> {
+        let chains = self.take().await;
+        self.finish(chains, result)
+    }
+}
+
+#[tokio::test]
+async fn a_slow_key_keeps_its_order_and_delays_no_other() {
+    let mut scene = Scene::new(2, [7, 7, 7, 8, 7]).await;
+    let slow = scene.take().await;
+    assert_eq!(scene.round(Ok(())).await, [3]);
+    assert_eq!(scene.finish(slow, Ok(())), [0, 1]);
+    assert_eq!(scene.round(Ok(())).await, [2, 4]);
+}
+
+#[tokio::test]
+async fn a_new_entry_is_sent_at_once_and_a_late_or_failed_one_by_the_next_sweep() {
+    let mut scene = Scene::new(10, [7]).await;
+    assert_eq!(scene.round(Err("rejected")).await, [0]);
+    for (sequence, hash) in [(1, 8), (NOW_NS, 7), (NOW_NS + 1, 9)] {
+        scene.enqueue(sequence, hash).await;
+    }
+    assert_eq!(scene.round(Ok(())).await, [NOW_NS + 1]);
+    scene.store.clock.advance(SECOND);
+    assert_eq!(scene.round(Ok(())).await, [0, NOW_NS, 1]);
+}
+
+#[tokio::test]
+async fn a_dead_target_gets_few_attempts_and_one_success_retries_all() {
+    let mut scene = Scene::new(100, 0..300).await;
+    assert_eq!(scene.round(Err("down")).await.len(), 100);
+    assert_eq!(scene.round(Err("down")).await.len(), OUTAGE_KEYS);
+    assert_eq!(scene.round(Ok(())).await.len(), OUTAGE_KEYS);
+    assert_eq!(scene.round(Ok(())).await, Vec::from_iter(0..100));
+}
+
+#[tokio::test]
+async fn a_target_that_hangs_holds_two_pages_and_a_paused_one_gets_none() {
+    let mut scene = Scene::new(2, 0..10).await;
+    let [first, second, third] = [scene.take().await, scene.take().await, scene.take().await];
+    assert_eq!((second.len(), third.len()), (2, 0));
+    scene.finish(first, Ok(()));
+    targets::pause(&scene.store, "hook", Pause::Operator).await.unwrap();
+    assert!(scene.take().await.is_empty());
+}
