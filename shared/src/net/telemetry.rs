@@ -22,7 +22,7 @@ use crate::clock::{BootTime, Clock};
 /// What is logged unless `RUST_LOG` says otherwise: our own words, and others' when they matter.
 ///
 /// openraft warns of what it then handles, such as a vote that came too late.
-const DEFAULT_FILTER: &str = "info,openraft=error,hyper=warn";
+const DEFAULT_FILTER: &str = "info,openraft=error,hyper=warn,async_nats=warn";
 /// The same is said again after this long.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Different warnings and errors within that time: more than a cluster has servers.
