@@ -17,7 +17,7 @@ use super::{
     errors::{ErrorElements, with_headers},
     fields::{invalid_part_number, part_number},
     lifecycle::expiration,
-    request::head::header_of,
+    request::{head::header_of, query::canonical},
     response::object_headers::{self, insert},
 };
 use crate::{
@@ -55,6 +55,11 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
         for (name, value) in ResponseHeaders::new(&cx.head).of(envelope) {
             insert(&mut headers, name, value)?;
         }
+    }
+    let tags = &object.metadata.tags;
+    if !tags.is_empty() && cx.head.header("x-amz-tagging-directive") == Some("ACCESS") {
+        let pairs = tags.iter().map(|(key, value)| (&**key, &**value));
+        insert(&mut headers, "x-amz-tagging", canonical(pairs))?;
     }
     override_headers(cx, &mut headers)?;
     conditions::check_read(&cx.head, object)?;

@@ -273,3 +273,20 @@ async fn a_response_without_the_object_still_describes_its_version() {
     assert_eq!((marker.element("Method"), marker.element("ResourceType")), ("GET", "DeleteMarker"));
     assert!(marker.headers["allow"] == "DELETE" && marker.headers.contains_key("last-modified"));
 }
+
+#[tokio::test]
+async fn a_read_returns_the_tags_to_those_who_ask_and_may_see_them() {
+    let cluster = Cluster::new().await;
+    cluster.send(&cluster.root, "PUT /bucket/key", &[("x-amz-tagging", "a=b%20c")], "").await.ok();
+    let reader = cluster.user("reader", &["Allow s3:GetObject bucket/*"]).await;
+    let asks = [("x-amz-tagging-directive", "ACCESS")];
+    for (caller, headers, expected) in [
+        (&cluster.root, &asks[..], Some("a=b%20c")),
+        (&cluster.root, &[], None),
+        (&reader, &asks, None),
+    ] {
+        let answer = cluster.send(caller, "GET /bucket/key", headers, "").await.ok();
+        assert_eq!(answer.headers.get("x-amz-tagging").map(|it| it.to_str().unwrap()), expected);
+    }
+    cluster.send(&cluster.root, "PUT /bucket/key", &asks, "").await.refused(400, "InvalidArgument");
+}

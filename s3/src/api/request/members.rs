@@ -178,6 +178,12 @@ fn check_header(operation: &Operation, name: &str, value: &str) -> S3Result<()> 
         METADATA_PREFIX => {
             return Err(s3_error!(InvalidArgument, "a metadata name must not be empty"));
         }
+        // MinIO's request for the tags in the response, which `mc mirror --watch` makes.
+        "x-amz-tagging-directive"
+            if value == "ACCESS" && matches!(operation.name, "GetObject" | "HeadObject") =>
+        {
+            return Ok(());
+        }
         "x-amz-meta-snowball-auto-extract" => is_off,
         "x-amz-server-side-encryption-bucket-key-enabled" => is_off || operation.takes_header(name),
         // On a delete it could be meant as the parameter versionId.
