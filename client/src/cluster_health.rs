@@ -7,7 +7,9 @@ use dulse_shared::{
         address::is_loopback,
         public_url::{host_of, with_host},
     },
-    wire::{CodingStatus, FeatureLevel, Location, MasterReport, S3Status, Warning},
+    wire::{
+        CodingStatus, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status, Warning,
+    },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
@@ -53,6 +55,8 @@ pub(crate) struct HealthReport {
     pub(crate) notices: Vec<Warning>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) event_targets: Vec<EventTargetStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) erasure_coding: Option<CodingStatus>,
     /// What the verdict means. Older masters send neither this nor the tolerance.

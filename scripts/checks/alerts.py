@@ -24,6 +24,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "lib"))
 
 from cluster import Cluster  # noqa: E402
 from process import ScriptError, ServerProcess  # noqa: E402
+from s3_client import S3  # noqa: E402
 from servers import free_port, get_json, request  # noqa: E402
 
 RULES = os.path.join(HERE, "..", "deploy", "alerts.yml")
@@ -37,6 +38,8 @@ scrape_configs:
     static_configs: [{{targets: {targets}}}]
 """
 LIMIT_S = 60
+# Of a gateway that runs only for the alerts about events.
+GATEWAY_PORT = free_port()
 HEADERS = {"Content-Type": "application/octet-stream"}
 
 
@@ -78,7 +81,7 @@ class Prometheus(ServerProcess):
             targets = get_json(self.address, "/api/v1/targets", timeout=5)["data"]["activeTargets"]
         except (OSError, HTTPException, ScriptError):
             return False
-        return all(target["health"] == "up" for target in targets)
+        return all(target["health"] == "up" for target in targets if f":{GATEWAY_PORT}/" not in target["scrapeUrl"])
 
 
 def main():
@@ -93,7 +96,8 @@ def main():
     for server in cluster.volume_servers:
         server.command.append("--min-free-space=10MB")
     nodes = (*cluster.masters, *cluster.volume_servers)
-    prometheus = Prometheus(os.path.join(scratch, "prometheus"), [node.address for node in nodes])
+    prometheus = Prometheus(os.path.join(scratch, "prometheus"),
+                            [*(node.address for node in nodes), f"127.0.0.1:{GATEWAY_PORT}"])
     try:
         cluster.start()
         prometheus.start()
@@ -114,6 +118,7 @@ def play(cluster, prometheus):
         ("both servers of a volume are killed", both_servers_killed, ["DulseVolumesUnavailable"]),
         ("a disk has less room than is to stay free", disk_low, ["DulseDiskLow"]),
         ("a certificate has one day left", certificate_expiring, ["DulseCertificateExpiring"]),
+        ("the queue of a paused target overflows", queue_full, ["DulseEventsLate", "DulseEventsDropped"]),
         ("a byte of the only copy of a file changes", byte_changed, ["DulseDataDamaged", "DulseRequestsFail"]),
     ):
         cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"))
@@ -191,6 +196,42 @@ def certificate_expiring(cluster):
     restart(server, [*usual, f"--tls-cert-file={cert}", f"--tls-key-file={key}", f"--tls-ca-file={cert}"])
     yield
     restart(server, usual)
+
+
+@contextmanager
+def queue_full(cluster):
+    """Two objects are stored while a target with room for one event is paused."""
+    command, master = [os.environ["DULSE"], "s3"], f"--master={cluster.peers}"
+
+    def administer(*words):
+        return subprocess.run([*command, *words, master], check=True, capture_output=True).stdout
+
+    flags = ["--ip=127.0.0.1", f"--s3-port={GATEWAY_PORT}", "--s3-gc-grace=2s"]
+    gateway = subprocess.Popen([*command, master, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        key = json.loads(administer("add-key", "--bucket=*", "--right=all", "--json"))
+        s3 = S3(f"127.0.0.1:{GATEWAY_PORT}", key["access_key"], key["secret_key"])
+        cluster.wait_until("the gateway creates a bucket", lambda: creates_bucket(s3))
+        administer("target", "add", "full", "--webhook=http://hook.invalid/", "--max-backlog=1")
+        administer("target", "pause", "full")
+        rule = "<Queue>arn:aws:sqs:::full</Queue><Event>s3:ObjectCreated:*</Event>"
+        xml = f"<NotificationConfiguration><QueueConfiguration>{rule}</QueueConfiguration></NotificationConfiguration>"
+        s3.call("PUT", "events", xml.encode(), query="notification=")
+        for name in ("queued", "dropped"):
+            s3.call("PUT", f"events/{name}")
+        yield
+        administer("target", "remove", "full", "--force")
+        cluster.wait_until("the gauges are gone", lambda: b"_backlog{" not in request(s3.address, "GET", "/metrics")[2])
+    finally:
+        gateway.kill()
+        gateway.wait()
+
+
+def creates_bucket(s3):
+    try:
+        return s3.call("PUT", "events")[0] == 200
+    except (OSError, HTTPException):
+        return False
 
 
 def restart(server, command):

@@ -112,3 +112,27 @@ groups:
           summary: "The TLS certificate of {{ $labels.server }} expires in {{ $value | humanizeDuration }}"
           description: >-
             Replace the files of `--tls-cert-file` and `--tls-key-file`, and send the server SIGHUP.
+
+      - alert: DulseEventsLate
+        expr: >-
+          max by (target) (dulse_s3_event_lag_seconds) >= 900
+          or max by (target) (dulse_s3_event_backlog / dulse_s3_event_max_backlog) >= 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: S3 events for target {{ $labels.target }} are not delivered in time
+          description: >-
+            An event has waited for 15 minutes, or the queue is half full. `dulse s3 target list` shows the last error.
+            Repair the webhook or the stream, or end a pause with `dulse s3 target resume`.
+
+      - alert: DulseEventsDropped
+        expr: max by (target) (dulse_s3_event_drops) > 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: S3 events for target {{ $labels.target }} were dropped
+          description: >-
+            Its queue was full. Repair the target, let its consumer list the buckets for what it has missed,
+            then reset the count with `dulse s3 target resume`.

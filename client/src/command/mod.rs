@@ -12,6 +12,7 @@ mod coding;
 mod collections;
 mod copies;
 mod delete;
+mod event_targets;
 mod finalize_upgrade;
 mod get;
 mod inventory;

@@ -6,6 +6,7 @@ use dulse_shared::{plural::counted, size::ByteSize, wire::S3Status};
 
 use super::{
     Outcome, coding,
+    event_targets::add_event_targets,
     inventory::{add_inventory, usage_line},
     masters::add_masters,
     say,
@@ -35,6 +36,7 @@ fn render(status: &HealthReport) -> String {
         feature_level,
         notices,
         s3,
+        event_targets,
         erasure_coding,
         summary: meaning,
         tolerance,
@@ -63,6 +65,7 @@ fn render(status: &HealthReport) -> String {
     let head = ["SERVER", "DATA CENTER", "RACK", "STATE", "VOLUMES"];
     add_table(&mut text, head, servers);
     add_inventory(&mut text, inventory);
+    add_event_targets(&mut text, event_targets);
     text
 }
 

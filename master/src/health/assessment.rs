@@ -2,12 +2,14 @@
 
 use std::collections::HashSet;
 
-use dulse_shared::wire::{CodingStatus, MasterReport, Member, S3Status, Warning};
+use dulse_shared::wire::{
+    CodingStatus, EventTargetStatus, MasterReport, Member, S3Status, Warning,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, masters, processes, progress, s3_status, servers, tolerance::Tolerance,
-    uploads, volumes,
+    Health, Report, disks, event_targets, masters, processes, progress, s3_status, servers,
+    tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -26,6 +28,8 @@ pub(crate) struct Assessment {
     /// Without its volumes.
     pub(crate) erasure_coding: CodingStatus,
     pub(crate) s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) event_targets: Vec<EventTargetStatus>,
     pub(crate) masters: Vec<MasterReport>,
     pub(crate) unavailable_volumes: usize,
     pub(crate) under_replicated_volumes: usize,
@@ -89,6 +93,8 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     report.findings.extend(s3_status::findings(cluster, s3.as_ref()));
     report.findings.extend(coding::findings(&erasure_coding));
     report.notices.extend(coding::notices(cluster, &erasure_coding));
+    let event_targets = event_targets::read(cluster);
+    report.notices.extend(event_targets.iter().flat_map(event_targets::notices));
 
     erasure_coding.volumes.clear();
     erasure_coding.tolerated_master_failures = tolerated_masters;
@@ -100,6 +106,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         tolerance: if has_leader { tolerance } else { tolerance.unknown() },
         erasure_coding,
         s3,
+        event_targets,
         masters,
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,

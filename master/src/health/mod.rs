@@ -12,6 +12,7 @@
 mod assessment;
 mod assessor;
 pub(crate) mod disks;
+mod event_targets;
 mod masters;
 pub(crate) mod processes;
 mod progress;

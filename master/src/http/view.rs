@@ -7,8 +7,8 @@ use dulse_shared::{
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
-        CodingStatus, Condition, DirReport, FeatureLevel, MasterReport, S3Status, VolumeConfig,
-        VolumeReport, Warning,
+        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
+        S3Status, VolumeConfig, VolumeReport, Warning,
     },
 };
 use serde::Serialize;
@@ -82,6 +82,8 @@ pub(super) struct Information {
     pub(super) notices: Vec<Warning>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) s3: Option<S3Status>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) event_targets: Vec<EventTargetStatus>,
     pub(super) erasure_coding: CodingStatus,
     pub(super) tolerance: Tolerance,
     pub(super) disk_usage: DiskUsage,
@@ -236,6 +238,7 @@ impl Information {
             feature_level: state.cluster.feature_level(),
             notices: assessment.notices.clone(),
             s3: assessment.s3.clone(),
+            event_targets: assessment.event_targets.clone(),
             erasure_coding: assessment.erasure_coding.clone(),
             tolerance: assessment.tolerance,
             disk_usage: DiskUsage::of(&state.cluster),

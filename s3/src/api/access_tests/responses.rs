@@ -209,7 +209,6 @@ async fn settings_that_cannot_be_set_read_as_those_of_a_new_bucket() {
     for (name, document, content) in [
         ("accelerate", "AccelerateConfiguration", ""),
         ("logging", "BucketLoggingStatus", ""),
-        ("notification", "NotificationConfiguration", ""),
         ("requestPayment", "RequestPaymentConfiguration", "Payer"),
     ] {
         let setting = root(&cluster.as_root(&format!("GET /bucket?{name}"), "").await);
@@ -273,4 +272,21 @@ async fn a_response_without_the_object_still_describes_its_version() {
     let marker = marker.refused(405, "MethodNotAllowed");
     assert_eq!((marker.element("Method"), marker.element("ResourceType")), ("GET", "DeleteMarker"));
     assert!(marker.headers["allow"] == "DELETE" && marker.headers.contains_key("last-modified"));
+}
+
+#[tokio::test]
+async fn a_read_returns_the_tags_to_those_who_ask_and_may_see_them() {
+    let cluster = Cluster::new().await;
+    cluster.send(&cluster.root, "PUT /bucket/key", &[("x-amz-tagging", "a=b%20c")], "").await.ok();
+    let reader = cluster.user("reader", &["Allow s3:GetObject bucket/*"]).await;
+    let asks = [("x-amz-tagging-directive", "ACCESS")];
+    for (caller, headers, expected) in [
+        (&cluster.root, &asks[..], Some("a=b%20c")),
+        (&cluster.root, &[], None),
+        (&reader, &asks, None),
+    ] {
+        let answer = cluster.send(caller, "GET /bucket/key", headers, "").await.ok();
+        assert_eq!(answer.headers.get("x-amz-tagging").map(|it| it.to_str().unwrap()), expected);
+    }
+    cluster.send(&cluster.root, "PUT /bucket/key", &asks, "").await.refused(400, "InvalidArgument");
 }
