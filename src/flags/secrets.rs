@@ -6,7 +6,7 @@
 
 use std::{
     io,
-    os::unix::fs::PermissionsExt,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -27,6 +27,7 @@ const MAX_BYTES: usize = 4 << 10;
 const MAX_SECRETS: usize = 2;
 /// The mode bits that let others than the owner read or write a file.
 const OTHERS: u32 = 0o066;
+const GROUP_READ: u32 = 0o040;
 
 /// Which cluster the process belongs to.
 #[derive(Clone, Debug, Default, Args)]
@@ -149,7 +150,10 @@ fn read(path: &Path) -> Result<(ClusterSecret, Vec<ClusterSecret>), String> {
 
 pub(super) fn read_file(path: &Path) -> io::Result<String> {
     let mut text = text_file::read(path)?;
-    if path.metadata()?.permissions().mode() & OTHERS != 0 {
+    let metadata = path.metadata()?;
+    // That is how root shares a secret with a service, and how Kubernetes mounts one.
+    let intended = if metadata.uid() == 0 { GROUP_READ } else { 0 };
+    if metadata.mode() & OTHERS & !intended != 0 {
         let name = path.display();
         tracing::warn!("the secret file {name} is accessible to other users: run chmod 600 {name}");
     }

@@ -20,6 +20,8 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(10);
 const START_DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// A thread that is still blocked this long after everything was closed is abandoned.
 const BLOCKED_THREAD_LIMIT: Duration = Duration::from_millis(500);
+/// How often the certificate is read again without a signal.
+const CERTIFICATE_POLL: Duration = Duration::from_secs(60);
 
 /// The roles that a process has started.
 pub(super) trait Running {
@@ -41,6 +43,9 @@ pub(super) fn run<R: Running>(
     let connections = connection_threads()?;
     let tasks = Tasks::placed(connections.clone(), runtime.handle().clone());
     let outcome = runtime.block_on(async {
+        if let Some(tls) = tls.clone() {
+            tasks.spawn("certificate files", follow_certificate_files(tls, tasks.clone()));
+        }
         // Without a terminal, SIGHUP is a service manager's reload, and must not end the process.
         if tls.is_some() || !std::io::stderr().is_terminal() {
             let hangups = listen_for(SignalKind::hangup())?;
@@ -102,6 +107,22 @@ async fn reload_certificate(tls: Option<PublicTls>, mut hangups: Signal, tasks: 
     tokio::select! {
         () = reload => {}
         () = tasks.stopped() => {}
+    }
+}
+
+/// Renewals by cert-manager and the like send no signal.
+async fn follow_certificate_files(tls: PublicTls, tasks: Tasks) {
+    let mut last_error = None;
+    while tasks.pause(CERTIFICATE_POLL).await {
+        let tls = tls.clone();
+        let Ok(result) = tokio::task::spawn_blocking(move || tls.read_again()).await else {
+            continue;
+        };
+        let error = result.err().map(|error| error.to_string());
+        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+            tracing::warn!("cannot reload the TLS certificate, keeping the current one: {error}");
+        }
+        last_error = error;
     }
 }
 

@@ -9,6 +9,7 @@ use dulse_shared::{
     wire::Location,
 };
 
+use super::view::ServerView;
 use crate::volume_layout::ServerLocation;
 
 /// The location for the client that sent `headers`.
@@ -24,4 +25,12 @@ pub(super) fn for_client(place: &ServerLocation, headers: &HeaderMap) -> Locatio
         }
     }
     Location { url, public_url }
+}
+
+/// The same for the public addresses in a list of servers.
+pub(super) fn adapt_to_client(servers: &mut [ServerView], headers: &HeaderMap) {
+    let Some(host) = request_host(headers) else { return };
+    for server in servers.iter_mut().filter(|server| server.follows_request_host) {
+        server.public_url = with_host(&server.public_url, host);
+    }
 }

@@ -2,15 +2,15 @@
 
 use axum::{
     extract::State,
-    http::{StatusCode, Uri},
+    http::{HeaderMap, StatusCode, Uri},
     response::Response,
 };
 use dulse_shared::wire::{Code, Problem};
 use serde::Serialize;
 
 use super::{
-    deprecated::fields::with_address, params::Params, render::json, state::HttpState,
-    view::health_view,
+    client_location::adapt_to_client, deprecated::fields::with_address, params::Params,
+    render::json, state::HttpState, view::health_view,
 };
 
 #[derive(Serialize)]
@@ -42,8 +42,11 @@ pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<R
 pub(super) async fn cluster_health(
     State(state): State<HttpState>,
     uri: Uri,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let view = with_address(&state, health_view(&state).await);
+    let mut view = health_view(&state).await;
+    adapt_to_client(&mut view.servers, &headers);
+    let view = with_address(&state, view);
     json(StatusCode::OK, &Params::from_query(uri.query()), &view)
 }
 

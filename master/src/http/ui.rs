@@ -21,6 +21,7 @@ use dulse_shared::{
 };
 
 use super::{
+    client_location::adapt_to_client,
     deprecated::fields::with_layouts,
     params::Params,
     render::json,
@@ -115,9 +116,11 @@ impl ClusterPage<'_> {
         if server.shares_address { &server.id } else { &server.url }
     }
 
-    fn page_of(&self, master: &str) -> String {
-        let address = master.parse::<ServerAddress>().map(|address| address.public());
-        self.http.url(&address.unwrap_or_default(), "/ui")
+    /// `None` where clients do not use the advertised names, and so may not reach them.
+    fn page_of(&self, master: &str) -> Option<String> {
+        let is_reachable = !self.view.servers.iter().any(|server| server.follows_request_host);
+        let address = master.parse::<ServerAddress>().ok().filter(|_| is_reachable)?;
+        Some(self.http.url(&address.public(), "/ui"))
     }
 }
 
@@ -129,7 +132,8 @@ pub(super) async fn cluster(
     State(state): State<HttpState>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (view, now) = (status_view(&state, Scope::All).await, state.history.now());
+    let (mut view, now) = (status_view(&state, Scope::All).await, state.history.now());
+    adapt_to_client(&mut view.servers, &headers);
     let (http, is_open) = (&state.relay.http, state.is_open());
     let host =
         headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse::<Authority>().ok());

@@ -70,7 +70,7 @@ pub(super) struct HealthView {
     is_leader: bool,
     term: u64,
     masters: Vec<MasterReport>,
-    servers: Vec<ServerView>,
+    pub(super) servers: Vec<ServerView>,
     /// The number of volumes with each status.
     volumes: BTreeMap<&'static str, usize>,
 }
@@ -115,6 +115,8 @@ pub(super) struct ServerView {
     pub(super) id: String,
     pub(super) url: String,
     pub(super) public_url: String,
+    #[serde(skip)]
+    pub(super) follows_request_host: bool,
     pub(super) cluster_url: String,
     pub(super) data_center: String,
     pub(super) rack: String,
@@ -300,6 +302,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         id: server.id.to_string(),
         url: server.url.clone(),
         public_url: server.public_url.clone(),
+        follows_request_host: server.follows_request_host,
         cluster_url: server.cluster_url.clone(),
         data_center: server.data_center.clone(),
         rack: server.rack.clone(),

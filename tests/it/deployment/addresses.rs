@@ -30,6 +30,9 @@ fn with_the_settings_of_the_image_each_client_gets_urls_with_the_host_that_it_us
         for location in [&ask(Method::GET, "/dir/assign", "").json(), &found["locations"][0]] {
             assert_eq!([&location["url"], &location["publicUrl"]], [&expected; 2]);
         }
+        assert!(ask(Method::GET, "/", "").text().contains(&format!("//{expected}/ui")));
+        let page = send(Method::GET, &server.volume_url(), &[("host", &expected)], Vec::new());
+        assert!(page.text().contains(&server.master_url().replace("127.0.0.1", host)));
         for path in ["/", "/dir/status", "/cluster/health"] {
             assert!(!ask(Method::GET, path, "").text().contains("{host}"), "{path}");
         }

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, mem::take, sync::atomic::Ordering};
 use askama::Template;
 use axum::{
     Json,
-    http::{HeaderValue, Method, StatusCode, Uri, header, request::Parts},
+    http::{HeaderValue, Method, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use dulse_shared::{
@@ -16,7 +16,7 @@ use dulse_shared::{
     id::{ClusterId, Collection, VolumeId},
     net::{
         pages::{Frame, asset, graphs, page},
-        peer::PeerClient,
+        public_url::{HOST_PLACEHOLDER, host_of, request_host, with_host},
         table::{Column, Table},
     },
     wire::{Code, Condition, DirReport, JobProgress, Problem, UnservedVolume, VolumeReport},
@@ -35,7 +35,7 @@ pub(super) fn serve(state: &PublicPort, request: &Parts) -> Option<Result<Respon
         return None;
     }
     let page = match path {
-        "/" | "/ui" | "/ui/" | "/ui/index.html" => server(state, &request.uri),
+        "/" | "/ui" | "/ui/" | "/ui/index.html" => server(state, request),
         "/ui/history.json" => Ok(graphs(&state.settings.history, &request.uri)),
         "/ui/status.json" => Ok(Json(Overview::of(state)).into_response()),
         "/status" => Ok(Json(status::status(&state.settings)).into_response()),
@@ -208,7 +208,8 @@ struct ServerPage {
     overview: Overview,
     table: Table<VolumeLine>,
     now: Sample,
-    http: PeerClient,
+    /// Each master's address, and its URL for this browser.
+    masters: Vec<(String, String)>,
 }
 
 impl VolumeLine {
@@ -245,11 +246,18 @@ impl ServerPage {
     }
 }
 
-fn server(state: &PublicPort, uri: &Uri) -> Result<Response, Problem> {
+fn server(state: &PublicPort, request: &Parts) -> Result<Response, Problem> {
     let mut overview = Overview::of(state);
-    let table = Table::new(take(&mut overview.volumes), &COLUMNS, uri, VolumeLine::text);
-    let http = state.http.clone();
-    let master = overview.masters.first().map(|master| http.url(master, ""));
-    let frame = Frame { cluster: master.unwrap_or_default(), tab: "" };
-    page(ServerPage { frame, overview, table, now: state.settings.history.now(), http }.render())
+    let table = Table::new(take(&mut overview.volumes), &COLUMNS, &request.uri, VolumeLine::text);
+    // Where clients choose the host of this server, they reach the masters by it too.
+    let host = request_host(&request.headers)
+        .filter(|_| host_of(&state.settings.public_url) == HOST_PLACEHOLDER);
+    let link = |master: &String| {
+        let address = with_host(master, host.unwrap_or(host_of(master)));
+        (master.clone(), state.http.url(&address, ""))
+    };
+    let masters: Vec<_> = overview.masters.iter().map(link).collect();
+    let cluster = masters.first().map(|(_, url)| url.clone()).unwrap_or_default();
+    let frame = Frame { cluster, tab: "" };
+    page(ServerPage { frame, overview, table, now: state.settings.history.now(), masters }.render())
 }
