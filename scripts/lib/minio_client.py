@@ -1,9 +1,10 @@
 """MinIO's `mc`, with a configuration directory that has only the given aliases."""
 
+import contextlib
 import json
 import os
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -39,11 +40,28 @@ class Mc:
 
     def run(self, *arguments: str) -> str:
         """Returns the output. Raises if the command fails."""
-        command = [self.program, f"--config-dir={self.directory}", "--no-color", *arguments]
-        env = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "MC_UPDATE": "off", "MINIO_UPDATE": "off"}
+        command, env = self._invocation(arguments)
         done = subprocess.run(
             command, cwd=self.directory, env=env, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False
         )
         if done.returncode:
             raise ScriptError(f"mc {' '.join(arguments)}: {(done.stderr or done.stdout).strip()}")
         return done.stdout
+
+    @contextlib.contextmanager
+    def running(self, output: Path, *arguments: str) -> Iterator[None]:
+        """For a command that does not end by itself."""
+        command, env = self._invocation(arguments)
+        with (
+            output.open("wb") as log,
+            subprocess.Popen(command, cwd=self.directory, env=env, stdout=log, stderr=log) as process,
+        ):
+            try:
+                yield
+            finally:
+                process.kill()
+
+    def _invocation(self, arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+        command = [self.program, f"--config-dir={self.directory}", "--no-color", *arguments]
+        env = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "MC_UPDATE": "off", "MINIO_UPDATE": "off"}
+        return command, env

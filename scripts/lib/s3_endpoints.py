@@ -44,7 +44,9 @@ def dulse(directory: Path, tls: Certificates | None = None, extra_flags: Sequenc
 
 
 @contextlib.contextmanager
-def minio(directory: Path, program: str, tls: Certificates | None = None) -> Iterator[int]:
+def minio(
+    directory: Path, program: str, tls: Certificates | None = None, settings: Mapping[str, str] = {}
+) -> Iterator[int]:
     directory.mkdir()
     port = free_port()
     command = [program, "server", f"--address=127.0.0.1:{port}", f"--certs-dir={tls.directory if tls else directory}"]
@@ -55,6 +57,7 @@ def minio(directory: Path, program: str, tls: Certificates | None = None) -> Ite
         "MINIO_UPDATE": "off",
         "MINIO_ROOT_USER": ACCESS_KEY,
         "MINIO_ROOT_PASSWORD": SECRET_KEY,
+        **settings,
     }
     with _running([*command, str(directory / "data")], env, directory, _Probe(port, "/minio/health/cluster", tls)):
         yield port
