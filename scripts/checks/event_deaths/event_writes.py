@@ -1,0 +1,81 @@
+"""Writes of which each commit leaves an entry in a listing, so that even one without a response can be judged."""
+
+import itertools
+import random
+import re
+import threading
+import time
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from process import ScriptError
+from s3_bulk import read
+from s3_client import S3
+from s3_sample import elements
+
+PLAIN, VERSIONED = "plain", "versioned"
+PUT, MARKER = "ObjectCreated:Put", "ObjectRemoved:DeleteMarkerCreated"
+VERSIONED_KEYS, WRITE_LIMIT_S = 500, 180
+
+
+class Change(NamedTuple):
+    bucket: str
+    key: str
+    event: str
+    version: str
+    etag: str
+
+
+class Writer:
+    """Can be used by many threads."""
+
+    def __init__(self, gateways: Sequence[S3]) -> None:
+        self.gateways = gateways
+        self.acknowledged: list[Change] = []
+        self.refused: list[int] = []
+        self.cancelled = threading.Event()
+        self._numbers = itertools.count()
+
+    def write(self) -> None:
+        """Sends different requests until one is acknowledged."""
+        deadline = time.monotonic() + WRITE_LIMIT_S
+        while not self.cancelled.is_set() and not self._attempt(next(self._numbers)):
+            if time.monotonic() > deadline:
+                raise ScriptError(f"no write succeeded in {WRITE_LIMIT_S} s")
+            time.sleep(0.01)
+
+    def _attempt(self, number: int) -> bool:
+        bucket = random.choice((PLAIN, VERSIONED))
+        key = f"{number if bucket == PLAIN else random.randrange(VERSIONED_KEYS):08}"
+        method, body, headers = "PUT", f"{number} ".encode() * random.choice((1, 1000)), {}
+        if bucket == VERSIONED and random.random() < 0.2:
+            method, body = "DELETE", b""
+        elif bucket == VERSIONED and random.random() < 0.1:
+            headers = {"If-None-Match": "*"}
+        try:
+            status, response, text = random.choice(self.gateways).call(method, f"{bucket}/{key}", body, headers)
+        except OSError:
+            return False
+        if status in (200, 204):
+            version, etag = response.get("x-amz-version-id", "null"), response.get("ETag", "").strip('"')
+            self.acknowledged.append(Change(bucket, key, PUT if method == "PUT" else MARKER, version, etag))
+            return True
+        if headers and status in (409, 412):
+            self.refused.append(number)
+        elif status < 500:
+            raise ScriptError(f"{method} {bucket}/{key}: {status} {text[:300]!r}")
+        return False
+
+
+def committed(s3: S3, bucket: str) -> list[Change]:
+    """By key, and each key's newest first."""
+    changes, markers = [], ""
+    while True:
+        page = read(s3, f"{bucket}?versions={markers}")
+        for kind, entry in re.findall(r"<(Version|DeleteMarker)>(.*?)</\1>", page):
+            key, version = elements(entry, "Key")[0], elements(entry, "VersionId")[0]
+            etag = "".join(re.findall(r"<ETag>(?:&quot;|\")([0-9a-f]+)", entry))
+            changes.append(Change(bucket, key, PUT if kind == "Version" else MARKER, version, etag))
+        if "<IsTruncated>true" not in page:
+            return changes
+        markers = f"&key-marker={changes[-1].key}&version-id-marker={changes[-1].version}"
