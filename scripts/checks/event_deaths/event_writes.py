@@ -6,16 +6,17 @@ import re
 import threading
 import time
 from collections.abc import Sequence
+from functools import partial
 from typing import NamedTuple
 
 from process import ScriptError
-from s3_bulk import read
 from s3_client import S3
-from s3_sample import elements
+from s3_deployment import wait_until
+from s3_sample import call, elements
 
 PLAIN, VERSIONED = "plain", "versioned"
 PUT, MARKER = "ObjectCreated:Put", "ObjectRemoved:DeleteMarkerCreated"
-VERSIONED_KEYS, WRITE_LIMIT_S = 500, 180
+VERSIONED_KEYS, RETRY_LIMIT_S = 500, 180
 
 
 class Change(NamedTuple):
@@ -38,10 +39,10 @@ class Writer:
 
     def write(self) -> None:
         """Sends different requests until one is acknowledged."""
-        deadline = time.monotonic() + WRITE_LIMIT_S
+        deadline = time.monotonic() + RETRY_LIMIT_S
         while not self.cancelled.is_set() and not self._attempt(next(self._numbers)):
             if time.monotonic() > deadline:
-                raise ScriptError(f"no write succeeded in {WRITE_LIMIT_S} s")
+                raise ScriptError(f"no write succeeded in {RETRY_LIMIT_S} s")
             time.sleep(0.01)
 
     def _attempt(self, number: int) -> bool:
@@ -71,7 +72,8 @@ def committed(s3: S3, bucket: str) -> list[Change]:
     """By key, and each key's newest first."""
     changes, markers = [], ""
     while True:
-        page = read(s3, f"{bucket}?versions={markers}")
+        list_page = partial(call, s3, "GET", f"{bucket}?versions={markers}")
+        _, page = wait_until(f"{bucket} is listed", list_page, RETRY_LIMIT_S)
         for kind, entry in re.findall(r"<(Version|DeleteMarker)>(.*?)</\1>", page):
             key, version = elements(entry, "Key")[0], elements(entry, "VersionId")[0]
             etag = "".join(re.findall(r"<ETag>(?:&quot;|\")([0-9a-f]+)", entry))
