@@ -1,8 +1,9 @@
-# Three servers with two copies of each file, of which any one may die. After scripts/package.sh and the
-# `docker build` that Containerfile names:
+# Three servers with two replicas of each file, of which any one may fail. From a clone:
 #
+#   docker build --file scripts/deploy/Containerfile --tag localhost/dulse .
 #   docker compose --file scripts/deploy/compose.yml up --detach
 #
+# Clients use the load balancer: 127.0.0.1 on the host, and `dulse` in other containers.
 # On one machine this is for trying out: give each server a machine of its own where it counts.
 name: dulse
 
@@ -15,32 +16,37 @@ x-server: &server
   environment:
     DULSE_PEERS: dulse1,dulse2,dulse3
     DULSE_CLUSTER_SECRET_FILE: /secret/cluster
-    # Where clients outside find any file: a server passes on what others have.
-    DULSE_PUBLIC_URL: 127.0.0.1:8080
   depends_on:
     secret:
       condition: service_completed_successfully
   healthcheck:
-    # The last of the three ports that opens.
     test: wget -q -O /dev/null http://127.0.0.1:8333/readyz
     interval: 10s
     timeout: 5s
     start_period: 60s
 
 services:
+  dulse:
+    image: docker.io/library/haproxy:lts-alpine
+    restart: unless-stopped
+    volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro,z"]
+    # Without keys whoever reaches 9333 and 8080-8083 may store and delete.
+    ports:
+      - ${LISTEN_ADDRESS:-127.0.0.1}:9333:9333
+      - ${LISTEN_ADDRESS:-127.0.0.1}:8080-8083:8080-8083
+      - ${LISTEN_ADDRESS:-127.0.0.1}:8333:8333
+    depends_on: [dulse1, dulse2, dulse3]
   dulse1:
     <<: *server
-    command: server --advertise dulse1
+    command: server --advertise dulse1 --public-url {host}:8081
     volumes: [data1:/data, secret:/secret:ro]
-    # Without keys whoever reaches 9333 and 8080 may store and delete.
-    ports: ["127.0.0.1:9333:9333", "127.0.0.1:8080:8080", "127.0.0.1:8333:8333"]
   dulse2:
     <<: *server
-    command: server --advertise dulse2
+    command: server --advertise dulse2 --public-url {host}:8082
     volumes: [data2:/data, secret:/secret:ro]
   dulse3:
     <<: *server
-    command: server --advertise dulse3
+    command: server --advertise dulse3 --public-url {host}:8083
     volumes: [data3:/data, secret:/secret:ro]
   # Makes the secret by which the servers know each other, once.
   secret:
