@@ -1,0 +1,153 @@
+{{- range $role, $group := dict "server" .Values.servers "volume" .Values.volumeServers }}
+{{- if $group.replicas }}
+{{- $isServer := eq $role "server" }}
+{{- $isCluster := gt (int $.Values.servers.replicas) 1 }}
+{{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "dulse.name" $ }}{{ ternary "" "-volume" $isServer }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "dulse.labels" $ | nindent 4 }}
+spec:
+  replicas: {{ $group.replicas }}
+  serviceName: {{ include "dulse.name" $ }}-pods
+  # No master is ready without the others. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "dulse.selector" $ | nindent 6 }}
+      app.kubernetes.io/component: {{ $role }}
+  template:
+    metadata:
+      labels:
+        {{- include "dulse.selector" $ | nindent 8 }}
+        app.kubernetes.io/component: {{ $role }}
+        {{- with $.Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      annotations: {{- toYaml $.Values.podAnnotations | nindent 8 }}
+    spec:
+      {{- include "dulse.podSettings" $ | nindent 6 }}
+      {{- include "dulse.placement" $group | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add 30 (ternary $safeStop 0 $isCluster) }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq $.Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "dulse.selector" $ | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "dulse.selector" $ | nindent 20 }}
+          {{- end }}
+      containers:
+        - name: dulse
+          {{- include "dulse.containerSettings" $ | nindent 10 }}
+          resources: {{- toYaml $group.resources | nindent 12 }}
+          args:
+            - {{ $role }}
+            {{- if and $isServer $isCluster }}
+            - --peers={{ include "dulse.masters" $ }}
+            {{- end }}
+            {{- if $.Values.tls.enabled }}
+            - --tls-cert-file=/etc/dulse/tls.crt
+            - --tls-key-file=/etc/dulse/tls.key
+            {{- end }}
+            {{- range $flag, $value := mergeOverwrite (deepCopy $.Values.settings) $group.settings }}
+            {{- /* Unlike print, toJson writes a large number without an exponent. */}}
+            - {{ print "--" $flag "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: DULSE_ADVERTISE
+              value: $(POD_NAME).{{ include "dulse.podDomain" $ }}
+            {{- if $isServer }}
+            - name: DULSE_S3_ACCESS_KEY
+              valueFrom:
+                secretKeyRef: {name: {{ include "dulse.rootSecret" $ }}, key: AWS_ACCESS_KEY_ID}
+            - name: DULSE_S3_SECRET_KEY_FILE
+              value: /etc/dulse/root.key
+            {{- include "dulse.s3Env" $ | indent 12 }}
+            {{- end }}
+            {{- include "dulse.env" $ | nindent 12 }}
+          ports:
+            - {name: volume, containerPort: 8080}
+            - {name: volume-cluster, containerPort: 18080}
+            {{- if $isServer }}
+            - {name: master, containerPort: 9333}
+            - {name: master-cluster, containerPort: 19333}
+            - {name: s3, containerPort: 8333}
+            {{- end }}
+          livenessProbe:
+            httpGet: {path: /healthz, port: volume, scheme: {{ include "dulse.scheme" $ | upper }}}
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+          # Not a startup probe, which would kill a server that takes long to catch up.
+          readinessProbe:
+            httpGet: {path: /startupz, port: volume, scheme: {{ include "dulse.scheme" $ | upper }}}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          {{- if $isCluster }}
+          lifecycle:
+            preStop:
+              exec:
+                # The pause lets Services and Ingress controllers stop sending new connections.
+                command:
+                  - sh
+                  - -c
+                  - sleep 5; exec dulse cluster prepare-stop "$DULSE_ADVERTISE:8080" --timeout {{ $safeStop }}s
+          {{- end }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: state, mountPath: /state}
+            - {name: secrets, mountPath: /etc/dulse, readOnly: true}
+            {{- with $.Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      volumes:
+        - name: state
+          emptyDir: {}
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              {{- include "dulse.secretSources" $ | nindent 14 }}
+              {{- if $.Values.tls.enabled }}
+              - secret:
+                  name: {{ include "dulse.tlsSecret" $ }}
+                  items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+              {{- end }}
+              {{- if $isServer }}
+              - secret:
+                  name: {{ include "dulse.rootSecret" $ }}
+                  items: [{key: AWS_SECRET_ACCESS_KEY, path: root.key}]
+              {{- include "dulse.s3SecretSources" $ | indent 14 }}
+              {{- end }}
+        {{- with $.Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $group.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ $group.storage.size }}
+{{- end }}
+{{- end }}

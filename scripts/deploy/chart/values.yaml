@@ -1,0 +1,121 @@
+# docs/kubernetes.md explains these values. An unknown key is an error.
+
+image:
+  # Build the image, and push it to a registry that your nodes can reach.
+  repository: localhost/dulse
+  # The chart's appVersion if empty.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# Flags for all pods, without the leading dashes.
+settings:
+  # The fid API is unauthenticated.
+  s3-only: true
+  public-url: "{host}:8080"
+
+# `dulse server`: a master, a volume server and an S3 gateway in each pod.
+servers:
+  # 1 or 3.
+  replicas: 1
+  # Flags for these pods only, such as default-replication: "002".
+  settings: {}
+  storage:
+    size: 20Gi
+    # The cluster's default if empty.
+    className: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  nodeSelector: {}
+  tolerations: []
+
+# `dulse volume`: more capacity. Drain a server before you remove it.
+volumeServers:
+  replicas: 0
+  settings: {}
+  storage:
+    size: 100Gi
+    className: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  nodeSelector: {}
+  tolerations: []
+
+# dulse counts each pod as a machine. `required` gives each its own node.
+# With `preferred`, one node may hold all replicas of a file.
+antiAffinity: required
+
+# The longest that a terminating pod waits until stopping is safe. Then it stops anyway.
+safeStopTimeoutSeconds: 600
+disruptionBudget:
+  enabled: true
+
+clusterSecret:
+  # With the key cluster.secret. Generated if empty.
+  existingSecret: ""
+rootKey:
+  # With the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Generated if empty.
+  existingSecret: ""
+encryption:
+  # With the key master.keys, from `dulse s3 add-master-key`.
+  existingSecret: ""
+catalog:
+  # With a PostgreSQL URL. If empty, the masters hold the S3 catalog.
+  existingSecret: ""
+  key: uri
+tls:
+  enabled: false
+  # With the keys tls.crt, tls.key and ca.crt. Generated if empty.
+  existingSecret: ""
+
+# As in the file of `dulse s3 apply`: name, versioning, object-lock, quota, policy.
+buckets: []
+# name, policies, and an existingSecret like that of rootKey.
+users: []
+
+service:
+  # Of the S3 Service. The unauthenticated ports have a ClusterIP Service of their own.
+  type: ClusterIP
+  annotations: {}
+
+ingress:
+  className: ""
+  annotations: {}
+  # The host names of each port. Without any, there is no Ingress.
+  hosts:
+    s3: []
+    master: []
+    volume: []
+  # As in an Ingress: a list of hosts and secretName.
+  tls: []
+
+# A ServiceMonitor and a PrometheusRule, for the Prometheus Operator.
+monitoring:
+  enabled: false
+  alerts: true
+  interval: 30s
+  labels: {}
+
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 9333
+  runAsGroup: 9333
+  fsGroup: 9333
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
