@@ -1,0 +1,133 @@
+# A tag vVERSION builds the packages, images and chart, pushes the last two to the repository's registry, and drafts
+# a release. A manual run on a branch builds everything and publishes nothing.
+name: release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  chart:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Compare the tag with the version
+        run: |
+          version=$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
+          if [ "$GITHUB_REF_TYPE" = tag ] && [ "$GITHUB_REF_NAME" != "v$version" ]; then
+            echo "::error::the tag is $GITHUB_REF_NAME, but Cargo.toml has the version $version"
+            exit 1
+          fi
+          echo "VERSION=$version" >>"$GITHUB_ENV"
+      - name: Package the chart
+        run: |
+          sed -i "s|localhost/dulse|ghcr.io/${GITHUB_REPOSITORY,,}|" scripts/deploy/chart/values.yaml
+          helm lint --strict scripts/deploy/chart
+          helm package scripts/deploy/chart --version "$VERSION" --app-version "$VERSION"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package-chart
+          path: dulse-*.tgz
+          if-no-files-found: error
+
+  build:
+    needs: chart
+    strategy:
+      matrix:
+        include:
+          - {arch: amd64, runner: ubuntu-24.04}
+          - {arch: arm64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 90
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Install the toolchain
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes musl-tools python3-venv
+          rustup toolchain install
+          rustup target add "$(uname -m)-unknown-linux-musl"
+      - name: Build the tarball and the wheel
+        run: scripts/package.sh
+      - name: Store a file with each
+        run: sudo scripts/check-package.sh
+      - name: Build the images
+        run: |
+          options=(
+            --file scripts/deploy/Containerfile
+            --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+            --label "org.opencontainers.image.revision=$GITHUB_SHA"
+          )
+          docker build "${options[@]}" --tag "dulse:$ARCH" target/package
+          docker build "${options[@]}" --tag "dulse-minio:$ARCH" --target minio target/package
+          docker save --output "images-$ARCH.tar" "dulse:$ARCH" "dulse-minio:$ARCH"
+      - name: Start each image
+        run: |
+          for image in dulse dulse-minio; do
+            docker run --detach --name "$image" "$image:$ARCH"
+            docker exec "$image" dulse cluster wait --healthy --servers 1
+          done
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package-${{ matrix.arch }}
+          path: target/package/dulse-*
+          if-no-files-found: error
+      - uses: actions/upload-artifact@v4
+        with:
+          name: images-${{ matrix.arch }}
+          path: images-*.tar
+          if-no-files-found: error
+
+  publish:
+    if: github.ref_type == 'tag'
+    needs: build
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          merge-multiple: true
+      - name: Push the images
+        run: |
+          docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          docker load --input images-amd64.tar
+          docker load --input images-arm64.tar
+          for variant in "" -minio; do
+            image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}$variant
+            for arch in amd64 arm64; do
+              docker tag "dulse$variant:$arch" "$image-$arch"
+              docker push "$image-$arch"
+            done
+            docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+            digest=$(docker buildx imagetools inspect "$image" --format '{{json .Manifest}}' | jq -r .digest)
+            echo "$image@$digest" >>IMAGES
+          done
+      - name: Push the chart
+        run: |
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
+          helm push dulse-*.tgz "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
+      - name: Draft the release
+        run: |
+          sha256sum dulse-* IMAGES >SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." dulse-* IMAGES SHA256SUMS
