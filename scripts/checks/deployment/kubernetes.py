@@ -1,0 +1,216 @@
+"""Installs, scales and updates the Helm chart under load, on a Kubernetes cluster of one node.
+
+    scripts/check kubernetes [--profile PROFILE] [--dns-delay SECONDS] [--only cluster|growth|existing]
+
+etcd, the control plane, the kubelet, kube-proxy, containerd and runc are real. dnsmasq stands in for CoreDNS, with
+records that are up to SECONDS (30) old. No Ingress controller or Prometheus Operator runs. The image holds DULSE,
+or a build in the cargo profile PROFILE (release). The check also lints the chart and the release workflow.
+
+Needs what the check `container` needs, and Debian's containerd, containernetworking-plugins, dnsmasq-base,
+prometheus (for promtool), postgresql and openssl.
+"""
+
+import json
+import shutil
+import tomllib
+from functools import partial
+
+import builds
+import chart_monitoring
+import cluster_dns
+import images
+import one_node
+import readme
+import sandbox
+from commands import (
+    CACHE,
+    ROOT,
+    SCRATCH,
+    curl,
+    exit_on_failure,
+    expect,
+    expect_failure,
+    passed,
+    run,
+    use_conda_packages,
+    wait_until,
+)
+from helm_release import CHART, Release
+from steady_client import BUCKET, SteadyClient
+
+from expectations import outcome
+from postgres import Postgres
+
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+POLICY = {
+    "Version": "2012-10-17",
+    "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": f"arn:aws:s3:::{BUCKET}/*"}],
+}
+USER = {"name": "app", "policies": {"objects": POLICY}}
+BUCKETS = [{"name": BUCKET, "versioning": True, "quota": "10GB"}]
+MISTAKES = {
+    "servers.replicas=2": "replicas",
+    "volumeServer.replicas=2": "volumeServer",
+    "settings.s3-port=9000": "the chart sets --s3-port",
+    "tls.existingSecret=mine": "needs tls.enabled",
+    "users[0].name=App": "give it an existingSecret",
+    f"fullnameOverride={'n' * 46}": "45 characters",
+}
+
+
+def prepare(profile: str) -> None:
+    use_conda_packages("kubernetes-server=1.34.3", "kubernetes-helm=4.2.0", "etcd=3.4.16", "actionlint=1.7.12")
+    run("actionlint", ROOT / ".github/workflows/release.yml")
+    run("helm", "lint", "--strict", CHART)
+    for value, message in MISTAKES.items():
+        expect_failure(value, partial(run, "helm", "template", CHART, "--set", value), message)
+    passed(f"the workflow and the chart pass their linters, and {len(MISTAKES)} mistaken values are refused")
+    builds.package(builds.prebuilt() or builds.cargo_install(profile, f"--path={ROOT}"))
+
+
+def check_cluster() -> None:
+    """Three servers with TLS and generated secrets."""
+    release = Release(
+        "cluster",
+        servers={"replicas": 3},
+        tls={"enabled": True},
+        monitoring={"enabled": True},
+        ingress={"hosts": {"s3": ["s3.example.com", "*.s3.example.com"], "master": ["dulse.example.com"]}},
+    )
+    start_first_pod_alone(release)
+    release.upgrade("--wait", buckets=BUCKETS, users=[USER])
+    client, root = SteadyClient(release.s3("dulse-user-app")), release.s3("dulse-root")
+    with client.during("first start"):
+        release.wait_until_healthy(3)
+    expect("versioning", root.get_bucket_versioning(Bucket=BUCKET).get("Status"), "Enabled")
+    expect("a request outside the user's policy", outcome(client.s3.create_bucket, Bucket="other"), "AccessDenied")
+
+    before = pod_addresses(release)
+    with client.during("scale-up by two volume servers"):
+        release.upgrade("--wait", volumeServers={"replicas": 2}, buckets=[*BUCKETS, {"name": "logs"}])
+        release.wait_until_healthy(5)
+        release.dulse("cluster", "balance")
+    expect("pods that the scale-up replaced", before - pod_addresses(release), set())
+    root.head_bucket(Bucket="logs")
+    chart_monitoring.check_rules(release)
+    chart_monitoring.scrape(release)
+
+    before = pod_addresses(release)
+    with client.during("rolling update of both StatefulSets"):
+        release.upgrade("--wait", image={"tag": "next"})
+        release.wait_until_healthy(5)
+    expect("addresses that the update kept", before & pod_addresses(release), set())
+    with client.during("an eviction, with a second one refused"):
+        evict(release, "dulse-1")
+        expect_failure("the second eviction", lambda: evict(release, "dulse-volume-0"), "disruption budget")
+        wait_until("the budget recovers", lambda: release.read("pdb", "dulse")["status"]["disruptionsAllowed"] > 0)
+        release.wait_until_healthy(5)
+    expect("failed preStop hooks", release.kubectl("get", "events", "--field-selector=reason=FailedPreStopHook"), "")
+
+    expect_failure("shrinking", lambda: release.upgrade(servers={"replicas": 1}), "from 3 to 1")
+    expect_failure("turning TLS off", lambda: release.upgrade(tls={"enabled": False}), "cannot change")
+    release.uninstall()
+    release.upgrade("--wait", tls={"enabled": False})
+    release.wait_until_healthy(5)
+    client.s3 = release.s3("dulse-user-app")
+    client.verify()
+    passed("uninstalled, and installed again without TLS, the release has every object")
+    release.uninstall()
+
+
+def start_first_pod_alone(release: Release) -> None:
+    """A quota keeps the other pods from being created, and is then lifted."""
+    release.kubectl("create", "quota", "one-pod", "--hard=pods=1")
+    release.upgrade()
+    wait_until("a pod has an address", lambda: any("podIP" in pod for pod in release.pods().values()))
+    [address], ca = pod_addresses(release), SCRATCH / "ca.crt"
+    ca.write_text(release.secret("dulse-tls")["ca.crt"])
+    request = partial(curl, "--cacert", ca, "--connect-to", f"::{address}:")
+    wait_until("it is live", lambda: [request(f"https://localhost:{port}/healthz") for port in (9333, 8080, 8333)])
+    expect_failure("its readiness", lambda: request("https://localhost:8080/startupz"), "503")
+    passed("the first pod, alone, is live on all three ports and not ready")
+    release.kubectl("delete", "quota", "one-pod")
+
+
+def pod_addresses(release: Release) -> set[str]:
+    """Also requires that no container has crashed, or failed its liveness probe."""
+    pods = release.pods()
+    expect("restarts", [name for name, pod in pods.items() if pod["containerStatuses"][0]["restartCount"]], [])
+    return {pod["podIP"] for pod in pods.values()}
+
+
+def evict(release: Release, pod: str) -> None:
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
+    path = f"/api/v1/namespaces/{release.namespace}/pods/{pod}/eviction"
+    release.kubectl("create", f"--raw={path}", "--filename=-", stdin=json.dumps(eviction))
+
+
+def check_growth() -> None:
+    """One server with the fid API becomes three."""
+    release = Release("growth", settings={"s3-only": False}, buckets=BUCKETS)
+    release.upgrade("--wait")
+    client = SteadyClient(release.s3("dulse-root"))
+    with client.during("one server, and the README's curl lines through its Service"):
+        run("bash", "-ec", readme.block("/submit").replace("127.0.0.1", release.host("dulse")), cwd=ROOT)
+    release.upgrade("--no-hooks", servers={"replicas": 3})
+    release.kubectl("delete", "pod", "dulse-0")
+    release.wait_until_healthy(3)
+    with client.during("grown to three servers"):
+        health = json.loads(curl(f"http://{release.host('dulse')}:9333/cluster/health"))
+        expect("tolerated failures", (health["tolerance"]["masters"], health["tolerance"]["servers"]), (1, 1))
+    release.uninstall()
+
+
+def check_existing() -> None:
+    """Existing secrets, encryption at rest and a catalog in PostgreSQL."""
+    access = SCRATCH / "pg_hba.conf"
+    access.write_text("host all all all scram-sha-256\n")
+    database = Postgres(SCRATCH / "postgres", {"listen_addresses": "*", "hba_file": str(access)})
+    run(builds.BINARY, "cluster", "new-secret", SCRATCH / "cluster.secret")
+    run(builds.BINARY, "s3", "add-master-key", "--key-file", SCRATCH / "master.keys")
+    mine = {"existingSecret": "mine"}
+    release = Release("existing", clusterSecret=mine, rootKey=mine, encryption=mine, catalog=mine, buckets=BUCKETS)
+    with database:
+        content = {name: (SCRATCH / name).read_text() for name in ("cluster.secret", "master.keys")}
+        content["uri"] = f"postgres://{database.credentials}@{sandbox.HOST_ADDRESS}:{database.port}/postgres"
+        release.create_secret("mine", content | {"AWS_ACCESS_KEY_ID": "ROOTKEY", "AWS_SECRET_ACCESS_KEY": "r" * 40})
+        release.create_secret("app", {"AWS_ACCESS_KEY_ID": "APPKEY", "AWS_SECRET_ACCESS_KEY": "a" * 40})
+        release.upgrade("--wait", users=[USER | {"existingSecret": "app"}])
+        with SteadyClient(release.s3("app")).during("existing secrets, encryption and PostgreSQL"):
+            put = partial(release.s3("mine").put_object, Bucket=BUCKET, Key="secret", ServerSideEncryption="AES256")
+            wait_until("the master key is active", lambda: outcome(put) == "OK")
+            tables = database.sql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'")
+            expect("the database has the catalog", int(tables) > 0, True)
+        release.uninstall()
+
+
+def keep_logs() -> None:
+    shutil.rmtree(CACHE / "pods", ignore_errors=True)
+    shutil.copytree("/var/log/pods", CACHE / "pods")
+    (CACHE / "events.log").write_text(one_node.kubectl("get", "pods,events", "--all-namespaces"))
+
+
+def main() -> None:
+    scenarios = {"cluster": check_cluster, "growth": check_growth, "existing": check_existing}
+    parser = builds.argument_parser()
+    parser.add_argument("--dns-delay", type=float, default=30)
+    parser.add_argument("--only", choices=scenarios, action="append")
+    arguments = parser.parse_args()
+    sandbox.enter(partial(prepare, arguments.profile))
+    images.set_up_podman()
+    tags = [f"{images.IMAGE}:{VERSION}", f"{images.IMAGE}:next"]
+    images.build(tags[0])
+    run("podman", "tag", *tags)
+    one_node.start_cluster(*tags)
+    one_node.create_disks(9)
+    cluster_dns.serve(arguments.dns_delay)
+    chart_monitoring.define_kinds()
+    try:
+        for name in arguments.only or scenarios:
+            scenarios[name]()
+    finally:
+        keep_logs()
+
+
+if __name__ == "__main__":
+    exit_on_failure(main)

@@ -1,0 +1,78 @@
+"""Runs the tarball's unit under this machine's systemd, in a container, and reloads it."""
+
+import os
+import ssl
+from pathlib import Path
+
+import images
+from commands import SCRATCH, curl, expect, passed, run, wait_until
+
+SETTINGS = SCRATCH / "etc-dulse"
+USER_ID = 999
+TLS_VARIABLES = """\
+DULSE_TLS_CERT_FILE=/etc/dulse/cert.pem
+DULSE_TLS_KEY_FILE=/etc/dulse/key.pem
+DULSE_TLS_CA_FILE=/etc/dulse/ca.pem
+"""
+# systemd gets no units but ours and an empty target, and no generators.
+BOOT = f"""
+echo dulse:x:{USER_ID}:{USER_ID}::/var/lib/dulse:/bin/false >>/etc/passwd
+echo dulse:x:{USER_ID}: >>/etc/group
+mkdir -p /units /var/tmp
+echo '[Unit]' >/units/sysinit.target
+export SYSTEMD_UNIT_PATH=/units:/usr/local/lib/systemd/system SYSTEMD_GENERATOR_PATH=/none
+exec /lib/systemd/systemd --unit=sysinit.target --default-standard-output=null
+"""
+NEW_CERTIFICATE = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes"]
+
+
+def check(prefix: Path) -> None:
+    """`prefix` is the unpacked tarball."""
+    _boot(prefix)
+    _systemctl("start", "dulse")
+    wait_until("the server is ready", lambda: curl("http://127.0.0.1:8333/readyz"))
+    process = _main_process()
+    _systemctl("reload", "dulse")
+    wait_until("the server is ready", lambda: curl("http://127.0.0.1:8333/readyz"))
+    expect("the process after a reload without TLS", _main_process(), process)
+    passed("systemd starts the unit, and a server without TLS survives `systemctl reload`")
+
+    run(*NEW_CERTIFICATE, "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem", cwd=SETTINGS)
+    _issue_certificate()
+    (SETTINGS / "dulse.env").write_text(TLS_VARIABLES)
+    _systemctl("restart", "dulse")
+    wait_until("TLS works", lambda: curl("--cacert", SETTINGS / "ca.pem", "https://127.0.0.1:8333/readyz"))
+    process, renewed = _main_process(), _issue_certificate()
+    _systemctl("reload", "dulse")
+    wait_until(
+        "every port has the new certificate",
+        lambda: all(ssl.get_server_certificate(("127.0.0.1", port)) == renewed for port in (9333, 8080, 8333)),
+    )
+    expect("the process after a reload", _main_process(), process)
+    _systemctl("stop", "dulse")
+    passed("after `systemctl reload`, the same process serves a renewed certificate")
+
+
+def _boot(prefix: Path) -> None:
+    images.set_up_podman()
+    SETTINGS.mkdir()
+    mounts = [*images.machine_mounts(), f"--volume={prefix}:/machine/usr/local:ro", f"--volume={SETTINGS}:/etc/dulse"]
+    options = ["--detach", "--tty", "--name=systemd", "--systemd=always", "--network=host", *mounts]
+    run("podman", "run", *options, images.CLIENT_IMAGE, "sh", "-ec", BOOT)
+    wait_until("systemd runs", lambda: _systemctl("is-active", "sysinit.target"))
+
+
+def _systemctl(*arguments: str) -> str:
+    return run("podman", "exec", "systemd", "systemctl", *arguments)
+
+
+def _main_process() -> str:
+    return _systemctl("show", "--property=MainPID", "dulse")
+
+
+def _issue_certificate() -> str:
+    files = ["-CA", "ca.pem", "-CAkey", "ca.key", "-keyout", "key.pem", "-out", "cert.pem"]
+    extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1"]
+    run(*NEW_CERTIFICATE, "-subj", "/CN=dulse", *files, *extensions, cwd=SETTINGS)
+    os.chown(SETTINGS / "key.pem", USER_ID, USER_ID)
+    return (SETTINGS / "cert.pem").read_text()
