@@ -27,7 +27,7 @@ data:
 {{- end }}
 
 {{- if not .Values.clusterSecret.existingSecret }}
-{{- $content := dict "cluster.secret" (randBytes 32 | sha256sum | println) }}
+{{- $content := dict "cluster.secret" (include "dulse.newClusterSecret" . | println) }}
 {{- include "dulse.generatedSecret" (dict "root" . "name" (include "dulse.clusterSecret" .) "content" $content) }}
 {{- end }}
 
