@@ -59,6 +59,12 @@ clusterSecret:
 rootKey:
   # With the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Generated if empty.
   existingSecret: ""
+adminToken:
+  # With the key admin.token, for --admin-token-file.
+  existingSecret: ""
+changesToken:
+  # With the key changes.token, for --changes-token-file.
+  existingSecret: ""
 encryption:
   # With the key master.keys, from `dulse s3 add-master-key`.
   existingSecret: ""
@@ -73,7 +79,7 @@ tls:
 
 # As in the file of `dulse s3 apply`: name, versioning, object-lock, quota, policy.
 buckets: []
-# name, policies, and an existingSecret like that of rootKey.
+# name, permissions, policies, and an existingSecret like that of rootKey.
 users: []
 
 service:

@@ -51,8 +51,13 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 {{- end }}
 
-{{/* Volume servers get neither the catalog nor the master keys. */}}
+{{/* Volume servers get neither the catalog nor any S3 key. */}}
 {{- define "dulse.s3Env" -}}
+- name: DULSE_S3_ACCESS_KEY
+  valueFrom:
+    secretKeyRef: {name: {{ include "dulse.rootSecret" . }}, key: AWS_ACCESS_KEY_ID}
+- name: DULSE_S3_SECRET_KEY_FILE
+  value: /etc/dulse/root.key
 {{- if .Values.catalog.existingSecret }}
 - name: DULSE_CATALOG_URL_FILE
   value: /etc/dulse/catalog.url
@@ -64,6 +69,9 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
 {{- define "dulse.s3SecretSources" -}}
+- secret:
+    name: {{ include "dulse.rootSecret" . }}
+    items: [{key: AWS_SECRET_ACCESS_KEY, path: root.key}]
 {{- with .Values.catalog.existingSecret }}
 - secret:
     name: {{ . }}

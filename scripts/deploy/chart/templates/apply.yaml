@@ -52,7 +52,7 @@ spec:
             - -c
             - dulse cluster wait --servers 1 --timeout 5m && exec dulse s3 apply /etc/dulse/s3.json
           env:
-            {{- include "dulse.s3Env" . | indent 12 }}
+            {{- include "dulse.s3Env" . | nindent 12 }}
             {{- include "dulse.env" . | nindent 12 }}
           volumeMounts:
             - {name: secrets, mountPath: /etc/dulse, readOnly: true}
@@ -67,7 +67,7 @@ spec:
               - configMap:
                   name: {{ include "dulse.name" . }}-apply
               {{- include "dulse.secretSources" . | nindent 14 }}
-              {{- include "dulse.s3SecretSources" . | indent 14 }}
+              {{- include "dulse.s3SecretSources" . | nindent 14 }}
               {{- range $index, $user := .Values.users }}
               - secret:
                   name: {{ include "dulse.userSecret" (dict "root" $ "user" $user) }}

@@ -3,6 +3,8 @@
 {{- $isServer := eq $role "server" }}
 {{- $isCluster := gt (int $.Values.servers.replicas) 1 }}
 {{- $safeStop := int $.Values.safeStopTimeoutSeconds }}
+{{- $scheme := include "dulse.scheme" $ | upper }}
+{{- $tokens := dict "admin" (ternary $.Values.adminToken.existingSecret "" $isServer) "changes" $.Values.changesToken.existingSecret }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -60,6 +62,11 @@ spec:
             - --tls-cert-file=/etc/dulse/tls.crt
             - --tls-key-file=/etc/dulse/tls.key
             {{- end }}
+            {{- range $kind, $secret := $tokens }}
+            {{- if $secret }}
+            - --{{ $kind }}-token-file=/etc/dulse/{{ $kind }}.token
+            {{- end }}
+            {{- end }}
             {{- range $flag, $value := mergeOverwrite (deepCopy $.Values.settings) $group.settings }}
             {{- /* Unlike print, toJson writes a large number without an exponent. */}}
             - {{ print "--" $flag "=" (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
@@ -71,12 +78,7 @@ spec:
             - name: DULSE_ADVERTISE
               value: $(POD_NAME).{{ include "dulse.podDomain" $ }}
             {{- if $isServer }}
-            - name: DULSE_S3_ACCESS_KEY
-              valueFrom:
-                secretKeyRef: {name: {{ include "dulse.rootSecret" $ }}, key: AWS_ACCESS_KEY_ID}
-            - name: DULSE_S3_SECRET_KEY_FILE
-              value: /etc/dulse/root.key
-            {{- include "dulse.s3Env" $ | indent 12 }}
+            {{- include "dulse.s3Env" $ | nindent 12 }}
             {{- end }}
             {{- include "dulse.env" $ | nindent 12 }}
           ports:
@@ -87,14 +89,21 @@ spec:
             - {name: master-cluster, containerPort: 19333}
             - {name: s3, containerPort: 8333}
             {{- end }}
+          {{- if not $isServer }}
+          # Its only port answers once the volumes are open. This allows a day for rebuilding indexes.
+          startupProbe:
+            httpGet: {path: /healthz, port: volume, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            failureThreshold: 43200
+          {{- end }}
           livenessProbe:
-            httpGet: {path: /healthz, port: volume, scheme: {{ include "dulse.scheme" $ | upper }}}
+            httpGet: {path: /healthz, port: {{ ternary "s3" "volume" $isServer }}, scheme: {{ $scheme }}}
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
           # Not a startup probe, which would kill a server that takes long to catch up.
           readinessProbe:
-            httpGet: {path: /startupz, port: volume, scheme: {{ include "dulse.scheme" $ | upper }}}
+            httpGet: {path: /startupz, port: volume, scheme: {{ $scheme }}}
             periodSeconds: 2
             timeoutSeconds: 5
           {{- if $isCluster }}
@@ -128,10 +137,14 @@ spec:
                   items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
               {{- end }}
               {{- if $isServer }}
+              {{- include "dulse.s3SecretSources" $ | nindent 14 }}
+              {{- end }}
+              {{- range $kind, $secret := $tokens }}
+              {{- if $secret }}
               - secret:
-                  name: {{ include "dulse.rootSecret" $ }}
-                  items: [{key: AWS_SECRET_ACCESS_KEY, path: root.key}]
-              {{- include "dulse.s3SecretSources" $ | indent 14 }}
+                  name: {{ $secret }}
+                  items: [{key: {{ $kind }}.token, path: {{ $kind }}.token}]
+              {{- end }}
               {{- end }}
         {{- with $.Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
