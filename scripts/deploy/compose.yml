@@ -16,6 +16,8 @@ x-server: &server
   environment:
     DULSE_PEERS: dulse1,dulse2,dulse3
     DULSE_CLUSTER_SECRET_FILE: /secret/cluster
+    # For commands under `docker compose exec`: the public URLs exist only on the load balancer.
+    DULSE_MASTER: dulse
   depends_on:
     secret:
       condition: service_completed_successfully
