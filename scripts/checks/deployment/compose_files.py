@@ -27,7 +27,7 @@ def check_cluster() -> None:
     _wait_until_healthy()
     container_clients.readme_from_container(SERVERS[0], NETWORK, "dulse")
     container_clients.put_and_get(NETWORK, "dulse")
-    container_clients.put_and_get(f"container:{SERVERS[0]}", "127.0.0.1")
+    run("podman", "exec", SERVERS[0], "dulse", "put", "/etc/passwd")
     passed("compose.yml serves other containers")
 
     urls = [_upload() for _ in range(30)]

@@ -14,7 +14,7 @@ import compose_files
 import container_clients
 import images
 import sandbox
-from commands import ROOT, curl, exit_on_failure, expect, passed, run, use_conda_packages, wait_until
+from commands import ROOT, curl, exit_on_failure, expect, passed, run, start, use_conda_packages, wait_until
 
 NETWORK = "applications"
 
@@ -75,9 +75,13 @@ def main() -> None:
     images.set_up_podman()
     build_images(arguments.profile)
     compose_files.start_engine()
-    compose_files.check_minio()
-    check_single_server()
-    compose_files.check_cluster()
+    try:
+        check_single_server()
+        compose_files.check_minio()
+        compose_files.check_cluster()
+    finally:
+        for name in run("podman", "ps", "--all", "--format={{.Names}}").split():
+            start(name, "podman", "logs", name).wait()
 
 
 if __name__ == "__main__":

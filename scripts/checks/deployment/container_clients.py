@@ -27,7 +27,7 @@ def readme_from_container(server: str, network: str, host: str) -> None:
 
 
 def put_and_get(network: str, host: str) -> None:
-    script = "dulse get $(dulse put /etc/passwd | cut -f 1 | cut -d ' ' -f 1) -o /data/copy; cmp /data/copy /etc/passwd"
+    script = "dulse get $(dulse put /etc/passwd | awk '{print $1}') -o /data/copy; cmp /data/copy /etc/passwd"
     options = ["--rm", f"--network={network}", f"--env=DULSE_MASTER={host}", "--entrypoint=sh"]
     run("podman", "run", *options, images.IMAGE, "-ec", script)
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import boto3
 import one_node
-from commands import DEPLOY, SCRATCH, run, wait_until
+from commands import DEPLOY, SCRATCH, expect, run, wait_until
 from one_node import Resource
 
 CHART = DEPLOY / "chart"
@@ -41,6 +41,9 @@ class Release:
     def wait_until_healthy(self, servers: int) -> None:
         self.kubectl("rollout", "status", "statefulset", "--timeout=10m")
         self.dulse("cluster", "wait", "--healthy", f"--servers={servers}", "--timeout=3m")
+
+    def expect_safe_stops(self) -> None:
+        expect("failed preStop hooks", self.kubectl("get", "events", "--field-selector=reason=FailedPreStopHook"), "")
 
     def pods(self) -> dict[str, Resource]:
         """The status of each pod that stores data."""

@@ -105,13 +105,20 @@ def check_cluster() -> None:
         expect_failure("the second eviction", lambda: evict(release, "dulse-volume-0"), "disruption budget")
         wait_until("the budget recovers", lambda: release.read("pdb", "dulse")["status"]["disruptionsAllowed"] > 0)
         release.wait_until_healthy(5)
-    expect("failed preStop hooks", release.kubectl("get", "events", "--field-selector=reason=FailedPreStopHook"), "")
+    with client.during("removal of a volume server"):
+        address = "dulse-volume-1.dulse-pods.cluster.svc.cluster.local:8080"
+        release.dulse("cluster", "drain", address)
+        release.upgrade("--wait", volumeServers={"replicas": 1})
+        wait_until("its pod is gone", lambda: "dulse-volume-1" not in release.pods())
+        release.dulse("cluster", "forget", "--yes", address)
+        release.wait_until_healthy(4)
+    release.expect_safe_stops()
 
     expect_failure("shrinking", lambda: release.upgrade(servers={"replicas": 1}), "from 3 to 1")
     expect_failure("turning TLS off", lambda: release.upgrade(tls={"enabled": False}), "cannot change")
     release.uninstall()
     release.upgrade("--wait", tls={"enabled": False})
-    release.wait_until_healthy(5)
+    release.wait_until_healthy(4)
     client.s3 = release.s3("dulse-user-app")
     client.verify()
     passed("uninstalled, and installed again without TLS, the release has every object")
@@ -146,7 +153,7 @@ def evict(release: Release, pod: str) -> None:
 
 
 def check_growth() -> None:
-    """One server with the fid API becomes three."""
+    """One server with the fid API becomes three, which then change their secret."""
     release = Release("growth", settings={"s3-only": False}, buckets=BUCKETS)
     release.upgrade("--wait")
     client = SteadyClient(release.s3("dulse-root"))
@@ -158,7 +165,21 @@ def check_growth() -> None:
     with client.during("grown to three servers"):
         health = json.loads(curl(f"http://{release.host('dulse')}:9333/cluster/health"))
         expect("tolerated failures", (health["tolerance"]["masters"], health["tolerance"]["servers"]), (1, 1))
+    with client.during("a change of the cluster secret"):
+        change_secret(release)
+    release.expect_safe_stops()
     release.uninstall()
+
+
+def change_secret(release: Release) -> None:
+    run(builds.BINARY, "cluster", "new-secret", SCRATCH / "new.secret")
+    old, new = release.secret("dulse-cluster")["cluster.secret"], (SCRATCH / "new.secret").read_text()
+    for text in (old + new, new + old, new):
+        release.kubectl("patch", "secret/dulse-cluster", "-p", json.dumps({"stringData": {"cluster.secret": text}}))
+        release.kubectl("rollout", "restart", "statefulset", "--selector=app.kubernetes.io/instance=dulse")
+        release.wait_until_healthy(3)
+    release.upgrade("--wait")
+    expect("an upgrade keeps the new secret", release.secret("dulse-cluster")["cluster.secret"] == new, True)
 
 
 def check_existing() -> None:
@@ -175,7 +196,7 @@ def check_existing() -> None:
         content["uri"] = f"postgres://{database.credentials}@{sandbox.HOST_ADDRESS}:{database.port}/postgres"
         release.create_secret("mine", content | {"AWS_ACCESS_KEY_ID": "ROOTKEY", "AWS_SECRET_ACCESS_KEY": "r" * 40})
         release.create_secret("app", {"AWS_ACCESS_KEY_ID": "APPKEY", "AWS_SECRET_ACCESS_KEY": "a" * 40})
-        release.upgrade("--wait", users=[USER | {"existingSecret": "app"}])
+        release.upgrade("--wait", users=[{"name": "App", "existingSecret": "app", "permissions": {BUCKET: "write"}}])
         with SteadyClient(release.s3("app")).during("existing secrets, encryption and PostgreSQL"):
             put = partial(release.s3("mine").put_object, Bucket=BUCKET, Key="secret", ServerSideEncryption="AES256")
             wait_until("the master key is active", lambda: outcome(put) == "OK")

@@ -18,6 +18,8 @@ from process import ScriptError
 
 INSIDE = "CHECK_IN_SANDBOX"
 CGROUPS = Path("/sys/fs/cgroup")
+# By default a cgroup competes for the CPU like one thread, but a check has about a dozen busy processes.
+CPU_SHARES = 12 * 1024
 HOST_NAME = "node"
 HOST_ADDRESS = "10.200.0.1"
 
@@ -74,6 +76,8 @@ def _nested_cgroups() -> Iterator[None]:
         for setting in ("cpuset.cpus", "cpuset.mems"):
             if (cgroup / setting).exists():
                 (cgroup / setting).write_text((cgroup.parent / setting).read_text())
+        if (cgroup / "cpu.shares").exists():
+            (cgroup / "cpu.shares").write_text(str(CPU_SHARES))
         (cgroup / "cgroup.procs").write_text(str(os.getpid()))
     try:
         yield
