@@ -36,4 +36,4 @@ def _records() -> Iterator[str]:
         for endpoint in item.get("endpoints") or []:
             if "hostname" in endpoint and endpoint["conditions"]["ready"]:
                 service = metadata["labels"]["kubernetes.io/service-name"]
-                yield f"{endpoint['addresses'][0]} {endpoint['hostname']}.{service}.{domain}\n"
+                yield f"{endpoint['addresses'][0]} {endpoint['hostname']}.{service}.{domain} {service}.{domain}\n"

@@ -189,14 +189,19 @@ def check_existing() -> None:
     database = Postgres(SCRATCH / "postgres", {"listen_addresses": "*", "hba_file": str(access)})
     run(builds.BINARY, "cluster", "new-secret", SCRATCH / "cluster.secret")
     run(builds.BINARY, "s3", "add-master-key", "--key-file", SCRATCH / "master.keys")
-    mine = {"existingSecret": "mine"}
-    release = Release("existing", clusterSecret=mine, rootKey=mine, encryption=mine, catalog=mine, buckets=BUCKETS)
+    uses = ("clusterSecret", "rootKey", "encryption", "catalog", "adminToken", "changesToken")
+    release = Release("existing", buckets=BUCKETS, **{use: {"existingSecret": "mine"} for use in uses})
     with database:
         content = {name: (SCRATCH / name).read_text() for name in ("cluster.secret", "master.keys")}
+        content |= {"admin.token": "t" * 40, "changes.token": "c" * 40}
         content["uri"] = f"postgres://{database.credentials}@{sandbox.HOST_ADDRESS}:{database.port}/postgres"
         release.create_secret("mine", content | {"AWS_ACCESS_KEY_ID": "ROOTKEY", "AWS_SECRET_ACCESS_KEY": "r" * 40})
         release.create_secret("app", {"AWS_ACCESS_KEY_ID": "APPKEY", "AWS_SECRET_ACCESS_KEY": "a" * 40})
-        release.upgrade("--wait", users=[{"name": "App", "existingSecret": "app", "permissions": {BUCKET: "write"}}])
+        user = {"name": "App", "existingSecret": "app", "permissions": {BUCKET: "write"}}
+        release.upgrade("--wait", users=[user], settings={"s3-only": False})
+        vacuum = f"http://{release.host('dulse')}:9333/vol/vacuum"
+        expect_failure("a vacuum without the admin token", lambda: curl(vacuum), "token")
+        curl("--oauth2-bearer", content["admin.token"], vacuum)
         with SteadyClient(release.s3("app")).during("existing secrets, encryption and PostgreSQL"):
             put = partial(release.s3("mine").put_object, Bucket=BUCKET, Key="secret", ServerSideEncryption="AES256")
             wait_until("the master key is active", lambda: outcome(put) == "OK")

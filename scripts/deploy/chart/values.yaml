@@ -22,7 +22,9 @@ servers:
   # 1 or 3.
   replicas: 1
   # Flags for these pods only, such as default-replication: "002".
-  settings: {}
+  settings:
+    # Longer than a pod's restart, which would otherwise copy its volumes to other servers.
+    repair-delay: 3m
   storage:
     size: 20Gi
     # The cluster's default if empty.

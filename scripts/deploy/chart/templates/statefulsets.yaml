@@ -110,11 +110,21 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # The pause lets Services and Ingress controllers stop sending new connections.
                 command:
                   - sh
                   - -c
-                  - sleep 5; exec dulse cluster prepare-stop "$DULSE_ADVERTISE:8080" --timeout {{ $safeStop }}s
+                  - |
+                    # Lets Services and Ingress controllers stop sending new connections.
+                    sleep 5
+                    dulse cluster prepare-stop "$DULSE_ADVERTISE:8080" --timeout {{ $safeStop }}s &
+                    while sleep 1 && kill -0 $! 2>/dev/null; do
+                      # Without its Service the release is being uninstalled, and no stopped pod will return.
+                      if nslookup -type=a {{ include "dulse.podDomain" $ }}. | grep -q NXDOMAIN; then
+                        kill $!
+                        exit
+                      fi
+                    done
+                    wait $!
           {{- end }}
           volumeMounts:
             - {name: data, mountPath: /data}
