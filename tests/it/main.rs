@@ -85,4 +85,5 @@ mod survivor;
 mod test_database;
 mod tls;
 mod under_load;
+mod unmount;
 mod watching;

@@ -1,0 +1,37 @@
+//! The moment between an unmount and its detection.
+
+use std::fs;
+
+use dulse_shared::wire::{Lineage, LineageOffer};
+use reqwest::Method;
+use serde_json::{Value, from_value};
+
+use crate::{
+    harness::{Role, Server},
+    http::send,
+};
+
+/// The masters would take the disk's return for a rollback, and pause garbage collection.
+#[test]
+fn a_server_does_not_acknowledge_what_it_would_write_into_an_empty_mount_point() {
+    let master = Server::builder().role(Role::Master).start();
+    let volume = master.volume_server().start();
+    drop(master);
+    let identity = fs::read(volume.dir().join("dulse.json")).unwrap();
+    let identity: Value = serde_json::from_slice(&identity).unwrap();
+    let offer = |lineage: &Lineage| {
+        let cluster = from_value(identity["cluster"].clone()).unwrap();
+        let server = from_value(identity["server"].clone()).unwrap();
+        let offer = LineageOffer::new(cluster, server, lineage.clone(), Lineage::default());
+        let url = format!("http://{}{}", volume.volume_cluster_address(), LineageOffer::ROUTE);
+        let headers = [("content-type", "application/json")];
+        send(Method::POST, &url, &headers, serde_json::to_vec(&offer).unwrap()).json()
+    };
+    let first = Lineage::default().advanced(1);
+    assert_eq!(offer(&first), "stored");
+
+    fs::rename(volume.dir(), volume.dir().with_extension("unmounted")).unwrap();
+    fs::create_dir(volume.dir()).unwrap();
+    assert_eq!(offer(&first.advanced(2)), "unwritable");
+    assert_eq!(fs::read_dir(volume.dir()).unwrap().count(), 0);
+}
