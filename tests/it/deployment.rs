@@ -4,7 +4,6 @@ mod addresses;
 mod declarations;
 mod rolling_restart;
 mod settings;
-mod unmount;
 
 use std::time::Duration;
 
