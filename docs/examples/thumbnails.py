@@ -51,6 +51,11 @@ def make_thumbnail(bucket: str, key: str) -> None:
     s3.put_object(Bucket=bucket, Key=DESTINATION + key.removeprefix(SOURCE), Body=thumbnail, ContentType="image/jpeg")
 
 
+def is_permanent(error: Exception) -> bool:
+    """The bucket is gone, or the object has a key that only its uploader knows."""
+    return isinstance(error, ClientError) and error.response["Error"]["Code"] in ("NoSuchBucket", "InvalidRequest")
+
+
 class Webhook(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         self.send_response(self.handle_event())
@@ -69,7 +74,8 @@ class Webhook(BaseHTTPRequestHandler):
                     make_thumbnail(record["s3"]["bucket"]["name"], key)
         except (BotoCoreError, ClientError) as error:
             self.log_error("%s", error)
-            return HTTPStatus.SERVICE_UNAVAILABLE
+            if not is_permanent(error):
+                return HTTPStatus.SERVICE_UNAVAILABLE
         return HTTPStatus.NO_CONTENT
 
 

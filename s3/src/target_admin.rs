@@ -105,7 +105,7 @@ impl TargetAdmin {
         Ok(targets::pause(&self.0, name, Pause::Operator).await?)
     }
 
-    /// Sends again, and resets the count of dropped events.
+    /// Ends a pause, or else resets the count of dropped events.
     pub async fn resume(&self, name: &str) -> Result<(), Problem> {
         Ok(targets::resume(&self.0, name).await?)
     }

@@ -2,18 +2,18 @@
 
 mod hook;
 mod jetstream;
+mod listening;
 mod recovery;
 
 use std::{fs, time::Duration};
 
-use reqwest::Method;
 use serde_json::{Value, json};
 
 use self::hook::Hook;
 use crate::{
     backup::commands::administer,
-    harness::{Server, dulse, eventually, run},
-    http::{client, get, runtime},
+    harness::{Server, dulse, eventually, free_port, run},
+    http::get,
     s3_client::s3,
     s3_protocol::store::Store,
 };
@@ -56,7 +56,8 @@ fn a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() {
         ["keys", "token", "ca"].map(|name| format!("{}/{name}", dir.path().display()));
     assert!(run(dulse().args(["s3", "add-master-key", "--key-file", &keys])).status.success());
     fs::write(&token, "hunter2\n").unwrap();
-    let (mut store, hook) = (Store::start(), Hook::with_tls(&ca));
+    let (s3_port, hook) = (free_port(), Hook::with_tls(&ca));
+    let mut store = Store::with(Server::builder().port("s3-port", s3_port));
     subscribe(&store, &format!("--webhook {}", hook.url));
     refuses(&store.server, "target test sink", "certificate");
     subscribe(
@@ -65,7 +66,6 @@ fn a_webhook_gets_the_documented_record_over_tls_with_a_sealed_token() {
     );
 
     store.server.terminate();
-    let s3_port = store.caller.host.rsplit_once(':').unwrap().1.parse().unwrap();
     let builder = Server::builder().dir(store.server.dir()).port("s3-port", s3_port);
     let server = builder.flag(format!("--s3-key-file={keys}")).flag(SHORT_TICKS).start();
     eventually("the token is sealed", LIMIT, || {
@@ -111,7 +111,8 @@ fn a_rejected_event_delays_only_its_key_and_survives_a_crash() {
     }
     await_sink(&store.server, "backlog", 2);
     let failing = await_sink(&store.server, "state", "failing");
-    assert!(failing["last_error"].as_str().unwrap().contains("307"), "{failing}");
+    let error = failing["last_error"].as_str().unwrap();
+    assert!(error.contains("307") && error.contains("bucket/stuck"), "{failing}");
 
     store.server.kill9();
     hook.redirect(None);
@@ -174,31 +175,16 @@ fn an_invalid_target_gets_a_clear_error() {
 }
 
 #[test]
-fn a_listener_gets_its_buckets_changes_in_order_and_frees_its_place() {
-    let store = Store::start();
-    let target =
-        "/bucket?events=s3%3AObjectCreated%3A%2A&events=s3%3AObjectRemoved%3A%2A&ping=3600";
-    let listen = || {
-        let mut request = client().get(store.server.s3_url() + target);
-        for (name, value) in store.caller.sign(&Method::GET, target, &[], b"") {
-            request = request.header(name, value);
-        }
-        Some(runtime().block_on(async { request.send().await }).unwrap())
-            .filter(|it| it.status() == 200)
-    };
-    let mut open: Vec<_> = std::iter::from_fn(listen).take(5).collect();
-    assert_eq!(open.len(), 4);
-    for request in ["PUT /other", "PUT /other/key", "PUT /bucket/a%20b", "DELETE /bucket/a%20b"] {
-        store.ok(request, &[], "");
-    }
-    let mut text = String::new();
-    while text.matches('\n').count() < 2 {
-        text += str::from_utf8(&runtime().block_on(open[3].chunk()).unwrap().unwrap()).unwrap();
-    }
-    for (line, name) in text.lines().zip(["s3:ObjectCreated:Put", "s3:ObjectRemoved:Delete"]) {
-        let record = &serde_json::from_str::<Value>(line).unwrap()["Records"][0];
-        assert_eq!([&record["eventName"], &record["s3"]["object"]["key"]], [name, "a b"]);
-    }
-    open.pop();
-    eventually("a free place", LIMIT, listen);
+fn a_full_queue_shows_that_it_refuses_and_the_drops_of_a_pause_outlast_it() {
+    let (store, hook) = (Store::with(Server::builder().flag(SHORT_TICKS)), Hook::start());
+    let server = &store.server;
+    hook.redirect(Some(""));
+    subscribe(&store, &format!("--webhook {} --max-backlog 2 --when-full refuse", hook.url));
+    administer(server, "s3 target pause sink");
+    (0..5).for_each(|n| drop(store.ok(&format!("PUT /bucket/{n}"), &[], "")));
+    administer(server, "s3 target resume sink");
+    assert_eq!(sink(server)["dropped"], 3);
+    eventually("the notice", LIMIT, || {
+        administer(server, "status").contains("S3_EVENTS_REFUSING").then_some(())
+    });
 }

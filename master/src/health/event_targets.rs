@@ -37,7 +37,11 @@ pub(super) fn notices(target: &EventTargetStatus) -> Vec<Warning> {
     } else if *lag_secs >= LATE_SECS {
         add("S3_EVENTS_LATE", format!("is {} minutes behind: {inspect}", lag_secs / 60));
     }
-    if backlog.saturating_mul(2) >= *max_backlog {
+    if state == "refusing" {
+        let text =
+            format!("has a full queue, so the S3 writes that it subscribes to fail: {inspect}");
+        add("S3_EVENTS_REFUSING", text);
+    } else if backlog.saturating_mul(2) >= *max_backlog {
         let text = format!("has {backlog} of at most {max_backlog} events queued: {inspect}");
         add("S3_EVENTS_BACKLOG", text);
     }

@@ -19,7 +19,10 @@ use tokio::{
 
 use super::{access, context::Context, signing::authenticate::reauthenticate};
 use crate::{
-    auth::policy::{action::Action, work::Work},
+    auth::{
+        policy::{action::Action, work::Work},
+        principals::Principal,
+    },
     gateway::Gateway,
     metadata::events::{
         kind::Dialect,
@@ -58,6 +61,10 @@ struct Connection {
 
 /// `gateway` is not confined to the bucket, so it can clean up after that is deleted.
 pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Result<Response> {
+    // A public `s3:List*` must not let strangers occupy the bucket's few places.
+    if matches!(cx.principal, Principal::Anonymous) {
+        return Err(s3_error!(AccessDenied, "listening requires credentials"));
+    }
     let (rule, ping_interval) = read_request(&cx)?;
     let cluster = cx.store().cluster_name().await;
     listeners::register(cx.store(), &cx.head.bucket, &rule).await?;
@@ -77,7 +84,8 @@ pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Re
     };
     tasks.spawn_contained(async move {
         tokio::select! {
-            () = inner.stopped() => {}
+            // After a clean end, `mc mirror` reconnects without listing what it has missed.
+            () = inner.stopped() => drop(fail.send(io::Error::other("the gateway is stopping"))),
             () = lines.closed() => {}
             cause = connection.serve() => drop(fail.send(io::Error::other(cause))),
         }

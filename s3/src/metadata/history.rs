@@ -121,13 +121,14 @@ impl History<'_> {
         Ok(None)
     }
 
-    /// Deletes one version permanently. If it was the newest, the next one takes its place.
+    /// Deletes one version permanently. If it was the newest, the next one takes its place. Returns whether
+    /// the key still has a current version.
     pub(crate) fn remove(
         &self,
         writes: &mut Writes,
         version: &StoredVersion,
         now: Time,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         writes.delete(version.key.clone());
         Garbage::of_object(&version.value).enqueue(writes, now.garbage_due_ms)?;
         let mut has_current = self.current.as_ref().is_some_and(|it| it.key != version.key);
@@ -144,7 +145,7 @@ impl History<'_> {
             Usage::default().minus(Usage::of_version(&version.value)),
             has_current,
         );
-        Ok(())
+        Ok(has_current)
     }
 
     /// Adds a version at the position that its stamp gives it. A null version replaces the existing one,

@@ -334,8 +334,11 @@ pub(crate) async fn stage_removal(
 ) -> Result<()> {
     object_lock::check_deletable(&version.value.metadata, governance, now)?;
     txn.require(version);
-    let history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
-    history.remove(&mut txn.writes, version, now)?;
+    let mut history = read_history(txn, ObjectPath::of_row(&version.key), Purpose::Remove).await?;
+    if history.remove(&mut txn.writes, version, now)? {
+        // `mc mirror --watch --remove` would delete its copy of an object that still exists.
+        history.bucket.listeners.clear();
+    }
     outbox::stage(store, txn, Change::new(deleter.kind(false), &history, &version.value)).await
 }
 

@@ -46,7 +46,7 @@ pub(crate) enum TargetCommand {
     /// Stop sending to a target. Its events are still queued.
     #[command(before_help = "Example:\n  dulse s3 target pause thumbnails")]
     Pause(Named),
-    /// Send to a target again, and reset its count of dropped events.
+    /// End a target's pause, or else reset its count of dropped events.
     #[command(before_help = "Example:\n  dulse s3 target resume thumbnails")]
     Resume(Named),
     /// Remove a target that has no subscriptions and no queued events.

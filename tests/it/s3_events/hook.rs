@@ -1,6 +1,7 @@
 //! A webhook that records what it accepts.
 
 use std::{
+    collections::HashSet,
     io::{self, BufRead, BufReader, Read, Write},
     net::TcpListener,
     sync::Arc,
@@ -78,11 +79,12 @@ impl Hook {
         self.state.lock().accepted.clone()
     }
 
-    /// A field of each accepted event's object, without immediate repetitions.
+    /// A field of each accepted event's object, without repetitions.
     pub(super) fn objects(&self, field: &str) -> Vec<Value> {
         let mut values: Vec<_> =
             self.accepted().iter().map(|(_, it)| object_of(it)[field].clone()).collect();
-        values.dedup();
+        let mut seen = HashSet::new();
+        values.retain(|value| seen.insert(value.to_string()));
         values
     }
 

@@ -250,7 +250,7 @@ pub(crate) async fn pause_outdated(store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Ends a pause, and forgets the drops so far.
+/// Ends a pause. Without one it forgets the drops so far, which must not vanish unnoticed with a pause.
 pub(crate) async fn resume(store: &Store, name: &str) -> Result<()> {
     if outdated::marker(store.catalog()).await?.is_some() {
         return Err(Error::InvalidRequest(outdated::MESSAGE));
@@ -259,8 +259,10 @@ pub(crate) async fn resume(store: &Store, name: &str) -> Result<()> {
     loop {
         restore::require_finished(&mut txn).await?;
         let Stored { key, value, .. } = find(&mut txn, name).await?;
-        let dropped = -Counts::read(store, name).await?.dropped;
-        Counts { dropped, ..Counts::default() }.record(&mut txn.writes, name);
+        if value.paused_by.is_none() {
+            let dropped = -Counts::read(store, name).await?.dropped;
+            Counts { dropped, ..Counts::default() }.record(&mut txn.writes, name);
+        }
         txn.writes.put(key, &Target { paused_by: None, generation: store.random(), ..value })?;
         if txn.commit().await? {
             return Ok(());

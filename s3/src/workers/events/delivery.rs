@@ -3,19 +3,22 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::{
     sync::{
         OnceCell,
         mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
     },
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::{
+    connection::RESPONSE_LIMIT,
     message::{Event, Recipient},
     metrics::DeliveryCounters,
     sender::{Chain, Outcome, Sender},
     transport::Transport,
+    window::Window,
 };
 use crate::{
     data::storage::Storage,
@@ -25,8 +28,8 @@ use crate::{
     },
 };
 
-/// Also the number of a webhook's connections.
-const CONCURRENT_KEYS: usize = 32;
+/// Of a key in an error, which is stored.
+const MAX_QUOTED_CHARS: usize = 100;
 /// The events of one interval share their scan, their confirmation and their acknowledgement.
 const BUSY_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(100);
@@ -62,11 +65,13 @@ impl Delivery {
         mut waiting: UnboundedReceiver<Chain>,
         finished: UnboundedSender<Outcome>,
     ) {
+        let window = Mutex::new(Window::new(RESPONSE_LIMIT));
         let mut running = FuturesUnordered::new();
         loop {
+            let has_room = running.len() < window.lock().size();
             tokio::select! {
-                Some(chain) = waiting.recv(), if running.len() < CONCURRENT_KEYS => {
-                    running.push(self.deliver(chain));
+                Some(chain) = waiting.recv(), if has_room => {
+                    running.push(self.deliver(chain, &window));
                 }
                 Some(outcome) = running.next() => drop(finished.send(outcome)),
                 else => return,
@@ -115,9 +120,12 @@ impl Delivery {
         }
     }
 
-    async fn deliver(&self, chain: Chain) -> Outcome {
+    async fn deliver(&self, chain: Chain, window: &Mutex<Window>) -> Outcome {
         for (position, entry) in chain.entries.iter().enumerate() {
-            if let Err(error) = self.send(entry).await {
+            let sent_at = Instant::now();
+            let result = self.send(entry).await;
+            window.lock().record(sent_at.elapsed());
+            if let Err(error) = result {
                 self.counters.failures.inc();
                 return Outcome { chain, failure: Some((position, error)) };
             }
@@ -132,6 +140,13 @@ impl Delivery {
         let transport = self.transport.get_or_try_init(open).await?;
         let message =
             Event::decode(entry).and_then(|it| it.to_json(Recipient::Target, &self.cluster));
-        transport.send(&entry.key, message.map_err(|error| error.to_string())?).await
+        let sent = transport.send(&entry.key, message.map_err(|error| error.to_string())?).await;
+        sent.map_err(|error| match Event::decode(entry) {
+            Ok(Event { entry, .. }) => {
+                let path = format!("{}/{:.MAX_QUOTED_CHARS$}", entry.bucket, entry.key);
+                format!("{error} (for {path:?})")
+            }
+            Err(_) => error,
+        })
     }
 }

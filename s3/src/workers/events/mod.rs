@@ -13,3 +13,4 @@ pub(crate) mod supervisor;
 mod tests;
 pub(crate) mod transport;
 mod webhook;
+mod window;

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// A sweep that cannot catch up starts again after this time, for retries and late commits.
-const MAX_SWEEP: Duration = Duration::from_secs(300);
+const FIRST_SWEEP_LIMIT: Duration = Duration::from_secs(300);
 /// How long a sweep follows the end of the queue. A new one has to pass over all recently deleted rows.
 const MIN_FOLLOWING: Duration = Duration::from_secs(1);
 /// It follows longer if a new one would read many entries of failing keys again.
@@ -60,6 +60,8 @@ pub(crate) struct Sender {
     cursor: Option<String>,
     /// Retries become due only here, so a key's later entries do not overtake its failed one.
     sweep_start: BootTime,
+    /// Doubles whenever it cuts a sweep short, so that failing entries cannot use up every sweep.
+    sweep_limit: Duration,
     /// When this sweep first reached the end of the queue.
     caught_up_at: Option<BootTime>,
     /// The entries of failing keys that it passed over until then.
@@ -86,6 +88,7 @@ impl Sender {
             page_entries,
             cursor: None,
             sweep_start: store.clock.boot(),
+            sweep_limit: FIRST_SWEEP_LIMIT,
             caught_up_at: None,
             is_behind: false,
             skipped: 0,
@@ -167,7 +170,12 @@ impl Sender {
     /// Unless it succeeds, the next call begins a new sweep.
     async fn take(&mut self, store: &Store) -> Result<Vec<Chain>> {
         let now = store.clock.boot();
-        let from = self.cursor.take().filter(|_| !self.is_sweep_over(now));
+        let is_over = self.is_sweep_over(now);
+        if is_over {
+            let is_starved = self.caught_up_at.is_none() && self.backoff.has_failures();
+            self.sweep_limit = if is_starved { self.sweep_limit * 2 } else { FIRST_SWEEP_LIMIT };
+        }
+        let from = self.cursor.take().filter(|_| !is_over);
         if from.is_none() {
             (self.sweep_start, self.caught_up_at, self.skipped) = (now, None, 0);
         }
@@ -197,7 +205,8 @@ impl Sender {
         let following = (FOLLOWING_PER_SKIPPED * self.skipped).clamp(MIN_FOLLOWING, MAX_FOLLOWING);
         match self.caught_up_at {
             Some(caught_up_at) => now.since(caught_up_at) >= following,
-            None => now.since(self.sweep_start) >= MAX_SWEEP,
+            // An outage may only be a long run of events that the target rejects.
+            None => !self.is_outage() && now.since(self.sweep_start) >= self.sweep_limit,
         }
     }
 

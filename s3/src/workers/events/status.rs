@@ -22,8 +22,10 @@ pub(crate) async fn measure(store: &Store, target: &Stored<Target>) -> Result<Ev
     let counts = Counts::read(store, name).await?;
     let oldest_ms = queue::oldest_ms(store, name).await?;
     let now_ms = store.now().await?.latest_ms();
+    let is_full = counts.backlog() >= target.settings.max_backlog;
     let state = match (target.paused_by, &target.last_error) {
         (Some(_), _) => PAUSED,
+        _ if target.settings.refuses_when_full && is_full => "refusing",
         (None, Some(_)) => "failing",
         (None, None) => "active",
     };

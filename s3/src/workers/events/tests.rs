@@ -104,3 +104,17 @@ async fn a_target_that_hangs_holds_two_pages_and_a_paused_one_gets_none() {
     targets::pause(&scene.store, "hook", Pause::Operator).await.unwrap();
     assert!(scene.take().await.is_empty());
 }
+
+#[tokio::test]
+async fn a_long_run_of_rejected_events_does_not_hide_the_next_for_good() {
+    // With and without an outage.
+    for rejected in [1_000, 30] {
+        let mut scene = Scene::new(rejected / 10, 0..=rejected as u64).await;
+        let mut tried = Vec::new();
+        for _ in 0..50 {
+            tried.extend(scene.round(Err("rejected")).await);
+            scene.store.clock.advance(100 * SECOND);
+        }
+        assert!(tried.contains(&(rejected as u64)), "after {rejected}");
+    }
+}
