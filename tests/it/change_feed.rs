@@ -14,6 +14,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
+    backup::commands::copy_of,
     harness::{Role, Server, dulse, eventually, run},
     http::{Answer, attempt, get, send},
     masters::submit,
@@ -45,7 +46,7 @@ impl Consumer {
         let path = self.dir.path().join("output");
         let mut output = File::options().append(true).create(true).open(path).unwrap();
         // A killed process may leave half a line.
-        output.write_all(b"\n").unwrap();
+        output.write_all(br#"{"op":"#).unwrap();
         let mut command = dulse();
         command.args([
             "changes",
@@ -175,9 +176,33 @@ fn the_feed_needs_its_token_and_never_covers_s3() {
     get(&url).error(401, "unauthorized");
     send(Method::GET, &url, &[("authorization", "Bearer 0123")], Vec::new())
         .error(401, "unauthorized");
-    ask(&server.volume_server().start(), "").error(403, "forbidden");
+    let without_token = server.volume_server().start();
+    ask(&without_token, "").error(403, "forbidden");
     let closed = server.volume_server().flag(consumer.token_flag()).flag("--s3-only").start();
     ask(&closed, "").error(403, "forbidden");
+    assert_eq!(consumer.finish(&server).0.len(), 1, "one server that admits it is enough");
+}
+
+#[test]
+fn a_directory_that_was_put_back_refuses_a_later_cursor() {
+    let mut consumer = Consumer::new();
+    let mut server = Server::builder().flag(consumer.token_flag()).start();
+    let first = text(&get(&format!("{}/dir/assign?count=9", server.master_url())).json()["fid"]);
+    let put = |server: &Server, n: u32| {
+        let fid = format!("{first}_{n}");
+        eventually("an upload", LIMIT, || write(server, Method::PUT, &fid).then_some(()));
+    };
+    put(&server, 1);
+    server.terminate();
+    let copy = copy_of(server.dir());
+    server.restart();
+    put(&server, 0);
+    assert!(consumer.finish(&server).0.contains(&first));
+
+    let server = Server::builder().dir(copy.path()).flag(consumer.token_flag()).start();
+    (2..4).for_each(|n| put(&server, n));
+    let (fids, reasons) = consumer.finish(&server);
+    assert!(fids.len() == 3 && !fids.contains(&first) && reasons.contains("diverged"), "{fids:?}");
 }
 
 /// `DULSE_FEED_ROUNDS` makes it longer. Each round has a vacuum, and kills one of three volume servers.
@@ -193,10 +218,12 @@ fn a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_the_live_
         // In the first round the consumer is certain to be overtaken.
         let mut work = |server: &Server, consumer: &mut Consumer, may_restart: bool| {
             for _ in 0..40 {
-                let assigned = get(&format!("{}/dir/assign", master.master_url())).json();
-                let Some(fid) = assigned["fid"].as_str() else { continue };
-                write(server, Method::PUT, fid);
-                attempted.push(fid.to_owned());
+                eventually("an upload", LIMIT, || {
+                    let assigned = get(&format!("{}/dir/assign", master.master_url())).json();
+                    let fid = assigned["fid"].as_str()?;
+                    attempted.push(fid.to_owned());
+                    write(server, Method::PUT, fid).then_some(())
+                });
                 write(server, Method::DELETE, &attempted[random.random_range(0..attempted.len())]);
                 if may_restart && random.random_ratio(1, 15) {
                     consumer.restart(&master);
@@ -209,7 +236,9 @@ fn a_consumer_that_is_restarted_across_vacuums_and_failovers_ends_with_the_live_
             consumer.finish(&master);
         }
         work(&servers[other], &mut consumer, round > 0);
-        admin(&master, &["volume", "vacuum", "--garbage-threshold=0"]);
+        eventually("a vacuum", LIMIT, || {
+            admin(&master, &["volume", "vacuum", "--garbage-threshold=0"]).then_some(())
+        });
         if round == 0 {
             assert!(consumer.finish(&master).1.contains("compacted"));
         }

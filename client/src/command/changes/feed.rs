@@ -12,6 +12,8 @@ use crate::client::Client;
 
 /// Longer than a server waits for a volume's primary.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
+/// Bounds how long an unavailable volume delays the others.
+const SERVERS_PER_REQUEST: usize = 3;
 /// The list of a million volumes.
 const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
@@ -53,17 +55,17 @@ pub(super) struct Feed<'a> {
     token: &'a str,
     /// The addresses that have not failed yet. The last is in use.
     servers: Vec<String>,
+    /// Whether some server has accepted the token. Refusals are then the fault of the others.
+    was_admitted: bool,
 }
 
 impl<'a> Feed<'a> {
     pub(super) fn new(client: &'a Client, token: &'a str) -> Self {
-        Self { client, token, servers: Vec::new() }
+        Self { client, token, servers: Vec::new(), was_admitted: false }
     }
 
     pub(super) async fn volumes(&mut self) -> Result<Vec<ListedVolume>, FeedError> {
-        let listed = self.fetch::<VolumeList>("/changes").await;
-        // This server may be cut off from the masters.
-        listed.map(|list| list.volumes).inspect_err(|_| drop(self.servers.pop()))
+        self.fetch::<VolumeList>("/changes").await.map(|list| list.volumes)
     }
 
     pub(super) async fn page(&mut self, volume: VolumeId, cursor: &str) -> Result<Page, FeedError> {
@@ -74,16 +76,26 @@ impl<'a> Feed<'a> {
         if self.servers.is_empty() {
             self.find_servers().await?;
         }
-        let mut failure = "no volume server is connected".to_owned();
-        while let Some(server) = self.servers.last() {
-            match tokio::time::timeout(CALL_LIMIT, self.call(server, path)).await {
-                Ok(Ok((status, body))) => return interpret(status, &body),
-                Ok(Err(error)) => failure = error.to_string(),
-                Err(_) => failure = format!("the request to {server} timed out"),
-            }
+        let mut failure = FeedError::Unavailable("no volume server is connected".to_owned());
+        // One server may lack the token, its replica, or a way to the masters.
+        for _ in 0..SERVERS_PER_REQUEST {
+            let Some(server) = self.servers.last() else { break };
+            let result = match tokio::time::timeout(CALL_LIMIT, self.call(server, path)).await {
+                Ok(Ok((status, body))) => interpret(status, &body),
+                Ok(Err(error)) => Err(FeedError::Unavailable(error.to_string())),
+                Err(_) => Err(FeedError::Unavailable(format!("the request to {server} timed out"))),
+            };
+            self.was_admitted |= result.is_ok();
+            failure = match result {
+                Ok(_) | Err(FeedError::Missed(_)) => return result,
+                Err(FeedError::Refused(message)) if self.was_admitted || self.servers.len() > 1 => {
+                    FeedError::Unavailable(message)
+                }
+                Err(error) => error,
+            };
             self.servers.pop();
         }
-        Err(FeedError::Unavailable(failure))
+        Err(failure)
     }
 
     async fn find_servers(&mut self) -> Result<(), FeedError> {

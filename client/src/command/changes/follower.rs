@@ -7,7 +7,7 @@ use std::{
     collections::BTreeSet,
     fs::File,
     io::{self, Write},
-    os::fd::AsFd,
+    os::{fd::AsFd, unix::fs::FileExt},
     path::PathBuf,
     time::Duration,
 };
@@ -50,7 +50,7 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
         feed: Feed::new(client, &request.token),
         cursors: file.as_ref().map(|file| file.saved.clone()).unwrap_or_default(),
         file,
-        output: File::from(io::stdout().as_fd().try_clone_to_owned()?),
+        output: open_output()?,
         finished: BTreeSet::new(),
     };
     let (mut progress_at, mut reported) = (Instant::now(), None);
@@ -77,6 +77,22 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
             sleep(request.interval).await;
         }
     }
+}
+
+/// A crash or a full disk can leave half a line in a file, which must not spoil the next.
+fn open_output() -> io::Result<File> {
+    let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let metadata = output.metadata()?;
+    if metadata.is_file() && metadata.len() > 0 {
+        let mut last = [0];
+        // The descriptor itself is write-only.
+        let read = File::open("/dev/stdout")
+            .and_then(|file| file.read_exact_at(&mut last, metadata.len() - 1));
+        if read.is_err() || last != *b"\n" {
+            output.write_all(b"\n")?;
+        }
+    }
+    Ok(output)
 }
 
 struct Follower<'a> {

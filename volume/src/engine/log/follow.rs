@@ -34,6 +34,9 @@ pub(crate) enum Gap {
 
 /// The committed records after a position.
 pub(crate) struct LogPage {
+    /// The record before the position, if this replica has it. A directory that was rolled back repeats its
+    /// epochs, so only this record tells its histories apart.
+    pub(crate) previous: Option<(IndexRow, Located)>,
     pub(crate) records: Vec<(IndexRow, Located)>,
     /// The position after them.
     pub(crate) end: LogPosition,
@@ -61,7 +64,12 @@ pub(crate) fn follow(
         return Ok(Err(Gap::Diverged));
     }
     let count = committed.0.saturating_sub(from.next.0).min(limit);
+    let previous = match extent.begin < from.next && from.next <= committed {
+        true => locate(volume, &log, LogIndex(from.next.0 - 1), 1)?.pop(),
+        false => None,
+    };
     Ok(Ok(LogPage {
+        previous,
         records: if count == 0 { Vec::new() } else { locate(volume, &log, from.next, count)? },
         end: position_at(&log, from.next.after(count)),
         committed,

@@ -35,7 +35,7 @@ mod validate;
 mod volume_log;
 mod write;
 
-pub(crate) use self::follow::{Gap, LogPosition, follow};
+pub(crate) use self::follow::{Gap, LogPage, LogPosition, follow};
 pub use self::{
     append::RecordBytes,
     fill::end_of_data,

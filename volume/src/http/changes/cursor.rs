@@ -6,22 +6,25 @@ use dulse_shared::id::{ClusterId, LogIndex, NeedleKey, VolumeId};
 
 use crate::engine::log::LogPosition;
 
-/// As text: `1.CLUSTER.VOLUME.HISTORY.NEXT.KEY`, with the key 0 after the listing.
+/// As text: `1.CLUSTER.VOLUME.HISTORY.NEXT.TIME.KEY`, with the key 0 after the listing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Cursor {
     pub(super) cluster: ClusterId,
     pub(super) volume: VolumeId,
     /// During the listing, the position at which it began.
     pub(super) position: LogPosition,
+    /// The record before the position is not newer than this.
+    pub(super) time_ms: u64,
     /// The next key of the listing.
     pub(super) listing: Option<NeedleKey>,
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cluster, volume, position: LogPosition { next, history }, listing } = self;
+        let Self { cluster, volume, position: LogPosition { next, history }, time_ms, listing } =
+            self;
         let key = listing.map_or(0, NeedleKey::as_u64);
-        write!(f, "1.{cluster}.{volume}.{history}.{}.{key}", next.0)
+        write!(f, "1.{cluster}.{volume}.{history}.{}.{time_ms}.{key}", next.0)
     }
 }
 
@@ -34,7 +37,9 @@ impl FromStr for Cursor {
 }
 
 fn parse(text: &str) -> Option<Cursor> {
-    let ["1", cluster, volume, history, next, key] = text.split('.').collect::<Vec<_>>()[..] else {
+    let ["1", cluster, volume, history, next, time_ms, key] =
+        text.split('.').collect::<Vec<_>>()[..]
+    else {
         return None;
     };
     Some(Cursor {
@@ -44,6 +49,7 @@ fn parse(text: &str) -> Option<Cursor> {
             next: LogIndex(next.parse().ok()?),
             history: history.parse().ok()?,
         },
+        time_ms: time_ms.parse().ok()?,
         listing: NeedleKey::new(key.parse().ok()?),
     })
 }
@@ -54,7 +60,7 @@ mod tests {
 
     #[test]
     fn format_1_is_pinned() {
-        let text = "1.875a01f286ed36d026811df131a8fe0d.3.2.17.40";
+        let text = "1.875a01f286ed36d026811df131a8fe0d.3.2.17.1798360000123.40";
         let cursor: Cursor = text.parse().unwrap();
         assert_eq!(cursor.position, LogPosition { next: LogIndex(17), history: 2 });
         assert_eq!((cursor.listing, cursor.to_string()), (NeedleKey::new(40), text.to_owned()));

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::cursor::Cursor;
 use crate::{
     engine::{
-        log::{Gap, follow},
+        log::{Gap, LogPage, follow},
         volume::{Located, Volume},
     },
     format::RowSize,
@@ -68,22 +68,43 @@ pub(super) async fn read(
         Ok(Err(Gap::Diverged)) => return Err(FeedError::Missed("diverged")),
         Err(error) => return Err(unavailable(volume, &error)),
     };
+    let mut time_ms = check_previous(volume, &log, cursor).await?;
     let mut changes = Vec::new();
     // A replica that lags behind the start of the listing would leave needles out.
     if listing.is_some() && log.end.next <= log.committed {
         (changes, listing) = list(volume, listing).await?;
     }
     for (row, located) in &log.records {
-        changes.push(describe(volume, row.key, located).await.map_err(|error| match error {
+        let change = describe(volume, row.key, located).await.map_err(|error| match error {
             // Garbage is never repaired, but a new listing gets past it.
             ReadError::Corrupt { .. } => FeedError::Missed("corrupt"),
             error => unavailable(volume, &error),
-        })?);
+        })?;
+        time_ms = change.time_ms;
+        changes.push(change);
     }
     let may_lag = reads != Reads::Committed && log.has_uncommitted;
     let more = listing.is_some() || log.end.next < log.committed || may_lag;
-    let cursor = Cursor { cluster, volume: volume.id(), position: log.end, listing };
+    let cursor = Cursor { cluster, volume: volume.id(), position: log.end, time_ms, listing };
     Ok(Page { changes, cursor: cursor.to_string(), more })
+}
+
+/// Refuses a cursor whose last record was since replaced by a later one. Returns the time for the next cursor.
+async fn check_previous(
+    volume: &Arc<Volume>,
+    log: &LogPage,
+    cursor: Option<Cursor>,
+) -> Result<u64, FeedError> {
+    let bound_ms = cursor.map_or_else(|| volume.clock().wall_ns() / 1_000_000, |it| it.time_ms);
+    let Some((row, located)) = &log.previous else { return Ok(bound_ms) };
+    match describe(volume, row.key, located).await {
+        Ok(previous) if cursor.is_some() && previous.time_ms > bound_ms => {
+            Err(FeedError::Missed("diverged"))
+        }
+        Ok(previous) => Ok(previous.time_ms),
+        Err(ReadError::Corrupt { .. }) => Ok(bound_ms),
+        Err(error) => Err(unavailable(volume, &error)),
+    }
 }
 
 /// The live needles from `first` on, and the key after them.
