@@ -12,7 +12,12 @@ use axum::{
     routing::{any, get, post},
 };
 use dulse_shared::{
-    net::{address::ServerAddress, feature_level::caller_level, gateway::gateway_routes},
+    net::{
+        address::ServerAddress,
+        feature_level::caller_level,
+        gateway::gateway_routes,
+        public_url::{HOST_PLACEHOLDER, with_host},
+    },
     wire::{
         CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
         CopiesChanged, FeatureLevel, FinalizedUpgrade, GatewayOrders, GatewayReport, Heartbeat,
@@ -234,6 +239,7 @@ struct DetailsQuery {
     free_bytes: String,
     trash_bytes: u64,
     certificate_expires_at_secs: Option<u64>,
+    follows_request_host: bool,
 }
 
 impl From<DetailsQuery> for ServerDetails {
@@ -258,6 +264,9 @@ async fn heartbeat(
     body: Result<Json<Heartbeat>, JsonRejection>,
 ) -> Result<Json<HeartbeatResponse>, Problem> {
     let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
+    if details.follows_request_host {
+        heartbeat.public_url = with_host(&heartbeat.public_url, HOST_PLACEHOLDER);
+    }
     if !heartbeat.access.is_empty() && heartbeat.access != state.access {
         let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
                         clients may be rejected or admitted without a token: use the same \

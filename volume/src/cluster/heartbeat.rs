@@ -23,6 +23,7 @@ use dulse_shared::{
         address::ServerAddress,
         peer::{PeerClient, PeerError},
         public_tls::PublicTls,
+        public_url::{HOST_PLACEHOLDER, host_of},
         tasks::Tasks,
     },
     traffic::TrafficCounter,
@@ -239,7 +240,11 @@ impl Reporter {
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) =
             (self.master.cluster(), self.context.store.shared().clock.boot());
-        let path = heartbeat_path(&self.context.store, self.context.tls.as_ref());
+        let path = heartbeat_path(
+            &self.context.store,
+            self.context.tls.as_ref(),
+            &self.context.introduction.public_url,
+        );
         let response = self.context.peers.post(&cluster_port, &path, &heartbeat, TIMEOUT).await;
         let WithSettings { message, codes_by_default, timeline, .. } =
             response.map_err(|error| self.failure(error))?;
@@ -313,8 +318,11 @@ impl Reporter {
             incarnation: introduction.incarnation,
             cluster: store.cluster(),
             version: dulse_shared::version::current().to_owned(),
+            // An older master would hand the placeholder to clients.
+            public_url: introduction
+                .public_url
+                .replace(HOST_PLACEHOLDER, host_of(&introduction.url)),
             url: introduction.url,
-            public_url: introduction.public_url,
             cluster_url: introduction.cluster_url,
             access: introduction.access,
             data_center: introduction.data_center,

@@ -1,10 +1,13 @@
 //! The path of a heartbeat request. Its query carries what the released `Heartbeat` has no field for.
 
-use dulse_shared::{net::public_tls::PublicTls, wire::CatalogPosition};
+use dulse_shared::{
+    net::{public_tls::PublicTls, public_url::HOST_PLACEHOLDER},
+    wire::CatalogPosition,
+};
 
 use crate::store::{Store, Witness};
 
-pub(super) fn heartbeat_path(store: &Store, tls: Option<&PublicTls>) -> String {
+pub(super) fn heartbeat_path(store: &Store, tls: Option<&PublicTls>, public_url: &str) -> String {
     let dirs = || store.data_dirs().iter();
     let trash_bytes: u64 = dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum();
     let mut query = vec![
@@ -13,6 +16,9 @@ pub(super) fn heartbeat_path(store: &Store, tls: Option<&PublicTls>) -> String {
         format!("free_bytes={}", list(dirs().map(|dir| dir.free_bytes()))),
         format!("trash_bytes={trash_bytes}"),
     ];
+    if public_url.contains(HOST_PLACEHOLDER) {
+        query.push("follows_request_host=true".to_owned());
+    }
     if let Some(secs) = tls.and_then(PublicTls::expires_at_secs) {
         query.push(format!("certificate_expires_at_secs={secs}"));
     }
