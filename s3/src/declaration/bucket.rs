@@ -48,7 +48,10 @@ pub(super) async fn plan(
     ];
     let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
     let undeclared = (declared.policy.is_none() && policy.is_some()).then(|| "policy".to_owned());
-    Ok((changes.collect(), undeclared.into_iter().collect()))
+    let has_other_owner =
+        !stored.owner.is_empty() && identities.administrator(store).await? != stored.owner;
+    let owner = has_other_owner.then(|| format!("owner {}", stored.owner));
+    Ok((changes.collect(), undeclared.into_iter().chain(owner).collect()))
 }
 
 pub(super) async fn apply(

@@ -47,8 +47,14 @@ pub(super) async fn plan(
     if let Some(key) = key {
         check_form(key)?;
         let is_changed = stage_key(store, &mut store.begin(), name, key).await?;
-        changes.extend(is_changed.then_some("set access key"));
-        let others = accounts::keys_of(store, name).await?.into_iter().map(|(id, _)| id);
+        let keys = accounts::keys_of(store, name).await?;
+        let exists = keys.iter().any(|(id, _)| *id == key.access_key);
+        changes.extend(is_changed.then_some(if exists {
+            "set secret key"
+        } else {
+            "create access key"
+        }));
+        let others = keys.into_iter().map(|(id, _)| id);
         undeclared.extend(others.filter(|id| *id != key.access_key).map(|id| format!("key {id}")));
     }
     undeclared

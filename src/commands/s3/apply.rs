@@ -72,6 +72,9 @@ impl ApplyArgs {
         let mut declaration = read(&self.file).map_err(|problem| {
             Exit::Usage(format!("cannot use {}: {problem}", self.file.display()))
         })?;
+        if declaration.buckets.is_empty() && declaration.users.is_empty() {
+            print_line("the file declares no bucket and no user");
+        }
         declaration.root_key = self.root_key.read()?;
         let admin = AccessAdmin::new(self.admin.catalog()?).with_key_file(self.key_file.read()?);
         let applied = admin.apply(&declaration, self.dry_run, |line| print_line(&line)).await;
@@ -149,7 +152,7 @@ fn user(entry: UserEntry, dir: &Path) -> Result<DeclaredUser, String> {
 /// A policy is a table, or a string of JSON.
 fn policy_text(policy: Value) -> String {
     match policy {
-        Value::String(text) => text,
+        Value::String(text) => text.replace("\r\n", "\n"),
         table => table.to_string(),
     }
 }
