@@ -33,7 +33,14 @@ fn parse(text: &str, settings: &mut Settings<'_>, roles: Option<&Roles<'_>>) -> 
     {
         settings.add(flag, masters.as_ref())?;
     }
+    let is_servers_file = roles.is_some_and(|roles| {
+        entries.iter().any(|(key, _)| settings.flag(key).is_none() && roles.have_flag(key))
+    });
     for (key, value) in entries {
+        // A server's threshold is for automatic vacuums, and may turn them off.
+        if is_servers_file && key == "garbage-threshold" {
+            continue;
+        }
         let Some(flag) = settings.flag(&key) else {
             if !roles.is_some_and(|roles| roles.have_flag(&key)) {
                 settings.add_unknown(&key)?;

@@ -35,10 +35,14 @@ fn the_service_links_of_kubernetes_are_ignored_and_logged() {
 #[test]
 fn commands_find_the_cluster_by_the_configuration_file_of_its_server() {
     let file =
-        file_with_ports("ip = '127.0.0.2'\ndefault-replication = '000'\nscrub-rate = '5MB'\n");
+        file_with_ports("ip = '127.0.0.2'\ndefault-replication = '000'\ngarbage-threshold = 1\n");
     let config = format!("--config={}", file.path().display());
     let _server = Server::builder().default_ports().flag(&config).start();
-    assert!(succeed(&["put", file.path().to_str().unwrap(), &config]).contains(','));
+    let stored = succeed(&["put", file.path().to_str().unwrap(), &config]);
+    let fid = stored.split_whitespace().find(|word| word.contains(',')).unwrap();
+    succeed(&["delete", fid, &config]);
+    let vacuum = succeed(&["volume", "vacuum", &config]);
+    assert!(vacuum.contains("1 volume"), "{vacuum}");
     succeed(&["cluster", "wait", "--healthy", &config]);
     assert!(command(&["status", &config]).1.contains("127.0.0.2"));
     assert!(succeed(&["cluster", "masters", "list", &config]).contains("leader"));
