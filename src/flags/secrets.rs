@@ -42,6 +42,12 @@ impl SecretArgs {
     pub(crate) fn identity(&self) -> Result<Option<ClusterIdentity>, Exit> {
         let Some(path) = &self.cluster_secret_file else { return Ok(None) };
         let (secret, also_accepted) = read(path).map_err(Exit::Usage)?;
+        for other in &also_accepted {
+            tracing::info!(
+                "also accepting the cluster secret with the fingerprint {}",
+                other.fingerprint()
+            );
+        }
         let identity = ClusterIdentity::accepting(&secret, &also_accepted);
         identity.map(Some).map_err(|error| Exit::Failed(one_line(&error)))
     }

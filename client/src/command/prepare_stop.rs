@@ -10,7 +10,8 @@ use crate::{client::Client, error::ClientError};
 
 const PAUSE: Duration = Duration::from_millis(250);
 /// Longer than any election. After that the whole cluster is probably stopping, and waiting protects nothing.
-const LEADERLESS_LIMIT: Duration = Duration::from_secs(10);
+const LEADERLESS_LIMIT: Duration = Duration::from_secs(30);
+const CALL_LIMIT: Duration = Duration::from_secs(5);
 
 /// Returns once `server` may stop, and prints on stderr what it waits for.
 pub async fn prepare_stop(
@@ -21,7 +22,7 @@ pub async fn prepare_stop(
     let began = Instant::now();
     let (mut last_response_at, mut printed) = (began, String::new());
     loop {
-        let call = client.post_to_the_leader(PREPARE_STOP_ROUTE, &server, LEADERLESS_LIMIT / 2);
+        let call = client.post_to_the_leader(PREPARE_STOP_ROUTE, &server, CALL_LIMIT);
         let reason = match timeout(LEADERLESS_LIMIT, call).await {
             Ok(Ok(None)) => {
                 eprintln!("{server} may stop now");

@@ -8,8 +8,8 @@ use dulse_shared::wire::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, event_targets, masters, processes, progress, s3_status, servers,
-    tolerance::Tolerance, uploads, volumes,
+    Health, Report, disks, event_targets, masters, processes, progress, restart, s3_status,
+    servers, tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -36,6 +36,9 @@ pub(crate) struct Assessment {
     /// The assignments that the assessing master has refused since its start.
     pub(crate) refused_assigns: u64,
     pub(crate) is_from_leader: bool,
+    /// The server that has the turn in a rolling restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stop_turn: Option<String>,
 }
 
 /// What the assessing master can know.
@@ -110,6 +113,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         masters,
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,
+        stop_turn: restart::turn_holder(cluster),
         refused_assigns: cluster.convergence.refused_assigns(),
         is_from_leader: matches!(vantage, Vantage::Leader { .. }),
     }

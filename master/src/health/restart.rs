@@ -12,7 +12,7 @@ use dulse_shared::{
 use super::Assessment;
 use crate::{
     cluster::{Cluster, boards::StopTurn},
-    topology::{Topology, has_healthy_replica},
+    topology::{Topology, has_healthy_replica, host_of},
 };
 
 /// A server that has not stopped this long after its grant loses the turn.
@@ -32,7 +32,6 @@ const REDUCED_REDUNDANCY: &[&str] = &[
     "MASTER_JOINING",
     "MASTER_LAGGING",
     "NO_LEADER",
-    "REPLICATION_PENDING",
     "SERVER_GONE",
     "VOLUME_BEHIND",
     "VOLUME_DEGRADED",
@@ -47,7 +46,9 @@ const REDUCED_REDUNDANCY: &[&str] = &[
 pub(crate) fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let mut findings = assessment.health.findings.iter();
     let finding = findings.find(|finding| REDUCED_REDUNDANCY.contains(&&*finding.code));
-    finding.map(|finding| finding.sentence.clone()).or_else(|| {
+    // The remedy after the colon is for a server that does not return.
+    let cause = finding.and_then(|finding| finding.sentence.split(": ").next());
+    cause.map(str::to_owned).or_else(|| {
         cluster.read(|_, topology| {
             let stopping = topology.alive().find(|server| server.stopping)?;
             Some(format!("volume server {} is shutting down", stopping.url))
@@ -66,10 +67,7 @@ pub(crate) fn take_turn(
     let (mut turns, now) = (cluster.stop_turns.lock(), cluster.clock.boot());
     turns.term.take_if(|(known, _)| *known != term);
     let (_, first_request_at) = *turns.term.get_or_insert((term, now));
-    let has_restarted = |Member { server, run }| {
-        cluster.read(|_, topology| topology.server(server).is_none_or(|it| it.incarnation != run))
-    };
-    turns.current.take_if(|turn| now.since(turn.granted_at) >= TURN || has_restarted(turn.holder));
+    turns.current.take_if(|turn| !is_open(cluster, turn));
     if let Some(turn) = turns.current.as_ref().filter(|turn| turn.holder != holder) {
         return Ok(Some(format!("{} has the turn to restart", turn.address)));
     }
@@ -81,6 +79,26 @@ pub(crate) fn take_turn(
     }
     turns.current = Some(StopTurn { address: address.to_owned(), holder, granted_at: now });
     Ok(None)
+}
+
+fn is_open(cluster: &Cluster, turn: &StopTurn) -> bool {
+    let Member { server, run } = turn.holder;
+    cluster.clock.since(turn.granted_at) < TURN
+        && cluster
+            .read(|_, topology| topology.server(server).is_some_and(|it| it.incarnation == run))
+}
+
+/// The server that has the turn. Only the leader knows.
+pub(super) fn turn_holder(cluster: &Cluster) -> Option<String> {
+    let turns = cluster.stop_turns.lock();
+    turns.current.as_ref().filter(|turn| is_open(cluster, turn)).map(|turn| turn.address.clone())
+}
+
+/// Whether service outlasts the stop of any machine. One process can run several volume servers and masters.
+pub(crate) fn is_redundant(Assessment { tolerance, masters, .. }: &Assessment) -> bool {
+    let hosts = || masters.iter().map(|master| host_of(&master.address));
+    tolerance.machines != Some(0)
+        && hosts().all(|host| hosts().filter(|other| *other == host).count() <= tolerance.masters)
 }
 
 /// A server with several disks has its address only as their public one. Any of them stands for the process.

@@ -23,10 +23,12 @@ pub(super) fn cluster_routes() -> Router<HttpState> {
 /// Waiting cannot help a cluster that is configured without redundancy, so that is only reported.
 pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> Result<Json<Value>, Problem> {
     let assessment = state.assessor.current().await;
-    if let Some(reason) = restart::obstacle(&state.cluster, &assessment) {
+    let turn =
+        assessment.stop_turn.as_ref().map(|server| format!("{server} has the turn to restart"));
+    if let Some(reason) = restart::obstacle(&state.cluster, &assessment).or(turn) {
         return Err(Problem::new(Code::NotReady, format!("do not stop a server yet: {reason}")));
     }
-    let is_redundant = assessment.tolerance.servers != Some(0) && assessment.tolerance.masters > 0;
+    let is_redundant = restart::is_redundant(&assessment);
     Ok(Json(json!({ "status": if is_redundant { "safe" } else { "not_redundant" } })))
 }
 

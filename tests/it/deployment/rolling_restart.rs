@@ -4,10 +4,11 @@ use std::fs;
 
 use dulse_shared::net::cluster_secret::ClusterSecret;
 use reqwest::Method;
+use tempfile::TempDir;
 
 use super::{LIMIT, command, succeed};
 use crate::{
-    harness::{Role, Server, eventually, free_port},
+    harness::{Role, Server, ServerBuilder, eventually, free_port},
     http::{attempt, get},
     masters::{Addresses, ready, try_submit},
 };
@@ -53,6 +54,7 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
     assert_eq!(prepare(&address_of(&one), "20s").0, 0);
     let (code, text) = prepare(&address_of(&two), "0s");
     assert!(code == 1 && text.contains("has the turn"), "{text}");
+    eventually("the probe", LIMIT, || get(&probe).text().contains("has the turn").then_some(()));
 
     assert!(one.terminate().success());
     await_status(&probe, 503);
@@ -69,6 +71,18 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
     one.restart();
     await_status(&format!("{}/startupz", one.volume_url()), 200);
     get(&probe).error(503, "not_ready");
+}
+
+#[test]
+fn one_process_with_three_disks_is_not_redundant() {
+    let disks = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let add = |builder: ServerBuilder, disk: &TempDir| {
+        builder.flag(format!("--dir={}", disk.path().display()))
+    };
+    let server = disks.iter().fold(Server::builder().no_dir(), add).start();
+    let probe = format!("{}/cluster/safe-to-stop", server.master_url());
+    let response = eventually("200", LIMIT, || Some(get(&probe)).filter(|it| it.status == 200));
+    assert_eq!(response.json()["status"], "not_redundant");
 }
 
 #[test]

@@ -89,13 +89,15 @@ spec:
             - {name: master-cluster, containerPort: 19333}
             - {name: s3, containerPort: 8333}
             {{- end }}
-          {{- if not $isServer }}
-          # Its only port answers once the volumes are open. This allows a day for rebuilding indexes.
+          # An update must not go on while S3 cannot start. This allows a day for rebuilding indexes.
           startupProbe:
-            httpGet: {path: /healthz, port: volume, scheme: {{ $scheme }}}
+            httpGet:
+              path: {{ ternary "/readyz" "/healthz" $isServer }}
+              port: {{ ternary "s3" "volume" $isServer }}
+              scheme: {{ $scheme }}
             periodSeconds: 2
+            timeoutSeconds: 5
             failureThreshold: 43200
-          {{- end }}
           livenessProbe:
             httpGet: {path: /healthz, port: {{ ternary "s3" "volume" $isServer }}, scheme: {{ $scheme }}}
             periodSeconds: 10

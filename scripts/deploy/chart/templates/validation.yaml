@@ -17,7 +17,16 @@
 {{- fail "tls.existingSecret needs tls.enabled" }}
 {{- end }}
 
+{{- if and .Values.changesToken.existingSecret (index .Values.settings "s3-only") }}
+{{- fail "changesToken needs the fid API: set settings.s3-only to false" }}
+{{- end }}
+
+{{- $seen := dict }}
 {{- range .Values.users }}
+{{- if hasKey $seen .name }}
+{{- fail (printf "the user %q is declared twice" .name) }}
+{{- end }}
+{{- $_ := set $seen .name true }}
 {{- if not (or .existingSecret (regexMatch `^[a-z0-9]+([.-][a-z0-9]+)*$` .name)) }}
 {{- fail (printf "no Secret can be named after the user %q: give it an existingSecret" .name) }}
 {{- end }}
