@@ -1,4 +1,4 @@
-//! `dulse changes`.
+//! The flags of `dulse changes`, which follows the change feed.
 
 use std::{io::ErrorKind, path::PathBuf, time::Duration};
 

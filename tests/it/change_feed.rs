@@ -198,6 +198,7 @@ fn a_directory_that_was_put_back_refuses_a_later_cursor() {
     server.restart();
     put(&server, 0);
     assert!(consumer.finish(&server).0.contains(&first));
+    drop(server);
 
     let server = Server::builder().dir(copy.path()).flag(consumer.token_flag()).start();
     (2..4).for_each(|n| put(&server, n));

@@ -199,7 +199,7 @@ fn a_secret_file_that_cannot_be_used_is_named_with_the_remedy() {
     let output = member(Role::Master, &secrets.dir.path().join("none")).run_to_exit();
     assert!(words(&output.stderr).contains("No such file"), "{output:?}");
 
-    std::fs::set_permissions(&secrets.ours, std::fs::Permissions::from_mode(0o640)).unwrap();
+    std::fs::set_permissions(&secrets.ours, std::fs::Permissions::from_mode(0o644)).unwrap();
     let master = member(Role::Master, &secrets.ours).start();
     let remedy = format!("chmod 600 {}", secrets.ours.display());
     logged(&master, &["WARN", &remedy]);

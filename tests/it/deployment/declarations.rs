@@ -1,4 +1,4 @@
-//! `dulse s3 apply`.
+//! `dulse s3 apply` brings buckets, users and policies to a declared state.
 
 use std::fs;
 

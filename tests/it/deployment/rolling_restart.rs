@@ -4,13 +4,13 @@ use std::fs;
 
 use dulse_shared::net::cluster_secret::ClusterSecret;
 use reqwest::Method;
-use tempfile::TempDir;
 
 use super::{LIMIT, command, succeed};
 use crate::{
-    harness::{Role, Server, ServerBuilder, eventually, free_port},
+    harness::{Role, Server, eventually, free_port},
     http::{attempt, get},
     masters::{Addresses, ready, try_submit},
+    several_disks::Disks,
 };
 
 fn await_status(url: &str, status: u16) {
@@ -75,11 +75,8 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
 
 #[test]
 fn one_process_with_three_disks_is_not_redundant() {
-    let disks = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let add = |builder: ServerBuilder, disk: &TempDir| {
-        builder.flag(format!("--dir={}", disk.path().display()))
-    };
-    let server = disks.iter().fold(Server::builder().no_dir(), add).start();
+    let disks = Disks::choose();
+    let server = disks.server(&[1, 2, 3]).start();
     let probe = format!("{}/cluster/safe-to-stop", server.master_url());
     let response = eventually("200", LIMIT, || Some(get(&probe)).filter(|it| it.status == 200));
     assert_eq!(response.json()["status"], "not_redundant");
