@@ -57,7 +57,8 @@ pub(crate) async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Optio
         let Some(current) = amendable(store, &history, &copy).await? else { return Ok(None) };
         object_lock::require_future(copy.metadata.retention, now)?;
         let metadata = admit(store, &history, copy.metadata, &copy.preconditions, now)?;
-        let mut version = history.next_version(Object { stamp: now.stamp(), metadata, ..current });
+        let amended = Object { stamp: now.stamp(), metadata, origin: None, ..current };
+        let mut version = history.next_version(amended);
         (copy.on_version)(&history.bucket, &version)?;
 
         let record = Record::amending(*path, &version).in_bucket(&history.bucket);

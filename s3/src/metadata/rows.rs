@@ -118,6 +118,49 @@ pub(crate) struct Object {
     /// An empty needle whose record has the stamp and metadata that replaced its upload's. Format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) amendment: Option<Fid>,
+    /// Format 3. Only rows have it, and no needle's record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Box<Origin>>,
+    /// Format 3. Only rows have it, and no needle's record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication: Option<Box<ReplicationState>>,
+}
+
+/// What an imported version or delete marker was in its source. Edits keep it, and copies do not inherit it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Origin {
+    /// Identifies the source.
+    pub(crate) source: String,
+    /// Its version id there, `null` included.
+    pub(crate) version: String,
+    /// Empty for a delete marker.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) etag: String,
+}
+
+/// How far bucket replication has got with a version or delete marker.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReplicationState {
+    /// The id of the target's destination. The state says nothing about any other.
+    pub(crate) destination: u64,
+    pub(crate) status: ReplicationStatus,
+    /// The version id of its copy, once there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) copy: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ReplicationStatus {
+    /// It has no copy yet, or its tags or locks have changed since.
+    Pending,
+    Completed,
+    /// It can never be copied.
+    Failed,
+    /// A delete marker of a lifecycle rule, or a version that is older than a copied one.
+    Skipped,
 }
 
 /// What listings show of an object: the head of its row.
@@ -252,7 +295,7 @@ impl RowValue for Object {
     const NEWEST_FORMAT: u32 = 3;
 
     fn format(&self) -> u32 {
-        if self.amendment.is_some() {
+        if self.amendment.is_some() || self.origin.is_some() || self.replication.is_some() {
             return 3;
         }
         if self.id.is_some() || self.encryption.is_some() { 2 } else { self.metadata.format() }

@@ -381,7 +381,7 @@ impl<'a> Candidate<'a> {
 
 fn amended(object: &Object, amendment: &Quarantined) -> Object {
     let Object { stamp, metadata, .. } = amendment.value.record.object.clone();
-    Object { stamp, metadata, amendment: Some(amendment.value.fid), ..object.clone() }
+    Object { stamp, metadata, amendment: Some(amendment.value.fid), origin: None, ..object.clone() }
 }
 
 /// Whether a version has this stamp.
