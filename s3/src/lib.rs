@@ -17,6 +17,8 @@ mod error;
 mod flaw;
 mod gateway;
 mod metadata;
+mod protocol;
+mod remote;
 #[cfg(test)]
 mod simulation;
 mod target_admin;

@@ -17,21 +17,10 @@ use super::{
     request::head::Head,
     tagging,
 };
-use crate::metadata::rows::ObjectMetadata;
+use crate::{metadata::rows::ObjectMetadata, protocol::headers::STORED_HEADERS};
 
 const MAX_METADATA_BYTES: usize = 2 << 10;
 const MAX_STORED_HEADER_BYTES: usize = 8 << 10;
-pub(super) const REDIRECT: &str = "x-amz-website-redirect-location";
-/// Returned as they were sent.
-const STORED_HEADERS: [&str; 7] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-type",
-    "expires",
-    REDIRECT,
-];
 
 /// For PutObject, CopyObject and CreateMultipartUpload, with the two fields that `s3s` has decoded.
 pub(super) async fn metadata_of(

@@ -10,7 +10,7 @@ use super::{
     encryption::{self, ResponseHeaders},
     errors::ErrorElements,
     fields::time_of,
-    headers::{REDIRECT, metadata_of},
+    headers::metadata_of,
     lifecycle::add_expiration,
     request::payload::MAX_BODY_BYTES,
 };
@@ -27,6 +27,7 @@ use crate::{
         keys::ObjectPath,
         rows::{Object, ObjectMetadata},
     },
+    protocol::headers::REDIRECT,
 };
 
 /// An object up to this size is copied even for new metadata: an amendment would cost a second needle for

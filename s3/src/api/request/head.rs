@@ -10,11 +10,11 @@ use super::{
     query::{PATH, Query},
     spelling,
 };
+pub(crate) use crate::protocol::headers::{METADATA_PREFIX, text_of};
 use crate::{api::errors::ErrorElements, data::checksums::Hasher};
 
 const MAX_KEY_BYTES: usize = 1_024;
 const MAX_PARAMETERS: usize = 1_200;
-pub(crate) const METADATA_PREFIX: &str = "x-amz-meta-";
 
 /// Query parameters and form fields that only carry a signature, in lower case.
 pub(crate) const SIGNATURE_FIELDS: [&str; 8] = [
@@ -204,12 +204,6 @@ fn combined(headers: &HeaderMap) -> S3Result<HeaderMap> {
         header_of(name.as_str(), &values.join(","))
     };
     headers.keys().map(combine).collect()
-}
-
-/// UTF-8, or else Latin-1, in which Node.js and browsers send headers.
-pub(crate) fn text_of(bytes: &[u8]) -> Cow<'_, str> {
-    std::str::from_utf8(bytes)
-        .map_or_else(|_| bytes.iter().copied().map(char::from).collect(), Cow::Borrowed)
 }
 
 /// What precedes the longest matching domain. `s3.DOMAIN` is an endpoint: no bucket name is that short.

@@ -10,7 +10,8 @@ pub(super) mod origin;
 pub(super) mod payload;
 pub(super) mod post_policy;
 pub(super) mod proxies;
-pub(super) mod query;
 pub(super) mod routes;
 pub(super) mod spelling;
 pub(super) mod spooling;
+
+pub(super) use crate::protocol::query;

@@ -1,8 +1,7 @@
 //! An object version as the response headers of GetObject and HeadObject. Pure.
 
-use std::{borrow::Cow, fmt::Display};
+use std::fmt::Display;
 
-use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use dulse_shared::net::conditional::http_date;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use s3s::dto::TimestampFormat;
@@ -13,14 +12,11 @@ use crate::{
     },
     error::{Error, Result},
     metadata::rows::{Checksums, Object, ObjectMetadata},
+    protocol::headers::encoded_words,
 };
 
 /// With those that the port adds.
 const USUAL_HEADERS: usize = 12;
-/// RFC 2047 limits an encoded word to 75 characters.
-const WORD_BYTES: usize = 45;
-/// Up to this length a value is one word all the same, as `s3s` encodes it.
-const SINGLE_WORD_BYTES: usize = 47;
 
 /// Sets a header. Its name and value were validated when they were received.
 pub(crate) fn insert(
@@ -88,21 +84,6 @@ pub(crate) fn add_checksums(
         Some(kind) => insert(headers, "x-amz-checksum-type", kind.as_str()),
         None => Ok(()),
     }
-}
-
-/// Text that is not printable ASCII is sent as RFC 2047's encoded words, as AWS does.
-fn encoded_words(mut text: &str) -> Cow<'_, str> {
-    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
-        return text.into();
-    }
-    let longest = if text.len() <= SINGLE_WORD_BYTES { text.len() } else { WORD_BYTES };
-    let mut words = Vec::new();
-    while !text.is_empty() {
-        let word;
-        (word, text) = text.split_at(text.floor_char_boundary(longest));
-        words.push(format!("=?UTF-8?B?{}?=", BASE64.encode(word)));
-    }
-    words.join(" ").into()
 }
 
 #[cfg(test)]

@@ -17,10 +17,9 @@ use crate::api::{
         query::{PATH, canonical, sorted_by_name},
     },
 };
+pub(crate) use crate::protocol::signature::{ALGORITHM, CONTENT_SHA256, UNSIGNED_PAYLOAD};
+use crate::protocol::signature::{CanonicalRequest, append_values, basic_date, derive_key};
 
-pub(crate) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
-pub(crate) const CONTENT_SHA256: &str = "x-amz-content-sha256";
-pub(crate) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 /// Per thread, newest first.
@@ -71,21 +70,13 @@ impl<'a> Credential<'a> {
             if let Some(found) = cached.iter().find(is_meant) {
                 return found.key.clone();
             }
-            let key = self.derive_key(secret_key);
+            let key = derive_key(secret_key, self.scope);
             let [access_key, scope, secret_key] =
                 [self.access_key, self.scope, secret_key].map(str::to_owned);
             cached.truncate(MAX_SIGNING_KEYS - 1);
             cached.push_front(SigningKey { access_key, scope, secret_key, key: key.clone() });
             key
         })
-    }
-
-    fn derive_key(&self, secret_key: &str) -> hmac::Key {
-        let key = |bytes: &[u8]| hmac::Key::new(hmac::HMAC_SHA256, bytes);
-        let first = key(format!("AWS4{secret_key}").as_bytes());
-        self.scope
-            .split('/')
-            .fold(first, |last, field| key(hmac::sign(&last, field.as_bytes()).as_ref()))
     }
 }
 
@@ -155,15 +146,10 @@ impl<'a> Signature<'a> {
         let (headers, names) = (self.canonical_headers(head), self.signed_headers.join(";"));
         let matches = |path: &str, query: &str, headers: &[u8]| {
             self.payload_hashes.iter().any(|payload| {
-                let mut request = Sha256::new();
-                let lines = [head.method.as_str(), path, query].map(str::as_bytes);
-                for line in lines.into_iter().chain([headers, names.as_bytes()]) {
-                    request.update(line);
-                    request.update("\n");
-                }
-                let digest = request.chain_update(payload).finalize();
-                let digest = hex_simd::encode_to_string(digest, hex_simd::AsciiCase::Lower);
-                is_signed(&key, &[ALGORITHM, "\n", &context, "\n", &digest].concat(), self.value)
+                let method = head.method.as_str();
+                let request =
+                    CanonicalRequest { method, path, query, headers, names: &names, payload };
+                is_signed(&key, &request.string_to_sign(&context), self.value)
             })
         };
         let decoded = Cow::from(percent_decode_str(head.uri.path()));
@@ -203,12 +189,7 @@ impl<'a> Signature<'a> {
         let mut lines = Vec::with_capacity(256);
         for name in &self.signed_headers {
             lines.extend(name.bytes().chain([b':']));
-            for (index, value) in head.headers.get_all(*name).iter().enumerate() {
-                lines.extend((index > 0).then_some(b','));
-                let words =
-                    value.as_bytes().split(u8::is_ascii_whitespace).filter(|it| !it.is_empty());
-                lines.extend(words.collect::<Vec<_>>().join(&b' '));
-            }
+            append_values(&mut lines, &head.headers, name);
             match *name {
                 _ if head.headers.contains_key(*name) => {}
                 // Proxies consume these two.
@@ -290,10 +271,7 @@ fn parse_date(text: &str) -> S3Result<(String, u64)> {
     let date = date.filter(|date| date.offset().is_utc() && date.year() >= 1970);
     let date =
         date.ok_or_else(|| malformed("x-amz-date must be a time such as 20300131T120000Z"))?;
-    let ((year, month, day), (hour, minute, second)) = (date.to_calendar_date(), date.to_hms());
-    let timestamp =
-        format!("{year}{:02}{day:02}T{hour:02}{minute:02}{second:02}Z", u8::from(month));
-    Ok((timestamp, date.unix_timestamp().cast_unsigned()))
+    Ok((basic_date(date), date.unix_timestamp().cast_unsigned()))
 }
 
 /// The form that nearly all clients send, `20300131T120000Z`, without the general parser's cost.
@@ -329,7 +307,10 @@ mod tests {
             let text = format!("key/20300131/region{}/s3/aws4_request", round / 4);
             let credential = Credential::parse(&text, "20300131T120000Z").unwrap();
             let secret = ["old", "new"][round % 2];
-            assert_eq!(tag(credential.signing_key(secret)), tag(credential.derive_key(secret)));
+            assert_eq!(
+                tag(credential.signing_key(secret)),
+                tag(derive_key(secret, credential.scope))
+            );
         }
     }
 

@@ -1,7 +1,6 @@
 //! Delivery of queued events to their targets.
 
 mod backoff;
-mod connection;
 pub(crate) mod delivery;
 pub(crate) mod message;
 pub(crate) mod metrics;

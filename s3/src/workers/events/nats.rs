@@ -9,7 +9,7 @@ use async_nats::{
 use rustls::ClientConfig;
 use tokio::sync::OnceCell;
 
-use super::connection::{MAX_URL_BYTES, RESPONSE_LIMIT, describe, parse_url, tls_config};
+use crate::protocol::connection::{MAX_URL_BYTES, RESPONSE_LIMIT, describe, parse_url, tls_config};
 
 /// Of a subject or a user.
 const MAX_NAME_BYTES: usize = 255;

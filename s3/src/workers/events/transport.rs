@@ -2,11 +2,12 @@
 
 use tokio::time::timeout;
 
-use super::{connection::RESPONSE_LIMIT, nats::Nats, webhook::Webhook};
+use super::{nats::Nats, webhook::Webhook};
 use crate::metadata::{
     encryption::keyring::Keyring,
     events::targets::{Target, TargetEndpoint, TargetSettings},
 };
+use crate::protocol::connection::RESPONSE_LIMIT;
 
 pub(crate) enum Transport {
     Webhook(Box<Webhook>),

@@ -12,7 +12,7 @@ use hyper_util::{
 };
 use tokio::time::timeout;
 
-use super::connection::{RESPONSE_LIMIT, describe, parse_url, tls_config};
+use crate::protocol::connection::{RESPONSE_LIMIT, describe, parse_url, tls_config};
 
 /// A response's body is read only to reuse its connection, and only within these limits.
 const MAX_BODY_BYTES: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! What connections to all kinds of targets share: URLs, TLS, the time limit and the text of errors.
+//! What connections to targets and other stores share: URLs, TLS, the time limit and the text of errors.
 
 use std::{error::Error, sync::Arc, time::Duration};
 
@@ -8,13 +8,13 @@ use rustls::{
 };
 use url::Url;
 
-pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
-pub(super) const MAX_URL_BYTES: usize = 2_048;
+pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const MAX_URL_BYTES: usize = 2_048;
 /// An error can quote the peer, and is stored and printed.
 const MAX_ERROR_CHARS: usize = 300;
 
 /// The messages do not quote the URL, which may hold a password.
-pub(super) fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> {
+pub(crate) fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> {
     if text.len() > MAX_URL_BYTES || text.contains(|it: char| it.is_whitespace() || it.is_control())
     {
         return Err(format!("a URL can have at most {MAX_URL_BYTES} bytes, and no white space"));
@@ -31,7 +31,7 @@ pub(super) fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, S
 }
 
 /// Trusts `certificates`, or else the operating system's if `needs_roots`.
-pub(super) fn tls_config(
+pub(crate) fn tls_config(
     certificates: Option<&str>,
     needs_roots: bool,
 ) -> Result<ClientConfig, String> {
@@ -55,7 +55,7 @@ pub(super) fn tls_config(
 }
 
 /// An error with its causes, on one line.
-pub(super) fn describe(error: &dyn Error) -> String {
+pub(crate) fn describe(error: &dyn Error) -> String {
     let mut text = error.to_string();
     for cause in std::iter::successors(error.source(), |&cause| cause.source()) {
         let cause = cause.to_string();

@@ -1,0 +1,131 @@
+//! Listing another store's buckets and versions.
+
+use std::collections::BTreeMap;
+
+use http::Method;
+use percent_encoding::percent_decode_str;
+
+use super::{
+    client::Remote,
+    description::parse_time,
+    error::{RemoteError, RemoteResult},
+    request::Request,
+};
+use crate::metadata::{rows::NULL_VERSION, xml::Element};
+
+/// S3's limit for version ids. It applies to ETags too, because rows store both.
+const MAX_ID_BYTES: usize = 1_024;
+
+/// A version or a delete marker, as a listing shows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Listed {
+    pub(crate) key: String,
+    pub(crate) version_id: String,
+    pub(crate) is_marker: bool,
+    pub(crate) is_latest: bool,
+    pub(crate) modified_ms: u64,
+    pub(crate) size: u64,
+    /// Without quotes.
+    pub(crate) etag: String,
+}
+
+/// Where a listing continues. The default is its start.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Cursor {
+    key: String,
+    version_id: String,
+}
+
+pub(crate) struct Page {
+    /// In the order of the document: for S3, by key and then newest first.
+    pub(crate) versions: Vec<Listed>,
+    pub(crate) next: Option<Cursor>,
+}
+
+impl Remote {
+    /// When each bucket was created, in milliseconds since 1970.
+    pub(crate) async fn list_buckets(&self) -> RemoteResult<BTreeMap<String, u64>> {
+        let response = self.send(Request::bucket(Method::GET, "")).await?;
+        let document = response.document("ListAllMyBucketsResult").await?;
+        let buckets = document.child("Buckets").into_iter().flat_map(|list| &list.children);
+        let entry = |bucket| {
+            Ok((
+                required(bucket, "Name")?.to_owned(),
+                parse_time(required(bucket, "CreationDate")?)?,
+            ))
+        };
+        buckets.map(entry).collect()
+    }
+
+    pub(crate) async fn list_versions(
+        &self,
+        bucket: &str,
+        prefix: &str,
+        cursor: &Cursor,
+    ) -> RemoteResult<Page> {
+        let mut request = Request::bucket(Method::GET, bucket)
+            .query("versions", "")
+            .query("encoding-type", "url");
+        let parameters = [
+            ("prefix", prefix),
+            ("key-marker", &cursor.key),
+            ("version-id-marker", &cursor.version_id),
+        ];
+        for (name, value) in parameters.into_iter().filter(|(_, value)| !value.is_empty()) {
+            request = request.query(name, value);
+        }
+        let page = parse_page(&self.send(request).await?.document("ListVersionsResult").await?)?;
+        if page.next.as_ref().is_some_and(|next| next == cursor || next.key.is_empty()) {
+            return Err(RemoteError::invalid_response("a truncated listing does not advance"));
+        }
+        Ok(page)
+    }
+}
+
+fn parse_page(document: &Element) -> RemoteResult<Page> {
+    let is_encoded = document.text_of("EncodingType") == Some("url");
+    let decode = |text: &str| match is_encoded {
+        true => String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect())
+            .map_err(|_| RemoteError::invalid_response(format!("the key {text} is not UTF-8"))),
+        false => Ok(text.to_owned()),
+    };
+    let mut versions = Vec::new();
+    for entry in
+        document.children.iter().filter(|it| it.name == "Version" || it.name == "DeleteMarker")
+    {
+        versions.push(parse_version(entry, decode(required(entry, "Key")?)?)?);
+    }
+    let next = match required(document, "IsTruncated")? {
+        "false" => None,
+        _ => Some(Cursor {
+            key: decode(required(document, "NextKeyMarker")?)?,
+            version_id: document.text_of("NextVersionIdMarker").unwrap_or_default().to_owned(),
+        }),
+    };
+    Ok(Page { versions, next })
+}
+
+fn parse_version(entry: &Element, key: String) -> RemoteResult<Listed> {
+    let version_id = entry.text_of("VersionId").filter(|id| !id.is_empty()).unwrap_or(NULL_VERSION);
+    let etag = entry.text_of("ETag").unwrap_or_default().trim_matches('"');
+    if version_id.len().max(etag.len()) > MAX_ID_BYTES {
+        return Err(RemoteError::invalid_response(format!(
+            "a version id or an ETag exceeds {MAX_ID_BYTES} bytes"
+        )));
+    }
+    Ok(Listed {
+        key,
+        version_id: version_id.to_owned(),
+        is_marker: entry.name == "DeleteMarker",
+        is_latest: entry.text_of("IsLatest") == Some("true"),
+        modified_ms: parse_time(required(entry, "LastModified")?)?,
+        size: entry.value("Size").map_err(RemoteError::invalid_response)?.unwrap_or_default(),
+        etag: etag.to_owned(),
+    })
+}
+
+fn required<'a>(parent: &'a Element, name: &str) -> RemoteResult<&'a str> {
+    parent
+        .text_of(name)
+        .ok_or_else(|| RemoteError::invalid_response(format!("{} lacks {name}", parent.name)))
+}
