@@ -32,6 +32,8 @@ pub(crate) enum Flaw {
     UnconfirmedPage,
     /// An acknowledgement does not depend on the entries that it deletes.
     UnconditionalAcknowledgement,
+    /// Replication sends versions in the order of their entries, whatever their age.
+    VersionsInQueueOrder,
 }
 
 thread_local! {

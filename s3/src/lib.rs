@@ -42,7 +42,7 @@ pub use metadata::encryption::{
     key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
 };
 pub use metadata::{
-    events::targets::{TargetEndpoint, TargetSettings},
+    events::targets::{S3Endpoint, TargetEndpoint, TargetSettings},
     permissions::{Permission, Permission as Right},
     rows::Quota,
 };
@@ -52,4 +52,5 @@ pub use workers::{
     bucket_metrics::BucketUsage,
     quarantine::PurgeReport,
     rebuild::{OnConflict, RebuildReport, RebuildRun},
+    replication::check::ReplicationReport,
 };

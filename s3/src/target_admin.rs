@@ -1,4 +1,4 @@
-//! The operator's interface to event targets. No S3 request can reach it, so no tenant chooses a URL.
+//! The operator's interface to targets. No S3 request can reach it, so no tenant chooses a URL.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
         encryption::key_file::KeyFile,
         events::{
             subscriptions,
-            targets::{self, Pause, Target, TargetEndpoint, TargetSettings},
+            targets::{self, Pause, S3Endpoint, Target, TargetEndpoint, TargetSettings},
         },
         store::Store,
     },
@@ -22,6 +22,11 @@ use crate::{
         message::{REGION, test_message},
         status,
         transport::Transport,
+    },
+    workers::replication::{
+        check::{self, ReplicationReport},
+        copier::CopyError,
+        remote_bucket::RemoteBucket,
     },
 };
 
@@ -45,17 +50,21 @@ pub struct TargetInfo {
     subject: Option<String>,
     /// The owners whose buckets may subscribe.
     pub users: Vec<String>,
-    when_full: &'static str,
+    when_full: Option<&'static str>,
     paused_by: Option<Pause>,
     /// Present while events are failing.
     pub last_error: Option<String>,
     /// Selects it with AWS's format.
     pub arn: String,
-    /// Selects it with MinIO's format.
+    /// Selects it with MinIO's format. Empty for an S3 target.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub minio_arn: String,
+    /// What an S3 target replicates.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3Endpoint>,
 }
 
-/// Administers a cluster's event targets.
+/// Administers a cluster's targets of events and of replication.
 pub struct TargetAdmin(Store);
 
 impl TargetAdmin {
@@ -88,16 +97,36 @@ impl TargetAdmin {
         Ok(listed)
     }
 
-    /// Sends a test message from this process, and waits for its acknowledgement.
+    /// Sends a test message from this process, and waits for its acknowledgement. Of an S3 target, it only
+    /// reads whether the bucket can take copies.
     pub async fn test(&self, name: &str) -> Result<(), Problem> {
         let target = targets::find(&mut self.0.begin(), name).await?.value;
         let id = format!("test-{:016x}", self.0.random());
         let message = test_message(self.0.clock.wall_ns() / 1_000_000);
-        let sent =
-            async { Transport::open(&self.0.keyring, name, &target)?.send(&id, message).await };
+        let verified = async { RemoteBucket::open(&self.0, name, &target)?.verify(&self.0).await };
+        let sent = async {
+            match target.link {
+                Some(_) => verified.await.map_err(|CopyError(cause)| cause),
+                None => Transport::open(&self.0.keyring, name, &target)?.send(&id, message).await,
+            }
+        };
         let failed =
             |cause| Error::EventSetting(format!("the test of target {name} failed: {cause}"));
         Ok(sent.await.map_err(failed)?)
+    }
+
+    /// Compares a replicated bucket's current versions with its destination's, from this process, and tells
+    /// `on_difference` each key that differs and how. If it `repairs`, those keys are queued again.
+    pub async fn check_replication(
+        &self,
+        bucket: &str,
+        repairs: bool,
+        on_difference: impl FnMut(&str, &str),
+    ) -> Result<ReplicationReport, Problem> {
+        let failed = |CopyError(cause)| {
+            Error::EventSetting(format!("cannot check bucket {bucket}: {cause}"))
+        };
+        Ok(check::run(&self.0, bucket, repairs, on_difference).await.map_err(failed)?)
     }
 
     /// Stops sending. Events are still queued.
@@ -130,30 +159,55 @@ fn validate(settings: &TargetSettings, token: Option<&str>) -> Result<(), String
         return Err(format!("--max-backlog must be between 1 and {MAX_BACKLOG}"));
     }
     if token.is_some_and(|token| !is_line(token, MAX_TOKEN_BYTES)) {
-        return Err(format!("the token must be one line of 1 to {MAX_TOKEN_BYTES} bytes"));
+        return Err(format!(
+            "a token or secret key must be one line of 1 to {MAX_TOKEN_BYTES} bytes"
+        ));
     }
     if certificates.as_ref().is_some_and(|pem| pem.len() > MAX_CERTIFICATES_BYTES) {
         return Err(format!("the CA file can have at most {MAX_CERTIFICATES_BYTES} bytes"));
     }
-    Transport::new(settings, token).map(drop)
+    let Some(endpoint) = settings.endpoint.s3() else {
+        return Transport::new(settings, token).map(drop);
+    };
+    if !users.is_empty()
+        || settings.refuses_when_full
+        || *max_backlog != targets::DEFAULT_MAX_BACKLOG
+    {
+        return Err("an S3 target has no users, and its queue has no limit".to_owned());
+    }
+    RemoteBucket::new(endpoint, token, certificates.as_deref()).map(drop)
 }
 
 fn describe(status: EventTargetStatus, target: Target) -> TargetInfo {
     let Target { settings, paused_by, last_error, .. } = target;
     let kind = settings.endpoint.kind();
+    let (name, s3) = (&status.name, settings.endpoint.s3().cloned());
+    let (arn, minio_arn) = match s3 {
+        Some(_) => (format!("arn:aws:iam::{ACCOUNT}:role/{name}"), String::new()),
+        None => (
+            format!("arn:aws:sqs:{REGION}:{ACCOUNT}:{name}"),
+            format!("arn:minio:sqs::{name}:{kind}"),
+        ),
+    };
     let (url, subject) = match settings.endpoint {
         TargetEndpoint::Webhook { url } => (url, None),
         TargetEndpoint::Nats { url, subject, .. } => (url, Some(subject)),
+        TargetEndpoint::S3(it) => (format!("{}/{}", it.url.trim_end_matches('/'), it.bucket), None),
     };
     TargetInfo {
-        arn: format!("arn:aws:sqs:{REGION}:{ACCOUNT}:{}", status.name),
-        minio_arn: format!("arn:minio:sqs::{}:{kind}", status.name),
+        arn,
+        minio_arn,
         status,
         kind,
         url,
         subject,
         users: settings.users,
-        when_full: if settings.refuses_when_full { "refuse" } else { "drop" },
+        when_full: s3.is_none().then_some(if settings.refuses_when_full {
+            "refuse"
+        } else {
+            "drop"
+        }),
+        s3,
         paused_by,
         last_error,
     }

@@ -78,6 +78,7 @@ mod s3_postgres;
 mod s3_postgres_operation;
 mod s3_protocol;
 mod s3_rebuild;
+mod s3_replication;
 mod s3_status;
 mod s3_validation;
 mod scrubs;

@@ -1,4 +1,4 @@
-//! The table of S3's event targets in `dulse status`.
+//! The tables of S3's event and replication targets in `dulse status`.
 
 use dulse_shared::wire::EventTargetStatus;
 
@@ -16,5 +16,7 @@ pub(super) fn add_event_targets(text: &mut String, targets: &[EventTargetStatus]
         ]
     };
     let head = ["EVENT TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED"];
-    add_table(text, head, targets.iter().map(row).collect());
+    add_table(text, head, targets.iter().filter(|it| !it.is_replication).map(row).collect());
+    let head = ["REPLICATION TARGET", "STATE", "BACKLOG", "LAG", "FAILURES", "DROPPED"];
+    add_table(text, head, targets.iter().filter(|it| it.is_replication).map(row).collect());
 }

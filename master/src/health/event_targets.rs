@@ -1,4 +1,4 @@
-//! S3's event targets, as a gateway last published them.
+//! S3's event and replication targets, as a gateway last published them.
 //!
 //! Their troubles are notices, not findings: a rolling upgrade waits for health, and must not wait for a webhook.
 
@@ -24,6 +24,34 @@ pub(super) fn read(cluster: &Cluster) -> Vec<EventTargetStatus> {
 }
 
 pub(super) fn notices(target: &EventTargetStatus) -> Vec<Warning> {
+    if target.is_replication { replication_notices(target) } else { event_notices(target) }
+}
+
+fn replication_notices(target: &EventTargetStatus) -> Vec<Warning> {
+    let EventTargetStatus { name, state, lag_secs, dropped, .. } = target;
+    let resume = format!("run `dulse s3 target resume {name}`");
+    let mut notices = Vec::new();
+    let mut add = |code: &str, text: String| {
+        let sentence = format!("replication to the S3 target {name} {text}");
+        notices.push(Warning { code: code.to_owned(), sentence });
+    };
+    if state == "paused" {
+        add("S3_REPLICATION_PAUSED", format!("is paused: to continue, {resume}"));
+    } else if *lag_secs >= LATE_SECS {
+        let minutes = lag_secs / 60;
+        let text = format!("is {minutes} minutes behind: see `dulse s3 target list`");
+        add("S3_REPLICATION_LATE", text);
+    }
+    if *dropped > 0 {
+        let text = format!(
+            "could not copy {dropped} versions: see `dulse s3 replication check`, then {resume}"
+        );
+        add("S3_REPLICATION_DROPPED", text);
+    }
+    notices
+}
+
+fn event_notices(target: &EventTargetStatus) -> Vec<Warning> {
     let EventTargetStatus { name, state, backlog, max_backlog, lag_secs, dropped, .. } = target;
     let resume = format!("run `dulse s3 target resume {name}`");
     let inspect = "see its last error in `dulse s3 target list`";

@@ -14,9 +14,6 @@ pub(super) fn read(operation: &str) -> Option<S3Result<Response>> {
         "GetBucketAccelerateConfiguration" => ("AccelerateConfiguration", ""),
         "GetBucketLogging" => ("BucketLoggingStatus", ""),
         "GetBucketRequestPayment" => ("RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>"),
-        "GetBucketReplication" => {
-            return Some(Err(s3_error!(ReplicationConfigurationNotFoundError)));
-        }
         "GetBucketWebsite" => return Some(Err(s3_error!(NoSuchWebsiteConfiguration))),
         _ => return None,
     };

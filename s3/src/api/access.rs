@@ -69,8 +69,12 @@ async fn check_bucket(cx: &mut Context, action: Action) -> S3Result<()> {
         false => cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?,
     };
     // Tools describe a bucket with the permission of HeadBucket, and an empty configuration shows no more.
-    if action == Action::GetBucketNotification
-        && cx.grounds.rules.bucket.notifications.is_empty()
+    let reads_nothing = match action {
+        Action::GetBucketNotification => cx.grounds.rules.bucket.notifications.is_empty(),
+        Action::GetReplicationConfiguration => cx.grounds.rules.bucket.replication.is_none(),
+        _ => false,
+    };
+    if reads_nothing
         && matches!(decide(cx, action, cx.resource(), None)?, Decision::NotAllowed)
         && require(cx, Action::ListBucket, cx.resource()).is_ok()
     {

@@ -17,7 +17,7 @@ use super::{
     delete_objects::delete_objects,
     errors, listing, notifications,
     operations::Handlers,
-    quota,
+    quota, replication,
     request::{
         head::METADATA_PREFIX,
         query::{PATH, canonical},
@@ -63,6 +63,9 @@ async fn respond_directly(cx: &Context) -> Option<S3Result<Response>> {
         "GetBucketPolicy" => Box::pin(bucket_access::policy(cx)).await,
         "GetBucketNotificationConfiguration" => Ok(notifications::get(cx)),
         "PutBucketNotificationConfiguration" => Box::pin(notifications::put(cx)).await,
+        "GetBucketReplication" => replication::get(cx),
+        "PutBucketReplication" => Box::pin(replication::put(cx)).await,
+        "DeleteBucketReplication" => Box::pin(replication::delete(cx)).await,
         "GetBucketUsage" => Box::pin(quota::usage(cx)).await,
         "PutBucketQuota" => Box::pin(quota::put(cx)).await,
         "DeleteBucketQuota" => Box::pin(quota::set(cx, None)).await,

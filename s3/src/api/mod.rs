@@ -39,6 +39,7 @@ mod probes;
 mod put;
 mod quota;
 mod read;
+mod replication;
 mod reports;
 mod request;
 mod response;

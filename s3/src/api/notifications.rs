@@ -10,7 +10,7 @@ use super::{
         access_log::Entry,
         xml_document::{NAMESPACE, element, respond},
     },
-    xml_body::malformed,
+    xml_body::{malformed, text_of},
 };
 use crate::{
     auth::principals::User,
@@ -118,16 +118,6 @@ fn read_rule(configuration: &Element) -> S3Result<Rule> {
     let [prefix, suffix] = read_filter(fields.child("Filter"))?;
     let events = events.iter().map(Some).map(text_of).collect::<S3Result<_>>()?;
     Ok(Rule { id: text_of(fields.child("Id"))?, queue, arn, dialect, events, prefix, suffix })
-}
-
-/// Empty for an absent element.
-fn text_of(element: Option<&Element>) -> S3Result<String> {
-    match element {
-        Some(it) if !it.children.is_empty() => {
-            Err(malformed(format!("{} must contain only text", it.name)))
-        }
-        _ => Ok(element.map(|it| it.text.clone()).unwrap_or_default()),
-    }
 }
 
 /// The dialect, and the name of the target.

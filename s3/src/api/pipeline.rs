@@ -14,7 +14,7 @@ use super::{
     listen::listen,
     notifications,
     post::Success,
-    quota, read,
+    quota, read, replication,
     request::{
         body::{RequestBody, in_time},
         budget::Budget,
@@ -210,6 +210,7 @@ impl Pipeline {
 
 async fn authorize(context: &mut Context) -> S3Result<()> {
     access::check(context).await?;
+    replication::refuse_loop(context)?;
     context.confine_to_bucket();
     Ok(())
 }

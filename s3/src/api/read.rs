@@ -17,6 +17,7 @@ use super::{
     errors::{ErrorElements, with_headers},
     fields::{invalid_part_number, part_number},
     lifecycle::expiration,
+    replication,
     request::{head::header_of, query::canonical},
     response::object_headers::{self, insert},
 };
@@ -67,6 +68,9 @@ pub(super) async fn respond(cx: &Context) -> S3Result<Response> {
         && let Some(text) = expiration(&cx.gateway.lifecycle_rules, &bucket, &cx.head.key, object)
     {
         insert(&mut headers, "x-amz-expiration", text)?;
+    }
+    if let Some(status) = replication::status_header(&bucket, &cx.head.key, object) {
+        insert(&mut headers, "x-amz-replication-status", status)?;
     }
     let Selection { range, has_content_range, checksums } = select(cx, object, key, part).await?;
     headers.insert(header::CONTENT_LENGTH, (range.end - range.start).into());

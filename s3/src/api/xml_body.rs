@@ -78,6 +78,16 @@ pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
     s3_error!(MalformedXML, "invalid XML body: {cause}")
 }
 
+/// Empty for an absent element.
+pub(super) fn text_of(element: Option<&Element>) -> S3Result<String> {
+    match element {
+        Some(it) if !it.children.is_empty() => {
+            Err(malformed(format!("{} must contain only text", it.name)))
+        }
+        _ => Ok(element.map(|it| it.text.clone()).unwrap_or_default()),
+    }
+}
+
 /// The document that `s3s` has parsed. Refused if the request had content that it lacks.
 pub(super) fn document<T: SerializeContent>(cx: &Context, parsed: Option<T>) -> S3Result<T> {
     let (sent, document) =

@@ -128,6 +128,11 @@ pub(crate) async fn set_versioning(
                 "object lock requires versioning to stay enabled",
             ));
         }
+        if versioning == Versioning::Suspended && bucket.replication.is_some() {
+            return Err(Error::InvalidBucketState(
+                "replication requires versioning to stay enabled",
+            ));
+        }
         bucket.versioning = Some(versioning);
         Ok(())
     };

@@ -236,6 +236,11 @@ pub(crate) fn event(queue: &str, sequence: u64, hash: u64) -> String {
     Table::Events.key(format_args!("{queue}\0{sequence:016x}\0{hash:016x}"))
 }
 
+/// An entry whose number is only the time. `nonce` keeps its key from ever being used again.
+pub(crate) fn unordered_event(queue: &str, stamp: u64, path: ObjectPath<'_>, nonce: u64) -> String {
+    format!("{}\0{:08x}", event(queue, stamp, hash_of(path)), nonce >> 32)
+}
+
 /// The sequence number, and the hash of bucket and key.
 pub(crate) fn event_of(event_key: &str) -> (u64, u64) {
     let number = |index| u64::from_str_radix(field(event_key, index), 16).unwrap_or_default();

@@ -15,13 +15,13 @@ pub(crate) async fn require_access_control(catalog: &dyn Catalog) -> Result<()> 
     }
 }
 
-/// For event targets, notification rules and listeners.
+/// For targets, the rules that name them, and listeners.
 pub(crate) async fn require_events(catalog: &dyn Catalog) -> Result<()> {
     match catalog.feature_level().await? >= FeatureLevel::CONVERGENCE {
         true => Ok(()),
         false => Err(Error::InvalidRequest(
-            "event notifications need feature level 3: upgrade every server, then run `dulse \
-             cluster finalize-upgrade`",
+            "replication and event notifications need feature level 3: upgrade every server, then \
+             run `dulse cluster finalize-upgrade`",
         )),
     }
 }

@@ -22,6 +22,7 @@ pub(crate) mod objects;
 pub(crate) mod outdated;
 pub(crate) mod permissions;
 pub(crate) mod progress;
+pub(crate) mod replication;
 pub(crate) mod restore;
 pub(crate) mod rows;
 pub(crate) mod session_salt;

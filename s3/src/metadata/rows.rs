@@ -14,6 +14,7 @@ use super::{
     },
     events::rules::Rule,
     keys,
+    replication::rules::Replication,
 };
 use crate::error::{Error, Result};
 
@@ -57,6 +58,9 @@ pub(crate) struct Bucket {
     pub(crate) notifications: Vec<Rule>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) listeners: Vec<Rule>,
+    /// Format 3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replication: Option<Box<Replication>>,
 }
 
 /// The state of a bucket's usage counter.
@@ -263,7 +267,10 @@ impl RowValue for Bucket {
     const NEWEST_FORMAT: u32 = 3;
 
     fn format(&self) -> u32 {
-        if !self.notifications.is_empty() || !self.listeners.is_empty() {
+        if !self.notifications.is_empty()
+            || !self.listeners.is_empty()
+            || self.replication.is_some()
+        {
             return 3;
         }
         let has_access_control = !self.acl.is_canned()

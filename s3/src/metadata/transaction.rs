@@ -41,6 +41,16 @@ impl Writes {
         self.0.insert(key, None);
     }
 
+    /// The value that is to be written to a row.
+    pub(crate) fn staged<T: RowValue>(&self, key: &str) -> Result<Option<T>> {
+        self.0.get(key).and_then(Option::as_ref).map(|text| codec::decode(key, text)).transpose()
+    }
+
+    /// Of all keys and values.
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.iter().map(|(key, value)| key.len() + value.as_deref().map_or(0, str::len)).sum()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -7,3 +7,4 @@ pub(crate) mod listing;
 pub(crate) mod read;
 pub(crate) mod request;
 pub(crate) mod response;
+pub(crate) mod write;

@@ -24,7 +24,7 @@ use crate::{
         object_lock::Governance,
         objects::{self, Deleter, Purpose},
         outdated,
-        rows::{Bucket, Object, Upload},
+        rows::{Bucket, Object, ReplicationStatus, Upload},
         store::Store,
         transaction::Transaction,
         uploads,
@@ -201,6 +201,11 @@ impl Pass<'_> {
 
     /// Returns whether the version was deleted.
     async fn expire_version(&self, version: &StoredVersion, newer: &Newer) -> Result<bool> {
+        let key = ObjectPath::of_row(&version.key).key;
+        let status = self.bucket.value.replication_status(key, &version.value);
+        if status == Some(ReplicationStatus::Pending) {
+            return Ok(false);
+        }
         let (mut txn, now) = (self.begin(), self.store.now().await?);
         if let Some(successor) = newer.front() {
             let since_ms = successor.value.stored_ms();

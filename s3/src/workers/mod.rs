@@ -16,6 +16,7 @@ mod rebuild_outdated;
 mod rebuild_parts;
 pub(crate) mod recount;
 pub(crate) mod references;
+pub(crate) mod replication;
 pub(crate) mod retained;
 pub(crate) mod scheduler;
 pub(crate) mod sealing;

@@ -9,7 +9,11 @@ use serde::{Deserialize, Serialize};
 pub struct EventTargetStatus {
     /// The name that the operator gave it.
     pub name: String,
-    /// `active`, `failing` or `paused`.
+    /// Whether it replicates a bucket. It then counts versions, its queue is never full, and it drops only
+    /// what cannot be copied.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_replication: bool,
+    /// `active`, `failing`, `paused`, or `scanning` until a replicated bucket's versions are all queued.
     pub state: String,
     /// Events that await delivery.
     pub backlog: u64,

@@ -14,6 +14,7 @@ use super::{
     maintenance::{DataArgs, RebuildArgs},
     master_keys::{AddMasterKeyArgs, MasterKeysArgs},
     output::print_line,
+    replication::{self, ReplicationCommand},
     targets::{self, TargetCommand},
     usage::{self, UsageCommand},
     users::{self, UserCommand},
@@ -77,6 +78,8 @@ pub(crate) enum S3Command {
     Catalog(CatalogCommand),
     #[command(subcommand)]
     Target(TargetCommand),
+    #[command(subcommand)]
+    Replication(ReplicationCommand),
     /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
     /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
@@ -139,6 +142,7 @@ impl S3Command {
             S3Command::MasterKeys(args) => args.run().await?,
             S3Command::Catalog(command) => catalog::run(command).await?,
             S3Command::Target(command) => targets::run(command).await?,
+            S3Command::Replication(command) => replication::run(command).await?,
             S3Command::Check { quarantine, accept_loss, data } => {
                 let maintenance = data.connect().await?;
                 if quarantine {

@@ -7,6 +7,7 @@ mod keys;
 mod maintenance;
 mod master_keys;
 mod output;
+mod replication;
 mod targets;
 mod usage;
 mod users;

@@ -1,26 +1,27 @@
-//! The commands for event targets.
+//! The commands for the targets of events and of replication.
 
 use std::{
     fs::File,
     io::Read,
+    num::NonZeroU64,
     path::{Path, PathBuf},
 };
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use dulse_client::command::add_table;
-use dulse_s3::{TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
+use dulse_s3::{S3Endpoint, TargetAdmin, TargetEndpoint, TargetInfo, TargetSettings};
 
 use super::output::print_line;
 use crate::{
     admin::request_failed,
-    flags::{KeyFileArgs, OutputArgs, S3AdminArgs},
+    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, parse_bytes},
     process::Exit,
 };
 
 /// More than a token or a CA file may have, so a file that is cut here is still refused.
 const MAX_READ_BYTES: u64 = 64 << 10;
 
-/// Manage the webhooks and NATS streams to which buckets can send events.
+/// Manage the webhooks and NATS streams that get events, and the S3 stores that get replicas.
 #[derive(Debug, Subcommand)]
 #[command(before_help = "Examples:\n  \
     dulse s3 target add thumbnails --webhook http://10.0.0.5:8000/\n  \
@@ -35,7 +36,7 @@ pub(crate) enum TargetCommand {
         #[command(flatten)]
         admin: S3AdminArgs,
     },
-    /// Send a test message from this machine. Exit code 1 unless the target acknowledges it.
+    /// Send a test message from this machine, or verify an S3 target's bucket. Exit code 1 on failure.
     #[command(before_help = "Example:\n  dulse s3 target test thumbnails")]
     Test {
         #[command(flatten)]
@@ -73,7 +74,9 @@ pub(crate) struct Named {
 #[command(
     before_help = "Examples:\n  \
         dulse s3 target add thumbnails --webhook http://10.0.0.5:8000/ --user alice\n  \
-        dulse s3 target add index --nats nats://10.0.0.6:4222 --subject s3.events",
+        dulse s3 target add index --nats nats://10.0.0.6:4222 --subject s3.events\n  \
+        dulse s3 target add offsite --s3 https://s3.example.com --bucket photos --access-key KEY \
+        --secret-key-file secret",
     group = ArgGroup::new("kind").required(true)
 )]
 pub(crate) struct AddArgs {
@@ -83,6 +86,8 @@ pub(crate) struct AddArgs {
     /// Publish each event to NATS JetStream at these servers, separated by commas.
     #[arg(long, value_name = "URL", group = "kind", requires = "subject")]
     nats: Option<String>,
+    #[command(flatten)]
+    replication: ReplicationArgs,
     /// A subject of an existing stream.
     #[arg(long, conflicts_with = "webhook")]
     subject: Option<String>,
@@ -113,6 +118,47 @@ pub(crate) struct AddArgs {
     target: Named,
 }
 
+#[derive(Debug, Args)]
+#[group(conflicts_with_all = [
+    "webhook", "nats", "subject", "nats_user", "token_file", "user", "max_backlog", "when_full"
+])]
+struct ReplicationArgs {
+    /// Replicate a bucket to the S3 store at this URL.
+    #[arg(long, value_name = "URL", group = "kind", requires_all = ["bucket", "access_key", "secret_key_file"])]
+    s3: Option<String>,
+    /// The bucket of this cluster to replicate.
+    #[arg(long, value_name = "NAME")]
+    bucket: Option<String>,
+    /// The bucket in the S3 store [default: the same name].
+    #[arg(long, value_name = "NAME")]
+    destination_bucket: Option<String>,
+    /// An access key of the S3 store.
+    #[arg(long, value_name = "KEY")]
+    access_key: Option<String>,
+    /// File with its secret key.
+    #[arg(long, value_name = "PATH")]
+    secret_key_file: Option<PathBuf>,
+    /// The S3 store's region [default: us-east-1].
+    #[arg(long, value_name = "NAME")]
+    region: Option<String>,
+    /// Bytes per second to send to the S3 store, such as 10MiB [default: no limit].
+    #[arg(long, value_name = "SIZE", value_parser = parse_bytes)]
+    rate: Option<NonZeroU64>,
+}
+
+impl ReplicationArgs {
+    fn endpoint(self) -> Option<TargetEndpoint> {
+        let mut endpoint = S3Endpoint::default();
+        endpoint.url = self.s3?;
+        endpoint.source_bucket = self.bucket.clone()?;
+        endpoint.bucket = self.destination_bucket.or(self.bucket)?;
+        endpoint.access_key = self.access_key?;
+        endpoint.region = self.region;
+        endpoint.rate = self.rate;
+        Some(TargetEndpoint::S3(endpoint))
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum WhenFull {
     Drop,
@@ -126,7 +172,7 @@ pub(super) async fn run(command: TargetCommand) -> Result<(), Exit> {
         TargetCommand::List { output, admin } => return list(&connect(&admin)?, &output).await,
         TargetCommand::Test { key_file, target: Named { name, admin } } => {
             let admin = TargetAdmin::new(admin.catalog()?, key_file.read()?);
-            (admin.test(&name).await, name, "acknowledged the test message")
+            (admin.test(&name).await, name, "passed the test")
         }
         TargetCommand::Pause(Named { name, admin }) => {
             (connect(&admin)?.pause(&name).await, name, "is paused")
@@ -144,26 +190,36 @@ pub(super) async fn run(command: TargetCommand) -> Result<(), Exit> {
 }
 
 async fn add(args: AddArgs) -> Result<(), Exit> {
-    let mut settings = TargetSettings::new(match args.nats.zip(args.subject) {
-        Some((url, subject)) => TargetEndpoint::Nats { url, subject, user: args.nats_user },
-        None => TargetEndpoint::Webhook { url: args.webhook.unwrap_or_default() },
+    let token_file = args.token_file.or(args.replication.secret_key_file.clone());
+    let kinds = (args.replication.endpoint(), args.nats.zip(args.subject));
+    let mut settings = TargetSettings::new(match kinds {
+        (Some(s3), _) => s3,
+        (None, Some((url, subject))) => TargetEndpoint::Nats { url, subject, user: args.nats_user },
+        (None, None) => TargetEndpoint::Webhook { url: args.webhook.unwrap_or_default() },
     });
     settings.certificates = args.ca_file.as_deref().map(read_text).transpose()?;
     settings.users = args.user;
     settings.max_backlog = args.max_backlog.unwrap_or(settings.max_backlog);
     settings.refuses_when_full = args.when_full == WhenFull::Refuse;
-    let token = args.token_file.as_deref().map(read_text).transpose()?;
+    let token = token_file.as_deref().map(read_text).transpose()?;
 
     let Named { name, admin } = args.target;
     let admin = TargetAdmin::new(admin.catalog()?, args.key_file.read()?);
     let token = token.as_deref().map(str::trim);
     admin.add(&name, &settings, token, args.replace).await.map_err(request_failed)?;
     let targets = admin.list().await.map_err(request_failed)?;
-    if let Some(TargetInfo { status, arn, minio_arn, .. }) =
+    if let Some(TargetInfo { status, arn, minio_arn, s3, .. }) =
         targets.iter().find(|it| it.status.name == name)
     {
         print_line(&format!("target {name} is {}", status.state));
-        print_line(&format!("AWS's format:    {arn}\nMinIO's format:  {minio_arn}"));
+        print_line(&match s3 {
+            Some(s3) => format!(
+                "to start replication, call PutBucketReplication on bucket {} with\n  \
+                 Role:         {arn}\n  Destination:  arn:aws:s3:::{}",
+                s3.source_bucket, s3.bucket
+            ),
+            None => format!("AWS's format:    {arn}\nMinIO's format:  {minio_arn}"),
+        });
     }
     Ok(())
 }

@@ -149,6 +149,7 @@ impl Scene {
         cluster.as_root("PUT /bucket?tagging", &tagging("a", "b")).await;
         cluster.as_root("PUT /bucket/app/key", "text").await;
         cluster.as_root("PUT /bucket/app/key?retention", RETENTION).await;
+        cluster.add_s3_target().await;
         cluster.as_root("PUT /empty", "").await;
         let barred = cluster.user("barred", &["Allow * *"]).await;
         for bucket in ["bucket", "empty"] {
@@ -260,6 +261,7 @@ pub(super) fn body_of(operation: &Operation) -> String {
         (BodyKind::Data, _) => "data".to_owned(),
         (BodyKind::Policy, _) => bucket_policy("bucket"),
         (_, "tagging") => tagging("c", "d"),
+        (_, "replication") => super::replication::everything(),
         (_, "retention") => RETENTION.to_owned(),
         (_, "legal-hold") => "<LegalHold><Status>ON</Status></LegalHold>".to_owned(),
         (_, "delete") => "<Delete><Object><Key>app/key</Key></Object></Delete>".to_owned(),

@@ -15,5 +15,7 @@ mod matrix;
 mod policies;
 mod quotas;
 mod recreation;
+mod replication;
+mod replication_order;
 mod responses;
 mod work_limit;

@@ -129,6 +129,7 @@ impl Scene {
         cluster.plain(&owner, "PUT /other").await.ok();
         let first =
             Stages::record(&cluster, &owner, "text", "Allow to * s3:PutObject bucket/*").await;
+        cluster.add_s3_target().await;
         let statement = format!("Deny to barred s3:GetObject bucket/{SECRET}");
         let second = Stages::record(&cluster, &successor, SECRET, &statement).await;
         Self { cluster, owner, first, second }

@@ -61,6 +61,7 @@ const RESPONSE_HEADERS: &[&str] = &[
     "x-amz-expiration",
     "x-amz-id-2",
     "x-amz-mp-parts-count",
+    "x-amz-replication-status",
     "x-amz-request-id",
     "x-amz-tagging-count",
 ];
@@ -87,7 +88,6 @@ const UNIMPLEMENTED_SUBRESOURCES: &[&str] = &[
     "metrics",
     "part",
     "renameObject",
-    "replication",
     "requestPayment",
     "restore",
     "select",

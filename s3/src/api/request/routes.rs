@@ -259,7 +259,25 @@ pub(crate) const ON_BUCKET: &[Operation] = &[
         Bucket(Action::ListenBucketNotification),
     )
     .parameters(&["ping", "prefix", "suffix"]),
-    operation("GetBucketReplication", "GET", "replication", Bucket(Action::ListBucket)),
+    operation(
+        "GetBucketReplication",
+        "GET",
+        "replication",
+        Bucket(Action::GetReplicationConfiguration),
+    ),
+    operation(
+        "PutBucketReplication",
+        "PUT",
+        "replication",
+        Bucket(Action::PutReplicationConfiguration),
+    )
+    .body(BodyKind::XmlTree),
+    operation(
+        "DeleteBucketReplication",
+        "DELETE",
+        "replication",
+        Bucket(Action::PutReplicationConfiguration),
+    ),
     operation("GetBucketRequestPayment", "GET", "requestPayment", Bucket(Action::ListBucket)),
     operation("GetBucketWebsite", "GET", "website", Bucket(Action::ListBucket)),
     operation("DeleteObjects", "POST", "delete", Delete).body(BodyKind::XmlTree).headers(&[BYPASS]),

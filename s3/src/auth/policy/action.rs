@@ -100,6 +100,8 @@ actions! {
         PutEncryptionConfiguration All Never,
         GetLifecycleConfiguration Read Never,
         PutLifecycleConfiguration All Never,
+        GetReplicationConfiguration Read Never,
+        PutReplicationConfiguration All Never,
     }
     "s3" Object {
         GetObject Read Object(AclPermission::Read),

@@ -10,10 +10,10 @@ const SINCE_LEVEL_2: &str = "
     GetBucketLogging GetBucketRequestPayment GetBucketWebsite
     GetIntelligentTieringConfiguration GetInventoryConfiguration GetMetricsConfiguration
     GetObjectTorrent GetObjectVersionForReplication GetObjectVersionTorrent
-    GetReplicationConfiguration ListenNotification
+    ListenNotification
     PutAccelerateConfiguration PutAnalyticsConfiguration PutBucketLogging
     PutBucketRequestPayment PutBucketWebsite PutIntelligentTieringConfiguration
-    PutInventoryConfiguration PutMetricsConfiguration PutReplicationConfiguration ReplicateDelete
+    PutInventoryConfiguration PutMetricsConfiguration ReplicateDelete
     ReplicateObject ReplicateTags RestoreObject";
 
 /// The rest of AWS's service authorization reference, and of MinIO's list.

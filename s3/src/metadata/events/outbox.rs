@@ -19,6 +19,7 @@ use crate::{
         codec::{self, RowValue},
         history::History,
         keys::{self, ObjectPath, Table},
+        replication::queueing,
         rows::{Bucket, Object},
         store::Store,
         transaction::Transaction,
@@ -95,6 +96,10 @@ pub(crate) async fn stage(
     txn: &mut Transaction<'_>,
     change: Change<'_>,
 ) -> Result<()> {
+    let Change { kind, path, bucket, version } = change;
+    if bucket.replication.is_some() || version.replication.is_some() {
+        Box::pin(queueing::stage(store, &mut txn.writes, kind, path, bucket, version)).await?;
+    }
     let rules = change.rules();
     if rules.is_empty() {
         return Ok(());

@@ -15,7 +15,9 @@ use crate::{
         buckets,
         codec::Stored,
         keys::{self, Table},
-        level, restore,
+        level,
+        replication::configuration,
+        restore,
         rows::Bucket,
         store::Store,
     },
@@ -67,6 +69,10 @@ fn unavailable(rule: &Rule) -> Error {
 
 fn check_kind(rule: &Rule, target: &Target) -> Result<()> {
     let (name, kind) = (&rule.queue, target.settings.endpoint.kind());
+    if target.link.is_some() {
+        let message = format!("the target {name} replicates a bucket, and takes no events");
+        return Err(Error::EventSetting(message));
+    }
     if rule.dialect == Dialect::Minio && rule.arn.rsplit(':').next() != Some(kind) {
         let message = format!("the ARN of target {name} is arn:minio:sqs::{name}:{kind}");
         return Err(Error::EventSetting(message));
@@ -94,6 +100,14 @@ pub(crate) async fn remove_target(store: &Store, name: &str, is_forced: bool) ->
                 false => {}
             }
         }
+        if let Some(source) = target.value.settings.endpoint.s3().map(|it| &it.source_bucket)
+            && configuration::find(store, source, name).await?.is_some()
+        {
+            if !is_forced {
+                return Err(in_use(&format!("replicates bucket {source}")));
+            }
+            unsubscribe(store, source, name).await?;
+        }
         if is_forced {
             queue::discard(store, name).await?;
         }
@@ -112,6 +126,7 @@ pub(crate) async fn remove_target(store: &Store, name: &str, is_forced: bool) ->
 pub(super) async fn unsubscribe(store: &Store, bucket: &str, queue: &str) -> Result<()> {
     let change = |bucket: &mut Bucket| {
         bucket.notifications.retain(|rule| rule.queue != queue);
+        bucket.replication.take_if(|replication| replication.target == queue);
         bucket.listeners.retain(|rule| rule.queue != queue);
         Ok(())
     };

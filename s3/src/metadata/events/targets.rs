@@ -1,4 +1,6 @@
-//! The rows of event targets, which only operators write. Their serialized names are a stored format.
+//! The rows of targets, which only operators write. Their serialized names are a stored format.
+
+use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +15,7 @@ use crate::{
         },
         keys::{self, Table},
         level, outdated, restore,
+        rows::Bucket,
         store::Store,
         transaction::Transaction,
     },
@@ -61,6 +64,40 @@ pub enum TargetEndpoint {
         /// The user whose password the token is.
         user: Option<String>,
     },
+    /// A bucket of an S3 store. It gets no events, but copies of one bucket's versions.
+    S3(S3Endpoint),
+}
+
+/// The two ends of a bucket's replication. The target's token is the secret key.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct S3Endpoint {
+    /// The only bucket of this cluster that may use the target.
+    pub source_bucket: String,
+    /// The other store, without a path.
+    pub url: String,
+    /// The bucket there.
+    pub bucket: String,
+    /// Signs the requests.
+    pub access_key: String,
+    /// None for `us-east-1`.
+    pub region: Option<String>,
+    /// Bytes of objects per second. None for no limit.
+    pub rate: Option<NonZeroU64>,
+}
+
+/// What ties an S3 target to its source bucket.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Link {
+    /// Random. Versions record it, so a new target starts with no copies, whatever its name.
+    pub(crate) destination: u64,
+    /// When the bucket was created. A later one of the same name may be another tenant's.
+    pub(crate) bucket_ms: u64,
+    /// The row at which the scan for existing versions goes on. None once it has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) scan: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -78,6 +115,9 @@ pub(crate) struct Target {
     pub(crate) last_error: Option<String>,
     /// Changes with each new subscription, so that a concurrent removal conflicts.
     pub(crate) subscribed: u64,
+    /// Only S3 targets have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) link: Option<Link>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -103,6 +143,18 @@ impl RowValue for Target {
     }
 }
 
+impl Target {
+    pub(crate) fn restart_scan(&mut self) {
+        if let Some(link) = &mut self.link {
+            link.scan = Some(Table::Objects.prefix());
+        }
+    }
+
+    pub(crate) fn is_scanning(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.scan.is_some())
+    }
+}
+
 impl TargetSettings {
     /// The defaults: only administrators can subscribe buckets, and a million events are kept.
     pub fn new(endpoint: TargetEndpoint) -> Self {
@@ -122,6 +174,14 @@ impl TargetEndpoint {
         match self {
             Self::Webhook { .. } => "webhook",
             Self::Nats { .. } => "nats",
+            Self::S3(_) => "s3",
+        }
+    }
+
+    pub(crate) fn s3(&self) -> Option<&S3Endpoint> {
+        match self {
+            Self::S3(endpoint) => Some(endpoint),
+            Self::Webhook { .. } | Self::Nats { .. } => None,
         }
     }
 }
@@ -215,6 +275,7 @@ pub(crate) async fn put(
         let target = Target {
             settings: settings.clone(),
             token,
+            link: link_for(store, settings, existing.as_ref().map(|it| &it.value)).await?,
             paused_by: existing.and_then(|existing| existing.value.paused_by),
             generation: store.random(),
             last_error: None,
@@ -225,6 +286,30 @@ pub(crate) async fn put(
             return Ok(());
         }
     }
+}
+
+/// Rules, entries and versions refer to what a target is for, so a replacement must keep that.
+async fn link_for(
+    store: &Store,
+    settings: &TargetSettings,
+    replaced: Option<&Target>,
+) -> Result<Option<Link>> {
+    let buckets = |settings: &TargetSettings| {
+        settings.endpoint.s3().map(|it| (it.source_bucket.clone(), it.bucket.clone()))
+    };
+    if replaced.is_some_and(|replaced| buckets(&replaced.settings) != buckets(settings)) {
+        return Err(Error::InvalidArgument(
+            "--replace cannot change which buckets a target replicates: remove it and add it again",
+        ));
+    }
+    let Some(S3Endpoint { source_bucket, .. }) = settings.endpoint.s3() else { return Ok(None) };
+    let absent = || Error::EventSetting(format!("the bucket {source_bucket} does not exist"));
+    let source = codec::get::<Bucket>(store.catalog(), keys::bucket(source_bucket)).await?;
+    let bucket_ms = source.ok_or_else(absent)?.value.created_ms;
+    Ok(Some(match replaced.and_then(|replaced| replaced.link.clone()) {
+        Some(link) => Link { bucket_ms, ..link },
+        None => Link { destination: store.random(), bucket_ms, scan: None },
+    }))
 }
 
 /// An earlier pause keeps its cause.
@@ -258,7 +343,9 @@ pub(crate) async fn resume(store: &Store, name: &str) -> Result<()> {
     let mut txn = store.begin();
     loop {
         restore::require_finished(&mut txn).await?;
-        let Stored { key, value, .. } = find(&mut txn, name).await?;
+        let Stored { key, mut value, .. } = find(&mut txn, name).await?;
+        // A rebuild or a salvage may have left versions without entries.
+        value.restart_scan();
         let dropped = -Counts::read(store, name).await?.dropped;
         Counts { dropped, ..Counts::default() }.record(&mut txn.writes, name);
         txn.writes.put(key, &Target { paused_by: None, generation: store.random(), ..value })?;

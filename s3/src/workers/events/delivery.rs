@@ -23,6 +23,7 @@ use crate::{
         queue::{PAGE_ENTRIES, Queued},
         targets::Target,
     },
+    workers::replication::{copier::CopyError, replicator::Replicator},
 };
 
 /// Also the number of a webhook's connections.
@@ -47,6 +48,8 @@ pub(super) struct Delivery {
     pub(super) counters: DeliveryCounters,
     /// Opened by the first event, so that a missing master key fails like any delivery.
     pub(super) transport: OnceCell<Transport>,
+    /// Takes its place for an S3 target.
+    pub(super) replicator: OnceCell<Replicator>,
 }
 
 impl Delivery {
@@ -126,7 +129,15 @@ impl Delivery {
         Outcome { chain, failure: None }
     }
 
+    async fn replicate(&self, entry: &Queued) -> Result<(), CopyError> {
+        let open = || async { Replicator::open(&self.storage, &self.name, &self.target) };
+        self.replicator.get_or_try_init(open).await?.send(entry).await
+    }
+
     async fn send(&self, entry: &Queued) -> Result<(), String> {
+        if self.target.link.is_some() {
+            return Box::pin(self.replicate(entry)).await.map_err(|CopyError(cause)| cause);
+        }
         let open =
             || async { Transport::open(&self.storage.store.keyring, &self.name, &self.target) };
         let transport = self.transport.get_or_try_init(open).await?;

@@ -1,4 +1,4 @@
-//! The metrics of event targets: gauges from the published status, and counters of this gateway's attempts.
+//! The metrics of targets: gauges from the published status, and counters of this gateway's attempts.
 
 use dulse_shared::{net::metrics::Metrics, wire::EventTargetStatus};
 use parking_lot::Mutex;
@@ -10,19 +10,39 @@ use super::status::PAUSED;
 type Labels = [(&'static str, String); 1];
 type Field = fn(&EventTargetStatus) -> u64;
 
-const GAUGES: [(&str, &str, Field); 5] = [
+const EVENT_GAUGES: [(&str, &str, Field); 5] = [
     ("s3_event_backlog", "Events that await delivery", |it| it.backlog),
     ("s3_event_max_backlog", "The backlog at which a queue is full", |it| it.max_backlog),
     ("s3_event_lag_seconds", "Age of the oldest queued event", |it| it.lag_secs),
     ("s3_event_drops", "Events dropped since the target was last resumed", |it| it.dropped),
     ("s3_event_target_paused", "Whether a target is paused", |it| (it.state == PAUSED).into()),
 ];
+const EVENT_COUNTERS: [(&str, &str); 2] = [
+    ("s3_event_deliveries", "Events that this gateway delivered"),
+    ("s3_event_failures", "This gateway's failed attempts at delivery"),
+];
+const REPLICATION_GAUGES: [(&str, &str, Field); 4] = [
+    ("s3_replication_backlog", "Versions that are queued for replication", |it| it.backlog),
+    ("s3_replication_lag_seconds", "How long the first of them has waited", |it| it.lag_secs),
+    ("s3_replication_drops", "Versions given up since the last resume", |it| it.dropped),
+    ("s3_replication_paused", "Whether a target is paused", |it| (it.state == PAUSED).into()),
+];
+const REPLICATION_COUNTERS: [(&str, &str); 2] = [
+    ("s3_replication_versions", "Queued versions that this gateway has dealt with"),
+    ("s3_replication_failures", "This gateway's failed attempts at replication"),
+];
 
 pub(crate) struct EventMetrics {
-    gauges: [Family<Labels, Gauge>; GAUGES.len()],
+    events: Families,
+    replication: Families,
+    catalog_errors: Counter,
+}
+
+/// Those of one kind of target.
+struct Families {
+    gauges: Vec<(Family<Labels, Gauge>, Field)>,
     deliveries: Family<Labels, Counter>,
     failures: Family<Labels, Counter>,
-    catalog_errors: Counter,
     /// The targets that have gauges.
     shown: Mutex<Vec<Labels>>,
 }
@@ -39,29 +59,50 @@ fn labels_of(name: &str) -> Labels {
 
 impl EventMetrics {
     pub(crate) fn register(metrics: &Metrics, catalog_errors: Counter) -> Self {
-        let counters = |name, help| metrics.add(name, help, Family::default());
         Self {
-            gauges: GAUGES.map(|(name, help, _)| metrics.add(name, help, Family::default())),
-            deliveries: counters("s3_event_deliveries", "Events that this gateway delivered"),
-            failures: counters("s3_event_failures", "This gateway's failed attempts at delivery"),
+            events: Families::register(metrics, &EVENT_GAUGES, EVENT_COUNTERS),
+            replication: Families::register(metrics, &REPLICATION_GAUGES, REPLICATION_COUNTERS),
             catalog_errors,
-            shown: Mutex::default(),
         }
     }
 
-    pub(super) fn counters_of(&self, name: &str) -> DeliveryCounters {
+    pub(super) fn counters_of(&self, name: &str, is_replication: bool) -> DeliveryCounters {
+        let families = if is_replication { &self.replication } else { &self.events };
         DeliveryCounters {
-            deliveries: self.deliveries.get_or_create(&labels_of(name)).clone(),
-            failures: self.failures.get_or_create(&labels_of(name)).clone(),
+            deliveries: families.deliveries.get_or_create(&labels_of(name)).clone(),
+            failures: families.failures.get_or_create(&labels_of(name)).clone(),
             catalog_errors: self.catalog_errors.clone(),
         }
     }
 
-    /// Updates series in place, so that no scrape misses one.
     pub(crate) fn show(&self, targets: &[EventTargetStatus]) {
+        let (replication, events): (Vec<_>, Vec<_>) =
+            targets.iter().partition(|target| target.is_replication);
+        self.events.show(&events);
+        self.replication.show(&replication);
+    }
+}
+
+impl Families {
+    fn register(
+        metrics: &Metrics,
+        gauges: &[(&str, &str, Field)],
+        counters: [(&str, &str); 2],
+    ) -> Self {
+        let gauges = gauges
+            .iter()
+            .map(|&(name, help, field)| (metrics.add(name, help, Family::default()), field))
+            .collect();
+        let [deliveries, failures] =
+            counters.map(|(name, help)| metrics.add(name, help, Family::default()));
+        Self { gauges, deliveries, failures, shown: Mutex::default() }
+    }
+
+    /// Updates series in place, so that no scrape misses one.
+    fn show(&self, targets: &[&EventTargetStatus]) {
         let current: Vec<Labels> = targets.iter().map(|target| labels_of(&target.name)).collect();
         let mut shown = self.shown.lock();
-        for (family, (.., field)) in self.gauges.iter().zip(GAUGES) {
+        for (family, field) in &self.gauges {
             for (labels, target) in current.iter().zip(targets) {
                 family.get_or_create(labels).set(field(target).cast_signed());
             }

@@ -25,13 +25,15 @@ pub(crate) async fn measure(store: &Store, target: &Stored<Target>) -> Result<Ev
     let state = match (target.paused_by, &target.last_error) {
         (Some(_), _) => PAUSED,
         (None, Some(_)) => "failing",
+        (None, None) if target.is_scanning() => "scanning",
         (None, None) => "active",
     };
     let mut status = EventTargetStatus::default();
     status.name = name.to_owned();
     status.state = state.to_owned();
     status.backlog = counts.backlog();
-    status.max_backlog = target.settings.max_backlog;
+    status.is_replication = target.link.is_some();
+    status.max_backlog = if status.is_replication { 0 } else { target.settings.max_backlog };
     status.lag_secs = oldest_ms.map_or(0, |oldest_ms| now_ms.saturating_sub(oldest_ms) / 1_000);
     [status.delivered, status.failures, status.dropped] =
         [counts.delivered, counts.failures, counts.dropped]

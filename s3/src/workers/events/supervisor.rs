@@ -14,6 +14,7 @@ use crate::{
         keys::{self, Table},
         outdated,
     },
+    workers::replication::replicator::keep_scanning,
 };
 
 /// How soon a new or resumed target gets its events.
@@ -63,10 +64,11 @@ impl Supervisor {
             let delivery = Delivery {
                 storage: storage.clone(),
                 name: name.to_owned(),
-                target: target.value,
                 cluster: store.cluster_name().await,
-                counters: metrics.counters_of(name),
+                counters: metrics.counters_of(name, target.value.link.is_some()),
+                target: target.value,
                 transport: OnceCell::new(),
+                replicator: OnceCell::new(),
             };
             self.running.insert(id, spawn(delivery, tasks));
         }
@@ -77,7 +79,10 @@ impl Supervisor {
 fn spawn(delivery: Delivery, tasks: &Tasks) -> oneshot::Sender<()> {
     let (handle, dropped) = oneshot::channel();
     tasks.spawn_contained(async move {
+        let (storage, name) = (delivery.storage.clone(), delivery.name.clone());
+        let is_replication = delivery.target.link.is_some();
         tokio::select! {
+            () = keep_scanning(&storage.store, &name), if is_replication => {}
             _ = dropped => {}
             () = delivery.run() => {}
         }

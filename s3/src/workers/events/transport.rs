@@ -25,6 +25,7 @@ impl Transport {
             TargetEndpoint::Nats { url, subject, user } => {
                 Self::Nats(Box::new(Nats::new(url, subject, user.as_deref(), token, certificates)?))
             }
+            TargetEndpoint::S3(_) => return Err("an S3 target takes no events".to_owned()),
         })
     }
 

@@ -1,0 +1,185 @@
+//! The operations on a bucket's replication configuration, and the headers of replication.
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use s3s::{S3Result, s3_error};
+
+use super::{
+    context::Context,
+    response::xml_document::{NAMESPACE, element, optional, respond},
+    xml_body::{malformed, text_of},
+};
+use crate::metadata::{
+    replication::{
+        configuration,
+        rules::{REPLICA_HEADER, Replication, ReplicationRule},
+    },
+    rows::{Bucket, Object, ReplicationStatus},
+    xml::Element,
+};
+
+const ROOT: &str = "ReplicationConfiguration";
+const MARKERS: &str = "DeleteMarkerReplication";
+const EXISTING: &str = "ExistingObjectReplication";
+const BUCKET_ARN: &str = "arn:aws:s3:::";
+const MAX_ARN_BYTES: usize = 256;
+/// Elements of AWS's and MinIO's rules.
+const UNIMPLEMENTED: &[&str] = &[
+    "AccessControlTranslation",
+    "Account",
+    "And",
+    "DeleteReplication",
+    "EncryptionConfiguration",
+    "Metrics",
+    "ReplicationTime",
+    "SourceSelectionCriteria",
+    "Tag",
+];
+
+/// The value of `x-amz-replication-status`.
+pub(super) fn status_header(bucket: &Bucket, key: &str, version: &Object) -> Option<&'static str> {
+    match bucket.replication_status(key, version)? {
+        ReplicationStatus::Pending => Some("PENDING"),
+        ReplicationStatus::Completed => Some("COMPLETED"),
+        ReplicationStatus::Failed => Some("FAILED"),
+        ReplicationStatus::Skipped => None,
+    }
+}
+
+/// For an authorized request.
+pub(super) fn refuse_loop(cx: &Context) -> S3Result<()> {
+    if cx.grounds.rules.bucket.replication.is_some() && cx.head.header(REPLICA_HEADER).is_some() {
+        return Err(s3_error!(
+            InvalidBucketState,
+            "a bucket with a replication configuration cannot be the destination of another"
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn get(cx: &Context) -> S3Result<Response> {
+    let replication = cx.grounds.rules.bucket.replication.as_deref();
+    let Replication { role, destination_bucket, rules, .. } =
+        replication.ok_or_else(|| s3_error!(ReplicationConfigurationNotFoundError))?;
+    let role = element("Role", role);
+    let rules: String = rules.iter().map(|rule| write_rule(rule, destination_bucket)).collect();
+    Ok(respond(&format!("<{ROOT} xmlns=\"{NAMESPACE}\">{role}{rules}</{ROOT}>")))
+}
+
+fn write_rule(rule: &ReplicationRule, destination: &str) -> String {
+    let within = |name: &str, content: String| format!("<{name}>{content}</{name}>");
+    let status = |is_enabled| element("Status", if is_enabled { "Enabled" } else { "Disabled" });
+    let switch = |name, value: Option<bool>| value.map(|it| within(name, status(it)));
+    let prefix = match (rule.has_filter, &*rule.prefix) {
+        (true, "") => within("Filter", String::new()),
+        (true, prefix) => within("Filter", element("Prefix", prefix)),
+        (false, prefix) => element("Prefix", prefix),
+    };
+    let fields = [
+        element("ID", &rule.id),
+        optional("Priority", rule.priority),
+        prefix,
+        status(rule.is_enabled),
+        switch(EXISTING, rule.existing).unwrap_or_default(),
+        within("Destination", element("Bucket", [BUCKET_ARN, destination].concat())),
+        switch(MARKERS, rule.markers).unwrap_or_default(),
+    ];
+    within("Rule", fields.concat())
+}
+
+pub(super) async fn put(cx: &Context) -> S3Result<Response> {
+    let root = cx.document.clone().filter(|root| root.name == ROOT);
+    let mut replication = read(root.ok_or_else(|| malformed(format!("it must be a {ROOT}")))?)?;
+    for rule in replication.rules.iter_mut().filter(|rule| rule.id.is_empty()) {
+        rule.id = format!("{:016x}", cx.store().random());
+    }
+    configuration::put(cx.store(), &cx.head.bucket, replication).await?;
+    Ok(Response::default())
+}
+
+pub(super) async fn delete(cx: &Context) -> S3Result<Response> {
+    configuration::delete(cx.store(), &cx.head.bucket).await?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+fn read(mut root: Element) -> S3Result<Replication> {
+    check_implemented(&root)?;
+    let rules: Vec<_> = root.children.extract_if(.., |child| child.name == "Rule").collect();
+    root.check_children(&["Role"]).map_err(malformed)?;
+    let role = text_of(root.child("Role"))?;
+    let mut buckets = rules.iter().map(read_destination).collect::<S3Result<Vec<_>>>()?;
+    buckets.dedup();
+    if buckets.len() > 1 {
+        return Err(s3_error!(NotImplemented, "replication to several buckets is not implemented"));
+    }
+    Ok(Replication {
+        target: target_of(&role)?,
+        role,
+        destination: 0,
+        destination_bucket: buckets.pop().unwrap_or_default(),
+        rules: rules.iter().map(read_rule).collect::<S3Result<_>>()?,
+    })
+}
+
+fn check_implemented(element: &Element) -> S3Result<()> {
+    let Element { name, text, children } = element;
+    if UNIMPLEMENTED.contains(&&**name) || (name == "StorageClass" && text != "STANDARD") {
+        return Err(s3_error!(
+            NotImplemented,
+            "a replication rule with {name} is not implemented: omit it"
+        ));
+    }
+    children.iter().try_for_each(check_implemented)
+}
+
+fn target_of(role: &str) -> S3Result<String> {
+    let is_plain = role.len() <= MAX_ARN_BYTES && role.bytes().all(|byte| byte.is_ascii_graphic());
+    match role.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(":role/")) {
+        Some((_, name)) if is_plain => Ok(name.to_owned()),
+        _ => Err(s3_error!(
+            InvalidArgument,
+            "the role must be arn:aws:iam::ACCOUNT:role/TARGET, with a target that an operator has \
+             defined"
+        )),
+    }
+}
+
+/// The name of its bucket.
+fn read_destination(rule: &Element) -> S3Result<String> {
+    let destination = rule.child("Destination");
+    let destination = destination.ok_or_else(|| malformed("a Rule has no Destination"))?;
+    destination.check_children(&["Bucket", "StorageClass"]).map_err(malformed)?;
+    match text_of(destination.child("Bucket"))?.strip_prefix(BUCKET_ARN) {
+        Some(name) => Ok(name.to_owned()),
+        None => Err(s3_error!(InvalidArgument, "a destination must be {BUCKET_ARN}BUCKET")),
+    }
+}
+
+fn read_rule(rule: &Element) -> S3Result<ReplicationRule> {
+    let filter = rule.child("Filter");
+    let selector = if filter.is_some() { "Filter" } else { "Prefix" };
+    rule.check_children(&["ID", "Priority", selector, "Status", "Destination", MARKERS, EXISTING])
+        .map_err(malformed)?;
+    filter.map_or(Ok(()), |filter| filter.check_children(&["Prefix"])).map_err(malformed)?;
+    let read_switch = |switch: &Element| {
+        switch.check_children(&["Status"]).map_err(malformed)?;
+        read_status(switch)
+    };
+    Ok(ReplicationRule {
+        id: text_of(rule.child("ID"))?,
+        is_enabled: read_status(rule)?,
+        prefix: text_of(filter.unwrap_or(rule).child("Prefix"))?,
+        has_filter: filter.is_some(),
+        priority: rule.value("Priority").map_err(malformed)?,
+        markers: rule.child(MARKERS).map(read_switch).transpose()?,
+        existing: rule.child(EXISTING).map(read_switch).transpose()?,
+    })
+}
+
+fn read_status(parent: &Element) -> S3Result<bool> {
+    match &*text_of(parent.child("Status"))? {
+        "Enabled" => Ok(true),
+        "Disabled" => Ok(false),
+        _ => Err(malformed(format!("the Status of {} must be Enabled or Disabled", parent.name))),
+    }
+}

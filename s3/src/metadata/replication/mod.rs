@@ -1,0 +1,8 @@
+//! Bucket replication in the catalog: a bucket's rules, the state of its versions, and its target's queue.
+
+pub(crate) mod configuration;
+pub(crate) mod progress;
+pub(crate) mod queueing;
+pub(crate) mod rules;
+pub(crate) mod scan;
+pub(crate) mod state;

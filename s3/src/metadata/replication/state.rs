@@ -1,0 +1,54 @@
+//! What a bucket's rules and a version's row together say about its replication. Pure.
+
+use super::rules::{Replication, ReplicationRule};
+use crate::metadata::rows::{Bucket, Object, ReplicationState, ReplicationStatus};
+
+impl Replication {
+    /// The rule that asks for copies of such versions.
+    pub(crate) fn rule_of(&self, key: &str, version: &Object) -> Option<&ReplicationRule> {
+        self.rule_for(key).filter(|rule| !version.is_marker || rule.copies_markers())
+    }
+
+    /// None if the version is not replicated. One from before its rule is pending without any state.
+    pub(crate) fn status(&self, key: &str, version: &Object) -> Option<ReplicationStatus> {
+        let rule = self.rule_of(key, version);
+        match self.state_of(version).map(|state| state.status) {
+            Some(ReplicationStatus::Pending) => rule.map(|_| ReplicationStatus::Pending),
+            None => rule.filter(|it| it.copies_existing()).map(|_| ReplicationStatus::Pending),
+            settled => settled,
+        }
+    }
+
+    pub(crate) fn is_pending(&self, key: &str, version: &Object) -> bool {
+        self.status(key, version) == Some(ReplicationStatus::Pending)
+    }
+
+    /// The version id of its copy at the destination.
+    pub(crate) fn copy_of<'a>(&self, version: &'a Object) -> Option<&'a str> {
+        self.state_of(version)?.copy.as_deref()
+    }
+
+    pub(crate) fn state(&self, status: ReplicationStatus, copy: Option<&str>) -> ReplicationState {
+        ReplicationState { destination: self.destination, status, copy: copy.map(str::to_owned) }
+    }
+
+    fn state_of<'a>(&self, version: &'a Object) -> Option<&'a ReplicationState> {
+        version.replication.as_deref().filter(|state| state.destination == self.destination)
+    }
+}
+
+impl Bucket {
+    pub(crate) fn replication_status(
+        &self,
+        key: &str,
+        version: &Object,
+    ) -> Option<ReplicationStatus> {
+        self.replication.as_ref()?.status(key, version)
+    }
+}
+
+impl Object {
+    pub(super) fn with_replication(&self, state: ReplicationState) -> Self {
+        Self { replication: Some(Box::new(state)), ..self.clone() }
+    }
+}

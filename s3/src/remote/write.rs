@@ -1,0 +1,168 @@
+//! Writing versions, delete markers, tags and locks to another store. Every request is marked as replication's.
+
+use axum::body::Body;
+use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use http::Method;
+use md5::{Digest, Md5};
+
+use super::{
+    client::Remote,
+    description::format_time,
+    error::{RemoteError, RemoteResult},
+    request::Request,
+    response::Response,
+};
+use crate::metadata::{
+    keys::ObjectPath,
+    object_lock::Governance,
+    replication::rules::REPLICA_HEADER,
+    rows::{NULL_VERSION, Retention, Tags},
+    xml::Element,
+};
+
+/// S3's limit for version ids, which rows store.
+const MAX_ID_BYTES: usize = 1_024;
+
+pub(crate) type Headers = Vec<(String, String)>;
+
+/// The bytes of an object or a part.
+pub(crate) struct Content {
+    pub(crate) body: Body,
+    pub(crate) size: u64,
+    /// For the store to verify.
+    pub(crate) md5: Option<[u8; 16]>,
+}
+
+/// One key of another store. The methods that add a version return its id.
+#[derive(Clone, Copy)]
+pub(crate) struct RemoteKey<'a> {
+    pub(crate) remote: &'a Remote,
+    pub(crate) path: ObjectPath<'a>,
+}
+
+impl RemoteKey<'_> {
+    pub(crate) async fn put(self, headers: Headers, content: Content) -> RemoteResult<String> {
+        let request = with_content(self.request(Method::PUT, None).headers(headers), content);
+        version_id(&self.remote.send(request).await?)
+    }
+
+    /// Unless the bucket is versioned, this deletes the object for good.
+    pub(crate) async fn add_marker(self) -> RemoteResult<String> {
+        version_id(&self.remote.send(self.request(Method::DELETE, None)).await?)
+    }
+
+    /// Returns the upload's id.
+    pub(crate) async fn begin_upload(self, headers: Headers) -> RemoteResult<String> {
+        let request = self.request(Method::POST, None).query("uploads", "").headers(headers);
+        let response = self.remote.send(request.bytes("")).await?;
+        let document = response.document("InitiateMultipartUploadResult").await?;
+        identifier("upload id", document.text_of("UploadId"))
+    }
+
+    /// Returns the part's ETag.
+    pub(crate) async fn put_part(
+        self,
+        upload: &str,
+        number: u32,
+        content: Content,
+    ) -> RemoteResult<String> {
+        let request =
+            self.request(Method::PUT, None).query("uploadId", upload).query("partNumber", number);
+        identifier("ETag", self.remote.send(with_content(request, content)).await?.header("etag"))
+    }
+
+    /// `parts` are numbers and ETags.
+    pub(crate) async fn complete_upload(
+        self,
+        upload: &str,
+        parts: &[(u32, String)],
+    ) -> RemoteResult<String> {
+        let part = |(number, etag): &(u32, String)| {
+            parent("Part", [leaf("PartNumber", &number.to_string()), leaf("ETag", etag)])
+        };
+        let document = parent("CompleteMultipartUpload", parts.iter().map(part));
+        let request = self.request(Method::POST, None).query("uploadId", upload);
+        let response = self.remote.send(request.bytes(document.to_xml())).await?;
+        let id = version_id(&response)?;
+        response.document("CompleteMultipartUploadResult").await.map(|_| id)
+    }
+
+    pub(crate) async fn abort_upload(self, upload: &str) -> RemoteResult<()> {
+        let request = self.request(Method::DELETE, None).query("uploadId", upload);
+        self.remote.send(request).await.map(drop)
+    }
+
+    pub(crate) async fn set_tags(self, version: &str, tags: &Tags) -> RemoteResult<()> {
+        let tag = |(key, value): (&String, &String)| {
+            parent("Tag", [leaf("Key", key), leaf("Value", value)])
+        };
+        let document = parent("Tagging", [parent("TagSet", tags.iter().map(tag))]);
+        self.remote.send(self.edit(version, "tagging", &document)).await.map(drop)
+    }
+
+    pub(crate) async fn set_legal_hold(self, version: &str, is_on: bool) -> RemoteResult<()> {
+        let document = parent("LegalHold", [leaf("Status", if is_on { "ON" } else { "OFF" })]);
+        self.remote.send(self.edit(version, "legal-hold", &document)).await.map(drop)
+    }
+
+    pub(crate) async fn set_retention(
+        self,
+        version: &str,
+        retention: Retention,
+        governance: Governance,
+    ) -> RemoteResult<()> {
+        let mode = leaf("Mode", if retention.is_compliance { "COMPLIANCE" } else { "GOVERNANCE" });
+        let until = leaf("RetainUntilDate", &format_time(retention.until_ms)?);
+        let mut request = self.edit(version, "retention", &parent("Retention", [mode, until]));
+        if governance == Governance::Bypass {
+            request = request.header("x-amz-bypass-governance-retention", true);
+        }
+        self.remote.send(request).await.map(drop)
+    }
+
+    fn request(self, method: Method, version: Option<&str>) -> Request {
+        Request::object(method, self.path, version).header(REPLICA_HEADER, true)
+    }
+
+    fn edit(self, version: &str, subresource: &str, document: &Element) -> Request {
+        let xml = document.to_xml();
+        let request = self.request(Method::PUT, Some(version)).query(subresource, "");
+        request.header("content-md5", BASE64.encode(Md5::digest(&xml))).bytes(xml)
+    }
+}
+
+impl Remote {
+    /// Whether a write to the bucket adds a version, and so destroys none.
+    pub(crate) async fn keeps_versions(&self, bucket: &str) -> RemoteResult<bool> {
+        let request = Request::bucket(Method::GET, bucket).query("versioning", "");
+        let response = self.send(request.header(REPLICA_HEADER, true)).await?;
+        let document = response.document("VersioningConfiguration").await?;
+        // MinIO can exempt prefixes.
+        Ok(document.text_of("Status") == Some("Enabled")
+            && document.child("ExcludedPrefixes").is_none())
+    }
+}
+
+fn with_content(request: Request, Content { body, size, md5 }: Content) -> Request {
+    let digest = md5.map(|md5| ("content-md5".to_owned(), BASE64.encode(md5)));
+    request.headers(digest).stream(body, size)
+}
+
+fn version_id(response: &Response) -> RemoteResult<String> {
+    let id = response.header("x-amz-version-id").filter(|id| !id.is_empty());
+    identifier("version id", id.or(Some(NULL_VERSION)))
+}
+
+fn identifier(what: &str, text: Option<&str>) -> RemoteResult<String> {
+    let invalid =
+        || RemoteError::invalid_response(format!("no {what} of 1 to {MAX_ID_BYTES} bytes"));
+    text.filter(|it| (1..=MAX_ID_BYTES).contains(&it.len())).map(str::to_owned).ok_or_else(invalid)
+}
+
+fn leaf(name: &str, text: &str) -> Element {
+    Element { name: name.to_owned(), text: text.to_owned(), children: Vec::new() }
+}
+
+fn parent(name: &str, children: impl IntoIterator<Item = Element>) -> Element {
+    Element { children: children.into_iter().collect(), ..leaf(name, "") }
+}

@@ -1,0 +1,62 @@
+//! The commands for bucket replication.
+
+use clap::{Args, Subcommand};
+use dulse_s3::{ReplicationReport, TargetAdmin};
+use serde_json::json;
+
+use super::output::print_line;
+use crate::{
+    admin::request_failed,
+    flags::{KeyFileArgs, OutputArgs, S3AdminArgs},
+    process::Exit,
+};
+
+/// Verify the replication of a bucket. `dulse s3 target` defines its destination.
+#[derive(Debug, Subcommand)]
+#[command(before_help = "Example:\n  dulse s3 replication check photos")]
+pub(crate) enum ReplicationCommand {
+    Check(CheckArgs),
+}
+
+/// Compare each replicated key's current version with the destination's, from this machine.
+///
+/// Exit code 1 if a key differs and is not queued again. Keys that await replication are only counted.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 replication check photos\n  \
+    dulse s3 replication check photos --repair")]
+pub(crate) struct CheckArgs {
+    /// The source bucket.
+    bucket: String,
+    /// Queue the versions that differ, so that they are sent again.
+    #[arg(long)]
+    repair: bool,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+pub(super) async fn run(ReplicationCommand::Check(args): ReplicationCommand) -> Result<(), Exit> {
+    let CheckArgs { bucket, repair, output, key_file, admin } = args;
+    let admin = TargetAdmin::new(admin.catalog()?, key_file.read()?);
+    let show = |key: &str, cause: &str| match output.json {
+        true => print_line(&json!({"key": key, "difference": cause}).to_string()),
+        false => print_line(&format!("{}: {cause}", key.escape_debug())),
+    };
+    let report = admin.check_replication(&bucket, repair, show).await.map_err(request_failed)?;
+    let ReplicationReport { equal, pending, different, requeued, .. } = report;
+    print_line(&match output.json {
+        true => json!(report).to_string(),
+        false => format!(
+            "{equal} keys equal, {pending} pending, {different} different, {requeued} queued again"
+        ),
+    });
+    if different > 0 {
+        let advice = if repair { "" } else { ": pass --repair to send those keys again" };
+        return Err(Exit::Failed(format!("the destination of bucket {bucket} differs{advice}")));
+    }
+    Ok(())
+}

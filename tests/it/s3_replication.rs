@@ -1,0 +1,195 @@
+//! A bucket is replicated to another cluster, and operators see and repair what differs.
+
+use std::{io::Write, time::Duration};
+
+use serde_json::Value;
+
+use crate::{
+    backup::commands::{administer, at, back_up},
+    harness::{Server, eventually},
+    http::get,
+    s3_client::{PART_BYTES, elements, s3},
+    s3_protocol::store::Store,
+};
+
+const LIMIT: Duration = Duration::from_secs(120);
+const RULES: &str = "<ReplicationConfiguration><Role>arn:aws:iam::000000000000:role/offsite</Role>\
+    <Rule><Status>Enabled</Status><Prefix/><Destination><Bucket>arn:aws:s3:::bucket</Bucket>\
+    </Destination></Rule></ReplicationConfiguration>";
+const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>\
+    </ObjectLockConfiguration>";
+const TAGS: &str =
+    "<Tagging><TagSet><Tag><Key>k</Key><Value>a b+c</Value></Tag></TagSet></Tagging>";
+
+fn versioned() -> Store {
+    // A short grace period makes the published status follow quickly.
+    let store = Store::with(Server::builder().flag("--s3-gc-grace=2s"));
+    store.enable_versioning();
+    store
+}
+
+fn command(server: &Server, words: &str) -> (bool, String) {
+    s3(server, &words.split_whitespace().collect::<Vec<_>>())
+}
+
+fn add_target(source: &Store, destination: &Store, options: &str) -> (bool, String) {
+    let mut secret = tempfile::NamedTempFile::new().unwrap();
+    writeln!(secret, "{}", destination.caller.secret_key).unwrap();
+    let (url, key) = (destination.server.s3_url(), &destination.caller.access_key);
+    let keys = format!("--access-key {key} --secret-key-file {}", secret.path().display());
+    command(&source.server, &format!("target add offsite --s3 {url} {keys} {options}"))
+}
+
+fn replicate(source: &Store, destination: &Store) {
+    let (succeeds, text) = add_target(source, destination, "--bucket bucket --rate 100MiB");
+    assert!(succeeds, "{text}");
+    source.ok("PUT /bucket?replication", &[], RULES);
+}
+
+fn target(server: &Server) -> Value {
+    let listed = administer(server, "s3 target list --json");
+    serde_json::from_str(listed.lines().next().unwrap()).unwrap()
+}
+
+fn await_copies(server: &Server) {
+    eventually("an empty queue", LIMIT, || {
+        Some(target(server)).filter(|it| it["state"] == "active" && it["backlog"] == 0)
+    });
+}
+
+#[track_caller]
+fn assert_refused((succeeds, text): (bool, String), message: &str) {
+    assert!(!succeeds && text.contains(message), "{text}");
+}
+
+#[test]
+fn existing_and_new_versions_arrive_with_their_parts_tags_and_locks() {
+    const ODD: &str = "/bucket/a%20b%2B%25%C3%A9";
+    let (source, destination) = (versioned(), versioned());
+    source.ok("PUT /bucket?object-lock", &[], LOCK);
+    let headers = [
+        ("content-type", "text/plain"),
+        ("x-amz-meta-note", "two words"),
+        ("x-amz-object-lock-mode", "GOVERNANCE"),
+        ("x-amz-object-lock-retain-until-date", "2099-01-01T00:00:00Z"),
+    ];
+    source.ok(&format!("PUT {ODD}"), &[], "first");
+    source.ok(&format!("PUT {ODD}"), &headers, "second");
+    replicate(&source, &destination);
+    assert_refused(command(&source.server, "target test offsite"), "needs object lock");
+    destination.ok("PUT /bucket?object-lock", &[], LOCK);
+    source.caller.put_parts("/bucket/parts", &[vec![1; PART_BYTES + 1], vec![2; 7]]);
+    source.ok("PUT /bucket/gone", &[], "");
+    source.ok("DELETE /bucket/gone", &[], "");
+    await_copies(&source.server);
+
+    let retention = "<Retention><Mode>COMPLIANCE</Mode>\
+        <RetainUntilDate>2100-01-01T00:00:00Z</RetainUntilDate></Retention>";
+    let bypass = [("x-amz-bypass-governance-retention", "true")];
+    source.ok(&format!("PUT {ODD}?retention"), &bypass, retention);
+    source.ok(&format!("PUT {ODD}?legal-hold"), &[], "<LegalHold><Status>ON</Status></LegalHold>");
+    source.ok(&format!("PUT {ODD}?tagging"), &[], TAGS);
+    await_copies(&source.server);
+    for query in ["", "?retention", "?legal-hold", "?tagging"] {
+        let target = [ODD, query].concat();
+        assert_eq!(destination.text(&target), source.text(&target));
+    }
+    let [ours, theirs] = [&source, &destination].map(|store| {
+        let mut etags = elements(&store.text("/bucket?versions"), "ETag");
+        // A request that timed out is repeated.
+        etags.dedup();
+        etags
+    });
+    assert_eq!((ours.len(), &ours), (4, &theirs));
+    assert_eq!(destination.caller.get(ODD).header("x-amz-meta-note").unwrap(), "two words");
+    assert_eq!(destination.caller.get("/bucket/gone").status, 404);
+    assert_eq!(source.caller.get(ODD).header("x-amz-replication-status").unwrap(), "COMPLETED");
+    assert!(administer(&source.server, "s3 replication check bucket").contains("3 keys equal"));
+}
+
+#[test]
+fn the_check_finds_and_repairs_what_was_changed_at_the_destination() {
+    let (source, destination) = (versioned(), versioned());
+    replicate(&source, &destination);
+    for key in ["equal", "missing", "overwritten", "revived", "tagged"] {
+        source.ok(&format!("PUT /bucket/{key}"), &[], "right");
+    }
+    source.ok("DELETE /bucket/revived", &[], "");
+    await_copies(&source.server);
+    destination.ok("DELETE /bucket/missing", &[], "");
+    destination.ok("PUT /bucket/overwritten", &[], "wrong");
+    destination.ok("PUT /bucket/revived", &[], "wrong");
+    destination.ok("PUT /bucket/tagged?tagging", &[], TAGS);
+    let expected = "missing: missing at the destination\noverwritten: differs in ETag\n\
+        tagged: differs in tags\nrevived: not deleted at the destination\n\
+        1 keys equal, 0 pending, 4 different";
+    assert_refused(command(&source.server, "replication check bucket"), expected);
+
+    administer(&source.server, "s3 replication check bucket --repair");
+    await_copies(&source.server);
+    assert!(administer(&source.server, "s3 replication check bucket").contains("5 keys equal"));
+    assert_eq!(destination.text("/bucket/overwritten"), "right");
+}
+
+#[test]
+fn an_unversioned_destination_loses_nothing_and_a_restored_source_is_paused() {
+    let (mut source, destination) = (versioned(), Store::start());
+    destination.ok("PUT /bucket/theirs", &[], "only copy");
+    source.ok("DELETE /bucket/theirs", &[], "");
+    replicate(&source, &destination);
+    let error = eventually("an error", LIMIT, || {
+        let error = target(&source.server)["last_error"].to_string();
+        error.contains("needs versioning").then_some(error)
+    });
+    assert!(error.contains("bucket/theirs"), "{error}");
+    let page = |path: &str| get(&format!("{}/{path}", source.server.master_url())).text();
+    eventually("the metric", LIMIT, || {
+        page("metrics").contains("s3_replication_backlog{target=\"offsite\"} 1").then_some(())
+    });
+    let status = eventually("the status", LIMIT, || {
+        Some(administer(&source.server, "status")).filter(|it| it.contains("REPLICATION TARGET"))
+    });
+    assert!(!status.contains("S3_EVENTS") && page("ui").contains(">replication<"), "{status}");
+
+    let backup = back_up(&source.server);
+    source.server.kill9();
+    destination.enable_versioning();
+    let restored = Server::builder().dir(backup.path()).flag("--s3-gc-grace=2s").start();
+    at(&restored, &source.caller).put("/bucket/later", "text".into());
+    eventually("the notice", LIMIT, || {
+        let health = get(&format!("{}/cluster/health", restored.master_url())).text();
+        health.contains("S3_REPLICATION_PAUSED").then_some(())
+    });
+    assert_eq!(target(&restored)["paused_by"], "restore");
+    assert_eq!(destination.text("/bucket/theirs"), "only copy");
+    administer(&restored, "s3 target resume offsite");
+    await_copies(&restored);
+    assert_eq!(destination.text("/bucket/later"), "text");
+    assert_eq!(destination.caller.get("/bucket/theirs").status, 404);
+}
+
+#[test]
+fn an_invalid_target_and_a_loop_get_clear_errors() {
+    let store = versioned();
+    assert_refused(command(&store.server, "replication check bucket"), "no replication");
+    for (options, message) in [
+        ("", "--bucket"),
+        ("--bucket absent", "does not exist"),
+        ("--bucket bucket --destination-bucket a/b", "a bucket's name"),
+        ("--bucket bucket --rate 1KiB", "at least 64KiB"),
+        ("--bucket bucket --max-backlog 5", "cannot be used with"),
+    ] {
+        assert_refused(add_target(&store, &store, options), message);
+    }
+    replicate(&store, &store);
+    let other = "--replace --bucket bucket --destination-bucket other";
+    assert_refused(add_target(&store, &store, other), "cannot change");
+    for (words, message) in [
+        ("add offsite --replace --webhook http://hook.invalid/", "cannot change"),
+        ("add hook --webhook http://hook.invalid/ --rate 1MiB", "cannot be used with"),
+        ("test offsite", "cannot be the destination"),
+        ("remove offsite", "replicates bucket bucket"),
+    ] {
+        assert_refused(command(&store.server, &format!("target {words}")), message);
+    }
+}
