@@ -76,7 +76,14 @@ fn every_metric_is_documented_and_every_documented_one_is_there() {
     Caller::of(&server).put("/bucket", Vec::new());
     assert!(s3(&server, &["set-quota", "bucket", "--size=1", "--versions=1"]).0);
     assert!(s3(&server, &["target", "add", "unused", "--webhook=http://hook.invalid/"]).0);
+    let secret = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&secret, "unused").unwrap();
+    let add = "target add offsite --s3=http://store.invalid --bucket=bucket --access-key=unused";
+    let add = format!("{add} --secret-key-file={}", secret.path().display());
+    assert!(s3(&server, &add.split(' ').collect::<Vec<_>>()).0);
     let late = [
+        "dulse_s3_replication_paused",
+        "dulse_s3_replication_failures_total",
         "dulse_s3_bucket_quota_versions",
         "dulse_s3_event_target_paused",
         "dulse_s3_event_failures_total",

@@ -3,6 +3,7 @@
 use std::{io::Write, time::Duration};
 
 use serde_json::Value;
+use tempfile::NamedTempFile;
 
 use crate::{
     backup::commands::{administer, at, back_up},
@@ -32,9 +33,14 @@ fn command(server: &Server, words: &str) -> (bool, String) {
     s3(server, &words.split_whitespace().collect::<Vec<_>>())
 }
 
+fn secret_file(store: &Store) -> NamedTempFile {
+    let mut file = NamedTempFile::new().unwrap();
+    writeln!(file, "{}", store.caller.secret_key).unwrap();
+    file
+}
+
 fn add_target(source: &Store, destination: &Store, options: &str) -> (bool, String) {
-    let mut secret = tempfile::NamedTempFile::new().unwrap();
-    writeln!(secret, "{}", destination.caller.secret_key).unwrap();
+    let secret = secret_file(destination);
     let (url, key) = (destination.server.s3_url(), &destination.caller.access_key);
     let keys = format!("--access-key {key} --secret-key-file {}", secret.path().display());
     command(&source.server, &format!("target add offsite --s3 {url} {keys} {options}"))
@@ -166,6 +172,25 @@ fn an_unversioned_destination_loses_nothing_and_a_restored_source_is_paused() {
     await_copies(&restored);
     assert_eq!(destination.text("/bucket/later"), "text");
     assert_eq!(destination.caller.get("/bucket/theirs").status, 404);
+}
+
+#[test]
+fn imported_versions_and_markers_are_replicated() {
+    let (origin, source, destination) = (versioned(), versioned(), versioned());
+    for (request, body) in [("PUT", "1"), ("DELETE", ""), ("PUT", "22")] {
+        origin.ok(&format!("{request} /bucket/key"), &[], body);
+    }
+    replicate(&source, &destination);
+    await_copies(&source.server);
+    let secret = secret_file(&origin);
+    let (url, key, path) =
+        (origin.server.s3_url(), &origin.caller.access_key, secret.path().display());
+    let keys = format!("--source-access-key {key} --source-secret-key-file {path}");
+    administer(&source.server, &format!("s3 import {url} {keys}"));
+    await_copies(&source.server);
+    let listing = destination.text("/bucket?versions");
+    assert!(listing.contains("<Size>1<") && listing.contains("<DeleteMarker>"), "{listing}");
+    assert_eq!(destination.text("/bucket/key"), "22");
 }
 
 #[test]

@@ -31,6 +31,7 @@ const UNIMPLEMENTED: &[&str] = &[
     "DeleteReplication",
     "EncryptionConfiguration",
     "Metrics",
+    "Not",
     "ReplicationTime",
     "SourceSelectionCriteria",
     "Tag",

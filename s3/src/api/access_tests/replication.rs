@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, fs, sync::Arc, time::Duration};
 use dulse_catalog::{Catalog, Commit};
 use parking_lot::Mutex;
 
-use super::cluster::{Cluster, VERSIONING, tagging};
+use super::{
+    cluster::{Cluster, VERSIONING, tagging},
+    interposed::{Call, Interposed},
+};
 use crate::{
     S3Endpoint, TargetEndpoint, TargetSettings,
     data::{ingest::Payload, write::put_object},
@@ -128,6 +131,14 @@ impl Cluster {
         copies.outline()
     }
 
+    async fn put_with_customer_key(&self, key: &str) {
+        let sse = Some(Sse::Customer(Secret([3; 32])));
+        let payload = Payload { sse, ..Payload::new("1".into(), 1) };
+        let (metadata, conditions) = Default::default();
+        let path = ObjectPath { bucket: "bucket", key };
+        put_object(&self.gateway.storage, path, payload, &metadata, &conditions).await.unwrap();
+    }
+
     async fn replication_status(&self, key: &str) -> String {
         let headers = self.as_root(&format!("HEAD /bucket/{key}"), "").await.headers;
         headers.get("x-amz-replication-status").map_or("", |it| it.to_str().unwrap()).to_owned()
@@ -232,6 +243,18 @@ async fn the_same_target_continues_after_a_gap_and_a_new_one_starts_over() {
 }
 
 #[tokio::test]
+async fn neither_a_customers_key_nor_a_lost_copy_blocks_a_key() {
+    let cluster = Cluster::with_s3_target().await;
+    cluster.as_root(CONFIGURE, &everything()).await;
+    cluster.put_with_customer_key("a").await;
+    cluster.as_root("PUT /bucket/a", "22").await;
+    assert_eq!(cluster.replicate_all(&Copies::default()).await, "a2");
+    assert_eq!(Counts::read(cluster.gateway.store(), TARGET).await.unwrap().dropped, 1);
+    cluster.as_root("PUT /bucket/a?tagging", &tagging("k", "x")).await;
+    assert_eq!(cluster.replicate_all(&Copies::default()).await, "a2x");
+}
+
+#[tokio::test]
 async fn lifecycle_rules_keep_pending_versions_and_their_markers_are_not_copied() {
     let (cluster, copies) = (Cluster::with_s3_target().await, Copies::default());
     cluster.as_root("PUT /bucket/a", "1").await;
@@ -255,7 +278,16 @@ async fn the_scan_and_its_acknowledgements_fit_commits_with_the_longest_names() 
         cluster.as_root(&format!("PUT /bucket/{padding}{number}"), "").await;
     }
     cluster.as_root(CONFIGURE, &everything()).await;
-    cluster.replicate_all(&copies).await;
+    let route = Interposed::new(&cluster.catalog, |call| {
+        if let Call::Commit(Commit { expect, rows, .. }) = call {
+            let written =
+                rows.iter().map(|(key, it)| key.len() + it.as_deref().map_or(0, str::len));
+            let bytes: usize = written.chain(expect.iter().map(|(key, _)| key.len())).sum();
+            assert!(bytes <= 128 << 10, "a commit of {bytes} bytes");
+        }
+        Box::pin(async {})
+    });
+    cluster.gateway_through(route).replicate_all(&copies).await;
     assert_eq!(copies.0.lock().len(), PAGE_ENTRIES + 1);
 }
 
@@ -282,12 +314,7 @@ async fn write_the_fixture() {
     cluster.as_root("PUT /bucket/edited", "").await;
     cluster.replicate_all(&copies).await;
     cluster.as_root("PUT /bucket/done", "1").await;
-    let key = Secret([3; 32]);
-    let sse = Some(Sse::Customer(key));
-    let payload = Payload { sse, ..Payload::new("1".into(), 1) };
-    let (storage, (metadata, conditions)) = (&cluster.gateway.storage, Default::default());
-    let path = ObjectPath { bucket: "bucket", key: "failed" };
-    put_object(storage, path, payload, &metadata, &conditions).await.unwrap();
+    cluster.put_with_customer_key("failed").await;
     cluster.replicate_all(&copies).await;
     cluster.as_root("PUT /bucket/edited?tagging", &tagging("k", "x")).await;
     cluster.as_root("PUT /bucket/new", "1").await;
