@@ -124,9 +124,21 @@ class Fixture:
             self.base["CopySource"] = f"{self.bucket}/{SOURCE_KEY}"
         if "UploadId" in self.base:
             self.start_upload()
+        if self.operation.endswith("BucketReplication"):
+            self._prepare_replication()
         for subject, setter in SETTERS.items():
             if subject in self.operation and not self.operation.startswith("Put"):
                 self.call(setter, **BASES[setter])
+
+    def _prepare_replication(self) -> None:
+        """A target serves one bucket, so this one gets its own."""
+        self.gateway.add_s3_target(self.bucket)
+        rule = {"Status": "Enabled", "Destination": {"Bucket": f"arn:aws:s3:::{self.bucket}"}}
+        configuration = {"Role": f"arn:aws:iam::000000000000:role/{self.bucket}", "Rules": [rule]}
+        if self.operation.startswith("Put"):
+            self.base["ReplicationConfiguration"] = configuration
+        else:
+            self.call("PutBucketReplication", ReplicationConfiguration=configuration)
 
     def _address(self, operation: str) -> Params:
         required = self.gateway.model.operation_model(operation).input_shape.required_members

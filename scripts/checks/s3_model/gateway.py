@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import os
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import quote
 from xml.etree import ElementTree
@@ -21,7 +22,7 @@ from shapes import Params
 
 BUCKET_SUBRESOURCES = (
     *("acl", "cors", "encryption", "lifecycle", "object-lock", "ownershipControls", "policy", "publicAccessBlock"),
-    *("notification", "tagging", "uploads", "versioning", "versions"),
+    *("notification", "replication", "tagging", "uploads", "versioning", "versions"),
 )
 OTHER_USER = "other-user"
 CUSTOMER_KEY, OTHER_CUSTOMER_KEY = b"k" * 32, b"o" * 32
@@ -51,7 +52,8 @@ def customer_key(key: bytes, prefix: str = "") -> Params:
 
 
 class Gateway:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, add_s3_target: Callable[[str], None]) -> None:
+        self.add_s3_target = add_s3_target
         os.environ.pop("AWS_PROFILE", None)
         os.environ.update(AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
         self.endpoint = f"http://127.0.0.1:{port}"

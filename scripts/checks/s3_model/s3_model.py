@@ -25,6 +25,7 @@ from botocore.exceptions import BotoCoreError
 
 import event_probes  # noqa: F401
 import probes
+import replication_probes  # noqa: F401
 import security_probes  # noqa: F401
 from fixture import SENT, TARGET, Fixture
 from gateway import Gateway, Mismatch, checksum
@@ -134,7 +135,7 @@ def check_accepted(fixture: Fixture, value: Any, verdict: str) -> None:
 
 
 @contextlib.contextmanager
-def dulse_with_master_keys(scratch: Path) -> Iterator[int]:
+def dulse_with_master_keys(scratch: Path) -> Iterator[Gateway]:
     key_file = scratch / "master-keys"
     for name in ("default", MASTER_KEY):
         add_key = [os.environ["DULSE"], "s3", "add-master-key", f"--key-file={key_file}", name]
@@ -145,14 +146,21 @@ def dulse_with_master_keys(scratch: Path) -> Iterator[int]:
         headers = {"x-amz-server-side-encryption": "aws:kms", "x-amz-server-side-encryption-aws-kms-key-id": name}
         return bool(s3.call("PUT", "ready/key", headers=headers)[0] == 200)
 
+    def add_paused_target(name: str, *options: str) -> None:
+        for words in (["add", name, *options], ["pause", name]):
+            command = [os.environ["DULSE"], "s3", "target", *words, f"--master={server.master}"]
+            subprocess.run(command, check=True, capture_output=True)
+
+    def add_s3_target(bucket: str) -> None:
+        keys = ("--access-key=unused", f"--secret-key-file={scratch}/dulse/secret", f"--s3-key-file={key_file}")
+        add_paused_target(bucket, "--s3=http://store.invalid", f"--bucket={bucket}", *keys)
+
     try:
         start(server)
         server.wait_until("it creates a bucket", lambda: s3.call("PUT", "ready")[0] == 200)
         server.wait_until("the master keys are active", lambda: encrypts("default") and encrypts(MASTER_KEY))
-        for words in (["add", TARGET, "--webhook=http://hook.invalid/"], ["pause", TARGET]):
-            command = [os.environ["DULSE"], "s3", "target", *words, f"--master={server.master}"]
-            subprocess.run(command, check=True, capture_output=True)
-        yield server.s3_port
+        add_paused_target(TARGET, "--webhook=http://hook.invalid/")
+        yield Gateway(server.s3_port, add_s3_target)
     finally:
         server.kill9()
 
@@ -163,8 +171,8 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true")
     options = parser.parse_args()
     selected = options.operations
-    with dulse_with_master_keys(Path(os.environ["SCRATCH"])) as port:
-        run = Run(Gateway(port), options.quick)
+    with dulse_with_master_keys(Path(os.environ["SCRATCH"])) as gateway:
+        run = Run(gateway, options.quick)
         known = run.gateway.model.operation_names
         if unknown := set(selected) - set(known):
             parser.error(f"not in the S3 model: {', '.join(sorted(unknown))}")
