@@ -335,7 +335,7 @@ pub(crate) async fn pause_outdated(store: &Store) -> Result<()> {
     Ok(())
 }
 
-/// Ends a pause, and forgets the drops so far.
+/// Ends a pause. Without one it forgets the drops so far, which must not vanish unnoticed with a pause.
 pub(crate) async fn resume(store: &Store, name: &str) -> Result<()> {
     if outdated::marker(store.catalog()).await?.is_some() {
         return Err(Error::InvalidRequest(outdated::MESSAGE));
@@ -346,8 +346,10 @@ pub(crate) async fn resume(store: &Store, name: &str) -> Result<()> {
         let Stored { key, mut value, .. } = find(&mut txn, name).await?;
         // A rebuild or a salvage may have left versions without entries.
         value.restart_scan();
-        let dropped = -Counts::read(store, name).await?.dropped;
-        Counts { dropped, ..Counts::default() }.record(&mut txn.writes, name);
+        if value.paused_by.is_none() {
+            let dropped = -Counts::read(store, name).await?.dropped;
+            Counts { dropped, ..Counts::default() }.record(&mut txn.writes, name);
+        }
         txn.writes.put(key, &Target { paused_by: None, generation: store.random(), ..value })?;
         if txn.commit().await? {
             return Ok(());
