@@ -16,6 +16,7 @@ mod error;
 #[cfg(test)]
 mod flaw;
 mod gateway;
+mod import;
 mod metadata;
 mod protocol;
 mod remote;
@@ -34,6 +35,7 @@ pub use compat::{
 pub use data::http_needles::{COLLECTION, HttpTransport, HttpTransport as Door};
 pub use declaration::{Declaration, DeclaredBucket, DeclaredUser};
 pub use gateway::{Gateway, GatewayConfig};
+pub use import::{Import, ImportCounts, ImportFinding, ImportOptions, ImportSource};
 pub use metadata::access_keys::{
     Identity, Keys, delete_access_key, list_access_keys, put_access_key,
 };

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use dulse_client::{Client, S3Catalog};
 use dulse_s3::{Admin, COLLECTION, Gateway, KeyFile, NeedleInfo, OrphanAction};
-use dulse_shared::id::VolumeId;
+use dulse_shared::{id::VolumeId, net::tasks::Tasks};
 
 use super::{
     error::{failed, request_failed},
@@ -43,9 +43,19 @@ impl S3Data {
         admin: &S3AdminArgs,
         key_file: Option<KeyFile>,
     ) -> Result<Self, Exit> {
+        Self::connect_in(tokens, admin, key_file, None).await
+    }
+
+    /// With `tasks`, it follows servers that join or leave.
+    pub(crate) async fn connect_in(
+        tokens: &TokenArgs,
+        admin: &S3AdminArgs,
+        key_file: Option<KeyFile>,
+        tasks: Option<&Tasks>,
+    ) -> Result<Self, Exit> {
         let client = admin.cluster.connect()?;
         let mut config =
-            remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), None)
+            remote::cluster(client.clone(), admin.cluster.http()?, admin.cluster.masters(), tasks)
                 .await?;
         config.catalog = admin.catalog()?;
         config.tokens = tokens.keys()?;

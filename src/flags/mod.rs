@@ -31,7 +31,7 @@ pub(crate) use roles::{
     ClusterArgs, GatewayArgs, MasterArgs, ServerArgs, StoreArgs, VolumeServerArgs,
 };
 pub(crate) use root_key::RootKeyArgs;
-pub(crate) use secrets::{ChangesTokenArgs, TokenArgs};
+pub(crate) use secrets::{ChangesTokenArgs, TokenArgs, read_file as read_secret_file};
 pub(crate) use values::{
     VolumeDir, parse_bytes, parse_fid, parse_interval, parse_ratio, parse_replication, parse_ttl,
 };

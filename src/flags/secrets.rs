@@ -148,7 +148,7 @@ fn read(path: &Path) -> Result<(ClusterSecret, Vec<ClusterSecret>), String> {
     Ok((secret, others))
 }
 
-pub(super) fn read_file(path: &Path) -> io::Result<String> {
+pub(crate) fn read_file(path: &Path) -> io::Result<String> {
     let mut text = text_file::read(path)?;
     let metadata = path.metadata()?;
     // That is how root shares a secret with a service, and how Kubernetes mounts one.

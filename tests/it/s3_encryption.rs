@@ -20,8 +20,8 @@ use crate::{
 const LIMIT: Duration = Duration::from_secs(30);
 const ALGORITHM: &str = "x-amz-server-side-encryption";
 const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
-const SSE_S3: Pairs = &[(ALGORITHM, "AES256")];
-const SSE_KMS: Pairs = &[(ALGORITHM, "aws:kms"), (KEY_ID, "payroll")];
+pub const SSE_S3: Pairs = &[(ALGORITHM, "AES256")];
+pub const SSE_KMS: Pairs = &[(ALGORITHM, "aws:kms"), (KEY_ID, "payroll")];
 const CUSTOMER_KEY: &str = "a customer key of 32 characters!";
 pub const SSE_C: Pairs = &[
     ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
@@ -32,11 +32,11 @@ pub const SSE_C: Pairs = &[
 const ROOT_KEY: [(&str, &str); 2] =
     [("DULSE_S3_ACCESS_KEY", "root"), ("DULSE_S3_SECRET_KEY", "the root's secret")];
 
-struct KeyFile(TempDir);
+pub struct KeyFile(TempDir);
 
 impl KeyFile {
     /// Returns the fingerprint of each key too.
-    fn with<const N: usize>(names: [&str; N]) -> (Self, [String; N]) {
+    pub fn with<const N: usize>(names: [&str; N]) -> (Self, [String; N]) {
         let file = Self(tempfile::tempdir().unwrap());
         let fingerprints = names.map(|name| file.add(name));
         (file, fingerprints)
@@ -46,7 +46,7 @@ impl KeyFile {
         self.0.path().join("keys")
     }
 
-    fn flag(&self) -> String {
+    pub fn flag(&self) -> String {
         format!("--s3-key-file={}", self.path().display())
     }
 
@@ -68,7 +68,7 @@ fn start(builder: ServerBuilder) -> Store {
     store
 }
 
-fn start_with(keys: &KeyFile) -> Store {
+pub fn start_with(keys: &KeyFile) -> Store {
     start(Server::builder().flag(keys.flag()))
 }
 

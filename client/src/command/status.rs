@@ -167,6 +167,7 @@ mod tests {
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
         let text = render(&HealthReport {
+            event_targets: Vec::new(),
             health,
             feature_level: FeatureLevel(2),
             notices: Vec::new(),

@@ -30,16 +30,7 @@ pub(super) async fn metadata_of(
 ) -> S3Result<ObjectMetadata> {
     let head = &cx.head;
     let user_defined: BTreeMap<_, _> = user_defined.into_iter().flatten().collect();
-    let size = size_of_entries(&user_defined);
-    if size > MAX_METADATA_BYTES {
-        let error = s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB");
-        return Err(error
-            .with_element("Size", size)
-            .with_element("MaxSizeAllowed", MAX_METADATA_BYTES));
-    }
-    if user_defined.values().any(|text| HeaderValue::from_str(text).is_err()) {
-        return Err(s3_error!(InvalidArgument, "metadata must not contain control characters"));
-    }
+    check_user_defined(&user_defined)?;
     let retention = match (head.header("x-amz-object-lock-mode"), retain_until) {
         (Some(mode), Some(until)) => Some(parse_retention(mode, until)?),
         (None, None) => None,
@@ -64,6 +55,20 @@ pub(super) async fn metadata_of(
     })
 }
 
+pub(super) fn check_user_defined(user_defined: &BTreeMap<String, String>) -> S3Result<()> {
+    let size = size_of_entries(user_defined);
+    if size > MAX_METADATA_BYTES {
+        let error = s3_error!(MetadataTooLarge, "user-defined metadata must not exceed 2 KiB");
+        return Err(error
+            .with_element("Size", size)
+            .with_element("MaxSizeAllowed", MAX_METADATA_BYTES));
+    }
+    if user_defined.values().any(|text| HeaderValue::from_str(text).is_err()) {
+        return Err(s3_error!(InvalidArgument, "metadata must not contain control characters"));
+    }
+    Ok(())
+}
+
 fn stored_headers(head: &Head) -> S3Result<BTreeMap<String, String>> {
     let stored = |name: &str| {
         // `aws-chunked` describes the transfer, not the object.
@@ -72,13 +77,18 @@ fn stored_headers(head: &Head) -> S3Result<BTreeMap<String, String>> {
         (!value.is_empty()).then(|| (name.to_owned(), value.trim_ascii().to_owned()))
     };
     let headers = STORED_HEADERS.into_iter().filter_map(stored).collect();
-    if size_of_entries(&headers) > MAX_STORED_HEADER_BYTES {
+    check_stored(&headers)?;
+    Ok(headers)
+}
+
+pub(super) fn check_stored(headers: &BTreeMap<String, String>) -> S3Result<()> {
+    if size_of_entries(headers) > MAX_STORED_HEADER_BYTES {
         return Err(s3_error!(
             MetadataTooLarge,
             "Content-Type and the other stored headers must not exceed 8 KiB"
         ));
     }
-    Ok(headers)
+    Ok(())
 }
 
 fn size_of_entries(entries: &BTreeMap<String, String>) -> usize {

@@ -20,6 +20,7 @@ use crate::{
     metadata::{
         buckets, lifecycle,
         rows::{Bucket, Object},
+        store::Store,
     },
 };
 
@@ -35,22 +36,7 @@ pub(super) async fn put(
     input: PutBucketLifecycleConfigurationInput,
 ) -> S3Result<PutBucketLifecycleConfigurationOutput> {
     let mut configuration = document(cx, input.lifecycle_configuration)?;
-    if configuration.rules.len() > MAX_RULES {
-        return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
-    }
-    let mut ids = BTreeSet::new();
-    for rule in &mut configuration.rules {
-        check_actions(rule)?;
-        check_filter(rule)?;
-        rule.id.take_if(|id| id.is_empty());
-        let id = rule.id.get_or_insert_with(|| format!("{:016x}", cx.store().random()));
-        if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
-            return Err(s3_error!(
-                InvalidArgument,
-                "lifecycle rule IDs must be unique and at most 255 characters long"
-            ));
-        }
-    }
+    validate(cx.store(), &mut configuration)?;
     let minimum = input.transition_default_minimum_object_size;
     let minimum = minimum.as_ref().map_or(DEFAULT_MINIMUM_SIZE, |it| it.as_str()).to_owned();
     let stored = [
@@ -65,6 +51,30 @@ pub(super) async fn put(
     Ok(PutBucketLifecycleConfigurationOutput {
         transition_default_minimum_object_size: Some(minimum.into()),
     })
+}
+
+/// Also gives each rule an id.
+pub(super) fn validate(
+    store: &Store,
+    configuration: &mut BucketLifecycleConfiguration,
+) -> S3Result<()> {
+    if configuration.rules.len() > MAX_RULES {
+        return Err(s3_error!(InvalidRequest, "a bucket can have at most 1000 lifecycle rules"));
+    }
+    let mut ids = BTreeSet::new();
+    for rule in &mut configuration.rules {
+        check_actions(rule)?;
+        check_filter(rule)?;
+        rule.id.take_if(|id| id.is_empty());
+        let id = rule.id.get_or_insert_with(|| format!("{:016x}", store.random()));
+        if id.chars().count() > MAX_ID_CHARS || !ids.insert(id.clone()) {
+            return Err(s3_error!(
+                InvalidArgument,
+                "lifecycle rule IDs must be unique and at most 255 characters long"
+            ));
+        }
+    }
+    Ok(())
 }
 
 pub(super) async fn get(

@@ -23,6 +23,7 @@ mod dispatch;
 mod encryption;
 mod errors;
 mod fields;
+pub(crate) mod foreign;
 mod grants;
 mod headers;
 mod lifecycle;

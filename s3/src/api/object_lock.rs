@@ -20,6 +20,11 @@ pub(super) async fn put_configuration(
     input: PutObjectLockConfigurationInput,
 ) -> S3Result<()> {
     let configuration = document(cx, input.object_lock_configuration)?;
+    validate(&configuration)?;
+    settings::put(cx.store(), &input.bucket, configuration).await
+}
+
+pub(super) fn validate(configuration: &ObjectLockConfiguration) -> S3Result<()> {
     let enabled = configuration.object_lock_enabled.as_ref().map(ObjectLockEnabled::as_str);
     if enabled != Some(ObjectLockEnabled::ENABLED) {
         return Err(s3_error!(MalformedXML, "ObjectLockEnabled must be Enabled"));
@@ -29,7 +34,7 @@ pub(super) async fn put_configuration(
     {
         check_default(default)?;
     }
-    settings::put(cx.store(), &input.bucket, configuration).await
+    Ok(())
 }
 
 fn check_default(default: &DefaultRetention) -> S3Result<()> {

@@ -52,6 +52,10 @@ pub(super) fn parse_header(text: &str) -> S3Result<Tags> {
     validate(pairs.pairs(), MAX_OBJECT_TAGS)
 }
 
+pub(super) fn check_object_tags(tags: &Tags) -> S3Result<()> {
+    validate(tags.iter().map(|(key, value)| (&**key, &**value)), MAX_OBJECT_TAGS).map(drop)
+}
+
 pub(super) fn check_bucket_tags(tagging: &Tagging) -> S3Result<()> {
     let pairs = tagging.tag_set.iter().map(|tag| {
         (tag.key.as_deref().unwrap_or_default(), tag.value.as_deref().unwrap_or_default())

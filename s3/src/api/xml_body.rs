@@ -59,7 +59,7 @@ pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<El
     Ok(Some(root))
 }
 
-fn check_implemented(element: &Element) -> S3Result<()> {
+pub(super) fn check_implemented(element: &Element) -> S3Result<()> {
     if UNIMPLEMENTED.contains(&&*element.name) {
         return Err(s3_error!(
             NotImplemented,
@@ -82,10 +82,15 @@ pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
 pub(super) fn document<T: SerializeContent>(cx: &Context, parsed: Option<T>) -> S3Result<T> {
     let (sent, document) =
         cx.document.as_ref().zip(parsed).ok_or_else(|| malformed("it is empty"))?;
-    let kept = Element::parse(to_xml(&sent.name, &document)?.as_bytes()).map_err(malformed)?;
+    check_kept(sent, &document)?;
+    Ok(document)
+}
+
+pub(super) fn check_kept(sent: &Element, document: &impl SerializeContent) -> S3Result<()> {
+    let kept = Element::parse(to_xml(&sent.name, document)?.as_bytes()).map_err(malformed)?;
     match first_lost(sent, "", &paths_with_text(&kept)) {
         Some(path) => Err(malformed(format!("unexpected content in {path}"))),
-        None => Ok(document),
+        None => Ok(()),
     }
 }
 

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use dulse_catalog::FeatureLevel;
 
 use super::{
+    arrival::Arrival,
     fids::make_incomplete,
     ingest::{VersionHook, store_bytes},
     record::Record,
     storage::Storage,
-    write::{admit, release_on_error},
+    write::release_on_error,
 };
 use crate::{
     error::Result,
@@ -56,7 +57,9 @@ pub(crate) async fn amend(storage: &Storage, copy: SelfCopy<'_>) -> Result<Optio
         let now = store.now().await?;
         let Some(current) = amendable(store, &history, &copy).await? else { return Ok(None) };
         object_lock::require_future(copy.metadata.retention, now)?;
-        let metadata = admit(store, &history, copy.metadata, &copy.preconditions, now)?;
+        let arrival =
+            Arrival::Upload { metadata: copy.metadata, preconditions: &copy.preconditions };
+        let metadata = arrival.admit(store, &history, now)?.metadata;
         let amended = Object { stamp: now.stamp(), metadata, origin: None, ..current };
         let mut version = history.next_version(amended);
         (copy.on_version)(&history.bucket, &version)?;

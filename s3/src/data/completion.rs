@@ -10,6 +10,7 @@ use md5::{Digest, Md5};
 use serde::Serialize;
 
 use super::{
+    arrival::{Arrival, Imported},
     checksums,
     encryption::{completion as encrypted, part_table::PartTable},
     fids::NewNeedle,
@@ -17,7 +18,7 @@ use super::{
     late_checksums,
     record::Record,
     storage::Storage,
-    write::{admit, check_quota, contended, release_on_error},
+    write::{check_quota, contended, release_on_error},
 };
 use crate::{
     error::{Error, Result},
@@ -117,13 +118,25 @@ struct Manifest {
 
 /// Returns the new version, with the digests that clients see.
 pub(crate) async fn complete(storage: &Storage, request: &Completion<'_>) -> Result<Object> {
+    complete_as(storage, request, None).await
+}
+
+/// With `imported`, the upload's metadata and the request's preconditions do not count.
+pub(crate) async fn complete_as(
+    storage: &Storage,
+    request: &Completion<'_>,
+    imported: Option<&Imported>,
+) -> Result<Object> {
     let store = &storage.store;
     let closed = match uploads::close(store, request.path, request.upload_id).await {
         Err(Error::NoSuchUpload) => return completed_before(store, request).await,
         closed => closed?,
     };
     let mut manifests = Vec::new();
-    let completed = assemble(storage, request, &closed, &mut manifests).await;
+    let upload =
+        Arrival::Upload { metadata: &closed.value.metadata, preconditions: &request.preconditions };
+    let arrival = imported.map_or(upload, Arrival::Import);
+    let completed = assemble(storage, request, &closed, arrival, &mut manifests).await;
     if completed.is_err()
         && let Err(error) = uploads::reopen(store, closed).await
     {
@@ -155,14 +168,15 @@ async fn assemble(
     storage: &Storage,
     request: &Completion<'_>,
     closed: &Stored<Upload>,
+    arrival: Arrival<'_>,
     manifests: &mut Vec<NewNeedle>,
 ) -> Result<Object> {
-    let (store, Completion { path, upload_id, preconditions, .. }) = (&storage.store, request);
+    let (store, Completion { path, upload_id, .. }) = (&storage.store, request);
     // If the upload came back, its abort would delete the object's parts.
     let mut txn = store.begin().anchored();
-    let mut history = read_history(&mut txn, *path, Purpose::Put).await?;
+    let mut history = read_history(&mut txn, *path, arrival.purpose()).await?;
     let now = store.now().await?;
-    let metadata = admit(store, &history, &closed.value.metadata, preconditions, now)?;
+    let Object { stamp, is_versioned, metadata, .. } = arrival.admit(store, &history, now)?;
     let envelope = closed.value.encryption.as_deref();
     let key = encrypted::unlock(store, *path, envelope, request.customer_key.as_ref())?;
     let mut uploaded = uploads::parts(store, upload_id).await?;
@@ -172,14 +186,8 @@ async fn assemble(
     encrypted::reveal_parts(&mut uploaded, key.as_ref(), needs_checksums)?;
     let (mut parts, unlisted) = select(uploaded, &request.parts, storage.sizes.min_part_bytes)?;
     let checksums = checksums_of(storage, request, &closed.value, &mut parts, key.as_ref()).await?;
-    let is_versioned = history.is_versioning_enabled();
-    let mut object = Object {
-        stamp: now.stamp(),
-        is_versioned,
-        metadata,
-        checksums,
-        ..describe(upload_id, &parts)
-    };
+    let mut object =
+        Object { stamp, is_versioned, metadata, checksums, ..describe(upload_id, &parts) };
     request.expected.verify(&object)?;
     check_quota(store, &mut store.begin(), &history, &object).await?;
     outbox::check_room(store, Change::new(Kind::Multipart, &history, &object)).await?;
@@ -193,8 +201,8 @@ async fn assemble(
     let mut turn = None;
     loop {
         let now = store.now().await?;
-        object.metadata = admit(store, &history, &closed.value.metadata, preconditions, now)?;
-        let mut version = history.put(&mut txn.writes, object.clone(), now)?;
+        object.metadata = arrival.admit(store, &history, now)?.metadata;
+        let mut version = arrival.stage(&mut txn, &history, object.clone(), now)?;
         check_quota(store, &mut txn, &history, &version).await?;
         release_parts(&mut txn.writes, upload_id, &unlisted, now)?;
         txn.claim(closed);
@@ -207,7 +215,7 @@ async fn assemble(
         if uploads::find(store, *path, upload_id).await?.revision != closed.revision {
             return Err(Error::CompletionSuperseded);
         }
-        history = read_history(&mut txn, *path, Purpose::Put).await?;
+        history = read_history(&mut txn, *path, arrival.purpose()).await?;
     }
 }
 
@@ -279,7 +287,7 @@ async fn checksums_of(
 }
 
 /// The size and ETag of the object that these parts form.
-fn describe(upload_id: &str, parts: &Parts) -> Object {
+pub(crate) fn describe(upload_id: &str, parts: &Parts) -> Object {
     let mut etags = Md5::new();
     for md5 in parts.values().filter_map(|part| u128::from_str_radix(&part.etag, 16).ok()) {
         etags.update(md5.to_be_bytes());

@@ -306,6 +306,12 @@ impl Fids {
         Ok(())
     }
 
+    /// Closes all batches, once no upload is running.
+    pub(crate) async fn close(&self, store: &Store) -> Result<()> {
+        self.pool.lock().retire(|_| true);
+        self.maintain(store).await
+    }
+
     /// Releases rejected needles, and closes or seals the batches that no upload uses any more.
     pub(crate) async fn maintain(&self, store: &Store) -> Result<()> {
         let active = self.pool.lock().active.clone();

@@ -1,6 +1,7 @@
 //! Objects' bytes: fid batches, needle I/O and checksums, and the writes and reads made of them.
 
 pub(crate) mod amendment;
+pub(crate) mod arrival;
 pub(crate) mod checksums;
 pub(crate) mod completion;
 pub(crate) mod downloads;

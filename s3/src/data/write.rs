@@ -1,6 +1,7 @@
 //! Storing an object or a part: first its needles, then one fenced commit that makes it exist.
 
 use super::{
+    arrival::Arrival,
     encryption::segments::{BodyId, Encryptor},
     fids::{NewNeedle, make_incomplete},
     ingest::{Ingested, Payload, ingest},
@@ -11,7 +12,6 @@ use crate::{
     error::{Error, Result},
     metadata::{
         bucket_scope::BucketId,
-        clock::Time,
         encryption::{
             bucket_default, digests,
             envelope::{self, Sse},
@@ -22,7 +22,7 @@ use crate::{
         history::{History, Preconditions},
         keys::{self, ObjectPath},
         object_lock,
-        objects::{Purpose, history_from, read_history},
+        objects::{history_from, read_history},
         rows::{Object, ObjectMetadata, Part, Upload, fids},
         store::Store,
         transaction::Transaction,
@@ -31,32 +31,37 @@ use crate::{
 };
 
 /// Returns the new version, with the digests that clients see.
-pub(crate) async fn put_object(
+pub(crate) fn put_object<'a>(
+    storage: &'a Storage,
+    path: ObjectPath<'a>,
+    payload: Payload,
+    metadata: &'a ObjectMetadata,
+    preconditions: &'a Preconditions,
+) -> impl Future<Output = Result<Object>> + 'a {
+    put_version(storage, path, payload, Arrival::Upload { metadata, preconditions })
+}
+
+/// Like [`put_object`], for any arrival.
+pub(crate) async fn put_version(
     storage: &Storage,
     path: ObjectPath<'_>,
     mut payload: Payload,
-    requested: &ObjectMetadata,
-    preconditions: &Preconditions,
+    arrival: Arrival<'_>,
 ) -> Result<Object> {
     let store = &storage.store;
     let mut txn = store.begin();
     let mut history = match payload.authorized_rows.take() {
-        Some(rows) => history_from(&mut txn, path, *rows, Purpose::Put).await?,
-        None => read_history(&mut txn, path, Purpose::Put).await?,
+        Some(rows) => history_from(&mut txn, path, *rows, arrival.purpose()).await?,
+        None => read_history(&mut txn, path, arrival.purpose()).await?,
     };
     let now = store.now().await?;
-    object_lock::require_future(requested.retention, now)?;
+    if let Arrival::Upload { metadata, .. } = arrival {
+        object_lock::require_future(metadata.retention, now)?;
+    }
     let (encryption, key) =
         bucket_default::new_envelope(store, path, &history.bucket, payload.sse.as_ref())?;
     let follows_default = payload.sse.is_none();
-    let object = Object {
-        stamp: now.stamp(),
-        is_versioned: history.is_versioning_enabled(),
-        size: payload.size,
-        metadata: admit(store, &history, requested, preconditions, now)?,
-        encryption,
-        ..Object::default()
-    };
+    let object = Object { size: payload.size, encryption, ..arrival.admit(store, &history, now)? };
     check_quota(store, &mut store.begin(), &history, &object).await?;
     outbox::check_room(store, Change::new(store.creation(), &history, &object)).await?;
     let on_version = payload.on_version.take().unwrap_or_else(|| Box::new(|_, _| Ok(())));
@@ -77,8 +82,8 @@ pub(crate) async fn put_object(
         let mut turn = None;
         loop {
             let now = store.now().await?;
-            object.metadata = admit(store, &history, requested, preconditions, now)?;
-            let mut version = history.put(&mut txn.writes, object.clone(), now)?;
+            object.metadata = arrival.admit(store, &history, now)?.metadata;
+            let mut version = arrival.stage(&mut txn, &history, object.clone(), now)?;
             check_quota(store, &mut txn, &history, &version).await?;
             on_version(&history.bucket, &version)?;
             outbox::stage(store, &mut txn, Change::new(store.creation(), &history, &version))
@@ -89,7 +94,7 @@ pub(crate) async fn put_object(
             }
             store.turns.wait(contended(&history), &mut turn).await;
             let earlier = history.bucket;
-            history = read_history(&mut txn, path, Purpose::Put).await?;
+            history = read_history(&mut txn, path, arrival.purpose()).await?;
             // The needles' records name the earlier bucket.
             BucketId::of(&earlier).check(&history.bucket)?;
             if follows_default {
@@ -98,19 +103,6 @@ pub(crate) async fn put_object(
         }
     };
     release_on_error(storage, stored.await, needles).await
-}
-
-/// Checks that a new version may follow `history`, and returns its metadata. It runs before the body is
-/// read, and again for the state that the commit depends on.
-pub(super) fn admit(
-    store: &Store,
-    history: &History<'_>,
-    requested: &ObjectMetadata,
-    preconditions: &Preconditions,
-    now: Time,
-) -> Result<ObjectMetadata> {
-    preconditions.check(history.current.as_ref(), &store.keyring)?;
-    object_lock::apply_default(&history.bucket, requested, now)
 }
 
 pub(super) async fn check_quota(

@@ -347,11 +347,22 @@ pub(crate) async fn edit<E: From<Error>>(
     kind: Kind,
     change: impl Fn(&mut ObjectMetadata) -> Result<(), E>,
 ) -> Result<Object, E> {
+    edit_row(store, path, id, kind, move |object| change(&mut object.metadata)).await
+}
+
+/// Like [`edit`], for a change that depends on the rest of the version.
+pub(crate) async fn edit_row<E: From<Error>>(
+    store: &Store,
+    path: ObjectPath<'_>,
+    id: Option<&str>,
+    kind: Kind,
+    change: impl Fn(&mut Object) -> Result<(), E>,
+) -> Result<Object, E> {
     let (mut txn, mut turn) = (store.begin().anchored(), None);
     loop {
         let version = find(store, path, id).await?;
         let mut object = version.value.clone();
-        change(&mut object.metadata)?;
+        change(&mut object)?;
         txn.require(&version);
         if object != version.value {
             txn.writes.put(version.key, &object)?;

@@ -130,11 +130,12 @@ pub(crate) struct Object {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Origin {
-    /// Identifies the source.
-    pub(crate) source: String,
+    /// When the source's bucket was created, which tells it from others with its name.
+    pub(crate) bucket_created_ms: u64,
     /// Its version id there, `null` included.
     pub(crate) version: String,
-    /// Empty for a delete marker.
+    pub(crate) modified_ms: u64,
+    /// Empty for a delete marker, and for an encrypted version.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) etag: String,
 }

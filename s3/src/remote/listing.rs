@@ -36,6 +36,13 @@ pub(crate) struct Cursor {
     version_id: String,
 }
 
+impl Cursor {
+    /// Whether the next page can have more versions of this key. MinIO appends its own state to the marker.
+    pub(crate) fn may_continue(&self, key: &str) -> bool {
+        self.key.starts_with(key)
+    }
+}
+
 pub(crate) struct Page {
     /// In the order of the document: for S3, by key and then newest first.
     pub(crate) versions: Vec<Listed>,

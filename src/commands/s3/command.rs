@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use super::{
     apply::ApplyArgs,
     catalog::{self, CatalogCommand},
+    import::ImportArgs,
     keys::{self, KeyCommand},
     maintenance::{DataArgs, RebuildArgs},
     master_keys::{AddMasterKeyArgs, MasterKeysArgs},
@@ -65,6 +66,7 @@ pub(crate) enum S3Command {
         admin: S3AdminArgs,
     },
     Apply(ApplyArgs),
+    Import(Box<ImportArgs>),
     #[command(flatten)]
     Keys(KeyCommand),
     #[command(flatten)]
@@ -132,6 +134,7 @@ impl S3Command {
                 print_env(endpoint, &key_file, &admin).await?
             }
             S3Command::Apply(args) => args.run().await?,
+            S3Command::Import(args) => Box::pin(args.run()).await?,
             S3Command::Keys(command) => keys::run(command).await?,
             S3Command::Users(command) => users::run(command).await?,
             S3Command::Usage(command) => usage::run(command).await?,

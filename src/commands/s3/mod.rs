@@ -3,6 +3,7 @@
 mod apply;
 mod catalog;
 mod command;
+mod import;
 mod keys;
 mod maintenance;
 mod master_keys;

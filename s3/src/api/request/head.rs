@@ -1,7 +1,5 @@
 //! The head of a request: its target in either addressing style, its query and its headers.
 
-use std::borrow::Cow;
-
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use percent_encoding::{percent_decode_str, utf8_percent_encode};
 use s3s::{S3Result, s3_error};
@@ -13,7 +11,7 @@ use super::{
 pub(crate) use crate::protocol::headers::{METADATA_PREFIX, text_of};
 use crate::{api::errors::ErrorElements, data::checksums::Hasher};
 
-const MAX_KEY_BYTES: usize = 1_024;
+pub(crate) const MAX_KEY_BYTES: usize = 1_024;
 const MAX_PARAMETERS: usize = 1_200;
 
 /// Query parameters and form fields that only carry a signature, in lower case.

@@ -1,0 +1,92 @@
+//! Why a step of an import failed, and its repetition.
+
+use std::time::Duration;
+
+use http::StatusCode;
+
+use crate::{error::Error, remote::error::RemoteError};
+
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
+
+pub(super) type Outcome<T> = Result<T, Failure>;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("the source: {0}")]
+    Source(#[from] RemoteError),
+    #[error(transparent)]
+    Local(#[from] Error),
+    #[error("it was listed, but the source has deleted or replaced it since")]
+    Changed,
+    #[error("{0}")]
+    Refused(String),
+    /// A transient failure that has outlasted its retries, so that enclosing steps do not repeat it.
+    #[error(transparent)]
+    Lasting(Box<Failure>),
+}
+
+impl Failure {
+    /// For the read of a version that the source has listed.
+    pub(super) fn of_read(error: RemoteError) -> Self {
+        match error.status() {
+            Some(StatusCode::PRECONDITION_FAILED | StatusCode::METHOD_NOT_ALLOWED) => Self::Changed,
+            _ if error.is_absence() => Self::Changed,
+            Some(StatusCode::BAD_REQUEST) if !error.is_transient() => Self::Refused(format!(
+                "the source refuses to serve it, as for a customer's key (SSE-C): {error}"
+            )),
+            _ => error.into(),
+        }
+    }
+
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::Source(error) => error.is_transient(),
+            Self::Local(error @ Error::Cluster(_)) => !error.is_corruption(),
+            Self::Local(error) => matches!(
+                error,
+                Error::OutcomeUnknown(_)
+                    | Error::Contention
+                    | Error::BatchSealed
+                    | Error::QueueFull
+                    | Error::NoSuchUpload
+            ),
+            Self::Changed | Self::Refused(_) | Self::Lasting(_) => false,
+        }
+    }
+
+    /// Whether the bucket's other versions would fail too.
+    pub(super) fn ends_bucket(&self) -> bool {
+        match self {
+            Self::Source(error) => error.has_code("NoSuchBucket"),
+            Self::Local(error) => {
+                matches!(error, Error::QuotaExceeded(_) | Error::NoSuchBucket | Error::QueueFull)
+            }
+            Self::Lasting(failure) => failure.ends_bucket(),
+            Self::Changed | Self::Refused(_) => false,
+        }
+    }
+}
+
+/// Repeats a step after transient failures. The step learns whether it is being repeated.
+pub(super) async fn retry<T>(
+    retries: u16,
+    mut step: impl AsyncFnMut(bool) -> Outcome<T>,
+) -> Outcome<T> {
+    let (mut repetitions, mut pause) = (0, FIRST_PAUSE);
+    loop {
+        // Boxed, because steps nest and their futures are large.
+        match Box::pin(step(repetitions > 0)).await {
+            Err(failure) if failure.is_transient() => {
+                if repetitions == retries {
+                    return Err(Failure::Lasting(Box::new(failure)));
+                }
+                tracing::debug!("the import will retry: {failure}");
+            }
+            outcome => return outcome,
+        }
+        tokio::time::sleep(pause).await;
+        repetitions += 1;
+        pause = MAX_PAUSE.min(pause * 2);
+    }
+}

@@ -1,0 +1,142 @@
+//! `dulse s3 import`: its flags, its progress and its report.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, value_parser};
+use dulse_s3::{
+    Import, ImportCounts, ImportFinding, ImportOptions, ImportSource, Keys, check_bucket_name,
+};
+use dulse_shared::{net::tasks::Tasks, size::ByteSize, text_file};
+use serde_json::json;
+
+use super::output::print_line;
+use crate::{
+    admin::{S3Data, with_progress},
+    flags::{KeyFileArgs, OutputArgs, S3AdminArgs, TokenArgs, read_secret_file},
+    process::Exit,
+};
+
+/// Copy buckets from MinIO or another running S3 store, with versions, tags, locks and settings.
+///
+/// It only reads the source. A repeated run copies what is new. Exit code 1 if a bucket or a version
+/// could not be copied, or if --verify leaves a difference.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse s3 import http://10.0.0.5:9000 --source-access-key admin --source-secret-key-file secret\n  \
+    dulse s3 import http://10.0.0.5:9000 photos --source-access-key admin --source-secret-key-file secret --delete --verify")]
+pub(crate) struct ImportArgs {
+    /// Endpoint of the source.
+    url: String,
+    /// Buckets to copy [default: all].
+    #[arg(value_name = "BUCKET", value_parser = parse_bucket)]
+    buckets: Vec<String>,
+    /// Access key of the source.
+    #[arg(long, value_name = "KEY")]
+    source_access_key: String,
+    /// File containing its secret key.
+    #[arg(long, value_name = "FILE")]
+    source_secret_key_file: PathBuf,
+    /// Region of the source [default: us-east-1].
+    #[arg(long, value_name = "REGION")]
+    source_region: Option<String>,
+    /// PEM certificates that verify the source [default: the operating system's].
+    #[arg(long, value_name = "FILE")]
+    source_ca_file: Option<PathBuf>,
+    /// User who owns the buckets [default: the first administrator].
+    #[arg(long, value_name = "USER")]
+    owner: Option<String>,
+    /// Permanently delete the imported versions that the source no longer has, unless they are locked.
+    #[arg(long)]
+    delete: bool,
+    /// Delete nothing in a bucket that would lose more versions [default: half of those imported before].
+    #[arg(long, value_name = "COUNT", requires = "delete")]
+    max_delete: Option<u64>,
+    /// Compare all bytes with the source, and update metadata, tags and locks.
+    #[arg(long)]
+    verify: bool,
+    /// Continue an import although the source's bucket has another creation date than before.
+    #[arg(long, requires = "buckets")]
+    same_source: bool,
+    /// Copy versions whose bytes do not match their ETag or checksum in the source.
+    #[arg(long)]
+    ignore_checksums: bool,
+    /// Keys to copy at once, from 1 to 256.
+    #[arg(long, value_name = "COUNT", default_value_t = ImportOptions::default().concurrency,
+        value_parser = value_parser!(u16).range(1..=256))]
+    concurrency: u16,
+    /// Retries after a transient error, at most 1000. The pause doubles from 1 to 30 seconds.
+    #[arg(long, value_name = "COUNT", default_value_t = ImportOptions::default().retries,
+        value_parser = value_parser!(u16).range(..=1_000))]
+    retries: u16,
+    #[command(flatten)]
+    output: OutputArgs,
+    #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
+    tokens: TokenArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+impl ImportArgs {
+    pub(super) async fn run(&self) -> Result<(), Exit> {
+        let (source, tasks) = (self.source()?, Tasks::new());
+        let data =
+            S3Data::connect_in(&self.tokens, &self.admin, self.key_file.read()?, Some(&tasks))
+                .await?;
+        let is_json = self.output.json;
+        let report = move |finding: &ImportFinding| match is_json {
+            true => print_line(&json!(finding).to_string()),
+            false => print_line(&finding.to_string()),
+        };
+        let import = Import::new(data.gateway, source, self.options(), report);
+        let progress = || format!("so far: {}", summary(import.counts()));
+        let result = with_progress(import.run(&self.buckets), progress).await;
+        let counts = import.counts();
+        print_line(&if is_json { json!(counts).to_string() } else { summary(counts) });
+        result.map_err(Exit::Failed)?;
+        if counts.failures == 0 { Ok(()) } else { Err(Exit::Reported) }
+    }
+
+    fn source(&self) -> Result<ImportSource, Exit> {
+        let unreadable =
+            |path: &Path, error| Exit::Usage(format!("cannot read {}: {error}", path.display()));
+        let path = &self.source_secret_key_file;
+        let secret = read_secret_file(path).map_err(|error| unreadable(path, error))?;
+        let keys = Keys {
+            access_key: self.source_access_key.clone(),
+            secret_key: secret.trim().to_owned(),
+        };
+        let read = |path| text_file::read(path).map_err(|error| unreadable(path, error));
+        let certificates = self.source_ca_file.as_deref().map(read).transpose()?;
+        ImportSource::new(&self.url, keys, self.source_region.as_deref(), certificates.as_deref())
+            .map_err(Exit::Usage)
+    }
+
+    fn options(&self) -> ImportOptions {
+        let mut options = ImportOptions::default();
+        options.owner.clone_from(&self.owner);
+        options.deletes = self.delete;
+        options.max_delete = self.max_delete;
+        options.verifies = self.verify;
+        options.is_same_source = self.same_source;
+        options.ignores_checksums = self.ignore_checksums;
+        options.concurrency = self.concurrency;
+        options.retries = self.retries;
+        options
+    }
+}
+
+fn parse_bucket(name: &str) -> Result<String, String> {
+    check_bucket_name(name).map(|()| name.to_owned())
+}
+
+fn summary(counts: ImportCounts) -> String {
+    let ImportCounts { listed, copied, verified, updated, deleted, failures, warnings, .. } =
+        counts;
+    format!(
+        "{listed} versions listed, {copied} copied, {verified} verified, {updated} updated, \
+         {deleted} deleted; {} read; {failures} failures, {warnings} warnings",
+        ByteSize(counts.read_bytes)
+    )
+}
