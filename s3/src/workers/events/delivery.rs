@@ -13,7 +13,6 @@ use tokio::{
 };
 
 use super::{
-    connection::RESPONSE_LIMIT,
     message::{Event, Recipient},
     metrics::DeliveryCounters,
     sender::{Chain, Outcome, Sender},
@@ -26,6 +25,7 @@ use crate::{
         queue::{PAGE_ENTRIES, Queued},
         targets::Target,
     },
+    protocol::connection::RESPONSE_LIMIT,
     workers::replication::{copier::CopyError, replicator::Replicator},
 };
 
@@ -68,7 +68,10 @@ impl Delivery {
         mut waiting: UnboundedReceiver<Chain>,
         finished: UnboundedSender<Outcome>,
     ) {
-        let window = Mutex::new(Window::new(RESPONSE_LIMIT));
+        let window = Mutex::new(match self.target.link {
+            Some(_) => Window::fixed(),
+            None => Window::new(RESPONSE_LIMIT),
+        });
         let mut running = FuturesUnordered::new();
         loop {
             let has_room = running.len() < window.lock().size();
@@ -142,16 +145,20 @@ impl Delivery {
         self.replicator.get_or_try_init(open).await?.send(entry).await
     }
 
-    async fn send(&self, entry: &Queued) -> Result<(), String> {
-        if self.target.link.is_some() {
-            return Box::pin(self.replicate(entry)).await.map_err(|CopyError(cause)| cause);
-        }
+    async fn notify(&self, entry: &Queued) -> Result<(), String> {
         let open =
             || async { Transport::open(&self.storage.store.keyring, &self.name, &self.target) };
         let transport = self.transport.get_or_try_init(open).await?;
         let message =
             Event::decode(entry).and_then(|it| it.to_json(Recipient::Target, &self.cluster));
-        let sent = transport.send(&entry.key, message.map_err(|error| error.to_string())?).await;
+        transport.send(&entry.key, message.map_err(|error| error.to_string())?).await
+    }
+
+    async fn send(&self, entry: &Queued) -> Result<(), String> {
+        let sent = match self.target.link {
+            Some(_) => Box::pin(self.replicate(entry)).await.map_err(|CopyError(cause)| cause),
+            None => self.notify(entry).await,
+        };
         sent.map_err(|error| match Event::decode(entry) {
             Ok(Event { entry, .. }) => {
                 let path = format!("{}/{:.MAX_QUOTED_CHARS$}", entry.bucket, entry.key);

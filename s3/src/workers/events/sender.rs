@@ -158,7 +158,7 @@ impl Sender {
             targets::record_failures(store, &self.name, failures, error).await?;
             if let (Some(error), None) = (error, &self.recorded_error) {
                 tracing::warn!(
-                    "S3: events for target {} fail, and will be retried: {error}",
+                    "S3: deliveries to target {} fail, and will be retried: {error}",
                     self.name
                 );
             }

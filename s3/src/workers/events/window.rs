@@ -21,6 +21,11 @@ impl Window {
         Self { size: INITIAL, response_limit, responses: 0 }
     }
 
+    /// For transfers, whose duration tells their size and not the target's load.
+    pub(super) fn fixed() -> Self {
+        Self { size: MAX, ..Self::new(Duration::MAX) }
+    }
+
     pub(super) fn size(&self) -> usize {
         self.size as usize
     }
