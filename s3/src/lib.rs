@@ -16,7 +16,10 @@ mod error;
 #[cfg(test)]
 mod flaw;
 mod gateway;
+mod import;
 mod metadata;
+mod protocol;
+mod remote;
 #[cfg(test)]
 mod simulation;
 mod target_admin;
@@ -32,6 +35,7 @@ pub use compat::{
 pub use data::http_needles::{COLLECTION, HttpTransport, HttpTransport as Door};
 pub use declaration::{Declaration, DeclaredBucket, DeclaredUser};
 pub use gateway::{Gateway, GatewayConfig};
+pub use import::{Import, ImportCounts, ImportFinding, ImportOptions, ImportSource};
 pub use metadata::access_keys::{
     Identity, Keys, delete_access_key, list_access_keys, put_access_key,
 };
@@ -40,7 +44,7 @@ pub use metadata::encryption::{
     key_file::{DEFAULT_MASTER_KEY, KeyFile, KeyVersion},
 };
 pub use metadata::{
-    events::targets::{TargetEndpoint, TargetSettings},
+    events::targets::{S3Endpoint, TargetEndpoint, TargetSettings},
     permissions::{Permission, Permission as Right},
     rows::Quota,
 };
@@ -50,4 +54,5 @@ pub use workers::{
     bucket_metrics::BucketUsage,
     quarantine::PurgeReport,
     rebuild::{OnConflict, RebuildReport, RebuildRun},
+    replication::check::ReplicationReport,
 };

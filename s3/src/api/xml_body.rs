@@ -59,7 +59,7 @@ pub(super) async fn read(content: Content, max_bytes: u64) -> S3Result<Option<El
     Ok(Some(root))
 }
 
-fn check_implemented(element: &Element) -> S3Result<()> {
+pub(super) fn check_implemented(element: &Element) -> S3Result<()> {
     if UNIMPLEMENTED.contains(&&*element.name) {
         return Err(s3_error!(
             NotImplemented,
@@ -78,14 +78,29 @@ pub(super) fn malformed(cause: impl std::fmt::Display) -> S3Error {
     s3_error!(MalformedXML, "invalid XML body: {cause}")
 }
 
+/// Empty for an absent element.
+pub(super) fn text_of(element: Option<&Element>) -> S3Result<String> {
+    match element {
+        Some(it) if !it.children.is_empty() => {
+            Err(malformed(format!("{} must contain only text", it.name)))
+        }
+        _ => Ok(element.map(|it| it.text.clone()).unwrap_or_default()),
+    }
+}
+
 /// The document that `s3s` has parsed. Refused if the request had content that it lacks.
 pub(super) fn document<T: SerializeContent>(cx: &Context, parsed: Option<T>) -> S3Result<T> {
     let (sent, document) =
         cx.document.as_ref().zip(parsed).ok_or_else(|| malformed("it is empty"))?;
-    let kept = Element::parse(to_xml(&sent.name, &document)?.as_bytes()).map_err(malformed)?;
+    check_kept(sent, &document)?;
+    Ok(document)
+}
+
+pub(super) fn check_kept(sent: &Element, document: &impl SerializeContent) -> S3Result<()> {
+    let kept = Element::parse(to_xml(&sent.name, document)?.as_bytes()).map_err(malformed)?;
     match first_lost(sent, "", &paths_with_text(&kept)) {
         Some(path) => Err(malformed(format!("unexpected content in {path}"))),
-        None => Ok(document),
+        None => Ok(()),
     }
 }
 

@@ -10,10 +10,12 @@ use tokio::net::TcpStream;
 use super::{
     apply::ApplyArgs,
     catalog::{self, CatalogCommand},
+    import::ImportArgs,
     keys::{self, KeyCommand},
     maintenance::{DataArgs, RebuildArgs},
     master_keys::{AddMasterKeyArgs, MasterKeysArgs},
     output::print_line,
+    replication::{self, ReplicationCommand},
     targets::{self, TargetCommand},
     usage::{self, UsageCommand},
     users::{self, UserCommand},
@@ -65,6 +67,7 @@ pub(crate) enum S3Command {
         admin: S3AdminArgs,
     },
     Apply(ApplyArgs),
+    Import(Box<ImportArgs>),
     #[command(flatten)]
     Keys(KeyCommand),
     #[command(flatten)]
@@ -77,6 +80,8 @@ pub(crate) enum S3Command {
     Catalog(CatalogCommand),
     #[command(subcommand)]
     Target(TargetCommand),
+    #[command(subcommand)]
+    Replication(ReplicationCommand),
     /// Check that each object has its needles and each needle an object, and list the quarantine.
     ///
     /// Exit code 1 if a needle is missing, or is unreferenced and not in quarantine.
@@ -132,6 +137,7 @@ impl S3Command {
                 print_env(endpoint, &key_file, &admin).await?
             }
             S3Command::Apply(args) => args.run().await?,
+            S3Command::Import(args) => Box::pin(args.run()).await?,
             S3Command::Keys(command) => keys::run(command).await?,
             S3Command::Users(command) => users::run(command).await?,
             S3Command::Usage(command) => usage::run(command).await?,
@@ -139,6 +145,7 @@ impl S3Command {
             S3Command::MasterKeys(args) => args.run().await?,
             S3Command::Catalog(command) => catalog::run(command).await?,
             S3Command::Target(command) => targets::run(command).await?,
+            S3Command::Replication(command) => replication::run(command).await?,
             S3Command::Check { quarantine, accept_loss, data } => {
                 let maintenance = data.connect().await?;
                 if quarantine {

@@ -3,10 +3,12 @@
 mod apply;
 mod catalog;
 mod command;
+mod import;
 mod keys;
 mod maintenance;
 mod master_keys;
 mod output;
+mod replication;
 mod targets;
 mod usage;
 mod users;

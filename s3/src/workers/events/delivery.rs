@@ -13,7 +13,6 @@ use tokio::{
 };
 
 use super::{
-    connection::RESPONSE_LIMIT,
     message::{Event, Recipient},
     metrics::DeliveryCounters,
     sender::{Chain, Outcome, Sender},
@@ -26,6 +25,8 @@ use crate::{
         queue::{PAGE_ENTRIES, Queued},
         targets::Target,
     },
+    protocol::connection::RESPONSE_LIMIT,
+    workers::replication::{copier::CopyError, replicator::Replicator},
 };
 
 /// Of a key in an error, which is stored.
@@ -50,6 +51,8 @@ pub(super) struct Delivery {
     pub(super) counters: DeliveryCounters,
     /// Opened by the first event, so that a missing master key fails like any delivery.
     pub(super) transport: OnceCell<Transport>,
+    /// Takes its place for an S3 target.
+    pub(super) replicator: OnceCell<Replicator>,
 }
 
 impl Delivery {
@@ -65,7 +68,10 @@ impl Delivery {
         mut waiting: UnboundedReceiver<Chain>,
         finished: UnboundedSender<Outcome>,
     ) {
-        let window = Mutex::new(Window::new(RESPONSE_LIMIT));
+        let window = Mutex::new(match self.target.link {
+            Some(_) => Window::fixed(),
+            None => Window::new(RESPONSE_LIMIT),
+        });
         let mut running = FuturesUnordered::new();
         loop {
             let has_room = running.len() < window.lock().size();
@@ -134,13 +140,25 @@ impl Delivery {
         Outcome { chain, failure: None }
     }
 
-    async fn send(&self, entry: &Queued) -> Result<(), String> {
+    async fn replicate(&self, entry: &Queued) -> Result<(), CopyError> {
+        let open = || async { Replicator::open(&self.storage, &self.name, &self.target) };
+        self.replicator.get_or_try_init(open).await?.send(entry).await
+    }
+
+    async fn notify(&self, entry: &Queued) -> Result<(), String> {
         let open =
             || async { Transport::open(&self.storage.store.keyring, &self.name, &self.target) };
         let transport = self.transport.get_or_try_init(open).await?;
         let message =
             Event::decode(entry).and_then(|it| it.to_json(Recipient::Target, &self.cluster));
-        let sent = transport.send(&entry.key, message.map_err(|error| error.to_string())?).await;
+        transport.send(&entry.key, message.map_err(|error| error.to_string())?).await
+    }
+
+    async fn send(&self, entry: &Queued) -> Result<(), String> {
+        let sent = match self.target.link {
+            Some(_) => Box::pin(self.replicate(entry)).await.map_err(|CopyError(cause)| cause),
+            None => self.notify(entry).await,
+        };
         sent.map_err(|error| match Event::decode(entry) {
             Ok(Event { entry, .. }) => {
                 let path = format!("{}/{:.MAX_QUOTED_CHARS$}", entry.bucket, entry.key);

@@ -2,11 +2,12 @@
 
 use tokio::time::timeout;
 
-use super::{connection::RESPONSE_LIMIT, nats::Nats, webhook::Webhook};
+use super::{nats::Nats, webhook::Webhook};
 use crate::metadata::{
     encryption::keyring::Keyring,
     events::targets::{Target, TargetEndpoint, TargetSettings},
 };
+use crate::protocol::connection::RESPONSE_LIMIT;
 
 pub(crate) enum Transport {
     Webhook(Box<Webhook>),
@@ -24,6 +25,7 @@ impl Transport {
             TargetEndpoint::Nats { url, subject, user } => {
                 Self::Nats(Box::new(Nats::new(url, subject, user.as_deref(), token, certificates)?))
             }
+            TargetEndpoint::S3(_) => return Err("an S3 target takes no events".to_owned()),
         })
     }
 
