@@ -111,7 +111,8 @@ fn contents(store: &Store) -> Vec<String> {
             return format!("{key} {place:?} marker");
         }
         assert_eq!(answer.status, 200, "{}", answer.text());
-        let varying = ["date", "x-amz-request-id", "x-amz-id-2", "x-amz-version-id"];
+        let varying =
+            ["date", "x-request-id", "x-amz-request-id", "x-amz-id-2", "x-amz-version-id"];
         let headers = answer.headers.iter().filter(|(name, _)| !varying.contains(&name.as_str()));
         let mut headers: Vec<_> = headers.map(|header| format!("{header:?}")).collect();
         headers.sort();

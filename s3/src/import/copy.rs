@@ -1,6 +1,7 @@
 //! Copies one version or delete marker. It is committed only if its size and digests are the source's.
 
 use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
+use dulse_shared::net::conditional::parse_http_date;
 use http::Method;
 
 use super::{
@@ -69,8 +70,11 @@ pub(super) async fn open(
 ) -> Outcome<(Description, Response)> {
     let read = job.source.read(method, job.path(&version.key), Some(&version.version_id));
     let (found, response) = read.await.map_err(Failure::of_read)?;
-    let is_replaced =
-        version.version_id == NULL_VERSION && !found.is_encrypted && found.etag != version.etag;
+    // The ETag alone does not tell: SeaweedFS lists another one than it serves.
+    let modified_secs = response.header("last-modified").and_then(parse_http_date);
+    let is_replaced = version.version_id == NULL_VERSION
+        && found.etag != version.etag
+        && modified_secs != Some(version.modified_ms / 1_000);
     if is_replaced || found.size != version.size {
         return Err(Failure::Changed);
     }
@@ -79,9 +83,12 @@ pub(super) async fn open(
 }
 
 async fn copy_object(job: &Job<'_>, version: &Listed, mut imported: Imported) -> Outcome<Object> {
-    let has_parts = part_count(&version.etag).is_some() || version.size > MAX_PART_BYTES;
-    let (mut found, response) =
-        open(job, if has_parts { Method::HEAD } else { Method::GET }, version).await?;
+    let has_parts = |etag: &str| part_count(etag).is_some() || version.size > MAX_PART_BYTES;
+    let method = if has_parts(&version.etag) { Method::HEAD } else { Method::GET };
+    let (mut found, mut response) = open(job, method, version).await?;
+    if has_parts(&version.etag) && !has_parts(&found.etag) {
+        (found, response) = open(job, Method::GET, version).await?;
+    }
     imported.metadata = std::mem::take(&mut found.metadata);
     let sse = encryption_of(&response)?;
     let has_md5 = !job.options.ignores_checksums && !matches!(sse, Some(Sse::Kms(_)));
@@ -89,7 +96,8 @@ async fn copy_object(job: &Job<'_>, version: &Listed, mut imported: Imported) ->
     if job.options.ignores_checksums {
         found.checksums.clear();
     }
-    if has_parts {
+    if has_parts(&found.etag) {
+        drop(response);
         return Box::pin(parts::copy(job, version, &found, sse, &imported)).await;
     }
     found.checksums.retain(|_, checksum| part_count(checksum).is_none());

@@ -82,6 +82,20 @@ fn a_version_that_only_the_listing_lacks_is_not_deleted() {
 }
 
 #[test]
+fn the_served_etag_counts_where_the_listed_one_differs() {
+    let mut stores = Stores::start();
+    stores.put("key", "123");
+    let listed = "202cb962ac59075b964b07152d234b70";
+    stores.rewrite(move |request, response| match request.contains("versions=") {
+        true => response.replace(listed, &listed.replace("b70", "b-2")),
+        false => response,
+    });
+    assert_eq!(stores.import(&[])["copied"], 1);
+    stores.assert_equal();
+    assert_eq!(stores.import(CUT_OVER)["copied"], 0);
+}
+
+#[test]
 fn retention_that_has_ended_is_kept_and_protects_nothing() {
     let mut stores = Stores::start();
     stores.source.enable_versioning();
