@@ -2,7 +2,7 @@
 #
 #   MINIO_ROOT_PASSWORD=... docker compose --file scripts/deploy/compose-minio.yml up --detach
 #
-# MinIO's data files are not imported: copy existing objects with an S3 client.
+# MinIO's data files are not imported: copy existing objects with `dulse s3 import`.
 services:
   minio:
     image: localhost/dulse:minio
