@@ -40,7 +40,7 @@ class Mc:
 
     def run(self, *arguments: str) -> str:
         """Returns the output. Raises if the command fails."""
-        command, env = self._invocation(arguments)
+        command, env = self.invocation(arguments)
         done = subprocess.run(
             command, cwd=self.directory, env=env, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False
         )
@@ -51,7 +51,7 @@ class Mc:
     @contextlib.contextmanager
     def running(self, output: Path, *arguments: str) -> Iterator[None]:
         """For a command that does not end by itself."""
-        command, env = self._invocation(arguments)
+        command, env = self.invocation(arguments)
         with (
             output.open("wb") as log,
             subprocess.Popen(command, cwd=self.directory, env=env, stdout=log, stderr=log) as process,
@@ -61,7 +61,7 @@ class Mc:
             finally:
                 process.kill()
 
-    def _invocation(self, arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+    def invocation(self, arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
         command = [self.program, f"--config-dir={self.directory}", "--no-color", *arguments]
         env = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "MC_UPDATE": "off", "MINIO_UPDATE": "off"}
         return command, env

@@ -1,0 +1,130 @@
+"""Imports a MinIO that takes writes, compares the result through boto3, and races `mc mirror`.
+
+    scripts/check s3-import [--objects 100000] [--large-mib 5120] [PART...]
+
+    benchmark   an import of all versions must be no slower than `mc mirror` of the current ones, each into an
+                empty dulse
+    cut-over    the import is killed twice under writes, resumed, and repeated with `--delete --verify`
+
+Without a name, both parts run. No import may take 512 MiB of memory. The objects have up to 4 KiB; half are in
+versioned buckets, and a tenth each have tags or are in a bucket with object lock.
+
+Needs 15 GB of disk space, GNU time, iproute2, micromamba, and root or user namespaces: everything runs in a network
+namespace that has only loopback. MC and MINIO name binaries to use instead of pinned ones.
+"""
+
+import argparse
+import itertools
+import os
+import signal
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from botocore.exceptions import ClientError
+from import_comparison import connect, differences
+from import_destination import empty_dulse
+from import_source import SMALL_BUCKETS, fill, key_of, writing
+
+import s3_endpoints
+from expectations import Expectations
+from isolation import isolate
+from minio_client import Alias, Mc
+from process import ScriptError
+from programs import find_program
+from s3_client import S3
+from s3_server import ACCESS_KEY, SECRET_KEY
+
+PARTS = ["benchmark", "cut-over"]
+MAX_MEMORY_MIB = 512
+MAX_SHOWN_DIFFERENCES = 20
+BUCKET_FLAGS = {"locked": ["--with-lock"], "versioned": ["--with-versioning"]}
+WORKLOADS = {"small objects": SMALL_BUCKETS, "large object": ["large"]}
+
+
+def benchmark(scratch: Path, source: S3, mc_program: str, expect: Expectations) -> None:
+    for workload, buckets in WORKLOADS.items():
+        with empty_dulse(scratch / "imported", source.address) as dulse:
+            imported, _ = dulse.run_import(*buckets)
+            current = [source.at(dulse.address).keys(bucket).keys() for bucket in buckets]
+        with empty_dulse(scratch / "mirrored", source.address) as dulse:
+            addresses = {"minio": source.address, "dulse": dulse.address}
+            aliases = {name: Alias(address, ACCESS_KEY, SECRET_KEY) for name, address in addresses.items()}
+            mc = Mc(mc_program, dulse.directory / "mc", aliases)
+            for bucket in buckets:
+                mc.run("mb", *BUCKET_FLAGS.get(bucket, []), f"dulse/{bucket}")
+            runs = [
+                dulse.measure(*mc.invocation(["mirror", "--quiet", f"minio/{it}", f"dulse/{it}"])) for it in buckets
+            ]
+            mirrored = [source.at(dulse.address).keys(bucket).keys() for bucket in buckets]
+        seconds, peak_mib = sum(run.seconds for run in runs), max(run.peak_mib for run in runs)
+        print(
+            f"{workload}: import {imported.seconds:.1f} s, {imported.peak_mib:.0f} MiB;"
+            f" mc mirror {seconds:.1f} s, {peak_mib:.0f} MiB",
+            flush=True,
+        )
+        expect.equal(f"{workload}: both have copied the same keys", mirrored == current, True)
+        expect.equal(f"{workload}: the import is no slower", imported.seconds <= seconds, True)
+        expect.equal(f"{workload}: the import's memory is within its limit", imported.peak_mib < MAX_MEMORY_MIB, True)
+
+
+def cut_over(scratch: Path, source: S3, objects: int, expect: Expectations) -> None:
+    with empty_dulse(scratch / "dulse", source.address) as dulse:
+
+        def lists_a_key(bucket: str, query: str) -> bool:
+            status, _, body = source.at(dulse.address).call("GET", bucket, query=query)
+            return bool(status == 200 and b"<Key>" in body)
+
+        with writing(source, objects):
+            dulse.kill_import("within the large object", lambda: lists_a_key("large", "uploads"))
+            midway = f"max-keys=1&marker={key_of(objects // 3)}"
+            dulse.kill_import("within the versioned bucket", lambda: lists_a_key("versioned", midway))
+            resumed, counts = dulse.run_import()
+            expect.equal("the third run copies only the rest", 0 < counts["copied"] < counts["listed"] / 2, True)
+        final, counts = dulse.run_import("--delete", "--verify")
+        expect.equal("verified versions", counts["verified"], counts["listed"])
+        for work in ("copied", "updated", "deleted"):
+            expect.equal(f"the writer has left something to be {work}", counts[work] > 0, True)
+        expect.equal("memory is within its limit", max(resumed.peak_mib, final.peak_mib) < MAX_MEMORY_MIB, True)
+        expect.equal("an upload is left", lists_a_key("large", "uploads"), False)
+        found = itertools.islice(differences((source.address, dulse.address)), MAX_SHOWN_DIFFERENCES)
+        expect.equal("differences", list(found), [])
+
+
+def main() -> int:
+    # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    parser = argparse.ArgumentParser(prog="scripts/check s3-import")
+    parser.add_argument("--objects", type=int, default=100_000)
+    parser.add_argument("--large-mib", type=int, default=5120)
+    parser.add_argument("names", nargs="*", metavar="PART")
+    args = parser.parse_args()
+    names = args.names or PARTS
+    if unknown := [name for name in names if name not in PARTS]:
+        parser.error(f"unknown part {unknown[0]!r}: choose from {', '.join(PARTS)}")
+    if args.objects < 3000 or args.large_mib < 200:
+        parser.error("with fewer than 3000 objects or 200 MiB, the import ends before it can be killed")
+    scratch, mc, minio = Path(os.environ["SCRATCH"]), find_program("mc"), find_program("minio")
+    isolate(scratch)
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    expect, started = Expectations(), time.monotonic()
+    with s3_endpoints.minio(scratch / "minio", minio) as port:
+        source = S3(f"127.0.0.1:{port}", ACCESS_KEY, SECRET_KEY)
+        fill(source, connect(source.address), args.objects, args.large_mib << 20)
+        print(f"filled MinIO in {time.monotonic() - started:.0f} s", flush=True)
+        if "benchmark" in names:
+            benchmark(scratch, source, mc, expect)
+        if "cut-over" in names:
+            cut_over(scratch, source, args.objects, expect)
+    print(f"{expect.met} expectations met, {expect.violated} violated, in {time.monotonic() - started:.0f} s")
+    return 1 if expect.violated else 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except (ScriptError, ClientError, OSError, subprocess.SubprocessError) as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit("interrupted")
