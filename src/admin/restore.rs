@@ -29,6 +29,10 @@ use crate::{flags::S3AdminArgs, process::Exit};
 /// A volume is admitted within a few heartbeats.
 const ADMISSION_LIMIT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Far more than the volumes that the old cluster can have created since the backup, as in a recovery.
+const VOLUME_ID_MARGIN: u32 = 10_000;
+/// The same for needle keys.
+const KEY_MARGIN: u64 = 1 << 32;
 
 /// Checks what can be checked without reading the volumes.
 pub(crate) fn check_files(manifest: &Manifest, dir: &Path) -> io::Result<()> {
@@ -76,7 +80,7 @@ impl Restore {
     pub(crate) async fn begin(&self) -> Result<(), Exit> {
         let claimed = async {
             self.check_cluster().await?;
-            reserve_ids(&self.client, self.next_ids()).await.map_err(failed)?;
+            reserve_ids(&self.client, with_margin(self.next_ids())).await.map_err(failed)?;
             // A volume may have been created before the reservation.
             self.check_cluster().await?;
             self.import().begin().await
@@ -134,6 +138,16 @@ impl Restore {
             }
         }
         refused
+    }
+}
+
+/// Clients may still have fids that were assigned after the backup. Those must never name another file.
+fn with_margin(NextIds { needle_key, volume_id }: NextIds) -> NextIds {
+    // 0 means that no id is left.
+    let skipped = volume_id.checked_add(VOLUME_ID_MARGIN).filter(|_| volume_id != 0);
+    NextIds {
+        needle_key: needle_key.saturating_add(KEY_MARGIN),
+        volume_id: skipped.unwrap_or(volume_id),
     }
 }
 
