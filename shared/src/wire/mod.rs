@@ -18,6 +18,8 @@ mod job;
 mod lineage;
 mod lookup;
 mod masters;
+#[doc(hidden)]
+pub mod mirror;
 mod problem;
 mod recovery;
 mod replica;

@@ -4,10 +4,12 @@
 //! volume and direction. If that breaks, messages may be lost, so the masters begin a new epoch.
 //!
 //! - `send`, `receive`: the two ends of a log stream, in the framing of `frame`.
-//! - `transfer`: replaces a replica by another's files. `restore`: receives a volume from a backup.
+//! - `transfer`: replaces a replica by another's files.
+//! - `backup`, `restore`: send a volume to a backup, and receive one from it.
 //! - `repair`: fetches intact records for corrupt ones.
 //! - `exhausted`: tells primaries that a follower's disk is full.
 
+mod backup;
 mod exhausted;
 mod frame;
 mod receive;

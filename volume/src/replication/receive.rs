@@ -48,6 +48,7 @@ pub(crate) fn routes(replicator: Replicator) -> Router {
         .route("/replica/described", get(described))
         .route("/replica/discard", post(discard))
         .route(exhausted::ROUTE, post(exhausted::pause_uploads))
+        .route("/replica/tail", post(super::backup::send_tail))
         .route("/replica/restore", post(super::restore::restore))
         .with_state(replicator)
 }

@@ -19,7 +19,7 @@ use dulse_shared::{
 };
 use futures_util::stream;
 use parking_lot::Mutex;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     frame::{self, Frames},
@@ -212,14 +212,19 @@ pub(super) fn stream_volume(
         snapshot.dat_len = stub.stored_offset(snapshot.dat_len);
         dat = stub.stored_file().clone();
     }
-    let head = serde_json::to_vec(&snapshot)?;
-    let mut first = u32::try_from(head.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
-    first.extend(head);
+    let first = length_prefixed(&snapshot)?;
     if snapshot_only {
         return Ok(first.into());
     }
     let files = vec![(idx, 0..snapshot.idx_len), (dat, 0..snapshot.dat_len)];
-    Ok(stream_files(Some(first.into()), files, rate))
+    Ok(stream_files(Some(first), files, rate))
+}
+
+/// A header as JSON, after its length.
+pub(super) fn length_prefixed(header: &impl Serialize) -> io::Result<Bytes> {
+    let json = serde_json::to_vec(header)?;
+    let len = u32::try_from(json.len()).map_err(io::Error::other)?;
+    Ok([&len.to_be_bytes()[..], &json].concat().into())
 }
 
 /// Streams `first`, and then the files in reverse order, at the given rate.

@@ -12,7 +12,8 @@
 //!
 //! `volume_log` is the state that all of these share. `checkpoint` stores it in the [`sidecar`].
 //! `buffered` lets replication read new records from memory. `snapshot` exposes the files for a
-//! transfer, `follow` reads the log for the change feed, and `repair` overwrites a corrupt record.
+//! transfer, `follow` reads the log for the change feed and `increment` for backups, and
+//! `repair` overwrites a corrupt record.
 
 mod append;
 mod batching;
@@ -22,6 +23,7 @@ mod commit;
 mod existing;
 mod fill;
 mod follow;
+mod increment;
 mod index_file;
 mod outbox;
 mod pending;
@@ -50,6 +52,7 @@ pub use self::{
 pub(in crate::engine) use self::{
     existing::Existing, fill::FillAhead, pending::Pending, thread::enqueue_all, volume_log::Log,
 };
+pub(crate) use increment::Committed;
 
 // Released names.
 pub use self::{

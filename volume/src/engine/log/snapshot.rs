@@ -45,7 +45,7 @@ impl Snapshot {
         Ok((snapshot, [dat, Arc::new(idx)]))
     }
 
-    fn of(volume: &Volume, log: &Log) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
+    pub(super) fn of(volume: &Volume, log: &Log) -> io::Result<(Self, [Arc<dyn VolumeFile>; 2])> {
         let published = volume.published();
         // Corrupt records are transferred in place, so that all replicas have the same number of
         // records.

@@ -1,0 +1,62 @@
+//! `/replica/tail`: sends a backup what it lacks of a volume.
+//!
+//! A replica responds under the conditions of a read, so with every write that was acknowledged before.
+
+use std::{io, sync::Arc, time::Duration};
+
+use axum::{Json, body::Body, extract::State};
+use dulse_shared::wire::{Code, Problem, mirror::TailRequest};
+
+use super::{
+    receive::find,
+    send::Replicator,
+    transfer::{length_prefixed, stream_files},
+};
+use crate::{
+    engine::{log::Committed, volume::Volume},
+    io::blocking::on_blocking_pool,
+    replica::Reads,
+};
+
+/// Outlasts a change of epoch.
+const CURRENT_LIMIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+pub(super) async fn send_tail(
+    State(replicator): State<Replicator>,
+    Json(request): Json<TailRequest>,
+) -> Result<Body, Problem> {
+    if replicator.store.cluster() != Some(request.cluster) {
+        return Err(Problem::new(Code::Conflict, "this server belongs to another cluster"));
+    }
+    let volume = find(&replicator.store, request.volume)?;
+    let unavailable = |error: io::Error| Problem::new(Code::VolumeUnavailable, error.to_string());
+    let committed = await_current(&replicator, &volume).await.map_err(unavailable)?;
+    let increment = on_blocking_pool(move || committed.increment(&request)).await;
+    let increment = increment.map_err(unavailable)?;
+    let header = length_prefixed(&increment.header).map_err(unavailable)?;
+    Ok(stream_files(Some(header), increment.ranges.into_iter().rev().collect(), replicator.rate))
+}
+
+/// Unless it is the primary, a member must assume that all the records that it has were acknowledged.
+async fn await_current(replicator: &Replicator, volume: &Arc<Volume>) -> io::Result<Committed> {
+    let (begun, mut needed) = (volume.clock().boot(), None);
+    loop {
+        let reads = match volume.reads(false) {
+            Reads::Refused => volume.reads(replicator.confirm(volume).await),
+            reads => reads,
+        };
+        if reads != Reads::Refused {
+            let volume = volume.clone();
+            let committed = on_blocking_pool(move || Committed::of(&volume)).await?;
+            let needed = *needed.get_or_insert(committed.appended);
+            if reads == Reads::Committed || committed.end() >= needed.min(committed.appended) {
+                return Ok(committed);
+            }
+        }
+        if volume.clock().since(begun) > CURRENT_LIMIT {
+            return Err(io::Error::other("this replica may be out of date: see `dulse status`"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
