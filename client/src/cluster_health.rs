@@ -9,6 +9,7 @@ use dulse_shared::{
     },
     wire::{
         CodingStatus, EventTargetStatus, FeatureLevel, Location, MasterReport, S3Status, Warning,
+        mirror::MirrorStatus,
     },
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -57,6 +58,8 @@ pub(crate) struct HealthReport {
     pub(crate) s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) event_targets: Vec<EventTargetStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) mirrors: Vec<MirrorStatus>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) erasure_coding: Option<CodingStatus>,
     /// What the verdict means. Older masters send neither this nor the tolerance.

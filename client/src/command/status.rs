@@ -2,7 +2,11 @@
 
 use std::fmt::Write;
 
-use dulse_shared::{plural::counted, size::ByteSize, wire::S3Status};
+use dulse_shared::{
+    plural::counted,
+    size::ByteSize,
+    wire::{S3Status, mirror::MirrorStatus},
+};
 
 use super::{
     Outcome, coding,
@@ -37,6 +41,7 @@ fn render(status: &HealthReport) -> String {
         notices,
         s3,
         event_targets,
+        mirrors,
         erasure_coding,
         summary: meaning,
         tolerance,
@@ -66,7 +71,12 @@ fn render(status: &HealthReport) -> String {
     add_table(&mut text, head, servers);
     add_inventory(&mut text, inventory);
     add_event_targets(&mut text, event_targets);
+    add_table(&mut text, ["MIRROR", "STATE", "AGE"], mirrors.iter().map(mirror_row).collect());
     text
+}
+
+fn mirror_row(mirror: &MirrorStatus) -> [String; 3] {
+    [mirror.name.clone(), mirror.state.clone(), format!("{} s", mirror.age_secs)]
 }
 
 pub(super) fn summary(health: &ClusterHealth) -> String {
@@ -167,6 +177,7 @@ mod tests {
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
         let text = render(&HealthReport {
+            event_targets: Vec::new(),
             health,
             feature_level: FeatureLevel(2),
             notices: Vec::new(),
@@ -175,6 +186,7 @@ mod tests {
             summary: None,
             tolerance: None,
             inventory: crate::inventory::Inventory::default(),
+            mirrors: Vec::new(),
         });
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(

@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 
 use dulse_shared::wire::{
-    CodingStatus, EventTargetStatus, MasterReport, Member, S3Status, Warning,
+    CodingStatus, EventTargetStatus, MasterReport, Member, S3Status, Warning, mirror::MirrorStatus,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, event_targets, masters, processes, progress, s3_status, servers,
-    tolerance::Tolerance, uploads, volumes,
+    Health, Report, disks, event_targets, masters, mirrors, processes, progress, s3_status,
+    servers, tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -30,6 +30,8 @@ pub(crate) struct Assessment {
     pub(crate) s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) event_targets: Vec<EventTargetStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) mirrors: Vec<MirrorStatus>,
     pub(crate) masters: Vec<MasterReport>,
     pub(crate) unavailable_volumes: usize,
     pub(crate) under_replicated_volumes: usize,
@@ -95,6 +97,8 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     report.notices.extend(coding::notices(cluster, &erasure_coding));
     let event_targets = event_targets::read(cluster);
     report.notices.extend(event_targets.iter().flat_map(event_targets::notices));
+    let mirrors = mirrors::read(cluster);
+    report.notices.extend(mirrors.iter().flat_map(mirrors::notices));
 
     erasure_coding.volumes.clear();
     erasure_coding.tolerated_master_failures = tolerated_masters;
@@ -107,6 +111,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         erasure_coding,
         s3,
         event_targets,
+        mirrors,
         masters,
         unavailable_volumes: counts.unavailable,
         under_replicated_volumes: counts.under_replicated,

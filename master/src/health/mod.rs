@@ -14,6 +14,7 @@ mod assessor;
 pub(crate) mod disks;
 mod event_targets;
 mod masters;
+pub(crate) mod mirrors;
 pub(crate) mod processes;
 mod progress;
 mod report;

@@ -10,18 +10,21 @@ use axum::{
 };
 use dulse_shared::wire::{
     ClusterSettings, Code, FeatureLevel, Inventory, NextIds, Problem, RestoreTarget, RestoreVolume,
+    mirror::MirrorReport,
 };
 
 use super::{cluster::parsed, state::HttpState};
 use crate::{
     cluster::{Cluster, rollback::unknown_volumes},
     cluster_state::{Command, Outcome, Recovery, RestoredVolume},
+    health::mirrors,
     plan::restore::{RestorePlan, plan_restore},
 };
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new()
         .route("/admin/inventory", post(inventory))
+        .route("/admin/mirror", post(report_mirror))
         .route("/admin/reserve-ids", post(reserve_ids))
         .route("/admin/restore-volume", post(restore_volume))
 }
@@ -41,6 +44,13 @@ async fn inventory(State(http): State<HttpState>) -> Result<Json<Inventory>, Pro
         let unknown = unknown_volumes(state, topology).into_iter().collect();
         Inventory { cluster, settings, volumes: created.map(Into::into).collect(), unknown }
     })))
+}
+
+async fn report_mirror(
+    State(http): State<HttpState>,
+    body: Result<Json<MirrorReport>, JsonRejection>,
+) -> Result<Json<()>, Problem> {
+    mirrors::record(&http.cluster, parsed(body, "mirror report")?).await.map(Json)
 }
 
 async fn reserve_ids(

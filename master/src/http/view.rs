@@ -8,7 +8,7 @@ use dulse_shared::{
     net::pages::in_words,
     wire::{
         CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
-        S3Status, VolumeConfig, VolumeReport, Warning,
+        S3Status, VolumeConfig, VolumeReport, Warning, mirror::MirrorStatus,
     },
 };
 use serde::Serialize;
@@ -84,6 +84,8 @@ pub(super) struct Information {
     pub(super) s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) event_targets: Vec<EventTargetStatus>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) mirrors: Vec<MirrorStatus>,
     pub(super) erasure_coding: CodingStatus,
     pub(super) tolerance: Tolerance,
     pub(super) disk_usage: DiskUsage,
@@ -241,6 +243,7 @@ impl Information {
             notices: assessment.notices.clone(),
             s3: assessment.s3.clone(),
             event_targets: assessment.event_targets.clone(),
+            mirrors: assessment.mirrors.clone(),
             erasure_coding: assessment.erasure_coding.clone(),
             tolerance: assessment.tolerance,
             disk_usage: DiskUsage::of(&state.cluster),

@@ -9,7 +9,7 @@ use std::{
 
 use dulse_shared::{
     net::metrics::{Metrics, encode_family},
-    wire::Condition,
+    wire::{Condition, mirror::MirrorStatus},
 };
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -145,6 +145,7 @@ impl Collector for Assessed {
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
         encode_certificates(&mut encoder, &self.cluster)?;
+        encode_mirrors(&mut encoder, &assessment.mirrors)?;
         let findings =
             recount(&self.found, assessment.health.findings.iter().map(|finding| &*finding.code));
         encode_family(
@@ -170,6 +171,20 @@ fn encode_certificates(encoder: &mut DescriptorEncoder, cluster: &Cluster) -> fm
     }
     let help = "When the TLS certificate of each master, volume server and gateway expires";
     encode_family(encoder, "certificate_expiry_timestamp_seconds", help, "server", earliest)
+}
+
+fn encode_mirrors(encoder: &mut DescriptorEncoder, mirrors: &[MirrorStatus]) -> fmt::Result {
+    let ages = mirrors.iter().map(|mirror| (mirror.name.clone(), mirror.age_secs));
+    let help = "Time since the last complete round of each mirror began";
+    encode_family(encoder, "mirror_age_seconds", help, "mirror", ages)?;
+    let limits = mirrors.iter().map(|mirror| (mirror.name.clone(), mirror.max_age_secs));
+    encode_family(
+        encoder,
+        "mirror_max_age_seconds",
+        "The --max-age of each mirror",
+        "mirror",
+        limits,
+    )
 }
 
 fn recount<'a>(
