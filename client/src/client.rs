@@ -183,7 +183,8 @@ impl Client {
         self.inner.locations.lock().find(volume, now)
     }
 
-    async fn ask(&self, volume: VolumeId) -> Result<Locations, ClientError> {
+    /// A lookup that bypasses the cache.
+    pub(crate) async fn ask(&self, volume: VolumeId) -> Result<Locations, ClientError> {
         let now = self.inner.clock.boot();
         let path = format!("/dir/lookup?volumeId={volume}");
         let answer = self.inner.masters.fetch(&path, LOOKUP_LIMIT).await;

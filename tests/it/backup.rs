@@ -1,13 +1,17 @@
 //! A running cluster is copied, everything is lost, and the copy is served.
 
 pub mod commands;
+mod crashes;
 mod formats;
+mod increments;
 mod interruption;
 mod lost_masters;
 mod lost_volume;
+mod mirror;
 mod repeated_rebuilds;
 mod restore;
 mod s3_state;
+mod traced_disk;
 mod verification;
 
 use std::{path::Path, process::Output};
@@ -90,6 +94,10 @@ fn a_copy_that_is_sound_is_not_replaced_by_one_that_has_rotted() {
     assert!(back_up_to(&server, older.path()).status.success());
     damage(&server, &data);
     change(volume, &mut needles, &server);
+    assert!(back_up_to(&server, older.path()).status.success(), "only new records are read");
+    let newer = body(2, 5000);
+    assert_eq!(send(Method::PUT, &rotten.url, &[], newer.clone()).status, 201);
+    damage(&server, &newer);
     for (dir, kept) in [(&older, "an older copy stays"), (&new, "it is kept despite the damage")] {
         let done = back_up_to(&server, dir.path());
         let words = String::from_utf8(done.stderr).unwrap();

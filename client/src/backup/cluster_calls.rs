@@ -7,6 +7,7 @@ use dulse_shared::{
     net::peer::PeerError,
     wire::{
         HeldVolumes, Inventory, NextIds, RestoreTarget, RestoreVolume, VolumeSpec, VolumeUpload,
+        mirror::MirrorReport,
     },
 };
 use futures_util::TryStreamExt;
@@ -55,6 +56,12 @@ pub(super) async fn volumes_of_servers(
 /// Keeps the cluster from handing out lower ids.
 pub async fn reserve_ids(client: &Client, ids: NextIds) -> Result<(), ClientError> {
     client.post_to_the_leader("/admin/reserve-ids", &ids, CALL_LIMIT).await
+}
+
+/// Updates a mirror's entry in the cluster's status.
+#[doc(hidden)]
+pub async fn report_mirror(client: &Client, report: &MirrorReport) -> Result<(), ClientError> {
+    client.post_to_the_leader("/admin/mirror", report, CALL_LIMIT).await
 }
 
 /// Has the leader choose a server for a volume, unless one has a replica.

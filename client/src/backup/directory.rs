@@ -1,8 +1,9 @@
 //! A backup directory, and how one backup in it succeeds another.
 //!
-//! A run writes only below `backup.next/`. A crash leaves one of two states:
+//! A run appends to volumes, and writes all else below `backup.next/`. A crash leaves one of two states:
 //!
-//! 1. There is no `backup.next/backup.json`. The previous backup is untouched.
+//! 1. There is no `backup.next/backup.json`. Whoever opens the directory truncates the volumes to the
+//!    lengths in the manifest, which gives the previous backup.
 //! 2. There is one: its rename published the new backup, whose files are all synced. Whoever opens the
 //!    directory moves the remaining ones up, the manifest last.
 
@@ -17,7 +18,7 @@ use dulse_shared::disk;
 use super::{
     Manifest,
     catalog_file::CATALOG,
-    manifest::{MasterKeyEntry, at},
+    manifest::{Cursors, at},
 };
 
 pub(super) const MANIFEST: &str = "backup.json";
@@ -29,6 +30,10 @@ pub(super) const VERSION_GUARD: &str = "master";
 const RESTORED_MANIFEST: &str = "backup.restored.json";
 /// Only a server's directory has this file.
 const SERVER_IDENTITY: &str = "dulse.json";
+/// The extension of the file that a server adds to each volume before it writes to it.
+const SIDECAR: &str = "dulse";
+/// The added extension of an empty staged file that stands for the removal of a published one.
+pub(super) const REMOVAL: &str = "removed";
 /// A volume takes about a kilobyte.
 const MAX_MANIFEST_BYTES: u64 = 1 << 30;
 
@@ -53,7 +58,8 @@ impl BackupDir {
     /// Locks a directory, and puts the files of its last published backup in place.
     pub fn open(path: &Path) -> io::Result<Self> {
         let lock = disk::lock_dir(path).map_err(|error| match error.kind() {
-            io::ErrorKind::WouldBlock => io::Error::other(
+            io::ErrorKind::WouldBlock => io::Error::new(
+                error.kind(),
                 "cannot lock the backup directory: it is in use by a server or another backup \
                      command",
             ),
@@ -61,7 +67,23 @@ impl BackupDir {
         });
         let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };
         dir.promote().map_err(at(&dir.staging()))?;
+        dir.truncate_unpublished().map_err(|error| {
+            let message = format!("cannot remove the records of an unfinished run: {error}");
+            io::Error::new(error.kind(), message)
+        })?;
         Ok(dir)
+    }
+
+    fn truncate_unpublished(&self) -> io::Result<()> {
+        // Whoever needs the manifest reports what is wrong with it.
+        let Ok((manifest, cursors)) = self.manifest_with_cursors() else { return Ok(()) };
+        for volume in manifest.volumes.iter().filter(|volume| cursors.contains_key(&volume.id)) {
+            let [dat, ..] = volume.paths(&self.path);
+            if !self.is_served() && !dat.with_extension(SIDECAR).try_exists()? {
+                volume.truncate(&self.path)?;
+            }
+        }
+        Ok(())
     }
 
     /// Where it is.
@@ -80,6 +102,10 @@ impl BackupDir {
 
     /// The published manifest; `NotFound` if no run has finished.
     pub fn manifest(&self) -> io::Result<Manifest> {
+        self.manifest_with_cursors().map(|(manifest, _)| manifest)
+    }
+
+    pub(super) fn manifest_with_cursors(&self) -> io::Result<(Manifest, Cursors)> {
         let (path, mut text) = (self.path.join(MANIFEST), Vec::new());
         if !path.try_exists()? {
             let mut message =
@@ -96,13 +122,9 @@ impl BackupDir {
     }
 
     /// Makes the staged files the backup. Nothing else may be staged.
-    pub(super) fn publish(
-        &self,
-        manifest: &Manifest,
-        master_keys: &[MasterKeyEntry],
-    ) -> io::Result<()> {
+    pub(super) fn publish(&self, manifest: &str) -> io::Result<()> {
         disk::fsync_dir(&self.staging())?;
-        write_atomically(&self.staging().join(MANIFEST), manifest.encode(master_keys)?.as_bytes())?;
+        write_atomically(&self.staging().join(MANIFEST), manifest.as_bytes())?;
         self.promote()
     }
 
@@ -112,8 +134,13 @@ impl BackupDir {
             return Ok(());
         }
         for file in fs::read_dir(&staging)?.collect::<io::Result<Vec<_>>>()? {
-            if file.file_name() != MANIFEST {
-                fs::rename(file.path(), self.path.join(file.file_name()))?;
+            let target = self.path.join(file.file_name());
+            if target.extension().is_some_and(|extension| extension == REMOVAL) {
+                remove(&target.with_extension(""))?;
+                disk::fsync_dir(&self.path)?;
+                fs::remove_file(file.path())?;
+            } else if file.file_name() != MANIFEST {
+                fs::rename(file.path(), target)?;
             }
         }
         disk::fsync_dir(&self.path)?;

@@ -1,22 +1,29 @@
 //! The manifest, `backup.json`: every file of a backup, and the cluster settings that go with them.
 //!
-//! The file is `{"format": 2, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
+//! The file is `{"format": 3, "crc32c": N, "backup": {…}}`, and the checksum covers the text of `backup`.
 
 use std::{
+    collections::BTreeMap,
+    fs::{self, File},
     io,
     path::{Path, PathBuf},
 };
 
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, VolumeId},
-    wire::{ClusterSettings, DiskType, FileDigest},
+    wire::{ClusterSettings, DiskType, FileDigest, mirror::TailCursor},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::{digest, legacy};
 
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
+/// Its files are never longer than it says, and the release before feature level 3 reads it.
+const FORMAT_WITHOUT_CURSORS: u32 = 2;
+
+/// How far each volume's log was copied. Servers of earlier releases give no cursors.
+pub(super) type Cursors = BTreeMap<VolumeId, TailCursor>;
 
 /// What a backup consists of.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -71,7 +78,7 @@ pub struct VolumeEntry {
     pub placement: Option<ReplicaPlacement>,
     /// Its disk type.
     pub disk: DiskType,
-    /// The header that its server sent, which changes whenever the volume does. None if it did not verify.
+    /// The header that its server sent with the last whole copy. None if it did not verify.
     pub snapshot: Option<String>,
     /// `.dat`, `.idx` and `.vif`.
     pub files: [FileEntry; 3],
@@ -112,22 +119,38 @@ struct Written<'a> {
     manifest: &'a Manifest,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     master_keys: &'a [MasterKeyEntry],
+    #[serde(skip_serializing_if = "Cursors::is_empty")]
+    cursors: &'a Cursors,
+}
+
+/// What a run reads besides the [`Manifest`].
+#[derive(Deserialize)]
+struct Continuation {
+    #[serde(default)]
+    cursors: Cursors,
 }
 
 impl Manifest {
-    pub(super) fn encode(&self, master_keys: &[MasterKeyEntry]) -> io::Result<String> {
-        let backup = serde_json::to_string_pretty(&Written { manifest: self, master_keys })?;
+    pub(super) fn encode(
+        &self,
+        master_keys: &[MasterKeyEntry],
+        cursors: &Cursors,
+    ) -> io::Result<String> {
+        let backup =
+            serde_json::to_string_pretty(&Written { manifest: self, master_keys, cursors })?;
         let checksum = crc32c::crc32c(backup.as_bytes());
-        Ok(format!("{{\"format\": {FORMAT}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
+        let format = if cursors.is_empty() { FORMAT_WITHOUT_CURSORS } else { FORMAT };
+        Ok(format!("{{\"format\": {format}, \"crc32c\": {checksum}, \"backup\": {backup}}}\n"))
     }
 
-    pub(super) fn decode(text: &[u8], dir: &Path) -> io::Result<Self> {
+    pub(super) fn decode(text: &[u8], dir: &Path) -> io::Result<(Self, Cursors)> {
         match serde_json::from_slice::<Versioned>(text)?.format {
-            None => legacy::decode(text, dir),
-            Some(FORMAT) => {
+            None => Ok((legacy::decode(text, dir)?, Cursors::new())),
+            Some(FORMAT_WITHOUT_CURSORS | FORMAT) => {
                 let Envelope { crc32c, backup } = serde_json::from_slice(text)?;
                 check_checksum(crc32c, crc32c::crc32c(backup.get().as_bytes()))?;
-                Ok(serde_json::from_str(backup.get())?)
+                let Continuation { cursors } = serde_json::from_str(backup.get())?;
+                Ok((serde_json::from_str(backup.get())?, cursors))
             }
             Some(other) => Err(io::Error::other(format!(
                 "backup format {other} is unknown to this version of dulse: use a newer one"
@@ -166,6 +189,17 @@ impl VolumeEntry {
         self.files.iter().zip(self.paths(dir)).try_for_each(|(file, path)| file.check_length(&path))
     }
 
+    /// Removes what was appended to its files beyond their lengths.
+    pub(super) fn truncate(&self, dir: &Path) -> io::Result<()> {
+        for (entry, path) in self.files.iter().zip(self.paths(dir)) {
+            if fs::metadata(&path).is_ok_and(|found| found.len() > entry.bytes) {
+                let file = File::options().write(true).open(&path).map_err(at(&path))?;
+                file.set_len(entry.bytes).and_then(|()| file.sync_all()).map_err(at(&path))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Reads its files and checks their checksums.
     pub fn verify(&self, dir: &Path) -> io::Result<[FileDigest; 3]> {
         let ([dat, idx, vif], [dat_path, idx_path, vif_path]) = (self.files, self.paths(dir));
@@ -181,7 +215,7 @@ impl From<FileDigest> for FileEntry {
 
 impl FileEntry {
     fn check_length(self, path: &Path) -> io::Result<()> {
-        let found = std::fs::metadata(path).map_err(at(path))?.len();
+        let found = fs::metadata(path).map_err(at(path))?.len();
         if found != self.bytes {
             let message = format!("length mismatch: expected {} bytes, found {found}", self.bytes);
             return Err(at(path)(io::Error::other(message)));

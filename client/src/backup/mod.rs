@@ -2,18 +2,23 @@
 //!
 //! Catalog rows are opaque here. The caller holds garbage collection and knows which needles they reference.
 
+mod append;
 mod catalog_file;
 mod cluster_calls;
+mod copier;
 mod digest;
 mod directory;
 mod download;
 mod legacy;
 mod manifest;
 mod reference_spool;
+mod volume_set;
 mod writer;
 
+pub use append::IndexTail;
 pub use catalog_file::CatalogRows;
-pub use cluster_calls::{assign_volume, inventory, reserve_ids, upload_volume};
+pub use cluster_calls::{assign_volume, inventory, report_mirror, reserve_ids, upload_volume};
+pub use copier::CopyOptions;
 pub use directory::BackupDir;
 pub use manifest::{CatalogEntry, FileEntry, Manifest, Series, VolumeEntry};
 pub use reference_spool::ReferenceSpool;

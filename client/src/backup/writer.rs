@@ -1,6 +1,4 @@
-//! One backup run: stages what changed beside the previous backup, then publishes it.
-//!
-//! A volume is copied unless the previous backup or an interrupted run has the same snapshot of it.
+//! One backup run: adds what changed to the previous backup, then publishes it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,37 +8,41 @@ use std::{
 };
 
 use dulse_catalog::Export;
-use dulse_shared::{clock::Clock, disk, id::VolumeId, wire::VolumeSpec};
-use tokio::task::spawn_blocking;
+use dulse_shared::{
+    clock::Clock,
+    disk,
+    id::VolumeId,
+    wire::{FeatureLevel, Inventory, VolumeSpec},
+};
 
 use super::{
-    BackupDir, CatalogEntry, FileEntry, Manifest, Series, VolumeEntry,
+    BackupDir, CatalogEntry, Manifest, Series, VolumeEntry,
     catalog_file::{self, CATALOG},
     cluster_calls::{inventory, volumes_of_servers},
-    directory::{STAGING, VERSION_GUARD, remove, write_atomically},
-    download::SnapshotDownload,
-    manifest::MasterKeyEntry,
+    copier::{Copier, CopyOptions},
+    directory::{REMOVAL, STAGING, VERSION_GUARD, remove, write_atomically},
+    manifest::{Cursors, MasterKeyEntry},
+    volume_set::{PART, VolumeSet},
 };
 use crate::{client::Client, cluster_health::ClusterHealth, error::ClientError};
 
 /// Reads the volume in a directory; an error says what is wrong with it.
 pub type Verify = fn(&Path) -> Result<(), String>;
-type VerifyEntry = Arc<dyn Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync>;
 
-/// Where a volume is until it is complete and verified.
-const PART: &str = ".dulse-part-volume";
 const GUARD_TEXT: &[u8] = b"This backup needs a version of dulse that restores its S3 catalog.\n";
 
 /// A backup that is not published yet.
 #[derive(Debug)]
 pub struct BackupWriter {
     client: Client,
-    dir: BackupDir,
+    dir: Arc<BackupDir>,
     previous: Option<Manifest>,
     /// Its volumes are filled in when it is published.
     next: Manifest,
-    /// Each with the directory that has its files.
-    volumes: BTreeMap<VolumeId, (VolumeEntry, PathBuf)>,
+    set: VolumeSet,
+    options: CopyOptions,
+    /// The bytes that each changed volume has received.
+    received: BTreeMap<VolumeId, u64>,
     master_keys: Vec<MasterKeyEntry>,
 }
 
@@ -50,17 +52,14 @@ pub struct BackupWriter {
 pub struct CopySummary {
     /// Volumes in the backup.
     pub total: usize,
-    /// Those that this run downloaded.
+    /// Those that this run downloaded, in full or in part.
     pub copied: usize,
     /// Those that the cluster no longer has.
     pub retained: usize,
     /// Volumes of the cluster that could not be copied.
     pub failed: usize,
-}
-
-enum Transfer {
-    Copied,
-    Unchanged,
+    /// The bytes that this run added to the volumes.
+    pub bytes: u64,
 }
 
 impl BackupWriter {
@@ -68,6 +67,10 @@ impl BackupWriter {
     pub async fn open(client: &Client, path: &Path) -> Result<Self, ClientError> {
         let cluster = client.health().await?.cluster.unwrap_or_default();
         let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
+        let (dir, (previous, cursors)) = (Arc::new(dir), previous.unzip());
+        let set =
+            VolumeSet::open(dir.clone(), &cluster, previous.as_ref(), cursors.unwrap_or_default());
+        let set = set.await.map_err(sink(path))?;
         let started_ms = Clock::System.wall_ns() / 1_000_000;
         let next = Manifest { cluster, started_ms, ..Manifest::default() };
         Ok(Self {
@@ -75,9 +78,16 @@ impl BackupWriter {
             dir,
             previous,
             next,
-            volumes: BTreeMap::new(),
+            set,
+            options: CopyOptions::default(),
+            received: BTreeMap::new(),
             master_keys: Vec::new(),
         })
+    }
+
+    /// Sets how volumes are copied.
+    pub fn set_options(&mut self, options: CopyOptions) {
+        self.options = options;
     }
 
     /// The backup that this one replaces.
@@ -103,7 +113,7 @@ impl BackupWriter {
 
     /// The volumes so far, each with the directory that has its files.
     pub fn volumes(&self) -> impl Iterator<Item = &(VolumeEntry, PathBuf)> {
-        self.volumes.values()
+        self.set.copies.values()
     }
 
     /// Stages a catalog export. Its references are for the caller to count.
@@ -111,7 +121,8 @@ impl BackupWriter {
         catalog_file::write(&self.staging(), export).await.map_err(sink(self.dir.path()))
     }
 
-    /// Lists the cluster's volumes and stages those that changed. Failures of single volumes go to stderr.
+    /// Lists the cluster's volumes and copies what changed. Failures of single volumes go to stderr. It can
+    /// be repeated to catch up.
     pub async fn copy_volumes(&mut self, verify: Verify) -> Result<CopySummary, ClientError> {
         self.copy_volumes_with(move |_, dir| verify(dir)).await
     }
@@ -122,12 +133,64 @@ impl BackupWriter {
         &mut self,
         verify: impl Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync + 'static,
     ) -> Result<CopySummary, ClientError> {
-        let verify: VerifyEntry = Arc::new(verify);
-        self.carry_over().await;
+        self.next.failed_volumes.clear();
         let listed = inventory(&self.client).await?;
+        // Until an upgrade is finalized, the previous release must be able to restore the backup.
+        let has_cursors = listed
+            .as_ref()
+            .is_some_and(|it| it.settings.feature_level >= FeatureLevel::CONVERGENCE);
+        self.options.index_tail.take_if(|_| !has_cursors);
         let health = self.client.health().await?;
+        let (specs, unlisted) = self.select_volumes(listed, &health).await?;
+        let copier = Copier {
+            client: &self.client,
+            cluster: self
+                .next
+                .cluster
+                .parse()
+                .map_err(|_| self.refusal("the cluster has no id yet"))?,
+            servers: &health.servers,
+            set: &mut self.set,
+            options: &mut self.options,
+            verify: Arc::new(verify),
+        };
+        for (id, transferred) in copier.update(&specs).await {
+            match transferred {
+                Ok(0) => {}
+                Ok(bytes) => *self.received.entry(id).or_default() += bytes,
+                Err(error) => {
+                    eprintln!("volume {id} is not backed up: {error}");
+                    self.next.failed_volumes.push(id);
+                }
+            }
+        }
+        if !has_cursors {
+            self.set.cursors.clear();
+        }
+        self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
+        // Read last, so that its ids are above all that were copied.
+        if let Some(listed) = inventory(&self.client).await? {
+            self.check_cluster(&listed)?;
+            self.next.settings = Some(listed.settings);
+        }
+        let total = self.set.copies.len();
+        let current = specs.iter().filter(|spec| self.set.copies.contains_key(&spec.id)).count();
+        let failed = self.next.failed_volumes.len() + unlisted;
+        let (copied, bytes) = (self.received.len(), self.received.values().sum());
+        Ok(CopySummary { total, copied, retained: total - current, failed, bytes })
+    }
+
+    /// The volumes to copy, and how many more the cluster has. Prunes the others.
+    async fn select_volumes(
+        &mut self,
+        listed: Option<Inventory>,
+        health: &ClusterHealth,
+    ) -> Result<(Vec<VolumeSpec>, usize), ClientError> {
         let (specs, unlisted) = match listed {
             Some(listed) => {
+                self.check_cluster(&listed)?;
+                let ids = listed.volumes.iter().map(|spec| spec.id).chain(listed.unknown.clone());
+                self.set.prune(&ids.collect(), self.options.prune);
                 for id in listed.unknown {
                     eprintln!(
                         "volume {id} is not backed up: it is unknown to the masters; run `dulse cluster recover`"
@@ -136,41 +199,29 @@ impl BackupWriter {
                 }
                 (listed.volumes, 0)
             }
-            None => volumes_of_servers(&self.client, &health).await,
+            None if self.options.prune => {
+                return Err(self.refusal("the leader's version cannot list the volumes to prune"));
+            }
+            None => volumes_of_servers(&self.client, health).await,
         };
-        let mut copied = 0;
-        for spec in &specs {
-            match self.copy_from_any(&health, spec, &verify).await {
-                Ok(Transfer::Copied) => copied += 1,
-                Ok(Transfer::Unchanged) => {}
-                Err(error) => {
-                    eprintln!("volume {} is not backed up: {error}", spec.id);
-                    self.next.failed_volumes.push(spec.id);
-                }
+        match self.options.accept.iter().find(|id| specs.iter().all(|spec| spec.id != **id)) {
+            Some(id) => {
+                let message = format!("cannot accept volume {id}: the cluster does not have it");
+                Err(self.refusal(&message))
             }
-            if let Some((entry, _)) = self.volumes.get_mut(&spec.id) {
-                (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
-            }
+            None => Ok((specs, unlisted)),
         }
-        self.refuse_dropping_volumes().map_err(sink(self.dir.path()))?;
-        // Read last, so that its ids are above all that were copied.
-        self.next.settings = inventory(&self.client).await?.map(|listed| listed.settings);
-        let total = self.volumes.len();
-        let current = specs.iter().filter(|spec| self.volumes.contains_key(&spec.id)).count();
-        let failed = self.next.failed_volumes.len() + unlisted;
-        Ok(CopySummary { total, copied, retained: total - current, failed })
     }
 
-    /// Starts from the previous backup's volumes, but for those whose files were removed or cut.
-    async fn carry_over(&mut self) {
-        for entry in self.previous.iter().flat_map(|previous| &previous.volumes) {
-            match with_checksums(entry.clone(), self.dir.path().to_owned()).await {
-                Ok(kept) => drop(self.volumes.insert(entry.id, (kept, self.dir.path().to_owned()))),
-                Err(error) => {
-                    eprintln!("the previous backup of volume {} is unusable: {error}", entry.id)
-                }
-            }
+    fn check_cluster(&self, listed: &Inventory) -> Result<(), ClientError> {
+        if listed.cluster.to_string() != self.next.cluster {
+            return Err(self.refusal("another cluster has taken the masters' addresses"));
         }
+        Ok(())
+    }
+
+    fn refusal(&self, message: &str) -> ClientError {
+        sink(self.dir.path())(io::Error::other(message))
     }
 
     /// A volume that lost only its index may be the last copy, so it is neither forgotten nor replaced by a
@@ -178,10 +229,10 @@ impl BackupWriter {
     fn refuse_dropping_volumes(&self) -> io::Result<()> {
         for entry in self.previous.iter().flat_map(|previous| &previous.volumes) {
             let [dat, ..] = entry.paths(self.dir.path());
-            let next = self.volumes.get(&entry.id);
+            let next = self.set.copies.get(&entry.id);
             let is_kept =
                 next.is_some_and(|(next, _)| next.snapshot.is_some() || entry.snapshot.is_none());
-            if !is_kept && dat.try_exists()? {
+            if !is_kept && !self.set.pruned.contains(&entry.id) && dat.try_exists()? {
                 return Err(io::Error::other(format!(
                     "volume {} is damaged in the previous backup, and the cluster has no intact replica: \
                      move {} to a safe place, then back up again",
@@ -193,103 +244,12 @@ impl BackupWriter {
         Ok(())
     }
 
-    /// Tries the servers that clients are sent to: other replicas may be stale.
-    async fn copy_from_any(
-        &mut self,
-        health: &ClusterHealth,
-        spec: &VolumeSpec,
-        verify: &VerifyEntry,
-    ) -> io::Result<Transfer> {
-        let holders = self.client.lookup(spec.id).await.map_err(io::Error::other)?;
-        let wanted = VolumeEntry::new(spec.id, spec.collection.clone());
-        let mut last =
-            io::Error::other("cannot back up the volume: no server with a replica is reachable");
-        for server in health.servers.iter().filter(|s| holders.iter().any(|h| s.is_at(h))) {
-            let transfer = self.copy(&server.cluster_url, &wanted, verify).await;
-            remove(&self.staging().join(PART))?;
-            match transfer {
-                Ok(transfer) => return Ok(transfer),
-                Err(error) => {
-                    last = io::Error::other(format!(
-                        "cannot copy the volume from {}: {error}",
-                        server.url
-                    ))
-                }
-            }
-        }
-        Err(last)
-    }
-
-    async fn copy(
-        &mut self,
-        cluster_url: &str,
-        wanted: &VolumeEntry,
-        verify: &VerifyEntry,
-    ) -> io::Result<Transfer> {
-        let id = wanted.id;
-        let download = SnapshotDownload::open(&self.client, cluster_url, id).await?;
-        let mut known = self.volumes.get(&id).cloned().into_iter().chain(self.staged_earlier(id));
-        if let Some(same) =
-            known.find(|(entry, _)| entry.snapshot.as_ref() == Some(&download.header))
-        {
-            self.volumes.insert(id, same);
-            return Ok(Transfer::Unchanged);
-        }
-        let part = self.staging().join(PART);
-        fs::create_dir(&part)?;
-        let entry = download.save(wanted, &part).await?;
-        let (verify, saved) = (verify.clone(), entry.clone());
-        let Err(damage) = spawn_blocking(move || verify(&saved, &part)).await? else {
-            return self.stage(entry).map(|()| Transfer::Copied);
-        };
-        let kept = if self.volumes.get(&id).is_some_and(|(older, _)| older.snapshot.is_some()) {
-            "an older copy stays"
-        } else {
-            self.stage(VolumeEntry { snapshot: None, ..entry })?;
-            "it is kept despite the damage"
-        };
-        Err(io::Error::other(format!(
-            "{damage}; {kept}; list the corrupt needles with `dulse volume scrub --volume {id}`, \
-             then upload them again or delete them"
-        )))
-    }
-
-    /// Describes a staged volume to the next run, should this one be interrupted.
-    fn receipt(&self, id: VolumeId) -> PathBuf {
-        self.staging().join(format!("{id}.receipt"))
-    }
-
-    fn staged_earlier(&self, id: VolumeId) -> Option<(VolumeEntry, PathBuf)> {
-        let (cluster, entry): (String, VolumeEntry) =
-            serde_json::from_slice(&fs::read(self.receipt(id)).ok()?).ok()?;
-        let is_usable =
-            cluster == self.next.cluster && entry.check_lengths(&self.staging()).is_ok();
-        is_usable.then(|| (entry, self.staging()))
-    }
-
-    fn stage(&mut self, entry: VolumeEntry) -> io::Result<()> {
-        let (staging, receipt) = (self.staging(), self.receipt(entry.id));
-        // Nothing may describe staged files while they are replaced.
-        if self.volumes.get(&entry.id).is_some_and(|(_, dir)| *dir == staging) {
-            self.volumes.remove(&entry.id);
-        }
-        remove(&receipt)?;
-        disk::fsync_dir(&staging)?;
-        for (from, to) in entry.paths(&staging.join(PART)).iter().zip(entry.paths(&staging)) {
-            fs::rename(from, to)?;
-        }
-        disk::fsync_dir(&staging)?;
-        write_atomically(&receipt, &serde_json::to_vec(&(&self.next.cluster, &entry))?)?;
-        self.volumes.insert(entry.id, (entry, staging));
-        Ok(())
-    }
-
     /// Fails if the previous backup has a catalog, whose needles newer volumes might lack.
     pub fn allow_volumes_only(&self) -> Result<(), ClientError> {
         if self.previous.as_ref().is_some_and(|previous| previous.catalog.is_some()) {
             let message = "the existing backup has an S3 catalog and the new one would not: \
                            specify a new directory";
-            return Err(sink(self.dir.path())(io::Error::other(message)));
+            return Err(self.refusal(message));
         }
         Ok(())
     }
@@ -301,13 +261,15 @@ impl BackupWriter {
         }
         self.next.catalog = catalog;
         self.next.volumes = self.volumes().map(|(entry, _)| entry.clone()).collect();
-        let published =
-            self.complete_staging().and_then(|()| self.dir.publish(&self.next, &self.master_keys));
+        self.set.cursors.retain(|id, _| self.set.copies.contains_key(id));
+        let published = self.complete_staging().and_then(|()| {
+            self.dir.publish(&self.next.encode(&self.master_keys, &self.set.cursors)?)
+        });
         published.map_err(sink(self.dir.path()))?;
         Ok(self.next)
     }
 
-    /// Leaves exactly the files that the new backup adds or replaces.
+    /// Leaves exactly the files that the new backup adds, replaces or removes.
     fn complete_staging(&self) -> io::Result<()> {
         let staging = self.staging();
         let mut needed: BTreeSet<PathBuf> =
@@ -318,6 +280,13 @@ impl BackupWriter {
                 remove(&file.path())?;
             }
         }
+        for old in self.previous.iter().flat_map(|previous| &previous.volumes) {
+            if self.next.volume(old.id).is_none_or(|new| new.collection != old.collection) {
+                for path in old.paths(&staging) {
+                    fs::File::create(path.with_added_extension(REMOVAL))?;
+                }
+            }
+        }
         if self.next.catalog.is_some_and(|catalog| catalog.references > 0) {
             write_atomically(&staging.join(VERSION_GUARD), GUARD_TEXT)?;
         }
@@ -326,7 +295,7 @@ impl BackupWriter {
 }
 
 /// Opens a directory for a run, with its previous backup. Nobody else's files are overwritten.
-fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Manifest>)> {
+fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<(Manifest, Cursors)>)> {
     let refused = |why: &str| {
         let message =
             format!("{why}: specify a new directory, or one with a backup of this cluster");
@@ -337,8 +306,8 @@ fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Manifest
     if dir.is_served() || path.join(VERSION_GUARD).is_dir() {
         return refused("a server keeps its volumes there");
     }
-    let previous = match dir.manifest() {
-        Ok(previous) if previous.cluster == cluster => Some(previous),
+    let previous = match dir.manifest_with_cursors() {
+        Ok((previous, cursors)) if previous.cluster == cluster => Some((previous, cursors)),
         Ok(_) => return refused("it has a backup of another cluster"),
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Err(error) if path.join(CATALOG).exists() => return refused(&error.to_string()),
@@ -355,18 +324,6 @@ fn prepare(path: &Path, cluster: &str) -> io::Result<(BackupDir, Option<Manifest
 fn has_other_files(dir: &Path) -> io::Result<bool> {
     let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
     Ok(files.iter().any(|file| file.file_name() != "lost+found" && file.file_name() != STAGING))
-}
-
-/// Checks the lengths of a volume's files, and computes the checksums that format 1 lacks.
-async fn with_checksums(mut entry: VolumeEntry, dir: PathBuf) -> io::Result<VolumeEntry> {
-    let checked = spawn_blocking(move || {
-        entry.check_lengths(&dir)?;
-        if entry.files.iter().any(|file| file.crc32c.is_none()) {
-            entry.files = entry.verify(&dir)?.map(FileEntry::from);
-        }
-        Ok(entry)
-    });
-    checked.await?
 }
 
 fn sink(path: &Path) -> impl Fn(io::Error) -> ClientError {

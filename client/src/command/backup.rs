@@ -28,7 +28,7 @@ pub fn report_backup(
     manifest: &Manifest,
     summary: CopySummary,
 ) -> Result<Outcome, ClientError> {
-    let (CopySummary { total, copied, retained, failed }, dir) = (summary, dir.display());
+    let (CopySummary { total, copied, retained, failed, .. }, dir) = (summary, dir.display());
     say::data(&format!(
         "{dir} has {}, {copied} of them copied in this run",
         counted(total, "volume")

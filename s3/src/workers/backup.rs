@@ -51,15 +51,22 @@ impl GcHold {
         Self::acquire_as(catalog, rand::random()).await
     }
 
-    pub(crate) async fn acquire_as(
-        catalog: Arc<dyn Catalog>,
-        holder: u64,
-    ) -> Result<Self, Problem> {
+    /// Takes a new hold under a random number that was never used, and that the caller can keep for
+    /// [`Self::abandon`].
+    pub async fn acquire_as(catalog: Arc<dyn Catalog>, holder: u64) -> Result<Self, Problem> {
         let key = Hold::key(holder);
         let mut txn = Transaction::new(&*catalog);
         txn.writes.put(key.clone(), &Hold::Everything)?;
         txn.commit().await?;
         Ok(Self { catalog, key })
+    }
+
+    /// Ends the hold of a process that has died, if it still exists.
+    pub async fn abandon(catalog: &dyn Catalog, holder: u64) -> Result<(), Problem> {
+        let mut txn = Transaction::new(catalog);
+        txn.writes.delete(Hold::key(holder));
+        txn.commit().await?;
+        Ok(())
     }
 
     /// Fails only if the hold is known to be lost.

@@ -8,6 +8,7 @@ use dulse_volume::{
     disk::{Disk, OpenMode, RealDisk, VolumeName, read_exact_at},
     engine::{
         check::{Finding, check_files},
+        counters::Counters,
         log::{
             Snapshot, load_rows,
             sidecar::{Checkpoint, FileFacts},
@@ -15,7 +16,7 @@ use dulse_volume::{
         map::{Entry, Loader, NeedleMap},
         open::Files,
     },
-    format::{HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, RowSize},
+    format::{CURRENT_VERSION, HEADER_LEN, IndexRow, NeedleHeader, OffsetWidth, RowSize},
 };
 
 use crate::process::one_line;
@@ -31,7 +32,7 @@ pub(super) fn open_files(volume: &VolumeEntry, dir: &Path) -> io::Result<Files> 
 /// program's, whose metadata has no checksum.
 fn facts_of(volume: &VolumeEntry) -> Option<FileFacts> {
     let snapshot: Snapshot = serde_json::from_str(volume.snapshot.as_ref()?).ok()?;
-    Some(FileFacts { checkpoint: Checkpoint::of_copy(snapshot.dat_len), ..snapshot.file })
+    Some(FileFacts { checkpoint: Checkpoint::of_copy(volume.files[0].bytes), ..snapshot.file })
 }
 
 /// Returns the first corruption in a volume.
@@ -55,6 +56,13 @@ impl IndexedNeedles {
             },
         )?;
         Ok(Self(loader.finish(|_, _, _| {})))
+    }
+
+    /// Equal to that of a replica with the same live needles.
+    pub(super) fn digest(&self) -> u64 {
+        let mut counters = Counters::default();
+        self.0.iter().for_each(|(key, entry)| counters.moved(key, None, entry, CURRENT_VERSION));
+        counters.digest
     }
 
     pub(super) fn contains(&self, fid: Fid) -> bool {

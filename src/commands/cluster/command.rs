@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     commands::{
-        backup::{BackupArgs, RestoreArgs, VerifyArgs},
+        backup::{BackupArgs, ForgetMirrorArgs, MirrorArgs, RestoreArgs, VerifyArgs},
         runtime::to_exit,
     },
     flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs, parse_interval},
@@ -131,6 +131,8 @@ pub(crate) enum ClusterCommand {
         confirm: ConfirmArgs,
     },
     Backup(BackupArgs),
+    Mirror(MirrorArgs),
+    ForgetMirror(ForgetMirrorArgs),
     VerifyBackup(VerifyArgs),
     Restore(RestoreArgs),
     /// Recover a cluster that has lost a majority of its masters.
@@ -217,6 +219,8 @@ impl ClusterCommand {
                 command::change_copies(&confirm.admin.connect()?, &change).await
             }
             Self::Backup(args) => Ok(args.run().await?),
+            Self::Mirror(args) => Ok(args.run().await?),
+            Self::ForgetMirror(args) => Ok(args.run().await?),
             Self::VerifyBackup(args) => Ok(args.run().await?),
             Self::Restore(args) => Ok(args.run().await?),
             Self::Recover { survivor: Some(dir), yes, dry_run, admin, .. } => {

@@ -1,6 +1,7 @@
 //! Runs the backup commands, and sets up what several of their tests start from.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
@@ -18,6 +19,8 @@ use crate::{
     test_database::catalog_variable,
 };
 
+pub const ROUND: &str = "cluster mirror --once";
+
 /// Asserts an exit code; returns all that was printed.
 #[track_caller]
 fn exits(code: i32, output: Output) -> String {
@@ -30,6 +33,27 @@ fn command(server: &Server, words: &str) -> Command {
     let mut command = dulse();
     command.args(words.split(' ')).env("DULSE_MASTER", server.master_address());
     command
+}
+
+/// A program that will run dulse's commands against this server.
+pub fn run_by(server: &Server, program: &str) -> Command {
+    let (inner, mut outer) = (command(server, ROUND), Command::new(program));
+    for (name, value) in inner.get_envs() {
+        match value {
+            Some(value) => outer.env(name, value),
+            None => outer.env_remove(name),
+        };
+    }
+    outer.envs(catalog_variable(&inner));
+    outer
+}
+
+/// The contents of a backup's files, without those of an unfinished run.
+pub fn published_files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    let files = fs::read_dir(dir).unwrap().map(Result::unwrap).filter(|file| file.path().is_file());
+    files
+        .map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap()))
+        .collect()
 }
 
 /// Runs `dulse WORDS`, which has to succeed.

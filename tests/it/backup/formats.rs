@@ -1,7 +1,7 @@
 //! Backups of every format restore, and one of format 1 is continued in place.
 //!
 //! Each fixture holds the object `/photos/cat`, uploaded as `meow` with a public ACL and then made private.
-//! Format 1 was written by dfcfa25.
+//! Format 1 was written by dfcfa25. Format 3 ends with the unpublished records of a killed run.
 
 use std::{fs, path::Path};
 
@@ -10,8 +10,8 @@ use tempfile::TempDir;
 
 use crate::{
     backup::commands::{
-        administer, assert_failure, assert_intact, at, call_master, copy_of, fails, succeeds,
-        verify,
+        administer, assert_failure, assert_intact, at, back_up, call_master, copy_of, fails,
+        store_cat, succeeds, verify,
     },
     harness::Server,
     http::get,
@@ -55,8 +55,36 @@ fn a_backup_of_format_1_restores_and_is_continued() {
 
 #[test]
 fn a_backup_of_format_2_restores_once() {
-    let dir = fixture(2);
+    restores_once(2);
+}
+
+#[test]
+fn a_backup_of_format_3_restores_once() {
+    restores_once(3);
+}
+
+#[test]
+fn a_backup_of_format_2_gets_cursors_without_being_copied_again() {
+    let server = Server::builder().start();
+    let root = store_cat(&server, b"meow");
+    let dir = back_up(&server);
+    edit_manifest(dir.path(), |manifest| {
+        manifest["format"] = json!(2);
+        manifest["backup"].as_object_mut().unwrap().remove("cursors").unwrap();
+        manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
+    });
+    assert!(succeeds(&server, "cluster backup", dir.path()).contains(" 0 of them copied"));
+    let dat = fs::File::open(dir.path().join("s3_1.dat")).unwrap();
+    let before = dat.metadata().unwrap().len();
+    root.put("/photos/dog", "woof".into());
+    succeeds(&server, "cluster backup", dir.path());
+    assert!(dat.metadata().unwrap().len() > before);
     assert_intact(dir.path());
+}
+
+fn restores_once(format: u32) {
+    assert_intact(fixture(format).path());
+    let dir = fixture(format);
     let mut server = Server::builder().dir(dir.path()).start();
     let root = Caller::of(&server);
     assert!(
@@ -80,7 +108,7 @@ fn a_backup_of_a_higher_feature_level_or_format_is_refused() {
         manifest["crc32c"] = json!(crc32c::crc32c(manifest["backup"].to_string().as_bytes()));
     });
     fails(&Server::builder().start(), "cluster restore", dir.path(), "needs feature level 99");
-    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(3));
-    assert_failure(verify(dir.path()), "format 3 is unknown");
-    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 3 is unknown");
+    edit_manifest(dir.path(), |manifest| manifest["format"] = json!(4));
+    assert_failure(verify(dir.path()), "format 4 is unknown");
+    assert_failure(Server::builder().dir(dir.path()).run_to_exit(), "format 4 is unknown");
 }

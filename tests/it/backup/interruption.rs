@@ -8,11 +8,11 @@ use serde_json::json;
 use crate::{
     backup::commands::{
         Background, administer, assert_failure, assert_intact, at, await_file, back_up,
-        call_master, copy_of, store_cat, succeeds, verify, volume_with,
+        call_master, copy_of, store_cat, succeeds, verify,
     },
     harness::Server,
     http::runtime,
-    needles::Needles,
+    needles::{Needles, try_assign},
     s3_client::Caller,
     test_database::{catalog_url, sql},
 };
@@ -39,14 +39,21 @@ fn a_killed_run_leaves_the_previous_backup_and_the_next_run_reuses_what_it_copie
     let root = store_cat(&server, b"first cat");
     let dir = back_up(&server);
     root.put("/photos/cat", "second cat".into());
+    // A new volume, which is staged before the ballast's.
+    let staged = try_assign(&server, "collection=new").ok().unwrap();
     add_ballast(&server);
-    let changed = volume_with(server.dir(), b"second cat");
+    let changed = super::volume_of(&staged.fid);
     let backup = Background::start(&server, "cluster backup", dir.path());
     await_file(&dir.path().join(format!("backup.next/{changed}.receipt")));
     drop(backup);
     assert_eq!(cat_in(dir.path(), &root), "first cat");
     let written = |stage: &str| {
-        dir.path().join(format!("{stage}/s3_{changed}.dat")).metadata().unwrap().modified().unwrap()
+        dir.path()
+            .join(format!("{stage}/new_{changed}.dat"))
+            .metadata()
+            .unwrap()
+            .modified()
+            .unwrap()
     };
     let staged = written("backup.next");
     succeeds(&server, "cluster backup", dir.path());

@@ -63,7 +63,7 @@ fn corrupt_metadata_does_not_replace_its_intact_backup() {
     let dir = back_up(&server);
     Needles::default().put(&server, b"changes the volume");
     damage(&server, headers[0].1.as_bytes());
-    fails(&server, "cluster backup", dir.path(), "an older copy stays");
+    fails(&server, "cluster backup --accept 1", dir.path(), "an older copy stays");
     assert_eq!(volume_with(dir.path(), headers[0].1.as_bytes()).to_string(), "1");
 }
 

@@ -1,0 +1,259 @@
+//! `dulse cluster mirror`: backup rounds in a loop, each reported to the masters.
+//!
+//! The directory is unlocked between rounds, so that it can be verified, copied and restored from.
+
+use std::{
+    fs,
+    io::{self, Write},
+    path::{self, PathBuf},
+    time::Duration,
+};
+
+use clap::Args;
+use dulse_client::{
+    Client, ClientError,
+    backup::{BackupDir, BackupWriter, inventory, report_mirror},
+    command::Outcome,
+};
+use dulse_shared::{
+    clock::Clock,
+    plural::counted,
+    size::ByteSize,
+    wire::{
+        FeatureLevel,
+        mirror::{MirrorEvent, MirrorReport},
+    },
+};
+use tokio::time::sleep;
+
+use super::round::{LossArgs, Published, Rounds};
+use crate::{
+    admin::failed,
+    flags::{AdminArgs, S3AdminArgs, parse_interval},
+    process::{Exit, restrict_file_permissions},
+};
+
+/// Garbage collection runs only between rounds.
+const MIN_INTERVAL: Duration = Duration::from_secs(10);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Keep a backup up to date, usually at a second site.
+///
+/// Each round appends the volumes' new records and replaces the S3 catalog, so deletes are mirrored too. From
+/// the first round on, the directory is always a backup that `dulse server --dir` can serve.
+#[derive(Debug, Args)]
+#[command(before_help = "Examples:\n  \
+    dulse cluster mirror /srv/mirror --name site-b\n  \
+    dulse cluster mirror /srv/mirror --once --prune")]
+pub(crate) struct MirrorArgs {
+    /// The backup directory; it is created if needed.
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// The mirror's name in the cluster's status and metrics [default: HOST:DIR].
+    #[arg(long, value_name = "NAME", value_parser = MirrorReport::parse_name)]
+    name: Option<String>,
+    /// Pause between rounds, at least 10s.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_pause)]
+    interval: Duration,
+    /// Age above which the cluster reports the mirror as late.
+    #[arg(long, value_name = "TIME", default_value = "15m", value_parser = parse_interval)]
+    max_age: Duration,
+    /// Run one round; exit code 1 unless it is complete. Only with --name is the mirror added to the status.
+    #[arg(long, conflicts_with = "interval")]
+    once: bool,
+    #[command(flatten)]
+    losses: LossArgs,
+    #[command(flatten)]
+    admin: S3AdminArgs,
+}
+
+/// Remove a retired mirror from the cluster's status and metrics. Its directory is not changed.
+#[derive(Debug, Args)]
+#[command(before_help = "Example:\n  dulse cluster forget-mirror site-b")]
+pub(crate) struct ForgetMirrorArgs {
+    /// Its name in `dulse status`.
+    #[arg(value_name = "NAME")]
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Why a round was not complete.
+enum Failure {
+    /// The next one may be.
+    Passing(String),
+    /// No round can succeed with this directory and this cluster.
+    Final(Exit),
+}
+
+struct Mirror<'a> {
+    args: &'a MirrorArgs,
+    name: String,
+    client: Client,
+    rounds: Rounds,
+    has_published: bool,
+}
+
+impl MirrorArgs {
+    pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
+        self.validate()?;
+        restrict_file_permissions();
+        let mut mirror = Mirror {
+            args: self,
+            name: self.name.clone().map_or_else(|| self.default_name(), Ok)?,
+            client: self.admin.cluster.connect()?,
+            rounds: Rounds::new(self.admin.catalog()?, &self.losses),
+            has_published: false,
+        };
+        loop {
+            match mirror.round().await {
+                Ok(()) if self.once => return Ok(Outcome::Done),
+                Ok(()) => {}
+                Err(Failure::Final(exit)) => return Err(exit),
+                Err(Failure::Passing(error)) if self.once => return Err(Exit::Failed(error)),
+                Err(Failure::Passing(error)) => eprintln!("the round failed, will retry: {error}"),
+            }
+            sleep(self.interval.max(std::mem::take(&mut mirror.rounds.held))).await;
+        }
+    }
+
+    fn validate(&self) -> Result<(), Exit> {
+        let message = if !self.once && self.losses.drops_volumes() {
+            "--accept and --prune require --once, so that they cannot apply to a later loss"
+        } else if !self.once && self.max_age <= self.interval {
+            "--max-age must be longer than --interval"
+        } else {
+            return Ok(());
+        };
+        Err(Exit::Usage(message.to_owned()))
+    }
+
+    fn default_name(&self) -> Result<String, Exit> {
+        let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let dir: PathBuf = path::absolute(&self.dir).map_err(failed)?.components().collect();
+        let name = format!("{}:{}", host.trim(), dir.display());
+        let name = name.replace(|character| !MirrorReport::is_name_character(character), "_");
+        MirrorReport::parse_name(&name).map_err(Exit::Usage)
+    }
+}
+
+impl Mirror<'_> {
+    async fn round(&mut self) -> Result<(), Failure> {
+        self.require_level().await?;
+        let result = self.copy().await;
+        match &result {
+            Ok(took) => {
+                self.report(MirrorEvent::Completed { round_ms: took.as_millis() as u64 }).await
+            }
+            Err(Failure::Passing(error) | Failure::Final(Exit::Failed(error))) => {
+                self.report(MirrorEvent::Failed { error: error.clone() }).await;
+            }
+            Err(Failure::Final(_)) => {}
+        }
+        result.map(drop)
+    }
+
+    /// Returns how long a complete round took.
+    async fn copy(&mut self) -> Result<Duration, Failure> {
+        let mut writer = self.open().await?;
+        let begun = Clock::System.boot();
+        if !self.args.once || self.args.name.is_some() {
+            self.report(MirrorEvent::Started { max_age_secs: self.args.max_age.as_secs() }).await;
+        }
+        self.rounds.begin(&mut writer).await?;
+        self.rounds.prefetch(&mut writer).await?;
+        let published = self.rounds.finish(writer).await?;
+        let took = Clock::System.since(begun);
+        if !std::mem::replace(&mut self.has_published, true) {
+            published.name_master_keys();
+        }
+        print_round(&published, took);
+        published.shortfall().map_or(Ok(took), |error| Err(Failure::Passing(error)))
+    }
+
+    /// Older servers cannot tell a volume that lost data from one that changed.
+    async fn require_level(&self) -> Result<(), Failure> {
+        let listed = inventory(&self.client).await.map_err(failed)?;
+        if listed.is_some_and(|it| it.settings.feature_level >= FeatureLevel::CONVERGENCE) {
+            return Ok(());
+        }
+        let message = "a mirror needs feature level 3: upgrade the cluster and run `dulse cluster \
+                       finalize-upgrade`, or use `dulse cluster backup`";
+        Err(Failure::Final(Exit::Failed(message.to_owned())))
+    }
+
+    /// Waits while another command uses the directory.
+    async fn open(&self) -> Result<BackupWriter, Failure> {
+        let (dir, mut is_waiting) = (&self.args.dir, false);
+        loop {
+            if (self.has_published || is_waiting) && !BackupDir::is_at(dir) {
+                return Err(Failure::Final(Exit::Failed(format!(
+                    "{} holds no backup now: a server has started on it, or it was removed or unmounted",
+                    dir.display()
+                ))));
+            }
+            let error = match BackupWriter::open(&self.client, dir).await {
+                Ok(writer) => return Ok(writer),
+                Err(error) => error,
+            };
+            let ClientError::Sink { source, .. } = &error else { return Err(failed(error).into()) };
+            match source.kind() {
+                io::ErrorKind::WouldBlock if is_waiting => {}
+                io::ErrorKind::WouldBlock => eprintln!("waiting for the lock of {}", dir.display()),
+                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                    return Err(failed(error).into());
+                }
+                _ => return Err(Failure::Final(failed(error))),
+            }
+            is_waiting = true;
+            sleep(LOCK_POLL_INTERVAL).await;
+        }
+    }
+
+    /// A report that is lost makes the mirror look older than it is, which is no reason to stop copying.
+    async fn report(&self, event: MirrorEvent) {
+        let report = MirrorReport { name: self.name.clone(), event };
+        if let Err(error) = report_mirror(&self.client, &report).await {
+            eprintln!("cannot update the mirror's status: {error}");
+        }
+    }
+}
+
+impl From<Exit> for Failure {
+    fn from(exit: Exit) -> Self {
+        match exit {
+            Exit::Failed(error) => Self::Passing(error),
+            other => Self::Final(other),
+        }
+    }
+}
+
+fn print_round(Published { manifest, summary, .. }: &Published, took: Duration) {
+    let mut line = format!(
+        "published in {took:.1?}: {} for {} of {}, and a catalog of {}",
+        ByteSize(summary.bytes),
+        summary.copied,
+        counted(summary.total, "volume"),
+        ByteSize(manifest.catalog.map_or(0, |catalog| catalog.file.bytes)),
+    );
+    if summary.retained > 0 {
+        let retained = counted(summary.retained, "volume");
+        line += &format!("; --prune would drop {retained} that the cluster no longer has");
+    }
+    // A log that cannot be written must not stop the mirror.
+    drop(writeln!(io::stdout(), "{line}"));
+}
+
+impl ForgetMirrorArgs {
+    pub(crate) async fn run(self) -> Result<Outcome, Exit> {
+        let report = MirrorReport { name: self.name, event: MirrorEvent::Forgotten };
+        report_mirror(&self.admin.connect()?, &report).await.map_err(failed)?;
+        println!("the mirror {} is no longer listed, unless it runs again", report.name);
+        Ok(Outcome::Done)
+    }
+}
+
+fn parse_pause(text: &str) -> Result<Duration, String> {
+    let pause = Some(parse_interval(text)?).filter(|pause| *pause >= MIN_INTERVAL);
+    pause.ok_or_else(|| "must be at least 10s".to_owned())
+}

@@ -1,0 +1,193 @@
+//! One round of a backup or mirror: hold garbage collection → export → copy volumes → check → publish.
+//!
+//! The hold precedes the export, so every needle that the export references outlives the copying.
+
+use std::{sync::Arc, time::Duration};
+
+use clap::Args;
+use dulse_catalog::Catalog;
+use dulse_client::backup::{
+    BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Manifest, Series,
+};
+use dulse_s3::backup::{continue_series, is_catalog_outdated};
+use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
+use tokio::task::spawn_blocking;
+
+use super::{
+    hold::{release_abandoned, while_held},
+    needles::verify_volume,
+    references::{ReferenceCheck, ReferenceReport},
+    tail::index_tail,
+};
+use crate::{
+    admin::{failed, refuse_unfinished_restore},
+    process::Exit,
+};
+
+pub(super) const OUTDATED: &str =
+    "the S3 catalog is older than the volumes: run `dulse s3 rebuild`";
+
+/// The losses of the cluster that a round may pass on to the backup.
+#[derive(Debug, Args)]
+pub(super) struct LossArgs {
+    /// Replace the previous backup even if the data of some S3 objects is missing.
+    #[arg(long)]
+    allow_missing: bool,
+    /// Copy these volumes in full, even if they have lost writes that the backup has.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    accept: Vec<VolumeId>,
+    /// Drop the volumes that the cluster no longer has.
+    #[arg(long)]
+    prune: bool,
+}
+
+impl LossArgs {
+    pub(super) fn drops_volumes(&self) -> bool {
+        self.prune || !self.accept.is_empty()
+    }
+
+    pub(super) fn copy_options(&self) -> CopyOptions {
+        let mut options = CopyOptions::default();
+        options.index_tail = Some(index_tail);
+        options.accept.extend(&self.accept);
+        options.prune = self.prune;
+        options
+    }
+}
+
+/// What the rounds of one command share.
+pub(super) struct Rounds {
+    catalog: Arc<dyn Catalog>,
+    options: CopyOptions,
+    allow_missing: bool,
+    /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
+    new_series: Series,
+    /// How long the last round that kept its hold paused garbage collection.
+    pub(super) held: Duration,
+}
+
+pub(super) struct Published {
+    pub(super) manifest: Manifest,
+    pub(super) summary: CopySummary,
+    pub(super) is_outdated: bool,
+    report: ReferenceReport,
+}
+
+impl Rounds {
+    pub(super) fn new(catalog: Arc<dyn Catalog>, losses: &LossArgs) -> Self {
+        Self {
+            catalog,
+            options: losses.copy_options(),
+            allow_missing: losses.allow_missing,
+            new_series: Series { id: rand::random(), run: 0 },
+            held: Duration::ZERO,
+        }
+    }
+
+    pub(super) async fn begin(&self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        writer.set_options(self.options.clone());
+        refuse_unfinished_restore(&*self.catalog).await?;
+        release_abandoned(&*self.catalog, &writer.staging()).await?;
+        self.continue_series(writer).await
+    }
+
+    /// Copies the volumes without a hold, so that little is left to copy with one.
+    pub(super) async fn prefetch(&self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        writer.copy_volumes_with(verify_volume).await.map_err(failed)?;
+        // That may have taken days, and a rollback to any of them must be noticed.
+        self.continue_series(writer).await
+    }
+
+    pub(super) async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
+        let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
+        let (export, summary) =
+            while_held(self.catalog.clone(), &staging, stage(&mut writer, catalog)).await?;
+        self.held = Clock::System.since(begun);
+        let is_outdated = check_current(&writer, catalog).await?;
+        let report = check_references(&writer, export).await?;
+        if report.missing > 0 {
+            if writer.previous().is_some() && !self.allow_missing {
+                return Err(Exit::Failed(format!(
+                    "{report}; the previous backup is kept: see `dulse status` and `dulse s3 check`, or \
+                     pass --allow-missing to replace it anyway"
+                )));
+            }
+            eprintln!("{report}");
+        }
+        let export =
+            CatalogEntry { references: report.references, missing: report.missing, ..export };
+        for version in &report.master_keys {
+            writer.require_master_key(&version.name, &version.fingerprint);
+        }
+        let manifest = writer.publish(Some(export)).map_err(failed)?;
+        Ok(Published { manifest, summary, is_outdated, report })
+    }
+
+    /// Refuses unless the cluster's catalog descends from the previous backup's.
+    async fn continue_series(&self, writer: &mut BackupWriter) -> Result<(), Exit> {
+        check_current(writer, &*self.catalog).await?;
+        let previous = writer.previous().and_then(|previous| previous.series);
+        let Series { id, run } = previous.unwrap_or(self.new_series);
+        let run = continue_series(&*self.catalog, id, run).await.map_err(failed)?;
+        writer.set_series(Series { id, run: run.ok_or_else(lost_state)? });
+        Ok(())
+    }
+}
+
+impl Published {
+    pub(super) fn name_master_keys(&self) {
+        for version in &self.report.master_keys {
+            eprintln!("the backup needs {version}, which it does not contain");
+        }
+    }
+
+    /// What it lacks of the writes that were acknowledged before the round.
+    pub(super) fn shortfall(&self) -> Option<String> {
+        if let Some(first) = self.manifest.failed_volumes.first() {
+            let volumes = counted(self.summary.failed, "volume");
+            Some(format!(
+                "{volumes} could not be copied, such as volume {first}: see the mirror's log"
+            ))
+        } else if self.report.missing > 0 {
+            Some(self.report.to_string())
+        } else {
+            self.is_outdated.then(|| OUTDATED.to_owned())
+        }
+    }
+}
+
+/// Returns whether the catalog is outdated, which only a first backup accepts.
+async fn check_current(writer: &BackupWriter, catalog: &dyn Catalog) -> Result<bool, Exit> {
+    let is_outdated = is_catalog_outdated(catalog).await.map_err(failed)?;
+    if is_outdated && writer.previous().is_some() { Err(lost_state()) } else { Ok(is_outdated) }
+}
+
+fn lost_state() -> Exit {
+    let message = "the previous backup is kept: the catalog has lost state that it may still contain; \
+                   restore it with `dulse cluster restore`, or back up into a new directory";
+    Exit::Failed(message.to_owned())
+}
+
+async fn stage(
+    writer: &mut BackupWriter,
+    catalog: &dyn Catalog,
+) -> Result<(CatalogEntry, CopySummary), Exit> {
+    let export = catalog.export().await.map_err(failed)?;
+    let export = writer.write_catalog(export).await.map_err(failed)?;
+    Ok((export, writer.copy_volumes_with(verify_volume).await.map_err(failed)?))
+}
+
+async fn check_references(
+    writer: &BackupWriter,
+    export: CatalogEntry,
+) -> Result<ReferenceReport, Exit> {
+    let (staging, volumes) = (writer.staging(), writer.volumes().cloned().collect::<Vec<_>>());
+    let checked = spawn_blocking(move || {
+        let mut check = ReferenceCheck::new(CatalogRows::open(&staging, &export)?, &staging)?;
+        for (volume, dir) in &volumes {
+            check.check_copied(volume, dir)?;
+        }
+        check.finish()
+    });
+    checked.await.map_err(failed)?.map_err(failed)
+}

@@ -1,0 +1,116 @@
+//! After a crash at any disk operation of a round, the directory is the previous backup or the new one.
+
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
+
+use reqwest::Method;
+
+use super::traced_disk::{Image, STRACE_FLAGS, TracedDisk, materialize};
+use crate::{
+    backup::{
+        commands::{
+            ROUND, administer, assert_intact, at, back_up, copy_of, published_files, run_by,
+            store_cat, succeeds,
+        },
+        volume_of,
+    },
+    harness::Server,
+    http::send,
+    needles::{Assigned, Needles, try_assign},
+    process::{program, run},
+};
+
+fn can_trace() -> bool {
+    let works =
+        Command::new("strace").args(["-z", "true"]).output().is_ok_and(|it| it.status.success());
+    if !works {
+        assert_ne!(std::env::var("DULSE_RIG").as_deref(), Ok("require"), "cannot run strace");
+        eprintln!("skipped: cannot run strace");
+    }
+    works
+}
+
+/// Runs a round. Returns each state that a kill, a torn write or a power loss could have left.
+fn crash_states(server: &Server, dir: &Path) -> BTreeSet<Image> {
+    let dir = dir.canonicalize().unwrap();
+    let (mut disk, trace) = (TracedDisk::of(&dir), tempfile::NamedTempFile::new().unwrap());
+    let mut strace = run_by(server, "strace");
+    strace.args(STRACE_FLAGS).arg("-o").arg(trace.path()).arg(program());
+    let done = run(strace.args(ROUND.split(' ')).arg("--prune").arg(&dir));
+    assert!(done.status.success(), "{done:?}");
+    let mut states = BTreeSet::new();
+    for line in fs::read_to_string(trace).unwrap().lines() {
+        disk.apply(line);
+        states.extend([
+            disk.image(|file| &file.written),
+            disk.image(|file| &file.synced),
+            disk.image(|file| {
+                let len = file.written.len();
+                &file.written[..len.midpoint(file.synced.len()).min(len)]
+            }),
+        ]);
+    }
+    let real = TracedDisk::of(&dir).image(|file| &file.written);
+    assert!(disk.image(|file| &file.synced) == real, "a write was not traced, or not synced");
+    states
+}
+
+fn put(files: &mut Needles, file: &Assigned, data: &str) {
+    assert_eq!(send(Method::PUT, &file.url, &[], data.into()).status, 201);
+    files.note(&file.fid, data.as_bytes());
+}
+
+#[test]
+fn every_state_of_a_round_restores() {
+    if !can_trace() {
+        return;
+    }
+    let (server, mut old, mut new) =
+        (Server::builder().start(), Needles::default(), Needles::default());
+    let assign = |name| try_assign(&server, &format!("collection={name}")).ok().unwrap();
+    let [grown, vacuumed, pruned] = ["grown", "vacuumed", "pruned"].map(assign);
+    for file in [&grown, &vacuumed, &pruned] {
+        put(&mut old, file, "old");
+    }
+    let root = store_cat(&server, b"old");
+    let dir = back_up(&server);
+    let previous = copy_of(dir.path());
+
+    root.put("/photos/cat", "new".into());
+    put(&mut new, &vacuumed, "new");
+    administer(&server, "volume vacuum --garbage-threshold=0");
+    put(&mut new, &assign("added"), "new");
+    assert_eq!(send(Method::DELETE, &grown.url, &[], Vec::new()).status, 202);
+    administer(&server, &format!("volume delete {} --yes", volume_of(&pruned.fid)));
+    new.note_deleted(&grown.fid);
+    // So that the round also begins with the recovery from a crash.
+    let torn = dir.path().join("s3_4.dat");
+    fs::write(&torn, [fs::read(&torn).unwrap(), vec![7; 50]].concat()).unwrap();
+
+    let states = crash_states(&server, dir.path());
+    let (backups, mut counts) = ([previous.path(), dir.path()].map(published_files), [0, 0]);
+    for (number, state) in states.iter().enumerate() {
+        let crashed = materialize(state);
+        assert_intact(crashed.path());
+        let found = published_files(crashed.path());
+        let which = backups.iter().position(|backup| *backup == found);
+        counts[which.unwrap_or_else(|| panic!("a mixture after {:?}", state.keys()))] += 1;
+        // A round costs much more than a verification.
+        if number % 3 != 0 {
+            continue;
+        }
+        succeeds(&server, &format!("{ROUND} --prune"), crashed.path());
+        let [mut continued, mut expected] = [published_files(crashed.path()), backups[1].clone()];
+        for files in [&mut continued, &mut expected] {
+            files.retain(|name, _| !name.contains(".json"));
+        }
+        assert!(continued == expected, "other volumes after {:?}", state.keys());
+    }
+    assert!(!backups[1].keys().any(|name| name.starts_with("pruned")));
+    println!("{counts:?} states were the previous and the new backup");
+    assert!(counts[0] > 30 && counts[1] > 10, "{counts:?}");
+    for (backup, files, cat) in [(previous, old, "old"), (dir, new, "new")] {
+        let restored = Server::builder().dir(backup.path()).start();
+        files.assert_kept(&restored);
+        assert_eq!(at(&restored, &root).get("/photos/cat").text(), cat);
+    }
+}
