@@ -118,7 +118,9 @@ def play(cluster, prometheus):
         ("both servers of a volume are killed", both_servers_killed, ["DulseVolumesUnavailable"]),
         ("a disk has less room than is to stay free", disk_low, ["DulseDiskLow"]),
         ("a certificate has one day left", certificate_expiring, ["DulseCertificateExpiring"]),
-        ("the queue of a paused target overflows", queue_full, ["DulseEventsLate", "DulseEventsDropped"]),
+        ("a mirror stops", mirror_stopped, ["DulseMirrorLate"]),
+        ("the queue of a paused target overflows", queue_full,
+         ["DulseEventsLate", "DulseEventsDropped", "DulseReplicationBehind"]),
         ("a byte of the only copy of a file changes", byte_changed, ["DulseDataDamaged", "DulseRequestsFail"]),
     ):
         cluster.wait_until("no alert is left", lambda: not prometheus.alerts("pending", "firing"))
@@ -186,6 +188,15 @@ def disk_low(cluster):
 
 
 @contextmanager
+def mirror_stopped(cluster):
+    command, master = [os.environ["DULSE"], "cluster"], f"--master={cluster.peers}"
+    mirror = ["mirror", f"{cluster.masters[0].directory}.mirror", "--once", "--name=standby", "--max-age=1s"]
+    subprocess.run([*command, *mirror, master], check=True, capture_output=True)
+    yield
+    subprocess.run([*command, "forget-mirror", "standby", master], check=True, capture_output=True)
+
+
+@contextmanager
 def certificate_expiring(cluster):
     """A volume server gets a self-signed certificate that is valid for one day."""
     server = cluster.volume_servers[0]
@@ -200,11 +211,11 @@ def certificate_expiring(cluster):
 
 @contextmanager
 def queue_full(cluster):
-    """Two objects are stored while a target with room for one event is paused."""
+    """Two objects are stored while a target with room for one event is paused, and so is an S3 target."""
     command, master = [os.environ["DULSE"], "s3"], f"--master={cluster.peers}"
 
-    def administer(*words):
-        return subprocess.run([*command, *words, master], check=True, capture_output=True).stdout
+    def administer(*words, text=None):
+        return subprocess.run([*command, *words, master], input=text, check=True, capture_output=True).stdout
 
     flags = ["--ip=127.0.0.1", f"--s3-port={GATEWAY_PORT}", "--s3-gc-grace=2s"]
     gateway = subprocess.Popen([*command, master, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -219,7 +230,11 @@ def queue_full(cluster):
         s3.call("PUT", "events", xml.encode(), query="notification=")
         for name in ("queued", "dropped"):
             s3.call("PUT", f"events/{name}")
+        administer("target", "add", "offsite", "--s3=http://store.invalid", "--bucket=events", "--access-key=unused",
+                   "--secret-key-file=/dev/stdin", text=b"unused")
+        administer("target", "pause", "offsite")
         yield
+        administer("target", "remove", "offsite")
         administer("target", "remove", "full", "--force")
         cluster.wait_until("the gauges are gone", lambda: b"_backlog{" not in request(s3.address, "GET", "/metrics")[2])
     finally:

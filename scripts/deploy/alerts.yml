@@ -113,6 +113,29 @@ groups:
           description: >-
             Replace the files of `--tls-cert-file` and `--tls-key-file`, and send the server SIGHUP.
 
+      - alert: DulseReplicationBehind
+        expr: >-
+          max by (target) (dulse_s3_replication_lag_seconds) >= 900
+          or max by (target) (dulse_s3_replication_paused + dulse_s3_replication_drops) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The S3 target {{ $labels.target }} does not get all versions of its bucket
+          description: >-
+            A version has waited for 15 minutes or cannot be copied, or the target is paused. `dulse s3 target list`
+            shows which, and the last error. `dulse s3 target resume` ends a pause, or else resets the drops.
+      - alert: DulseMirrorLate
+        expr: min by (mirror) (dulse_mirror_age_seconds) > max by (mirror) (dulse_mirror_max_age_seconds)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind"
+          description: >-
+            Newer writes would be lost with this site. `dulse status` shows its last error. Remove a retired mirror
+            with `dulse cluster forget-mirror`.
+
       - alert: DulseEventsLate
         expr: >-
           max by (target) (dulse_s3_event_lag_seconds) >= 900
