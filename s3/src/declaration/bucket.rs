@@ -43,7 +43,7 @@ pub(super) async fn plan(
         (is_new, "create"),
         (wanted.versioning != stored.versioning, "set versioning"),
         (wanted.settings != stored.settings, "enable object lock"),
-        (declared.quota.is_some() && quota_of(declared) != stored.quota, "set quota"),
+        (declared.quota.is_some() && quota_of(declared, stored.quota) != stored.quota, "set quota"),
         (declared.policy.is_some() && policy_of(declared) != policy.as_deref(), "set policy"),
     ];
     let changes = changes.into_iter().filter_map(|(is_due, change)| is_due.then_some(change));
@@ -71,7 +71,8 @@ pub(super) async fn apply(
     }
     buckets::edit(store, name, |bucket| set_versioning_and_lock(bucket, declared)).await?;
     if declared.quota.is_some() {
-        usage::set_quota(store, name, quota_of(declared)).await?;
+        let stored = buckets::find(store, name).await?.quota;
+        usage::set_quota(store, name, quota_of(declared, stored)).await?;
     }
     match declared.policy.as_deref() {
         None => Ok(()),
@@ -107,6 +108,8 @@ fn policy_of(declared: &DeclaredBucket) -> Option<&str> {
     declared.policy.as_deref().filter(|text| !text.is_empty())
 }
 
-fn quota_of(declared: &DeclaredBucket) -> Option<Quota> {
-    declared.quota.filter(|quota| *quota != Quota::default())
+fn quota_of(declared: &DeclaredBucket, stored: Option<Quota>) -> Option<Quota> {
+    let mut quota = declared.quota?;
+    quota.max_versions = quota.max_versions.or(stored.and_then(|stored| stored.max_versions));
+    Some(quota).filter(|quota| *quota != Quota::default())
 }

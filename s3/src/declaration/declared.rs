@@ -26,7 +26,7 @@ pub struct DeclaredBucket {
     pub versioning: Option<bool>,
     /// Object lock implies versioning, and cannot be disabled.
     pub object_lock: Option<bool>,
-    /// One without limits removes the quota.
+    /// Without a size, it removes that limit. Without a number of versions, it keeps the stored one.
     pub quota: Option<Quota>,
     /// In AWS's JSON. An empty text removes the policy.
     pub policy: Option<String>,

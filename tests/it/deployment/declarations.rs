@@ -48,6 +48,7 @@ fn a_declaration_is_applied_once_and_follows_its_file() {
     let preview = site.apply("s3.toml", example(), &["--dry-run"]).unwrap();
     assert_eq!(root.get("/photos").status, 404);
     assert!(preview.starts_with(&site.apply("s3.toml", example(), &[]).unwrap()));
+    assert!(s3(&site.0, &["set-quota", "photos", "--size=500GB", "--versions=9"]).0);
     let repeated = site.apply("s3.toml", &example().replace('\n', "\r\n"), &[]).unwrap();
     assert_eq!(
         repeated,
