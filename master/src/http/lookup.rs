@@ -16,7 +16,10 @@ use dulse_shared::{
         public_url::{HOST_PLACEHOLDER, with_host},
         token::{TokenKeys, bearer},
     },
-    wire::{Code, Epoch, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup, Problem},
+    wire::{
+        Code, Epoch, FeatureLevel, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup,
+        Problem,
+    },
 };
 use rand::seq::{IndexedRandom, SliceRandom};
 use serde::Serialize;
@@ -91,9 +94,9 @@ pub(super) async fn lookup_for_peer(
     let id = volume_of(subject(&Params::from_query(uri.query()))?)?;
     let layouts = layouts_with(&state.cluster, id).await;
     let holders = &available(&state.cluster, &layouts, id)?.holders;
-    let mut locations: Vec<PeerLocation> = state.cluster.read(|_, topology| {
+    let mut locations: Vec<PeerLocation> = state.cluster.read(|state, topology| {
         let peer = |place: &Arc<ServerLocation>| PeerLocation {
-            public: for_peer(place),
+            public: for_peer(place, state.feature_level),
             cluster_url: topology.server(place.server).map(|server| server.cluster_url.clone()),
         };
         holders.iter().map(peer).collect()
@@ -235,9 +238,9 @@ fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {
     Problem::new(Code::VolumeUnavailable, message)
 }
 
-/// The volume server fills in the placeholder for its own client.
-fn for_peer(place: &ServerLocation) -> Location {
-    let public_url = match place.follows_request_host {
+/// The volume server fills in the placeholder for its own client. Below feature level 3 it may not know how.
+fn for_peer(place: &ServerLocation, level: FeatureLevel) -> Location {
+    let public_url = match place.follows_request_host && level >= FeatureLevel::CONVERGENCE {
         true => with_host(&place.public_url, HOST_PLACEHOLDER),
         false => place.public_url.clone(),
     };
