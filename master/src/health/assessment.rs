@@ -107,8 +107,10 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     erasure_coding.tolerated_master_failures = tolerated_masters;
     // This master may lack the latest changes to the volumes.
     erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
+    let mut health = Health::of(report.findings, counts.with_one_replica > 0);
+    event_targets::correct_summary(&mut health, &event_targets);
     Assessment {
-        health: Health::of(report.findings, counts.with_one_replica > 0),
+        health,
         notices: report.notices,
         tolerance: if has_leader { tolerance } else { tolerance.unknown() },
         erasure_coding,

@@ -5,7 +5,8 @@
 use dulse_shared::wire::{EventTargetStatus, S3Status, Warning};
 use serde::Deserialize;
 
-use crate::cluster::Cluster;
+use super::Health;
+use crate::{cluster::Cluster, finding::Verdict};
 
 /// Longer than a failover or the restart of a consumer.
 const LATE_SECS: u64 = 15 * 60;
@@ -21,6 +22,14 @@ pub(super) fn read(cluster: &Cluster) -> Vec<EventTargetStatus> {
     let row = cluster.log.catalog_row(S3Status::KEY);
     let published = row.and_then(|row| serde_json::from_str::<Published>(&row.value).ok());
     published.map(|published| published.event_targets).unwrap_or_default()
+}
+
+/// A healthy cluster must not claim that all uploads work while a queue refuses some.
+pub(super) fn correct_summary(health: &mut Health, targets: &[EventTargetStatus]) {
+    if health.verdict == Verdict::Healthy && targets.iter().any(|it| it.state == "refusing") {
+        "All data is readable, but a full event queue refuses some S3 writes."
+            .clone_into(&mut health.summary);
+    }
 }
 
 pub(super) fn notices(target: &EventTargetStatus) -> Vec<Warning> {
