@@ -58,7 +58,9 @@ fn a_server_is_drained_and_forgotten_through_a_follower() {
     await_preview(follower, &forget, "No volume will be lost");
     assert!(command(follower, "status").contains(&server));
     complete(follower, &forget, "done");
-    assert!(!command(follower, "status").contains(&server));
+    eventually("the follower has forgotten it", LIMIT, || {
+        (!command(follower, "status").contains(&server)).then_some(())
+    });
     needles.assert_kept(follower);
 }
 

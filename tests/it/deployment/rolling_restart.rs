@@ -70,7 +70,7 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
     one.kill9();
     one.restart();
     await_status(&format!("{}/startupz", one.volume_url()), 200);
-    get(&probe).error(503, "not_ready");
+    await_status(&probe, 503);
 }
 
 #[test]

@@ -120,7 +120,7 @@ async fn list(
             ReadError::Corrupt { .. } => {
                 volume.ask_to_mend(Some(key));
                 let message =
-                    format!("{error}; unless a replica repairs it, run `dulse volume scrub`");
+                    format!("{error}; unless a replica repairs it, delete the fid that `dulse volume scrub` names");
                 FeedError::Failed(Problem::new(Code::Corrupt, message))
             }
             error => unavailable(volume, &error),
