@@ -100,7 +100,7 @@ class Site:
 
     def _shell(self, script: str) -> list[str]:
         script = script.replace("/srv", shlex.quote(str(self.directory)))
-        return [*self.network.command(self.name), "sh", "-ec", script]
+        return [*self.network.command(self.name), "env", "-C", str(self.directory), "sh", "-ec", script]
 
 
 @contextlib.contextmanager

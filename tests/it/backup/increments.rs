@@ -17,6 +17,7 @@ use crate::{
     http::send,
     needles::{Assigned, Needles, assign, body, try_assign},
     scrubs::damage,
+    test_database::catalog_url,
 };
 
 const VACUUM: &str = "volume vacuum --garbage-threshold=0";
@@ -168,7 +169,8 @@ fn a_server_that_is_rolled_back_and_rewritten_or_wiped_changes_nothing() {
     server.restart();
     // The same epoch, log index, key and size.
     overwrite(&mut Needles::default(), &file, b"version 3");
-    fails(&server, ROUND, dir.path(), "the catalog has lost state");
+    let refusal = catalog_url(&server).map_or("has lost state", |_| "were rolled back");
+    fails(&server, ROUND, dir.path(), refusal);
     fails(&Server::builder().start(), "cluster mirror", dir.path(), "another cluster");
     assert!(published_files(dir.path()) == before);
     assert_restores(&dir, &files);

@@ -16,7 +16,6 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     http::get,
     needles::{Needles, assign, try_assign},
-    test_database::catalog_url,
 };
 
 fn health(server: &Server) -> Value {
@@ -109,9 +108,6 @@ fn neither_a_promotion_nor_a_failback_reissues_a_fid() {
 fn a_round_ends_the_hold_of_one_that_was_killed() {
     let (server, dir) =
         (Server::builder().flag("--repair-rate=1MB").start(), tempfile::tempdir().unwrap());
-    if catalog_url(&server).is_some() {
-        return;
-    }
     let holds = || {
         let scan = json!({"from": "h", "to": "i", "limit": 9});
         call_master(&server, "/leader/catalog/scan", &scan)["items"].as_array().unwrap().len()
