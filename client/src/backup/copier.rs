@@ -86,11 +86,23 @@ impl<'a> Copier<'a> {
         let tails = stream::iter(specs.to_vec()).map(follow).buffer_unordered(PARALLEL_TAILS);
         let mut tails: Vec<_> = tails.collect().await;
         tails.sort_by_key(|(_, spec)| spec.id);
-        let mut results = BTreeMap::new();
+        let (mut results, mut bloated) = (BTreeMap::new(), Vec::new());
         for (tail, spec) in tails {
+            if let Ok(Tail::Current { entry, volume_bytes, .. }) = &tail
+                && entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT)
+            {
+                bloated.push((spec.clone(), *volume_bytes));
+            }
             results.insert(spec.id, self.complete(&spec, tail).await);
+        }
+        for (spec, volume_bytes) in bloated {
+            let shed = self.shed_garbage(&spec, volume_bytes).await;
+            let appended = results.remove(&spec.id).and_then(Result::ok).unwrap_or_default();
+            results.insert(spec.id, shed.map(|whole| appended + whole));
+        }
+        for spec in specs {
             if let Some((entry, _)) = self.set.copies.get_mut(&spec.id) {
-                (entry.placement, entry.disk) = (Some(spec.placement), spec.disk);
+                (entry.placement, entry.disk) = (Some(spec.placement), spec.disk.clone());
             }
         }
         results
@@ -100,19 +112,27 @@ impl<'a> Copier<'a> {
         match tail? {
             Tail::Diverged => Err(diverged(spec.id)),
             Tail::NeedsWhole => self.replace_from_any(spec).await,
-            Tail::Current { entry, cursor, mut bytes, volume_bytes } => {
-                let is_bloated = entry.files[0].bytes > volume_bytes.saturating_mul(MAX_BLOAT);
+            Tail::Current { entry, cursor, bytes, .. } => {
                 self.set.copies.entry(spec.id).and_modify(|(known, _)| *known = entry);
                 self.set.cursors.insert(spec.id, cursor);
-                if is_bloated {
-                    match self.replace_from_any(spec).await {
-                        Ok(whole) => bytes += whole,
-                        Err(error) if self.set.intact(spec.id).is_none() => return Err(error),
-                        Err(error) => eprintln!("volume {} keeps its garbage: {error}", spec.id),
-                    }
-                }
                 Ok(bytes)
             }
+        }
+    }
+
+    /// Only publishing frees the old copy, and that needs space for new records. So this comes last, and
+    /// leaves as much as it takes.
+    async fn shed_garbage(&mut self, spec: &VolumeSpec, volume_bytes: u64) -> Transferred {
+        let replaced = match self.set.require_space(volume_bytes.saturating_mul(2)) {
+            Ok(()) => self.replace_from_any(spec).await,
+            Err(error) => Err(error),
+        };
+        match replaced {
+            Err(error) if self.set.intact(spec.id).is_some() => {
+                eprintln!("volume {} keeps its garbage: {error}", spec.id);
+                Ok(0)
+            }
+            result => result,
         }
     }
 

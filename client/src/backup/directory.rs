@@ -10,6 +10,7 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -68,7 +69,10 @@ impl BackupDir {
         let dir = Self { path: path.to_owned(), _lock: lock.map_err(at(path))? };
         dir.promote().map_err(at(&dir.staging()))?;
         dir.truncate_unpublished().map_err(|error| {
-            let message = format!("cannot remove the records of an unfinished run: {error}");
+            let message = format!(
+                "cannot remove the records of an unfinished run: {error}; if the backup is \
+                 read-only, use a writable copy of it"
+            );
             io::Error::new(error.kind(), message)
         })?;
         Ok(dir)
@@ -151,11 +155,30 @@ impl BackupDir {
 
     /// Unlocks the directory for a server that restores from it, and removes what is in its way.
     pub fn hand_over(self) -> io::Result<()> {
+        let volumes = self.manifest().map(|manifest| manifest.volumes).unwrap_or_default();
+        for path in volumes.iter().flat_map(|volume| volume.paths(&self.path)) {
+            self.unshare(&path).map_err(at(&path))?;
+        }
         let guard = self.path.join(VERSION_GUARD);
         if guard.is_file() {
             remove(&guard)?;
         }
         remove(&self.staging())
+    }
+
+    /// Replaces a file that has other hard links by a copy. The backup that it shares them with would get the
+    /// server's writes, and truncate them as an unfinished run's.
+    fn unshare(&self, path: &Path) -> io::Result<()> {
+        if !fs::metadata(path).is_ok_and(|file| file.nlink() > 1) {
+            return Ok(());
+        }
+        disk::create_dir(&self.staging())?;
+        let copy = self.staging().join("unshared.tmp");
+        remove(&copy)?;
+        fs::copy(path, &copy)?;
+        File::open(&copy)?.sync_all()?;
+        fs::rename(copy, path)?;
+        disk::fsync_dir(&self.path)
     }
 
     /// Records that the server has finished restoring: the directory is no longer a backup.

@@ -65,7 +65,9 @@ pub struct CopySummary {
 impl BackupWriter {
     /// Starts a run in an empty directory, or in one with a backup of this cluster.
     pub async fn open(client: &Client, path: &Path) -> Result<Self, ClientError> {
-        let cluster = client.health().await?.cluster.unwrap_or_default();
+        let unnamed =
+            || sink(path)(io::Error::new(io::ErrorKind::NotConnected, "the cluster has no id yet"));
+        let cluster = client.health().await?.cluster.ok_or_else(unnamed)?;
         let (dir, previous) = prepare(path, &cluster).map_err(sink(path))?;
         let (dir, (previous, cursors)) = (Arc::new(dir), previous.unzip());
         let set =

@@ -200,7 +200,13 @@ impl Mirror<'_> {
             match source.kind() {
                 io::ErrorKind::WouldBlock if is_waiting => {}
                 io::ErrorKind::WouldBlock => eprintln!("waiting for the lock of {}", dir.display()),
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+                io::ErrorKind::StorageFull
+                | io::ErrorKind::QuotaExceeded
+                | io::ErrorKind::NotConnected => {
+                    return Err(failed(error).into());
+                }
+                // A directory that has worked may be on a network file system that returns.
+                kind if self.has_published && kind != io::ErrorKind::AlreadyExists => {
                     return Err(failed(error).into());
                 }
                 _ => return Err(Failure::Final(failed(error))),

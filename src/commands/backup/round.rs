@@ -62,7 +62,7 @@ pub(super) struct Rounds {
     allow_missing: bool,
     /// For a directory without a backup. Each attempt with another id would leave a row in the catalog.
     new_series: Series,
-    /// How long the last round that kept its hold paused garbage collection.
+    /// How long the last round paused garbage collection.
     pub(super) held: Duration,
 }
 
@@ -100,9 +100,9 @@ impl Rounds {
 
     pub(super) async fn finish(&mut self, mut writer: BackupWriter) -> Result<Published, Exit> {
         let (catalog, staging, begun) = (&*self.catalog, writer.staging(), Clock::System.boot());
-        let (export, summary) =
-            while_held(self.catalog.clone(), &staging, stage(&mut writer, catalog)).await?;
+        let staged = while_held(self.catalog.clone(), &staging, stage(&mut writer, catalog)).await;
         self.held = Clock::System.since(begun);
+        let (export, summary) = staged?;
         let is_outdated = check_current(&writer, catalog).await?;
         let report = check_references(&writer, export).await?;
         if report.missing > 0 {

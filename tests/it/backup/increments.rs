@@ -126,6 +126,20 @@ fn hard_links_to_a_backup_are_not_changed_by_the_next_run() {
 }
 
 #[test]
+fn a_server_that_starts_on_hard_links_shares_no_writes_with_the_backup() {
+    let (server, mut files) = (Server::builder().start(), Needles::default());
+    let mut file = files.put(&server, b"first");
+    let (dir, drill) = (back_up(&server), tempfile::tempdir().unwrap());
+    let linked = run(Command::new("cp").arg("-al").arg(dir.path().join(".")).arg(drill.path()));
+    assert!(linked.status.success());
+    let promoted = Server::builder().dir(drill.path()).start();
+    file.url = format!("{}/{}", promoted.volume_url(), file.fid);
+    overwrite(&mut files, &file, b"second");
+    succeeds(&server, ROUND, dir.path());
+    files.assert_kept(&promoted);
+}
+
+#[test]
 fn a_rolled_back_volume_replaces_its_copy_only_when_that_is_accepted() {
     let (mut server, mut files) = (Server::builder().start(), Needles::default());
     let file = files.put(&server, b"version 1");
