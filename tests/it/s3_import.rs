@@ -176,7 +176,7 @@ fn histories_arrive_whole_and_follow_their_source() {
     stores.expect(&["--verify"], 1, &["1 updated", "--delete removes them"]);
     stores.expect(CUT_OVER, 0, &[" 0 copied, 20 verified, 0 updated, 1 deleted"]);
     stores.assert_equal();
-    assert_eq!(element(&stores.local.text("/bucket?versioning"), "Status"), "Suspended");
+    assert_eq!(element(&stores.local.text("/bucket?versioning"), "Status"), "Enabled");
     let [ours, theirs] = [&stores.local, source].map(|it| s3(&it.server, &["usage", "--json"]).1);
     for field in ["bytes", "objects", "versions"] {
         let value = |text| serde_json::from_str::<Value>(text).unwrap()[field].as_u64().unwrap();
@@ -255,4 +255,10 @@ fn locks_and_settings_are_copied_and_access_rules_are_reported() {
     source.ok(&format!("DELETE /bucket/retained?versionId={retained}"), &bypass, "");
     stores.expect(CUT_OVER, 1, &["failed: bucket/retained", "protected by object lock"]);
     assert_eq!(local.text("/bucket/retained"), "3");
+
+    local.ok("PUT /bucket/held?legal-hold", &[], "<LegalHold><Status>ON</Status></LegalHold>");
+    source.ok("PUT /bucket?object-lock", &[], LOCK);
+    stores.expect(CUT_OVER, 1, &["held: it was also written here", "object-lock setting differs"]);
+    assert_eq!(element(&local.text("/bucket/held?legal-hold"), "Status"), "ON");
+    assert!(local.text("/bucket?object-lock").contains("COMPLIANCE"));
 }

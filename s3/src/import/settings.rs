@@ -38,7 +38,7 @@ const REPORTED: [&str; 8] = [
 /// Without these, objects would be less protected than in the source.
 const ESSENTIAL: [&str; 2] = [object_lock::SETTING, bucket_default::SETTING];
 /// An operator adapts these, so a repeated run leaves them alone.
-const COPIED_ONCE: [&str; 2] = [bucket_default::SETTING, lifecycle::SETTING];
+const COPIED_ONCE: [&str; 3] = [object_lock::SETTING, bucket_default::SETTING, lifecycle::SETTING];
 
 #[derive(Default)]
 pub(super) struct SourceSettings {
@@ -115,7 +115,7 @@ impl SourceSettings {
         Ok(())
     }
 
-    /// It never removes a setting.
+    /// It never removes a setting, nor suspends versioning, on which local writers and replication may rely.
     pub(super) fn apply(&self, bucket: &mut Bucket) {
         for (root, document) in &self.documents {
             if let Ok(xml) = document
@@ -124,7 +124,8 @@ impl SourceSettings {
                 bucket.settings.insert((*root).to_owned(), xml.clone());
             }
         }
-        bucket.versioning = match object_lock::is_enabled(bucket) {
+        let is_enabled = bucket.versioning == Some(Versioning::Enabled);
+        bucket.versioning = match is_enabled || object_lock::is_enabled(bucket) {
             true => Some(Versioning::Enabled),
             false => self.versioning.or(bucket.versioning),
         };

@@ -350,7 +350,16 @@ pub(crate) async fn edit<E: From<Error>>(
     kind: Kind,
     change: impl Fn(&mut ObjectMetadata) -> Result<(), E>,
 ) -> Result<Object, E> {
-    edit_row(store, path, id, kind, move |object| change(&mut object.metadata)).await
+    let change = move |object: &mut Object| {
+        let imported = object.origin.is_some().then(|| object.metadata.clone());
+        change(&mut object.metadata)?;
+        // The version now counts as written here, so no import undoes the edit. Imports leave ACLs alone.
+        if kind != Kind::Acl && imported.is_some_and(|before| before != object.metadata) {
+            object.origin = None;
+        }
+        Ok(())
+    };
+    edit_row(store, path, id, kind, change).await
 }
 
 /// Like [`edit`], for a change that depends on the rest of the version.
