@@ -114,6 +114,21 @@ fn existing_and_new_versions_arrive_with_their_parts_tags_and_locks() {
 }
 
 #[test]
+fn an_undeleted_object_returns_at_the_destination_and_a_target_without_rules_says_so() {
+    let (source, destination) = (versioned(), versioned());
+    replicate(&source, &destination);
+    source.ok("PUT /bucket/key", &[], "wanted");
+    let marker = source.ok("DELETE /bucket/key", &[], "").header("x-amz-version-id").unwrap();
+    await_copies(&source.server);
+    source.ok(&format!("DELETE /bucket/key?versionId={marker}"), &[], "");
+    await_copies(&source.server);
+    assert_eq!(destination.text("/bucket/key"), "wanted");
+
+    source.ok("PUT /bucket?replication", &[], &RULES.replace("Enabled", "Disabled"));
+    assert_eq!(target(&source.server)["state"], "unused");
+}
+
+#[test]
 fn the_check_finds_and_repairs_what_was_changed_at_the_destination() {
     let (source, destination) = (versioned(), versioned());
     replicate(&source, &destination);

@@ -46,6 +46,8 @@ fn replication_notices(target: &EventTargetStatus) -> Vec<Warning> {
     };
     if state == "paused" {
         add("S3_REPLICATION_PAUSED", format!("is paused: to continue, {resume}"));
+    } else if state == "unused" {
+        add("S3_REPLICATION_UNUSED", "copies nothing: its bucket has no enabled rule".to_owned());
     } else if *lag_secs >= LATE_SECS {
         let minutes = lag_secs / 60;
         let text = format!("is {minutes} minutes behind: see `dulse s3 target list`");

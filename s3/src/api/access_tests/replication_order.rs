@@ -80,14 +80,17 @@ impl World {
     }
 
     async fn judge(&self) -> Result<(), String> {
-        let copies = self.copies.0.lock().clone();
+        let versions = self.versions().await;
+        let mut copies = self.copies.0.lock().clone();
+        // A version is sent again when the deletion of a newer one makes it current.
+        copies.retain(|copy| versions.iter().any(|version| version.value.stamp == copy.1.stamp));
         let copies_of = |key: &str| -> Vec<&Object> {
             copies.iter().filter(|copy| copy.0 == key).map(|copy| &copy.1).collect()
         };
         if !KEYS.iter().all(|key| copies_of(key).is_sorted_by_key(|copy| copy.stamp)) {
             return Err("out of order".to_owned());
         }
-        for StoredVersion { key, value, .. } in self.versions().await {
+        for StoredVersion { key, value, .. } in versions {
             let copies = copies_of(ObjectPath::of_row(&key).key);
             let copy = copies.iter().rfind(|copy| copy.stamp == value.stamp);
             if copy.is_none_or(|copy| copy.metadata != value.metadata) {

@@ -86,7 +86,11 @@ impl ReplicatedKey<'_> {
         while let Some(version) = found.filter(is_open) {
             let is_edited = version.value.metadata != sent.value.metadata;
             let status = if is_edited { ReplicationStatus::Pending } else { status };
-            if status == ReplicationStatus::Failed {
+            // An import can queue a version beneath one that was sent.
+            let is_late = version.value.origin.is_some() && version.value.replication.is_some();
+            if status == ReplicationStatus::Failed
+                || (status == ReplicationStatus::Skipped && is_late)
+            {
                 Counts { dropped: 1, ..Counts::default() }
                     .record(&mut txn.writes, &self.replication.target);
             }

@@ -31,7 +31,16 @@ pub(crate) async fn stage(
     let replication = bucket.replication.as_deref();
     let changed = if matches!(kind, Kind::Delete | Kind::Expiry) {
         // A version that becomes current moves to a row that the scan may have passed.
-        writes.staged::<Object>(&keys::object(path))?
+        match (replication, writes.staged::<Object>(&keys::object(path))?) {
+            // At the destination, the copy of the deleted version would go on hiding it.
+            (Some(replication), Some(promoted)) if replication.copy_of(version).is_some() => {
+                let state = replication.state(ReplicationStatus::Pending, None);
+                let promoted = promoted.with_replication(state);
+                writes.put(keys::object(path), &promoted)?;
+                Some(promoted)
+            }
+            (_, promoted) => promoted,
+        }
     } else if let Some(state) = next_state(replication, kind, path.key, version) {
         let noncurrent = keys::version(path, version.stamp);
         let is_noncurrent = writes.staged::<Object>(&noncurrent)?.is_some();

@@ -11,6 +11,7 @@ use crate::{
             targets::{self, Target},
         },
         keys,
+        replication::configuration,
         store::Store,
     },
 };
@@ -23,9 +24,16 @@ pub(crate) async fn measure(store: &Store, target: &Stored<Target>) -> Result<Ev
     let oldest_ms = queue::oldest_ms(store, name).await?;
     let now_ms = store.now().await?.latest_ms();
     let is_full = counts.backlog() >= target.settings.max_backlog;
+    let is_unused = match target.settings.endpoint.s3() {
+        Some(endpoint) => configuration::find(store, &endpoint.source_bucket, name)
+            .await?
+            .is_none_or(|replication| replication.rules.iter().all(|rule| !rule.is_enabled)),
+        None => false,
+    };
     let state = match (target.paused_by, &target.last_error) {
         (Some(_), _) => PAUSED,
         _ if target.settings.refuses_when_full && is_full => "refusing",
+        _ if is_unused => "unused",
         (None, Some(_)) => "failing",
         (None, None) if target.is_scanning() => "scanning",
         (None, None) => "active",
