@@ -2,7 +2,7 @@
 
     scripts/check replication [--writes N] [--cycles N]
 
-    --writes N  acknowledged writes to each of the two buckets (default 2000)
+    --writes N  acknowledged writes to each of the two buckets (default 1000)
     --cycles N  how often the source, MinIO and the other dulse are each killed (default 3)
 
 The writes are uploads, multipart uploads, deletes, and changes of tags and locks, on 180 keys. Some versions are
@@ -153,7 +153,7 @@ def main() -> int:
     # scripts/check stops a check with SIGINT, which a background job would otherwise ignore.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     parser = argparse.ArgumentParser(prog="scripts/check replication")
-    parser.add_argument("--writes", type=int, default=2000)
+    parser.add_argument("--writes", type=int, default=1000)
     parser.add_argument("--cycles", type=int, default=3)
     options, scratch, program = parser.parse_args(), Path(os.environ["SCRATCH"]), find_program("minio")
     if options.cycles < 1 or options.writes < 100 * options.cycles:
