@@ -175,7 +175,7 @@ fn a_configuration_file_holds_the_settings_of_the_command_that_is_run() {
     let mut command = dulse();
     let output = run(command.args(["volume", "scrub", "--config"]).arg(&file));
     assert_eq!(output.status.code(), Some(0), "{output:?}");
-    std::fs::write(&file, "port = 1\n").unwrap();
+    std::fs::write(&file, "prot = 1\n").unwrap();
     let output = run(dulse().args(["volume", "scrub", "--config"]).arg(&file));
     let words = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(2), "{words}");

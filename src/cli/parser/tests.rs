@@ -14,6 +14,7 @@ use crate::cli::settings::{flags_of, variable_of};
 const SAMPLES: &[&str] = &[
     "7",
     "7s",
+    "70s",
     "70ms",
     "700ms",
     "7000",
@@ -32,6 +33,9 @@ const SAMPLES: &[&str] = &[
     "postgres",
     "bash",
 ];
+/// Flags that are accepted only together, and are too many to search for.
+const COMPANIONS: [&[&str]; 2] =
+    [&["s3", "bucket", "access-key", "secret-key-file"], &["nats", "subject", "token-file"]];
 /// The command lines that [`print_effects`] reads, one per line.
 const LINES_VARIABLE: &str = "COMMAND_LINES";
 
@@ -86,7 +90,8 @@ fn argument(flag: &Arg, value: &str) -> String {
     }
 }
 
-/// Finds the arguments without which the flag is refused: the required ones, and at most two more.
+/// Finds the arguments without which the flag is refused: the required ones, and [`COMPANIONS`] or at most
+/// two more.
 fn case(name: &str, command: &clap::Command, flag: &Arg, value: String) -> Case {
     let sample = |other: &Arg| argument(other, &samples(other)[0]);
     let required = command.get_arguments().filter(|it| it.is_required_set() && *it != flag);
@@ -97,7 +102,11 @@ fn case(name: &str, command: &clap::Command, flag: &Arg, value: String) -> Case 
         std::iter::once(String::new()).chain(optional.map(|it| sample(it)))
     };
     let pairs = more().flat_map(|first| more().map(move |second| format!("{first} {second}")));
-    let mut lines = pairs.map(|pair| format!("{name} {required} {pair}"));
+    let sets = COMPANIONS.iter().filter(|_| name == "dulse s3 target add").map(|names| {
+        let others = names.iter().filter(|name| flag.get_long() != Some(name));
+        others.map(|name| format!("--{name}=7")).collect::<Vec<_>>().join(" ")
+    });
+    let mut lines = sets.chain(pairs).map(|pair| format!("{name} {required} {pair}"));
     let (expected, others) = lines
         .find_map(|others| {
             Some((effect(&format!("{others} {}", argument(flag, &value))).ok()?, others))
