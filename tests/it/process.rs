@@ -22,6 +22,8 @@ use tempfile::TempDir;
 const READY_LIMIT: Duration = Duration::from_secs(30);
 /// Draining takes at most 10 s; the rest is for a busy machine.
 const EXIT_LIMIT: Duration = Duration::from_secs(30);
+/// Drains and imports do real work, which takes long on a busy machine.
+const COMMAND_LIMIT: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(2);
 
 /// The binary under test: the one that cargo built, unless `DULSE_TEST_BINARY` names another.
@@ -46,7 +48,7 @@ fn without_settings(mut command: Command) -> Command {
     command
 }
 
-/// Runs a command to its end; panics if that takes longer than [`EXIT_LIMIT`].
+/// Runs a command to its end; panics if that takes longer than [`COMMAND_LIMIT`].
 pub fn run(command: &mut Command) -> Output {
     let scratch = tempfile::tempdir().unwrap();
     let (out, err) = (scratch.path().join("out"), scratch.path().join("err"));
@@ -56,10 +58,10 @@ pub fn run(command: &mut Command) -> Output {
         .stderr(File::create(&err).unwrap())
         .spawn()
         .unwrap();
-    let status = wait(&mut child, EXIT_LIMIT).unwrap_or_else(|| {
+    let status = wait(&mut child, COMMAND_LIMIT).unwrap_or_else(|| {
         child.kill().unwrap();
         let text = std::fs::read_to_string(&err).unwrap();
-        panic!("{command:?} did not end within {EXIT_LIMIT:?}:\n{text}");
+        panic!("{command:?} did not end within {COMMAND_LIMIT:?}:\n{text}");
     });
     Output { status, stdout: std::fs::read(out).unwrap(), stderr: std::fs::read(err).unwrap() }
 }

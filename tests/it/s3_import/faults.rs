@@ -10,6 +10,7 @@ use super::{CUT_OVER, LOCK, RETAINED, Stores, proxy::bare, put_parts};
 use crate::{
     harness::eventually,
     s3_client::{PART_BYTES, element, elements},
+    test_database::catalog_variable,
 };
 
 #[test]
@@ -120,7 +121,9 @@ fn a_killed_import_is_resumed_and_leaves_no_upload() {
             response
         }
     });
-    let mut import = stores.command(&["--concurrency=1"]).stderr(Stdio::null()).spawn().unwrap();
+    let mut command = stores.command(&["--concurrency=1"]);
+    let catalog = catalog_variable(&command);
+    let mut import = command.envs(catalog).stderr(Stdio::null()).spawn().unwrap();
     let uploads =
         |stores: &Stores| elements(&stores.local.caller.get("/bucket?uploads").text(), "Key");
     eventually("the upload", Duration::from_secs(60), || uploads(&stores).pop());
