@@ -1,7 +1,8 @@
 //! Assigns fids: a needle key from the granted range, a random cookie, and a writable volume.
 //!
 //! An assignment normally needs no Raft round trip, no disk access and no long-held lock. It waits
-//! only when the key range is exhausted, or when the layout has no writable volume and must grow.
+//! only when the key range is exhausted, when the layout has no writable volume and must grow, or for
+//! a volume's first fid.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,13 +13,14 @@ use dulse_shared::{
 };
 use rand::RngExt;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use crate::{
     cluster::{
         Cluster,
         key_range::{KeyRange, MAX_GRANT},
     },
+    cluster_state::Command,
     control::growth::{Progress, Provisioner},
     placement::LocationFilter,
     plan::growth::{Need, expected_need_of, idle_server, may_be_preferred, need_of},
@@ -72,12 +74,20 @@ pub(crate) struct Assigner {
     pub(crate) keys: KeyRange,
     /// The bytes that were recently assigned to each volume.
     expected: ExpectedBytes,
+    /// Held while a creation is recorded, so that concurrent assignments share one Raft commit.
+    recording: Mutex<()>,
 }
 
 impl Assigner {
     pub(crate) fn new(cluster: Arc<Cluster>, provisioner: Arc<Provisioner>) -> Self {
         let keys = KeyRange::new(cluster.log.clone());
-        Self { cluster, provisioner, keys, expected: ExpectedBytes::default() }
+        Self {
+            cluster,
+            provisioner,
+            keys,
+            expected: ExpectedBytes::default(),
+            recording: Mutex::default(),
+        }
     }
 
     /// Assigns fids in a volume other than those in `avoid`, which have just refused a write.
@@ -107,6 +117,7 @@ impl Assigner {
                     self.pick_local(request, avoid).unwrap_or(anywhere)
                 }
             };
+        self.record_creation(volume).await?;
         let key = NeedleKey::new(self.keys.take(request.count).await?).ok_or_else(|| {
             Problem::new(
                 Code::Internal,
@@ -116,6 +127,22 @@ impl Assigner {
         })?;
         let fid = Fid { volume, key, cookie: Cookie::random() };
         Ok(Assignment { fid, count: request.count, place })
+    }
+
+    /// Commits that a writable volume exists, before its first fid is assigned. Until then the masters
+    /// treat it as empty: if its files are missing, they create it again and leave it out of backups.
+    async fn record_creation(&self, id: VolumeId) -> Result<(), Problem> {
+        let log = &self.cluster.log;
+        let is_recorded = || log.read(|state| !state.unmade.contains(&id));
+        if is_recorded() {
+            return Ok(());
+        }
+        let _recording = self.recording.lock().await;
+        if !is_recorded() {
+            log.require_leadership()?;
+            log.propose(Command::NoteMade { volumes: vec![id] }).await?;
+        }
+        Ok(())
     }
 
     pub(crate) fn provisioner(&self) -> &Provisioner {

@@ -241,14 +241,15 @@ impl Cluster {
         self.read(|state, topology| match state.volumes.get(&id) {
             Some(config) => {
                 let mut members = config.members.iter();
-                // A member serves an admitted replica before its next heartbeat reports that.
-                let is_admitting = |member: &Member| {
-                    let server = topology.server(member.server).filter(|server| server.is_alive);
-                    server.is_some_and(|server| server.foreign.iter().any(|file| file.id == id))
+                let is_about_to_report = |member: &Member| match topology.server(member.server) {
+                    Some(server) if !server.is_alive => false,
+                    // A member serves an admitted replica before its next heartbeat reports that.
+                    Some(server) if server.foreign.iter().any(|file| file.id == id) => true,
+                    // A follower may hear of a new volume before its server has reported it here.
+                    _ => is_follower,
                 };
-                // A follower may hear of a new volume before its server has reported it here.
                 (is_follower && state.unmade.contains(&id))
-                    || config.members.iter().any(is_admitting)
+                    || config.members.iter().any(is_about_to_report)
                     || (is_new && members.any(|member| !topology.has_reported(member.server)))
             }
             // The leader may have assigned a fid in a volume that this master has yet to apply.

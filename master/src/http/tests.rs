@@ -334,6 +334,14 @@ async fn a_caller_that_missed_the_end_of_a_growth_begins_no_other() {
 }
 
 #[tokio::test]
+async fn a_volume_with_an_assigned_fid_no_longer_counts_as_empty() {
+    let rig = Rig::new().await;
+    rig.join(20).await;
+    let id = rig.assign("").await.unwrap().fid.volume;
+    assert!(rig.cluster.log.read(|state| !state.unmade.contains(&id)));
+}
+
+#[tokio::test]
 async fn a_server_that_is_still_joining_is_waited_for() {
     let rig = Rig::new().await;
     rig.join(20).await;
