@@ -60,6 +60,15 @@ fn parse_prefix(text: &str) -> Result<(String, String), String> {
     Ok((bucket.to_owned(), prefix.to_owned()))
 }
 
+/// The S3 volumes about which the masters and the volume servers disagree.
+#[derive(Default)]
+struct VolumeFaults {
+    /// No running server has them.
+    unavailable: Vec<VolumeId>,
+    /// A server has them, and the masters do not know them.
+    unknown: Vec<VolumeId>,
+}
+
 /// The commands, once they are connected.
 pub(super) struct Maintenance {
     pub(super) data: S3Data,
@@ -96,6 +105,12 @@ impl Maintenance {
         let Scanned { needles, orphans } = self.data.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
+        for id in self.volume_faults().await?.unavailable {
+            faults += 1;
+            print_line(&format!(
+                "volume {id} is unavailable, and was not checked: see `dulse status`"
+            ));
+        }
         print_line(&format!(
             "checked {rows} objects, versions and parts, and {needles} needles: {faults} errors"
         ));
@@ -115,7 +130,13 @@ impl Maintenance {
         }
         let on_conflict = if options.replace { OnConflict::Replace } else { OnConflict::Keep };
         let mut run = self.data.admin.begin_rebuild(on_conflict).await.map_err(request_failed)?;
-        let unavailable = self.unavailable_volumes().await?;
+        let VolumeFaults { unavailable, unknown } = self.volume_faults().await?;
+        if let Some(id) = unknown.first() {
+            return Err(Exit::Failed(format!(
+                "cannot rebuild the S3 catalog: volume {id} is unknown to the masters; run `dulse \
+                 cluster recover` first"
+            )));
+        }
         run.is_partial = !unavailable.is_empty();
         run.into_buckets = options.into_bucket;
         run.undelete = options.undelete;
@@ -145,21 +166,17 @@ impl Maintenance {
         if report.failures.is_empty() && steps.is_empty() { Ok(()) } else { Err(Exit::Reported) }
     }
 
-    /// The S3 volumes that no running server has. Fails if a server has one that the masters do not know.
-    async fn unavailable_volumes(&self) -> Result<Vec<VolumeId>, Exit> {
+    async fn volume_faults(&self) -> Result<VolumeFaults, Exit> {
         let Some(known) = inventory(&self.data.client).await.map_err(failed)? else {
-            return Ok(Vec::new());
+            return Ok(VolumeFaults::default());
         };
         let held: BTreeSet<VolumeId> =
             self.data.held_volumes().await?.iter().map(|(id, _)| *id).collect();
-        if let Some(id) = known.unknown.iter().find(|id| held.contains(id)) {
-            return Err(Exit::Failed(format!(
-                "cannot rebuild the S3 catalog: volume {id} is unknown to the masters; run `dulse \
-                 cluster recover` first"
-            )));
-        }
         let of_s3 = known.volumes.iter().filter(|volume| volume.collection.is_s3());
-        Ok(of_s3.map(|volume| volume.id).filter(|id| !held.contains(id)).collect())
+        Ok(VolumeFaults {
+            unavailable: of_s3.map(|volume| volume.id).filter(|id| !held.contains(id)).collect(),
+            unknown: known.unknown.into_iter().filter(|id| held.contains(id)).collect(),
+        })
     }
 
     pub(super) async fn purge(&self) -> Result<(), Exit> {

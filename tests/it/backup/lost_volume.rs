@@ -42,6 +42,21 @@ fn a_volume_whose_files_are_gone_serves_its_objects_again() {
 }
 
 #[test]
+fn a_check_fails_for_an_unavailable_volume_that_no_object_references() {
+    let mut server = Server::builder().start();
+    let root = store_cat(&server, b"the cat's bytes");
+    let volume = volume_with(server.dir(), b"the cat's bytes");
+    let (dat, _) = find(server.dir(), b"the cat's bytes");
+    assert_eq!(root.send(Method::DELETE, "/photos/cat", &[], Vec::new()).status, 204);
+    server.kill9();
+    for suffix in ["dat", "idx", "vif", "dulse"] {
+        fs::remove_file(dat.with_extension(suffix)).unwrap();
+    }
+    server.restart();
+    fails(&server, "s3", "check".as_ref(), &format!("volume {volume} is unavailable"));
+}
+
+#[test]
 fn a_replica_on_an_unreachable_server_is_given_up_only_on_request() {
     let master = Server::builder().role(Role::Master).start();
     let (mut lost, mut files) = (master.volume_server().start(), Needles::default());
