@@ -2,6 +2,12 @@
 
 use std::{error::Error, sync::Arc, time::Duration};
 
+use axum::body::HttpBody;
+use hyper_rustls::HttpsConnector;
+use hyper_util::{
+    client::legacy::{Client, connect::HttpConnector},
+    rt::{TokioExecutor, TokioTimer},
+};
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
@@ -12,6 +18,8 @@ pub(crate) const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) const MAX_URL_BYTES: usize = 2_048;
 /// An error can quote the peer, and is stored and printed.
 const MAX_ERROR_CHARS: usize = 300;
+
+pub(crate) type HttpClient<B> = Client<HttpsConnector<HttpConnector>, B>;
 
 /// The messages do not quote the URL, which may hold a password.
 pub(crate) fn parse_url(text: &str, [plain, secure]: [&str; 2]) -> Result<Url, String> {
@@ -52,6 +60,23 @@ pub(crate) fn tls_config(
     let builder =
         builder.with_safe_default_protocol_versions().map_err(|error| describe(&error))?;
     Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// A client for `url` that keeps connections alive. It follows no redirect and uses no proxy.
+pub(crate) fn http_client<B: HttpBody<Data: Send> + Send>(
+    url: &Url,
+    certificates: Option<&str>,
+) -> Result<HttpClient<B>, String> {
+    let is_tls = url.scheme() == "https";
+    if certificates.is_some() && !is_tls {
+        return Err("a CA file needs a URL that begins with https://".to_owned());
+    }
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(RESPONSE_LIMIT));
+    let connector = HttpsConnector::from((tcp, tls_config(certificates, is_tls)?));
+    Ok(Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector))
 }
 
 /// An error with its causes, on one line.

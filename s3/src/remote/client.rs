@@ -11,11 +11,6 @@ use std::{
 use axum::body::Body;
 use dulse_shared::clock::Clock;
 use http_body_util::BodyExt;
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
 use time::OffsetDateTime;
 use tokio::time::timeout;
 
@@ -26,7 +21,7 @@ use super::{
 };
 use crate::{
     metadata::access_keys::Keys,
-    protocol::connection::{RESPONSE_LIMIT, describe, parse_url, tls_config},
+    protocol::connection::{HttpClient, describe, http_client, parse_url},
 };
 
 const DEFAULT_REGION: &str = "us-east-1";
@@ -35,7 +30,7 @@ const MAX_KEY_BYTES: usize = 256;
 
 /// Another S3 store.
 pub(crate) struct Remote {
-    client: Client<HttpsConnector<HttpConnector>, Body>,
+    client: HttpClient<Body>,
     signer: Signer,
     clock: Clock,
 }
@@ -57,19 +52,9 @@ impl Remote {
         if url.path() != "/" {
             return Err(only_host.to_owned());
         }
-        let is_tls = url.scheme() == "https";
-        if certificates.is_some() && !is_tls {
-            return Err("a CA file needs a URL that begins with https://".to_owned());
-        }
+        let client = http_client(&url, certificates)?;
         let region = region.unwrap_or(DEFAULT_REGION);
         check_credential(&keys, region)?;
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(RESPONSE_LIMIT));
-        let connector = HttpsConnector::from((tcp, tls_config(certificates, is_tls)?));
-        let client =
-            Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
         let [scheme, authority, region] =
             [url.scheme(), url.authority(), region].map(str::to_owned);
         Ok(Self {

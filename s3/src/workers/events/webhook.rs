@@ -5,21 +5,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioTimer},
-};
 use tokio::time::timeout;
 
-use crate::protocol::connection::{RESPONSE_LIMIT, describe, parse_url, tls_config};
+use crate::protocol::connection::{HttpClient, describe, http_client, parse_url};
 
 /// A response's body is read only to reuse its connection, and only within these limits.
 const MAX_BODY_BYTES: usize = 64 << 10;
 const BODY_LIMIT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Webhook {
-    client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    client: HttpClient<Full<Bytes>>,
     uri: Uri,
     headers: HeaderMap,
 }
@@ -31,10 +26,7 @@ impl Webhook {
         certificates: Option<&str>,
     ) -> Result<Self, String> {
         let url = parse_url(url, ["http", "https"])?;
-        let is_tls = url.scheme() == "https";
-        if certificates.is_some() && !is_tls {
-            return Err("--ca-file needs a URL that begins with https://".to_owned());
-        }
+        let client = http_client(&url, certificates)?;
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(header::USER_AGENT, HeaderValue::from_static("dulse"));
@@ -42,13 +34,6 @@ impl Webhook {
             let value = HeaderValue::try_from(format!("Bearer {token}"));
             headers.insert(header::AUTHORIZATION, value.map_err(|error| describe(&error))?);
         }
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(RESPONSE_LIMIT));
-        let connector = HttpsConnector::from((tcp, tls_config(certificates, is_tls)?));
-        let client =
-            Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).build(connector);
         let uri = url.as_str().parse().map_err(|cause| format!("invalid URL: {cause}"))?;
         Ok(Self { client, uri, headers })
     }
