@@ -38,7 +38,7 @@ pub(super) async fn prepare(job: &mut Job<'_>, identities: &Identities) -> Outco
         job.has_default_encryption = true;
     }
     job.source_has_acls = settings.has_acls;
-    job.retry(async |_| parts::abort_leftovers(job).await).await
+    job.retry(async |_| parts::abort_interrupted(job).await).await
 }
 
 async fn find_or_create(

@@ -6,7 +6,7 @@ use super::{
     histories::local_versions,
     job::Job,
     plan::{Local, Plan},
-    removal::{self, Leftovers},
+    removal::{self, PendingDeletes},
     report::Subject,
     verify,
 };
@@ -27,11 +27,11 @@ impl Pair {
 }
 
 /// Fails only if the bucket's import cannot go on.
-pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<Leftovers> {
+pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<PendingDeletes> {
     let Pair { key, listed, local } = pair;
     job.report.counts.lock().listed += listed.len() as u64;
     if listed.is_empty() && local.iter().flatten().all(|version| version.origin.is_none()) {
-        return Ok(Leftovers::default());
+        return Ok(PendingDeletes::default());
     }
     let planned = match (check_key(&key), local) {
         (Err(cause), _) => Err(Failure::Refused(cause)),
@@ -44,7 +44,7 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<Leftovers> {
         Ok(plan) => plan,
         Err(failure) => {
             job.tolerate(Subject::Key(&key), failure).await?;
-            return Ok(Leftovers::default());
+            return Ok(PendingDeletes::default());
         }
     };
     let imported_before = (plan.copies.iter().flatten().count() + plan.unlisted.len()) as u64;
@@ -61,7 +61,7 @@ pub(super) async fn import(job: &Job<'_>, pair: Pair) -> Outcome<Leftovers> {
         );
     }
     let gone = removal::confirm(job, &key, plan).await?;
-    Ok(Leftovers { key, gone, imported_before })
+    Ok(PendingDeletes { key, gone, imported_before })
 }
 
 /// Refuses a key that has any version from elsewhere.

@@ -195,7 +195,7 @@ fn even_sizes(size: u64) -> Outcome<Vec<u64>> {
 }
 
 /// Frees the parts of the versions that an earlier run was copying when it stopped.
-pub(super) async fn abort_leftovers(job: &Job<'_>) -> Outcome<()> {
+pub(super) async fn abort_interrupted(job: &Job<'_>) -> Outcome<()> {
     let mut walk = job.store().walk(Table::Uploads.in_bucket(job.bucket));
     while let Some(upload) = walk.next::<Upload>().await? {
         if upload.value.initiator == INITIATOR {

@@ -24,9 +24,9 @@ use crate::{
 /// Bounds the memory. Further versions are left to the next run.
 const MAX_PENDING: u64 = 200_000;
 
-/// What remains to be done for one key.
+/// The imported versions of one key that the source no longer has.
 #[derive(Default)]
-pub(super) struct Leftovers {
+pub(super) struct PendingDeletes {
     pub(super) key: String,
     /// Oldest first, so that none becomes current on its way out.
     pub(super) gone: Vec<Local>,
@@ -61,20 +61,20 @@ async fn is_gone(job: &Job<'_>, key: &str, version_id: &str) -> Outcome<bool> {
 
 #[derive(Default)]
 pub(super) struct Removals {
-    pending: Vec<Leftovers>,
+    pending: Vec<PendingDeletes>,
     gone: u64,
     postponed: u64,
     imported_before: u64,
 }
 
 impl Removals {
-    pub(super) fn add(&mut self, leftovers: Leftovers) {
-        let count = leftovers.gone.len() as u64;
-        self.imported_before += leftovers.imported_before;
+    pub(super) fn add(&mut self, deletes: PendingDeletes) {
+        let count = deletes.gone.len() as u64;
+        self.imported_before += deletes.imported_before;
         if self.gone >= MAX_PENDING {
             self.postponed += count;
         } else if count > 0 {
-            self.pending.push(leftovers);
+            self.pending.push(deletes);
         }
         self.gone += count;
     }
@@ -110,7 +110,10 @@ impl Removals {
     }
 }
 
-async fn remove_all(job: &Job<'_>, Leftovers { key, gone, .. }: &Leftovers) -> Outcome<()> {
+async fn remove_all(
+    job: &Job<'_>,
+    PendingDeletes { key, gone, .. }: &PendingDeletes,
+) -> Outcome<()> {
     for local in gone {
         if let Err(failure) = job.retry(async |_| remove(job, key, local).await).await {
             job.tolerate(Subject::Version(key, local.source_id()), failure).await?;

@@ -79,7 +79,7 @@ pub async fn changes(client: &Client, request: &ChangesRequest) -> io::Result<()
     }
 }
 
-/// A crash or a full disk can leave half a line in a file, which must not spoil the next.
+/// A crash or a full disk can leave half a line in a file, which must not corrupt the next.
 fn open_output() -> io::Result<File> {
     let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     let metadata = output.metadata()?;

@@ -280,7 +280,7 @@ async fn a_tenant_can_name_neither_a_url_nor_the_target_of_another() {
     cluster.plain(&tenant, "PUT /own/key").await.ok();
     assert_eq!(cluster.take_messages("hook").await.len(), 1);
 
-    // A later target of the same name may be somebody else's.
+    // A later target of the same name may belong to another tenant.
     cluster.plain(&tenant, "PUT /own/queued").await.ok();
     subscriptions::remove_target(cluster.gateway.store(), "hook", true).await.unwrap();
     cluster.set_target("hook", |_| {}).await;
