@@ -155,7 +155,11 @@ impl BackupDir {
 
     /// Unlocks the directory for a server that restores from it, and removes what is in its way.
     pub fn hand_over(self) -> io::Result<()> {
-        let volumes = self.manifest().map(|manifest| manifest.volumes).unwrap_or_default();
+        let volumes = match self.manifest() {
+            Ok(manifest) => manifest.volumes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            Err(error) => return Err(error),
+        };
         for path in volumes.iter().flat_map(|volume| volume.paths(&self.path)) {
             self.unshare(&path).map_err(at(&path))?;
         }
