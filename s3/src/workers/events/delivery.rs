@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use dulse_shared::clock::BootTime;
 use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tokio::{
@@ -21,8 +22,9 @@ use super::{
 };
 use crate::{
     data::storage::Storage,
+    error::Error,
     metadata::events::{
-        queue::{PAGE_ENTRIES, Queued},
+        queue::{Counts, PAGE_ENTRIES, Queued},
         targets::Target,
     },
     protocol::connection::RESPONSE_LIMIT,
@@ -34,11 +36,13 @@ const MAX_QUOTED_CHARS: usize = 100;
 /// The events of one interval share their scan, their confirmation and their acknowledgement.
 const BUSY_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(100);
-const IDLE_AFTER: Duration = Duration::from_secs(10);
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// An empty queue is still scanned at this interval, because a salvage of the catalog can lose its counter.
+const IDLE_SCAN: Duration = Duration::from_secs(5);
 /// While the target or the catalog is down.
 const OUTAGE_POLL: Duration = Duration::from_secs(1);
 
-/// The pause between two scans of a queue that last had an entry so long ago.
+/// The pause between two polls of a queue that last had an entry so long ago.
 pub(crate) fn poll_interval(since_last_entry: Duration) -> Duration {
     if since_last_entry < IDLE_AFTER { BUSY_POLL } else { IDLE_POLL }
 }
@@ -119,11 +123,30 @@ impl Delivery {
             }
             if sender.is_outage() && count > 0 {
                 sleep(OUTAGE_POLL).await;
+            } else if count == 0 && sender.is_idle() {
+                if self.await_entries(last_entry_at).await.is_err() {
+                    sender.verify_again();
+                }
             } else if !sender.has_more() {
                 let interval = poll_interval(store.clock.since(last_entry_at));
                 sleep(interval.saturating_sub(store.clock.since(started))).await;
             }
         }
+    }
+
+    /// Polls the queue's counter, which costs less than a scan. All targets poll at the same instants, so
+    /// their lookups are batched.
+    async fn await_entries(&self, last_entry_at: BootTime) -> Result<(), Error> {
+        let store = &self.storage.store;
+        let begun = store.clock.boot();
+        while store.clock.since(begun) < IDLE_SCAN {
+            let interval_ns = poll_interval(store.clock.since(last_entry_at)).as_nanos() as u64;
+            sleep(Duration::from_nanos(interval_ns - store.clock.wall_ns() % interval_ns)).await;
+            if Counts::read(store, &self.name).await?.queued != 0 {
+                break;
+            }
+        }
+        Ok(())
     }
 
     async fn deliver(&self, chain: Chain, window: &Mutex<Window>) -> Outcome {

@@ -116,6 +116,17 @@ impl Sender {
         !self.in_flight.is_empty()
     }
 
+    /// Whether it has nothing to send, retry or acknowledge.
+    pub(super) fn is_idle(&self) -> bool {
+        !(self.is_behind || self.is_sending() || self.backoff.has_failures())
+            && self.unacknowledged.is_empty()
+    }
+
+    /// For a failure of the catalog that happened outside [`Self::advance`].
+    pub(super) fn verify_again(&mut self) {
+        self.is_verified = false;
+    }
+
     fn is_saturated(&self) -> bool {
         self.entries_in_flight >= MAX_PAGES_IN_FLIGHT * self.page_entries
     }
