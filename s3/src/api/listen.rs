@@ -2,9 +2,10 @@
 //!
 //! A connection gets every matching change while it lasts. One that would miss an event is broken off.
 
-use std::{io, time::Duration};
+use std::time::Duration;
 
 use axum::{
+    BoxError,
     body::Body,
     response::{IntoResponse, Response},
 };
@@ -17,7 +18,10 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{access, context::Context, signing::authenticate::reauthenticate};
+use super::{
+    access, context::Context, response::observation::Stopping,
+    signing::authenticate::reauthenticate,
+};
 use crate::{
     auth::{
         policy::{action::Action, work::Work},
@@ -85,9 +89,9 @@ pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Re
     tasks.spawn_contained(async move {
         tokio::select! {
             // After a clean end, `mc mirror` reconnects without listing what it has missed.
-            () = inner.stopped() => drop(fail.send(io::Error::other("the gateway is stopping"))),
+            () = inner.stopped() => drop(fail.send(Stopping.into())),
             () = lines.closed() => {}
-            cause = connection.serve() => drop(fail.send(io::Error::other(cause))),
+            cause = connection.serve() => drop(fail.send(cause.into())),
         }
         let removal = listeners::remove(gateway.store(), &bucket, &queue);
         if timeout(REMOVAL_LIMIT, removal).await != Ok(Ok(())) {
@@ -103,7 +107,7 @@ pub(super) async fn listen(cx: Context, gateway: Gateway, tasks: &Tasks) -> S3Re
     Ok((headers, body_of(receiver, failure)).into_response())
 }
 
-fn body_of(lines: mpsc::Receiver<Bytes>, failure: oneshot::Receiver<io::Error>) -> Body {
+fn body_of(lines: mpsc::Receiver<Bytes>, failure: oneshot::Receiver<BoxError>) -> Body {
     Body::from_stream(stream::try_unfold((lines, failure), |(mut lines, failure)| async {
         match lines.recv().await {
             Some(bytes) => Ok(Some((bytes, (lines, failure)))),

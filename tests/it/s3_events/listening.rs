@@ -67,6 +67,7 @@ fn a_stopping_gateway_breaks_the_response_off() {
     let response = listen(&store).unwrap();
     assert!(store.server.terminate().success());
     assert!(runtime().block_on(response.bytes()).is_err());
+    assert!(!store.server.stderr().contains("ListenBucketNotification"), "it is no failure");
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Counts and logs each request exactly once, when its response has ended or its client has gone.
 
 use std::{
+    error::Error,
+    iter::successors,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -155,6 +157,17 @@ impl Observation {
     }
 }
 
+/// Breaks off an endless response. That is routine, and is not counted or logged as a failure.
+#[derive(Debug, thiserror::Error)]
+#[error("the gateway is stopping")]
+pub(crate) struct Stopping;
+
+impl Stopping {
+    fn is_cause_of(error: &(dyn Error + 'static)) -> bool {
+        successors(Some(error), |&error| error.source()).any(<dyn Error>::is::<Self>)
+    }
+}
+
 impl HttpBody for Observation {
     type Data = Bytes;
     type Error = axum::Error;
@@ -168,6 +181,7 @@ impl HttpBody for Observation {
             Some(Ok(frame)) => {
                 self.entry.bytes_sent += frame.data_ref().map_or(0, |data| data.len() as u64)
             }
+            Some(Err(cause)) if Stopping::is_cause_of(cause) => {}
             Some(Err(cause)) => {
                 (self.entry.status, self.entry.error) = (500, Some("ResponseAborted".to_owned()));
                 self.log_failure(&cause.to_string());
