@@ -137,7 +137,9 @@ impl Rounds {
 impl Published {
     pub(super) fn name_master_keys(&self) {
         for version in &self.report.master_keys {
-            eprintln!("the backup needs {version}, which it does not contain");
+            eprintln!(
+                "note: the backup does not contain {version}; keep the key file for a restore"
+            );
         }
     }
 
