@@ -3,7 +3,7 @@
 //! A queue has no cursor, because a commit can arrive late with an early sequence number. An entry stays until
 //! the commit that takes it off the queue's counter.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use dulse_catalog::{Item, Row, Scan, counter};
 use dulse_shared::wire::behind_all;
@@ -85,7 +85,10 @@ pub(crate) async fn page(
 
 /// Whether entries may be announced: a database can show a commit that a failover would still undo.
 pub(crate) async fn confirm(store: &Store, entries: &[Queued]) -> bool {
-    let revisions = entries.iter().map(|entry| (entry.key.clone(), entry.revision)).collect();
+    // Rows with the same revision were written by one transaction, so one stands for all.
+    let mut seen = BTreeSet::new();
+    let distinct = entries.iter().filter(|entry| seen.insert(entry.revision));
+    let revisions = distinct.map(|entry| (entry.key.clone(), entry.revision)).collect();
     store.catalog().confirm_durable(revisions).await
 }
 
