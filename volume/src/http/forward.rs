@@ -79,10 +79,25 @@ pub(super) async fn write_target(
     state: &PublicPort,
     request: &Parts,
 ) -> Result<Option<ServerPorts>, Problem> {
-    match fid_of(request) {
-        Some(fid) => towards_primary(state, request, fid.volume).await,
-        None => Ok(None),
+    let Some(fid) = fid_of(request) else { return Ok(None) };
+    check_replication_runs(state, fid.volume)?;
+    towards_primary(state, request, fid.volume).await
+}
+
+/// A stopping server replicates only until the writes that began before have finished. A later one,
+/// such as the next needle of an S3 upload, would wait for its timeout.
+fn check_replication_runs(state: &PublicPort, id: VolumeId) -> Result<(), Problem> {
+    let settings = &state.settings;
+    if settings.tasks.is_stopping()
+        && settings.store.volume(id).is_some_and(|volume| volume.config().members.len() > 1)
+    {
+        let message = format!(
+            "a server with a replica of volume {id} is shutting down: try again, or request a new \
+             fid from the master"
+        );
+        return Err(Problem::new(Code::NotReady, message));
     }
+    Ok(())
 }
 
 /// The next server on the way to a volume's primary, or `None` if the way ends here.
