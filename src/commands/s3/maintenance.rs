@@ -101,11 +101,12 @@ impl Maintenance {
 
     pub(super) async fn check(&self, accepts_loss: bool) -> Result<(), Exit> {
         let (rows, mut faults) = self.check_rows(accepts_loss).await?;
+        let VolumeFaults { unavailable, .. } = self.volume_faults().await?;
         let print = |needle| print_line(&format!("unreferenced: {needle}"));
         let Scanned { needles, orphans } = self.data.scan(OrphanAction::Report, print).await?;
         let quarantined = self.list_quarantine().await?;
         faults += orphans;
-        for id in self.volume_faults().await?.unavailable {
+        for id in unavailable {
             faults += 1;
             print_line(&format!(
                 "volume {id} is unavailable, and was not checked: see `dulse status`"
