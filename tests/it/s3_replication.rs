@@ -129,6 +129,22 @@ fn an_undeleted_object_returns_at_the_destination_and_a_target_without_rules_say
 }
 
 #[test]
+fn a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_copy() {
+    let (source, destination) = (versioned(), versioned());
+    let id_of = |request, body| source.ok(request, &[], body).header("x-amz-version-id").unwrap();
+    replicate(&source, &destination);
+    let [_, bad] = ["good", "bad"].map(|body| id_of("PUT /bucket/key", body));
+    await_copies(&source.server);
+    source.ok("DELETE /bucket?replication", &[], "");
+    for id in [bad, id_of("DELETE /bucket/key", "")] {
+        source.ok(&format!("DELETE /bucket/key?versionId={id}"), &[], "");
+    }
+    source.ok("PUT /bucket?replication", &[], RULES);
+    await_copies(&source.server);
+    assert_eq!(destination.text("/bucket/key"), "good");
+}
+
+#[test]
 fn the_check_finds_and_repairs_what_was_changed_at_the_destination() {
     let (source, destination) = (versioned(), versioned());
     replicate(&source, &destination);

@@ -97,7 +97,8 @@ pub(crate) async fn stage(
     change: Change<'_>,
 ) -> Result<()> {
     let Change { kind, path, bucket, version } = change;
-    if bucket.replication.is_some() || version.replication.is_some() {
+    let may_promote = bucket.versioning.is_some() && matches!(kind, Kind::Delete | Kind::Expiry);
+    if bucket.replication.is_some() || version.replication.is_some() || may_promote {
         Box::pin(queueing::stage(store, &mut txn.writes, kind, path, bucket, version)).await?;
     }
     let rules = change.rules();

@@ -31,16 +31,14 @@ pub(crate) async fn stage(
     let replication = bucket.replication.as_deref();
     let changed = if matches!(kind, Kind::Delete | Kind::Expiry) {
         // A version that becomes current moves to a row that the scan may have passed.
-        match (replication, writes.staged::<Object>(&keys::object(path))?) {
-            // At the destination, the copy of the deleted version would go on hiding it.
-            (Some(replication), Some(promoted)) if replication.copy_of(version).is_some() => {
-                let state = replication.state(ReplicationStatus::Pending, None);
-                let promoted = promoted.with_replication(state);
-                writes.put(keys::object(path), &promoted)?;
-                Some(promoted)
-            }
-            (_, promoted) => promoted,
+        let Some(mut promoted) = writes.staged::<Object>(&keys::object(path))? else {
+            return Ok(());
+        };
+        if let Some(state) = promoted_state(replication, version, &promoted) {
+            promoted = promoted.with_replication(state);
+            writes.put(keys::object(path), &promoted)?;
         }
+        Some(promoted)
     } else if let Some(state) = next_state(replication, kind, path.key, version) {
         let noncurrent = keys::version(path, version.stamp);
         let is_noncurrent = writes.staged::<Object>(&noncurrent)?.is_some();
@@ -56,6 +54,21 @@ pub(crate) async fn stage(
         }
         _ => Ok(()),
     }
+}
+
+/// A version that becomes current is sent again. At the destination it may be hidden by the copy of any newer
+/// version, even one that was deleted here long ago.
+fn promoted_state(
+    replication: Option<&Replication>,
+    deleted: &Object,
+    promoted: &Object,
+) -> Option<ReplicationState> {
+    let destination = match replication.filter(|it| it.copy_of(deleted).is_some()) {
+        Some(replication) => replication.destination,
+        // Even without a configuration, so that a later one finds the change.
+        None => promoted.replication.as_ref()?.destination,
+    };
+    Some(ReplicationState { destination, status: ReplicationStatus::Pending, copy: None })
 }
 
 /// None if the change leaves the version's state as it is.
