@@ -145,6 +145,30 @@ fn a_version_that_is_current_again_is_resent_though_the_last_deleted_one_had_no_
 }
 
 #[test]
+fn an_edit_that_the_destination_rejects_does_not_block_later_versions() {
+    let (source, destination) = (versioned(), versioned());
+    for store in [&source, &destination] {
+        store.ok("PUT /bucket?object-lock", &[], LOCK);
+    }
+    replicate(&source, &destination);
+    source.ok("PUT /bucket/key", &[], "first");
+    await_copies(&source.server);
+    for (store, mode, year) in [(&destination, "COMPLIANCE", 2099), (&source, "GOVERNANCE", 2100)] {
+        let retention = format!(
+            "<Retention><Mode>{mode}</Mode>\
+             <RetainUntilDate>{year}-01-01T00:00:00Z</RetainUntilDate></Retention>"
+        );
+        store.ok("PUT /bucket/key?retention", &[], &retention);
+    }
+    source.ok("PUT /bucket/key", &[], "second");
+    eventually("the later version, and the edit's error", LIMIT, || {
+        (destination.text("/bucket/key") == "second"
+            && target(&source.server)["state"] == "failing")
+            .then_some(())
+    });
+}
+
+#[test]
 fn the_check_finds_and_repairs_what_was_changed_at_the_destination() {
     let (source, destination) = (versioned(), versioned());
     replicate(&source, &destination);

@@ -54,7 +54,13 @@ pub(crate) async fn replicate(
     let mut found = objects::find_version(store, path, id).await?;
     while let Some(version) = found.filter(|version| key.is_pending(version)) {
         match key.copy_of(&version) {
-            Some(copy) => update(key, &version, copy, destination).await?,
+            Some(copy) => {
+                if let Err(error) = update(key, &version, copy, destination).await {
+                    // The key's later entries wait for this one, but their versions need not.
+                    add_all(key, key.unsent().await?.0, destination).await?;
+                    return Err(error);
+                }
+            }
             None => add_unsent(key, &version, destination).await?,
         }
         found = key.version(version.value.stamp).await?;
@@ -76,6 +82,15 @@ async fn add_unsent(
     if newest_copied > Some(queued.value.stamp) {
         return Ok(key.record(queued, Skipped, None).await?);
     }
+    add_all(key, stamps, destination).await
+}
+
+/// Copies the versions with these stamps in turn, unless they have been sent meanwhile.
+async fn add_all(
+    key: ReplicatedKey<'_>,
+    stamps: Vec<u64>,
+    destination: &impl Destination,
+) -> Result<(), CopyError> {
     for stamp in stamps {
         let is_unsent = |it: &StoredVersion| key.is_pending(it) && key.copy_of(it).is_none();
         let Some(version) = key.version(stamp).await?.filter(is_unsent) else { continue };
@@ -99,7 +114,9 @@ async fn add(
         return Ok(key.record(version, Failed, None).await?);
     }
     if is_durable(key, version).await? {
-        let copy = destination.add(key.path, &version.value).await?;
+        let with_id =
+            |CopyError(cause)| CopyError(format!("version {}: {cause}", version.value.version()));
+        let copy = destination.add(key.path, &version.value).await.map_err(with_id)?;
         key.record(version, Completed, Some(&copy)).await?;
     }
     Ok(())
