@@ -62,6 +62,7 @@ mod recovery;
 mod release_d99a105;
 mod released;
 mod repairs;
+mod rewriting_proxy;
 mod s3;
 mod s3_access;
 mod s3_client;

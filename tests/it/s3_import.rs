@@ -2,7 +2,6 @@
 
 mod faults;
 mod guards;
-mod proxy;
 
 use std::process::Command;
 
@@ -11,6 +10,7 @@ use tempfile::NamedTempFile;
 
 use crate::{
     harness::{Server, ServerBuilder, dulse, run},
+    rewriting_proxy,
     s3_client::{Caller, PART_BYTES, element, elements, s3},
     s3_protocol::store::{Store, encode},
 };
@@ -86,6 +86,15 @@ impl Stores {
 
     fn delete(&self, target: &str) {
         self.source.ok(&format!("DELETE {target}"), &[], "");
+    }
+
+    /// Later imports go through a new proxy.
+    fn rewrite(&mut self, rewrite: impl Fn(&str, String) -> String + Send + Sync + 'static) {
+        self.url = rewriting_proxy::start(&self.source.caller.host, rewrite);
+    }
+
+    fn stop_rewriting(&mut self) {
+        self.url = self.source.server.s3_url();
     }
 
     fn local_keys(&self) -> Vec<String> {

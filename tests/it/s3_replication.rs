@@ -9,6 +9,7 @@ use crate::{
     backup::commands::{administer, at, back_up},
     harness::{Server, eventually},
     http::get,
+    rewriting_proxy,
     s3_client::{PART_BYTES, elements, s3},
     s3_protocol::store::Store,
 };
@@ -40,8 +41,11 @@ fn secret_file(store: &Store) -> NamedTempFile {
 }
 
 fn add_target(source: &Store, destination: &Store, options: &str) -> (bool, String) {
-    let secret = secret_file(destination);
-    let (url, key) = (destination.server.s3_url(), &destination.caller.access_key);
+    add_target_at(&destination.server.s3_url(), source, destination, options)
+}
+
+fn add_target_at(url: &str, source: &Store, destination: &Store, options: &str) -> (bool, String) {
+    let (secret, key) = (secret_file(destination), &destination.caller.access_key);
     let keys = format!("--access-key {key} --secret-key-file {}", secret.path().display());
     command(&source.server, &format!("target add offsite --s3 {url} {keys} {options}"))
 }
@@ -166,6 +170,23 @@ fn an_edit_that_the_destination_rejects_does_not_block_later_versions() {
             && target(&source.server)["state"] == "failing")
             .then_some(())
     });
+}
+
+#[test]
+fn a_key_with_a_leading_slash_is_sent_only_to_a_store_that_keeps_it() {
+    let (source, destination) = (versioned(), versioned());
+    let like_minio = |_: &str, response: String| response.replace("<Key>/", " <Key>");
+    let url = rewriting_proxy::start(&destination.caller.host, like_minio);
+    assert!(add_target_at(&url, &source, &destination, "--bucket bucket").0);
+    source.ok("PUT /bucket?replication", &[], RULES);
+    source.ok("PUT /bucket//key", &[], "");
+    eventually("the refusal", LIMIT, || {
+        assert!(!destination.text("/bucket?versions").contains("<Version>"));
+        target(&source.server)["last_error"].as_str()?.contains("a slash").then_some(())
+    });
+    assert!(add_target(&source, &destination, "--bucket bucket --replace").0);
+    await_copies(&source.server);
+    assert_eq!(elements(&destination.text("/bucket"), "Key"), ["/key"]);
 }
 
 #[test]

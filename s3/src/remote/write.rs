@@ -53,10 +53,28 @@ impl RemoteKey<'_> {
 
     /// Returns the upload's id.
     pub(crate) async fn begin_upload(self, headers: Headers) -> RemoteResult<String> {
+        identifier("upload id", self.initiate(headers).await?.text_of("UploadId"))
+    }
+
+    /// Fails if a write would reach another key: MinIO removes a leading slash. The response that begins an
+    /// upload shows how the store reads the key, and the upload changes no object.
+    pub(crate) async fn check_name(self) -> RemoteResult<()> {
+        if !self.path.key.starts_with('/') {
+            return Ok(());
+        }
+        let document = self.initiate(Headers::new()).await?;
+        self.abort_upload(&identifier("upload id", document.text_of("UploadId"))?).await?;
+        if document.text_of("Key").is_some_and(|key| key.starts_with('/')) {
+            return Ok(());
+        }
+        let message = "the destination cannot store a key that begins with a slash";
+        Err(RemoteError::Invalid(message.to_owned()))
+    }
+
+    async fn initiate(self, headers: Headers) -> RemoteResult<Element> {
         let request = self.request(Method::POST, None).query("uploads", "").headers(headers);
         let response = self.remote.send(request.bytes("")).await?;
-        let document = response.document("InitiateMultipartUploadResult").await?;
-        identifier("upload id", document.text_of("UploadId"))
+        response.document("InitiateMultipartUploadResult").await
     }
 
     /// Returns the part's ETag.

@@ -6,9 +6,10 @@ use std::{
     time::Duration,
 };
 
-use super::{CUT_OVER, LOCK, RETAINED, Stores, proxy::bare, put_parts};
+use super::{CUT_OVER, LOCK, RETAINED, Stores, put_parts};
 use crate::{
     harness::eventually,
+    rewriting_proxy::bare,
     s3_client::{PART_BYTES, element, elements},
     test_database::catalog_variable,
 };

@@ -82,6 +82,7 @@ impl Replicator {
 impl Destination for Replicator {
     async fn add(&self, path: ObjectPath<'_>, version: &Object) -> Result<String, CopyError> {
         self.verify().await?;
+        self.bucket.key(path.key).check_name().await?;
         let id = match version.is_marker {
             true => self.bucket.key(path.key).add_marker().await?,
             false => Box::pin(self.upload(path, version)).await?,
