@@ -146,7 +146,7 @@ impl NeedleStore for HttpNeedles {
     }
 }
 
-fn is_absent(problem: &Problem) -> bool {
+pub(crate) fn is_absent(problem: &Problem) -> bool {
     matches!(problem.code, Code::NotFound | Code::VolumeNotFound | Code::CookieMismatch)
 }
 

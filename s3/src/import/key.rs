@@ -100,5 +100,7 @@ async fn import_version(
             return Ok(());
         }
     }
-    Err(Failure::Refused("its bytes differ from the source's".to_owned()))
+    let text = "its bytes differ from the source's, or are missing here: if the source is right, delete \
+                the copy and repeat the import";
+    Err(Failure::Refused(text.to_owned()))
 }

@@ -14,7 +14,7 @@ use super::{
     settings::grants_to_others,
 };
 use crate::{
-    data::encryption::read::read_plaintext,
+    data::{encryption::read::read_plaintext, http_needles::is_absent},
     error::{Error, Result},
     metadata::{
         buckets,
@@ -57,7 +57,11 @@ async fn has_same_bytes(
 ) -> Outcome<bool> {
     let path = job.path(key);
     let data_key = envelope::unlock(&job.store().keyring, path, copy.encryption.as_deref(), None)?;
-    let ours = read_plaintext(&job.storage, path, copy, data_key.as_ref(), 0..copy.size).await?;
+    let ours = read_plaintext(&job.storage, path, copy, data_key.as_ref(), 0..copy.size).await;
+    let ours = match ours {
+        Err(Error::Cluster(problem)) if is_absent(&problem) => return Ok(false),
+        ours => ours?,
+    };
     let (mut ours, mut theirs) = (ours.into_data_stream(), response.into_stream());
     let (mut pending, mut compared) = (Bytes::new(), 0);
     while let Some(mut expected) = theirs.try_next().await? {

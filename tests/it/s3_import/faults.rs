@@ -8,6 +8,7 @@ use std::{
 
 use super::{CUT_OVER, LOCK, RETAINED, Stores, put_parts};
 use crate::{
+    backup::commands::{back_up, find, succeeds, volume_with},
     harness::eventually,
     rewriting_proxy::bare,
     s3_client::{PART_BYTES, element, elements},
@@ -38,6 +39,27 @@ fn damaged_bytes_are_not_stored_and_a_later_run_fills_the_gap() {
     stores.put("forced", "precious");
     stores.import(&["--ignore-checksums"]);
     assert_eq!(stores.local.text("/bucket/forced"), "previous");
+}
+
+#[test]
+fn a_verification_copies_again_what_a_restored_volume_has_lost() {
+    let mut stores = Stores::start();
+    stores.put("older", "in the backup");
+    stores.import(&[]);
+    let backup = back_up(&stores.local.server);
+    stores.put("newer", "after the backup");
+    stores.import(&[]);
+    let server = &mut stores.local.server;
+    let (dat, _) = find(server.dir(), b"after the backup");
+    let volume = volume_with(server.dir(), b"after the backup");
+    server.terminate();
+    for suffix in ["dat", "idx", "vif", "dulse"] {
+        std::fs::remove_file(dat.with_extension(suffix)).unwrap();
+    }
+    server.restart();
+    succeeds(server, &format!("volume restore {volume} --from"), backup.path());
+    assert_eq!(stores.import(&["--verify", "--retries=3"])["copied"], 1);
+    stores.assert_equal();
 }
 
 #[test]
