@@ -43,6 +43,8 @@ pub struct BackupWriter {
     options: CopyOptions,
     /// The bytes that each changed volume has received.
     received: BTreeMap<VolumeId, u64>,
+    /// Why volumes were not copied in the last pass.
+    errors: BTreeMap<VolumeId, io::Error>,
     master_keys: Vec<MasterKeyEntry>,
 }
 
@@ -83,6 +85,7 @@ impl BackupWriter {
             set,
             options: CopyOptions::default(),
             received: BTreeMap::new(),
+            errors: BTreeMap::new(),
             master_keys: Vec::new(),
         })
     }
@@ -118,6 +121,11 @@ impl BackupWriter {
         self.set.copies.values()
     }
 
+    /// The volumes that the last pass could not copy, and why.
+    pub fn errors(&self) -> impl Iterator<Item = (VolumeId, &io::Error)> {
+        self.errors.iter().map(|(id, error)| (*id, error))
+    }
+
     /// Stages a catalog export. Its references are for the caller to count.
     pub async fn write_catalog(&self, export: Export) -> Result<CatalogEntry, ClientError> {
         catalog_file::write(&self.staging(), export).await.map_err(sink(self.dir.path()))
@@ -136,6 +144,7 @@ impl BackupWriter {
         verify: impl Fn(&VolumeEntry, &Path) -> Result<(), String> + Send + Sync + 'static,
     ) -> Result<CopySummary, ClientError> {
         self.next.failed_volumes.clear();
+        self.errors.clear();
         let listed = inventory(&self.client).await?;
         // Until an upgrade is finalized, the previous release must be able to restore the backup.
         let has_cursors = listed
@@ -163,6 +172,7 @@ impl BackupWriter {
                 Err(error) => {
                     eprintln!("volume {id} is not backed up: {error}");
                     self.next.failed_volumes.push(id);
+                    self.errors.insert(id, error);
                 }
             }
         }

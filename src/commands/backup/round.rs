@@ -2,7 +2,7 @@
 //!
 //! The hold precedes the export, so every needle that the export references outlives the copying.
 
-use std::{sync::Arc, time::Duration};
+use std::{io::ErrorKind, sync::Arc, time::Duration};
 
 use clap::Args;
 use dulse_catalog::Catalog;
@@ -106,11 +106,8 @@ impl Rounds {
         let is_outdated = check_current(&writer, catalog).await?;
         let report = check_references(&writer, export).await?;
         if report.missing > 0 {
-            if writer.previous().is_some() && !self.allow_missing {
-                return Err(Exit::Failed(format!(
-                    "{report}; the previous backup is kept: see `dulse status` and `dulse s3 check`, or \
-                     pass --allow-missing to replace it anyway"
-                )));
+            if writer.previous().is_some() {
+                self.check_may_replace(&writer, &report)?;
             }
             eprintln!("{report}");
         }
@@ -121,6 +118,29 @@ impl Rounds {
         }
         let manifest = writer.publish(Some(export)).map_err(failed)?;
         Ok(Published { manifest, summary, is_outdated, report })
+    }
+
+    /// Refuses to replace a backup by one that lacks needles, unless the operator has accepted their loss.
+    fn check_may_replace(
+        &self,
+        writer: &BackupWriter,
+        report: &ReferenceReport,
+    ) -> Result<(), Exit> {
+        let no_space = writer.errors().find(|(_, error)| {
+            matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
+        });
+        let message = match no_space {
+            Some((id, error)) => format!(
+                "volume {id} does not fit, so the previous backup is kept: enlarge its disk, or use a new \
+                 directory on another ({error})"
+            ),
+            None if self.allow_missing => return Ok(()),
+            None => format!(
+                "{report}; the previous backup is kept: see `dulse status` and `dulse s3 check`, or \
+                 pass --allow-missing to replace it anyway"
+            ),
+        };
+        Err(Exit::Failed(message))
     }
 
     /// Refuses unless the cluster's catalog descends from the previous backup's.

@@ -258,7 +258,7 @@ fn a_full_disk_keeps_the_backup_and_the_next_round_catches_up() {
     let script = r#"set -e
         mount -t tmpfs -o size=2m dulse-test "$2" && cp -r "$1"/. "$2"
         refused() {
-            if "$0" cluster mirror --once "$2"; then exit 1; fi
+            if "$0" cluster mirror --once --allow-missing "$2"; then exit 1; fi
             "$0" cluster verify-backup "$2"
             cmp "$1/backup.json" "$2/backup.json"
         }
@@ -271,5 +271,5 @@ fn a_full_disk_keeps_the_backup_and_the_next_round_catches_up() {
     shell.args(["--mount", "sh", "-c", script]).arg(crate::process::program());
     let done = crate::process::run(shell.args([dir.path(), disk.path()]));
     let errors = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success() && errors.contains("not enough free space"), "{done:?}");
+    assert!(done.status.success() && errors.contains("does not fit"), "{done:?}");
 }
