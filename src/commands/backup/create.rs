@@ -10,7 +10,7 @@ use dulse_client::{
 
 use super::{
     needles::verify_volume,
-    round::{LossArgs, OUTDATED, Rounds},
+    round::{LossArgs, OUTDATED, Rounds, remind_of_master_key},
 };
 use crate::{
     admin::failed,
@@ -49,7 +49,7 @@ impl BackupArgs {
         let published = rounds.finish(writer).await?;
         let outcome =
             report_backup(&self.dir, &published.manifest, published.summary).map_err(failed)?;
-        published.name_master_keys();
+        published.master_keys().iter().for_each(remind_of_master_key);
         if published.is_outdated {
             eprintln!("{OUTDATED}");
             return Ok(Outcome::Partial);

@@ -3,6 +3,7 @@
 //! The directory is unlocked between rounds, so that it can be verified, copied and restored from.
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::{self, Write},
     path::{self, PathBuf},
@@ -15,6 +16,7 @@ use dulse_client::{
     backup::{BackupDir, BackupWriter, inventory, report_mirror},
     command::Outcome,
 };
+use dulse_s3::KeyVersion;
 use dulse_shared::{
     clock::Clock,
     plural::counted,
@@ -26,10 +28,10 @@ use dulse_shared::{
 };
 use tokio::time::sleep;
 
-use super::round::{LossArgs, Published, Rounds};
+use super::round::{LossArgs, Published, Rounds, remind_of_master_key};
 use crate::{
     admin::failed,
-    flags::{AdminArgs, S3AdminArgs, parse_interval},
+    flags::{AdminArgs, KeyFileArgs, S3AdminArgs, parse_interval},
     process::{Exit, restrict_file_permissions},
 };
 
@@ -64,6 +66,8 @@ pub(crate) struct MirrorArgs {
     #[command(flatten)]
     losses: LossArgs,
     #[command(flatten)]
+    key_file: KeyFileArgs,
+    #[command(flatten)]
     admin: S3AdminArgs,
 }
 
@@ -92,11 +96,13 @@ struct Mirror<'a> {
     client: Client,
     rounds: Rounds,
     has_published: bool,
+    logged_keys: BTreeSet<KeyVersion>,
 }
 
 impl MirrorArgs {
     pub(crate) async fn run(&self) -> Result<Outcome, Exit> {
         self.validate()?;
+        self.key_file.read()?;
         restrict_file_permissions();
         let mut mirror = Mirror {
             args: self,
@@ -104,6 +110,7 @@ impl MirrorArgs {
             client: self.admin.cluster.connect()?,
             rounds: Rounds::new(self.admin.catalog()?, &self.losses),
             has_published: false,
+            logged_keys: BTreeSet::new(),
         };
         loop {
             match mirror.round().await {
@@ -164,11 +171,31 @@ impl Mirror<'_> {
         self.rounds.prefetch(&mut writer).await?;
         let published = self.rounds.finish(writer).await?;
         let took = Clock::System.since(begun);
-        if !std::mem::replace(&mut self.has_published, true) {
-            published.name_master_keys();
-        }
+        self.has_published = true;
         print_round(&published, took);
-        published.shortfall().map_or(Ok(took), |error| Err(Failure::Passing(error)))
+        let has_keys = self.check_master_keys(published.master_keys());
+        published.shortfall().map_or(has_keys.map(|()| took), |error| Err(Failure::Passing(error)))
+    }
+
+    /// After a rotation, this site's key file is out of date. Without one, each new version is logged.
+    fn check_master_keys(&mut self, needed: &[KeyVersion]) -> Result<(), Failure> {
+        let file = match self.args.key_file.read() {
+            // It may be in the middle of being replaced.
+            Err(Exit::Usage(error)) => return Err(Failure::Passing(error)),
+            read => read?,
+        };
+        for version in needed {
+            match &file {
+                Some(file) if !file.contains(version) => {
+                    return Err(Failure::Passing(format!(
+                        "the mirror's key file lacks {version}: copy the cluster's key file to its site"
+                    )));
+                }
+                None if self.logged_keys.insert(version.clone()) => remind_of_master_key(version),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     /// Older servers cannot tell a volume that lost data from one that changed.

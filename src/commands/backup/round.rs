@@ -9,7 +9,10 @@ use dulse_catalog::Catalog;
 use dulse_client::backup::{
     BackupWriter, CatalogEntry, CatalogRows, CopyOptions, CopySummary, Manifest, Series,
 };
-use dulse_s3::backup::{continue_series, is_catalog_outdated};
+use dulse_s3::{
+    KeyVersion,
+    backup::{continue_series, is_catalog_outdated},
+};
 use dulse_shared::{clock::Clock, id::VolumeId, plural::counted};
 use tokio::task::spawn_blocking;
 
@@ -155,12 +158,9 @@ impl Rounds {
 }
 
 impl Published {
-    pub(super) fn name_master_keys(&self) {
-        for version in &self.report.master_keys {
-            eprintln!(
-                "note: the backup does not contain {version}; keep the key file for a restore"
-            );
-        }
+    /// The versions of master keys that a restore needs.
+    pub(super) fn master_keys(&self) -> &[KeyVersion] {
+        &self.report.master_keys
     }
 
     /// What it lacks of the writes that were acknowledged before the round.
@@ -176,6 +176,10 @@ impl Published {
             self.is_outdated.then(|| OUTDATED.to_owned())
         }
     }
+}
+
+pub(super) fn remind_of_master_key(version: &KeyVersion) {
+    eprintln!("note: the backup does not contain {version}; keep the key file for a restore");
 }
 
 /// Returns whether the catalog is outdated, which only a first backup accepts.

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use crate::{
     backup::{
         commands::{
-            Background, ROUND, administer, assert_failure, at, call_master, fails, store_cat,
-            succeeds,
+            Background, ROUND, administer, assert_failure, assert_intact, at, call_master, fails,
+            store_cat, succeeds,
         },
         volume_of,
     },
@@ -16,6 +16,7 @@ use crate::{
     harness::{Server, dulse, eventually, run},
     http::get,
     needles::{Needles, assign, try_assign},
+    s3_encryption::{KeyFile, SSE_KMS, start_with},
 };
 
 fn health(server: &Server) -> Value {
@@ -68,6 +69,19 @@ fn the_age_of_a_stopped_mirror_grows_until_it_is_forgotten() {
     call_master(&server, "/leader/catalog/commit", &json!({"expect": [], "rows": rows}));
     await_state(&server, "failing");
     assert_eq!(health(&server)["mirrors"][0]["error"], "the disk is full");
+}
+
+#[test]
+fn a_mirror_whose_key_file_lacks_a_needed_key_publishes_and_fails() {
+    let [(current, _), (outdated, _)] = [(); 2].map(|()| KeyFile::with(["payroll"]));
+    let (store, dir) = (start_with(&current), tempfile::tempdir().unwrap());
+    store.ok("PUT /bucket/key", SSE_KMS, "secret");
+    let round = |keys: &KeyFile| format!("{ROUND} --name site-b {}", keys.flag());
+    fails(&store.server, &round(&outdated), dir.path(), "key file lacks version");
+    assert_intact(dir.path());
+    await_state(&store.server, "failing");
+    succeeds(&store.server, &round(&current), dir.path());
+    await_state(&store.server, "current");
 }
 
 #[test]

@@ -88,6 +88,11 @@ impl KeyFile {
         Ok(version)
     }
 
+    /// Whether it has this version of a master key.
+    pub fn contains(&self, version: &KeyVersion) -> bool {
+        self.keys.iter().any(|(own, _)| own == version)
+    }
+
     pub(crate) fn versions(&self) -> Vec<KeyVersion> {
         self.keys.iter().map(|(version, _)| version.clone()).collect()
     }
