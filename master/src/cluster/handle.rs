@@ -246,7 +246,10 @@ impl Cluster {
                     // A member serves an admitted replica before its next heartbeat reports that.
                     Some(server) if server.foreign.iter().any(|file| file.id == id) => true,
                     // A follower may hear of a new volume before its server has reported it here.
-                    _ => is_follower,
+                    Some(server) => {
+                        is_follower && server.incarnation == member.run && !server.ever_had(id)
+                    }
+                    None => is_follower,
                 };
                 (is_follower && state.unmade.contains(&id))
                     || config.members.iter().any(is_about_to_report)
