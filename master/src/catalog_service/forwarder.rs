@@ -23,7 +23,6 @@ use crate::{
         Cluster,
         forward::{ask_leader, forwarding_error, successor_leads},
     },
-    raft::Leadership,
 };
 
 /// The leader returns a read within this time.
@@ -94,10 +93,7 @@ struct Link(Arc<(Arc<Cluster>, PeerClient)>);
 impl Link {
     fn leader(&self) -> Result<ServerAddress, Problem> {
         let log = &self.0.0.log;
-        match log.leadership() {
-            Leadership { leader: Some(leader), is_leader: false, .. } => Ok(leader),
-            _ => Err(log.not_leading(None)),
-        }
+        log.forwarding_target().ok_or_else(|| log.not_leading(None))
     }
 
     async fn read(&self, keys: &[&str]) -> Rows {

@@ -17,7 +17,6 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use super::Cluster;
-use crate::raft::Leadership;
 
 /// How long a request waits for a leader. An election and the first key grant take less, and a
 /// client that knows other masters should not be kept from them for longer.
@@ -81,9 +80,7 @@ where
     loop {
         let done = if cluster.log.is_elected() {
             here().await
-        } else if let Leadership { leader: Some(leader), is_leader: false, .. } =
-            cluster.log.leadership()
-        {
+        } else if let Some(leader) = cluster.log.forwarding_target() {
             there(leader).await
         } else {
             Err(cluster.log.not_leading(None))
@@ -109,8 +106,8 @@ pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
 
 /// Resolves when the known leader changes, or none is known any more.
 async fn another_leads(cluster: &Cluster) {
-    let present = cluster.log.leadership().leader;
-    while cluster.log.leadership().leader == present {
+    let present = cluster.log.forwarding_target();
+    while cluster.log.forwarding_target() == present {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

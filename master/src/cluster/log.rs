@@ -44,6 +44,12 @@ pub(crate) trait ClusterLog: Send + Sync {
 
     fn leadership(&self) -> Leadership;
 
+    /// Where to forward requests that only the leader can serve.
+    fn forwarding_target(&self) -> Option<ServerAddress> {
+        let Leadership { leader, is_leader, .. } = self.leadership();
+        leader.filter(|_| !is_leader)
+    }
+
     /// The current term, if this master is the confirmed leader: see [`Leadership::is_leader`].
     fn confirmed_term(&self) -> Option<u64> {
         let Leadership { is_leader, term, .. } = self.leadership();
@@ -136,6 +142,10 @@ impl ClusterLog for Raft {
 
     fn leadership(&self) -> Leadership {
         self.status.leadership()
+    }
+
+    fn forwarding_target(&self) -> Option<ServerAddress> {
+        self.status.forwarding_target()
     }
 
     fn confirmed_term(&self) -> Option<u64> {

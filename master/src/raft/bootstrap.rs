@@ -82,6 +82,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         heard_leader: Mutex::default(),
         full_disk: storage.full_disk.clone(),
         refused_leader: Mutex::default(),
+        is_leaving: false.into(),
     });
     let sole_voter = SoleVoterGuard::new(given.iter().any(|peer| *peer != status.address));
     let peers = Arc::new(Peers { given, client, core: core.clone(), status: status.clone() });

@@ -1,6 +1,11 @@
 //! One master's Raft node: its parts, its start and its shutdown.
 
-use std::{ops::Deref, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    ops::Deref,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use axum::Router;
 use dulse_shared::net::{address::ServerAddress, peer::PeerClient, tasks::Tasks};
@@ -149,7 +154,10 @@ impl Raft {
     /// Transfers leadership, if this master leads and has a successor. Call it before stopping,
     /// while the others can still reach this master.
     pub(crate) async fn leave(&self) {
-        self.members.hand_over(None).await;
+        self.status.is_leaving.store(true, Ordering::Relaxed);
+        if self.members.hand_over(None).await {
+            self.proposals.await_outcomes().await;
+        }
     }
 
     /// Transfers leadership, shuts the node down and closes the database. Later calls fail.

@@ -14,6 +14,10 @@ const MAX_COMMAND_BYTES: usize = 512 << 10;
 /// A command that is not committed by then lacks a quorum.
 const LIMIT: Duration = Duration::from_secs(5);
 
+/// A new leader settles its predecessor's entries within a few round trips.
+const HANDOVER_LIMIT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 pub(crate) struct Proposals {
     core: Core,
     places: Semaphore,
@@ -40,6 +44,16 @@ impl Proposals {
         written.data.ok_or_else(|| ProposeError::Unknown {
             reason: "the Raft log entry was applied but returned no result".to_owned(),
         })
+    }
+
+    /// After a transfer of leadership, waits until the successor has decided the open proposals.
+    pub(super) async fn await_outcomes(&self) {
+        let decided = async {
+            while self.places.available_permits() < MAX_PROPOSALS {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        drop(tokio::time::timeout(HANDOVER_LIMIT, decided).await);
     }
 }
 

@@ -7,7 +7,11 @@
 //! This only keeps a leader's decisions fresh. That nothing is granted twice rests on committed
 //! commands alone.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use dulse_shared::{
     clock::{BootTime, Clock},
@@ -58,6 +62,8 @@ pub(crate) struct Status {
     pub(super) full_disk: FullDisk,
     /// The last leader whose entries were refused because the disk is full. The core may not know of it.
     pub(super) refused_leader: Mutex<Option<LeaderId>>,
+    /// Set before this master closes its ports.
+    pub(super) is_leaving: AtomicBool,
 }
 
 impl Status {
@@ -68,6 +74,13 @@ impl Status {
         let metrics = self.metrics.borrow_watched();
         let term = self.newer_leader(&metrics).map_or(metrics.current_term, |leader| leader.term);
         Leadership { is_leader: self.is_confirmed(&metrics), term, leader }
+    }
+
+    /// The leader, unless that is this master. A stopping master hears from none, so its requests in
+    /// progress go to the last one.
+    pub(crate) fn forwarding_target(&self) -> Option<ServerAddress> {
+        let last = || self.last_leader().filter(|_| self.is_leaving.load(Ordering::Relaxed));
+        self.address_of(self.leader().or_else(last).filter(|leader| *leader != self.id)?)
     }
 
     pub(super) fn address_of(&self, node: NodeId) -> Option<ServerAddress> {

@@ -4,6 +4,8 @@ use std::{
     fs,
     io::{Read, Write},
     net::TcpStream,
+    thread::sleep,
+    time::Duration,
 };
 
 use dulse_shared::net::cluster_secret::ClusterSecret;
@@ -81,7 +83,8 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
 
 #[test]
 fn an_s3_upload_whose_gateway_stops_is_stored_on_the_other_servers() {
-    let (mut servers, callers) = three_gateways(&["--default-replication=001"]);
+    let (mut servers, callers) =
+        three_gateways(&["--default-replication=001", "--raft-election-timeout=1s"]);
     let (stopping, caller) = (&mut servers[0], &callers[0]);
     caller.put("/photos", Vec::new());
     caller.put("/photos/first", "reserves fids".into());
@@ -100,6 +103,8 @@ fn an_s3_upload_whose_gateway_stops_is_stored_on_the_other_servers() {
     eventually("the other masters know", LIMIT, || {
         servers[1..].iter().all(|it| it.stderr().contains("it is shutting down")).then_some(())
     });
+    // Its master, whose port is closed, has then not heard the leader for two election timeouts.
+    sleep(Duration::from_millis(2_100));
     upload.write_all(b"meow").unwrap();
     let mut response = String::new();
     upload.read_to_string(&mut response).unwrap();
