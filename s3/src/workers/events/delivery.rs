@@ -33,6 +33,8 @@ use crate::{
 
 /// Of a key in an error, which is stored.
 const MAX_QUOTED_CHARS: usize = 100;
+/// A confirmation names each key at most once, where an acknowledgement names it twice, so this fits a commit.
+const SCAN_ENTRIES: usize = 2 * PAGE_ENTRIES;
 /// The events of one interval share their scan, their confirmation and their acknowledgement.
 const BUSY_POLL: Duration = Duration::from_millis(50);
 const IDLE_POLL: Duration = Duration::from_millis(100);
@@ -91,7 +93,7 @@ impl Delivery {
 
     async fn feed(&self, chains: UnboundedSender<Chain>, mut outcomes: UnboundedReceiver<Outcome>) {
         let store = &self.storage.store;
-        let mut sender = Sender::new(store, &self.name, &self.target, PAGE_ENTRIES);
+        let mut sender = Sender::new(store, &self.name, &self.target, SCAN_ENTRIES);
         let (mut last_entry_at, mut last_error) = (store.clock.boot(), None);
         loop {
             while let Ok(outcome) = outcomes.try_recv() {
