@@ -188,7 +188,8 @@ impl Mirror<'_> {
             match &file {
                 Some(file) if !file.contains(version) => {
                     return Err(Failure::Passing(format!(
-                        "the mirror's key file lacks {version}: copy the cluster's key file to its site"
+                        "the mirror's key file lacks {version}: copy the cluster's key file to its site; \
+                         if that version is lost, delete its objects or omit --s3-key-file"
                     )));
                 }
                 None if self.logged_keys.insert(version.clone()) => remind_of_master_key(version),
