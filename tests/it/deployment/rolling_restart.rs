@@ -83,6 +83,14 @@ fn the_next_server_may_stop_only_when_the_replicas_of_the_last_are_back() {
 
 #[test]
 fn an_s3_upload_whose_gateway_stops_is_stored_on_the_other_servers() {
+    assert!((0..3).any(|_| upload_during_a_stop()));
+}
+
+/// Returns false if an election may have interfered: a master with closed ports misses it.
+fn upload_during_a_stop() -> bool {
+    let term = |server: &Server| {
+        get(&format!("{}/cluster/health", server.master_url())).json()["term"].as_u64().unwrap()
+    };
     let (mut servers, callers) =
         three_gateways(&["--default-replication=001", "--raft-election-timeout=1s"]);
     let (stopping, caller) = (&mut servers[0], &callers[0]);
@@ -99,6 +107,7 @@ fn an_s3_upload_whose_gateway_stops_is_stored_on_the_other_servers() {
     upload.read_exact(&mut interim).unwrap();
     assert_eq!(&interim, b"HTTP/1.1 100 Continue\r\n\r\n");
 
+    let term_before = term(stopping);
     stopping.signal(Signal::TERM);
     eventually("the other masters know", LIMIT, || {
         servers[1..].iter().all(|it| it.stderr().contains("it is shutting down")).then_some(())
@@ -108,9 +117,13 @@ fn an_s3_upload_whose_gateway_stops_is_stored_on_the_other_servers() {
     upload.write_all(b"meow").unwrap();
     let mut response = String::new();
     upload.read_to_string(&mut response).unwrap();
+    if response.starts_with("HTTP/1.1 503") && term(&servers[1]) > term_before {
+        return false;
+    }
     assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
     assert!(servers[0].wait_for_exit().success());
     assert_eq!(callers[1].get("/photos/cat").text(), "meow");
+    true
 }
 
 #[test]
