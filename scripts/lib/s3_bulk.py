@@ -91,7 +91,9 @@ def listing(s3: S3, bucket: str) -> Listing:
         page = read(s3, f"{bucket}?list-type=2&start-after={after}")
         if "<Contents>" in page:
             entries = page[page.index("<Contents>") : page.rindex("</Contents>")] + "</Contents>"
-            digest.update(entries.encode())
+            # Releases differ in the order of an entry's elements.
+            for name in ("Key", "Size", "ETag", "LastModified"):
+                digest.update("\n".join(elements(entries, name)).encode())
             count += entries.count("<Contents>")
             after = elements(entries[entries.rindex("<Key>") :], "Key")[0]
         if "<IsTruncated>true" not in page:
