@@ -24,10 +24,10 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-import installers
 from application_cluster import ApplicationCluster, running_cluster
 from job import Job
 
+import installers
 from isolation import isolate
 from process import ScriptError
 
