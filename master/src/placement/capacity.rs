@@ -179,7 +179,9 @@ fn reserved_slots(
 ) -> HashMap<ServerId, u64> {
     // Only these can reserve a slot, and they are few.
     let unserved = topology.alive().flat_map(|server| &server.unserved).map(|volume| volume.id);
-    let ids: BTreeSet<VolumeId> = state.unmade.iter().copied().chain(unserved).collect();
+    let uncounted = topology.alive().flat_map(|server| server.uncounted_volumes());
+    let ids: BTreeSet<VolumeId> =
+        state.unmade.iter().copied().chain(unserved).chain(uncounted).collect();
     let configs = ids.into_iter().filter_map(|id| state.volume(id));
     let mut reserved = HashMap::new();
     for config in configs.filter(|config| config.disk == *disk) {

@@ -17,13 +17,15 @@ pub(crate) fn is_to_be_created(
 }
 
 /// Whether the volume takes one of the slots that the server reports as empty: it is still to be
-/// created, or its files exist but are not served. A volume in a missing directory takes no slot of
-/// the other directories.
+/// created, was created after the last heartbeat, or its files exist but are not served. A volume in
+/// a missing directory takes no slot of the other directories.
 pub(crate) fn reserves_slot(
     state: &ClusterState,
     config: &VolumeConfig,
     server: &VolumeServer,
 ) -> bool {
     !server.counts_in_slots(config.id)
-        && (state.unmade.contains(&config.id) || server.unserved_reason(config.id).is_some())
+        && (state.unmade.contains(&config.id)
+            || server.volumes.contains_key(&config.id)
+            || server.unserved_reason(config.id).is_some())
 }

@@ -260,6 +260,11 @@ impl VolumeServer {
         self.volumes.contains_key(&id) && !self.unmentioned.contains_key(&id)
     }
 
+    /// The volumes that it has created since its directories last reported their slots.
+    pub(crate) fn uncounted_volumes(&self) -> impl Iterator<Item = VolumeId> {
+        self.unmentioned.keys().copied()
+    }
+
     /// Whether this run of the server has, or had, the volume.
     pub(crate) fn ever_had(&self, id: VolumeId) -> bool {
         self.volumes.contains_key(&id) || self.withdrawn.contains(&id)
