@@ -343,6 +343,8 @@ impl Client {
             }
         }
         let (mut backoff, begun) = (Backoff::default(), self.inner.clock.boot());
+        // Waiting for a repair uses up no attempts, because its end can cause another transient error.
+        let mut repair_backoff = Backoff::default();
         loop {
             let known = match (self.ask(volume).await, &remembered) {
                 (Err(ClientError::NoMasterAnswers { .. }), Some(known)) => known.clone(),
@@ -352,12 +354,13 @@ impl Client {
                 Err(error) if error.is_passing() => error,
                 outcome => return outcome,
             };
-            let awaits_repair = error.code() == Some(Code::VolumeReadOnly)
-                && self.inner.clock.since(begun) < REPAIR_LIMIT;
-            match backoff.next_pause(rand::random()) {
-                None if !awaits_repair => return Err(error),
-                pause => tokio::time::sleep(pause.unwrap_or(REPAIR_PAUSE)).await,
-            }
+            let pause = if error.code() == Some(Code::VolumeReadOnly) {
+                let may_wait = self.inner.clock.since(begun) < REPAIR_LIMIT;
+                repair_backoff.next_pause(rand::random()).or(may_wait.then_some(REPAIR_PAUSE))
+            } else {
+                backoff.next_pause(rand::random())
+            };
+            tokio::time::sleep(pause.ok_or(error)?).await;
         }
     }
 }

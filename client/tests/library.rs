@@ -49,6 +49,8 @@ struct Script {
     log: Vec<String>,
     /// Refusals of the next PUTs.
     refuse_puts: VecDeque<Code>,
+    /// Refusals of the next DELETEs.
+    refuse_deletes: VecDeque<Code>,
     /// Refusals of the next assigns.
     refuse_assigns: VecDeque<Code>,
     /// What the next assigns give as server instead of this one.
@@ -182,6 +184,9 @@ async fn remove(
 ) -> Result<Response, Problem> {
     let mut script = cluster.script();
     script.log.push(format!("DELETE {fid}"));
+    if let Some(code) = script.refuse_deletes.pop_front() {
+        return Err(Problem::new(code, "as scripted"));
+    }
     let needle = script.needles.remove(&fid);
     let needle = needle.ok_or_else(|| Problem::new(Code::NotFound, "no such needle"))?;
     let size = needle.body.len() as u64 + 5;
@@ -438,4 +443,16 @@ async fn a_transfer_that_breaks_off_leaves_the_old_file_and_nothing_else() {
     assert!(matches!(error, ClientError::Peer(PeerError::Unreachable { .. })), "{error}");
     assert_eq!(std::fs::read_to_string(&copy).unwrap(), "the old file");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+}
+
+#[tokio::test]
+async fn a_delete_that_has_waited_for_a_repair_still_retries_other_errors() {
+    let cluster = Cluster::start().await;
+    let fid = cluster.store("7,010000abcd", b"a file", &[]);
+    cluster.script().refuse_deletes = [Code::VolumeReadOnly; 5].into();
+    // The new replica's response at the moment at which the volume becomes writable.
+    cluster.script().refuse_deletes.push_back(Code::NotReady);
+    cluster.client().delete(fid).await.unwrap();
+    assert_eq!(cluster.count("DELETE"), 7);
+    assert!(cluster.script().needles.is_empty());
 }
