@@ -16,10 +16,13 @@ const MAX_FLOOR_BYTES: u64 = 1 << 30;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Work {
-    /// Assignments, new volumes, repairs, moves, encoding and decoding. They leave the whole reserve.
+    /// Assignments, new volumes, moves, encoding and decoding. They leave the whole reserve.
     Placement,
     /// Uploads to fids that were assigned already. They leave three quarters of it.
     Upload,
+    /// Repairs of lost replicas and shards. They may use a little more than uploads, so that a disk of the same
+    /// size can replace one that uploads have filled.
+    Repair,
     /// Vacuums, and the stubs that take the deletes of coded volumes. They leave the floor.
     Reclaim,
     /// Tombstones, sidecars and a master's state. They may fill the disk.
@@ -32,6 +35,7 @@ impl Work {
         match self {
             Self::Placement => reserve_bytes,
             Self::Upload => reserve_bytes - reserve_bytes / 4,
+            Self::Repair => Self::Upload.must_leave(reserve_bytes) - reserve_bytes / 32,
             Self::Reclaim => (reserve_bytes / 4).min(MAX_FLOOR_BYTES),
             Self::Metadata => 0,
         }

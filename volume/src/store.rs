@@ -373,7 +373,7 @@ impl Store {
             let fits = match config.state {
                 _ if config.has_stubs() => dir.space().admits(Work::Reclaim, 0),
                 _ if *in_use >= slots_of(dir, *in_use) => false,
-                VolumeState::Repairing { .. } => dir.space().admits(Work::Upload, 0),
+                VolumeState::Repairing { .. } => dir.space().admits(Work::Repair, 0),
                 _ => !dir.is_low(),
             };
             *dir.disk() == config.disk && dir.failure().is_none() && fits
@@ -442,12 +442,13 @@ fn without_duplicates<'a>(
 }
 
 /// How many volumes a directory may hold: the configured number, or else as many as have some free
-/// space. One more slot stays open inside the reserve, for the repair of a lost replica.
+/// space. One more slot stays open inside the reserve, for a lost replica, however small.
 fn slots_of(dir: &DataDir, in_use: u32) -> u32 {
     dir.max_volumes().unwrap_or_else(|| {
         let (available, reserve) = (dir.space().available_bytes(), dir.min_free_bytes());
-        let slots = |work: Work| work.usable_bytes(available, reserve) / MIN_VOLUME_BYTES;
-        let free_slots = slots(Work::Placement).max(slots(Work::Upload).min(1));
+        let new_volumes = Work::Placement.usable_bytes(available, reserve) / MIN_VOLUME_BYTES;
+        let takes_repair = reserve > 0 && Work::Repair.usable_bytes(available, reserve) > 0;
+        let free_slots = new_volumes.max(takes_repair.into());
         in_use.saturating_add(u32::try_from(free_slots).unwrap_or(u32::MAX))
     })
 }

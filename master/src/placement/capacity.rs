@@ -141,7 +141,7 @@ pub(crate) fn capacities(
             free_slots: server.empty_slots(Some(disk)).saturating_sub(reserved),
             free_bytes: server.free_bytes(disk),
             new_replica_bytes: server.usable_bytes(disk, Work::Placement),
-            repair_bytes: server.usable_bytes(disk, Work::Upload),
+            repair_bytes: server.usable_bytes(disk, Work::Repair),
             repair_slots: server.repair_slots(disk).saturating_sub(reserved),
             reclaim_bytes: server.usable_bytes(disk, Work::Reclaim),
         }

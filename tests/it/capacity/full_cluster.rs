@@ -10,7 +10,7 @@ use crate::{
     harness::eventually,
     health::{await_finding, await_healthy},
     http,
-    needles::grow,
+    needles::{body, grow, try_assign},
 };
 
 const RESERVE_BYTES: usize = 8 * MB;
@@ -31,6 +31,29 @@ impl SmallDisks {
                 .0
         };
         (0..bytes / FILE_BYTES).map(put).collect()
+    }
+
+    /// Fills the disks as far as uploads can, with fids that are assigned beforehand in the first `volumes`.
+    fn exhaust(&mut self, volumes: usize) {
+        let assign_in = |volume| {
+            eventually("fids", LIMIT, || {
+                let assigned = try_assign(&self.master, "count=1000").ok();
+                assigned.filter(|first| first.fid.starts_with(&format!("{volume},")))
+            })
+        };
+        let ranges: Vec<_> = (1..=volumes).map(assign_in).collect();
+        let mut fids = (1..1000).zip(ranges.iter().cycle());
+        for bytes in [FILE_BYTES, FILE_BYTES / 16] {
+            for (number, first) in &mut fids {
+                let (url, data) = (format!("{}_{number}", first.url), body(number, bytes));
+                match http::attempt(Method::PUT, &url, &[], data.clone()) {
+                    Ok(response) if response.status == 201 => {
+                        self.needles.note(&format!("{}_{number}", first.fid), &data);
+                    }
+                    _ => break,
+                }
+            }
+        }
     }
 
     /// Deletes a file at one of its present members, as soon as its volume takes deletes.
@@ -162,7 +185,9 @@ fn exhaustive_emptied_coded_volumes_hold_no_slots() {
 #[ignore = "exhaustive"]
 fn exhaustive_a_disk_of_the_same_size_replaces_a_full_one() {
     let Some(mut cluster) = SmallDisks::start(&[20; 2], "4MB", "8MB") else { return };
-    fill(&cluster.master, &mut cluster.needles);
+    // The last volume is empty, so it is repaired when the new disk is as full as the old one was.
+    grow(&cluster.master, 5);
+    cluster.exhaust(4);
     assert!(cluster.free_bytes(0) < RESERVE_BYTES);
     let lost = cluster.servers[0].volume_url().replace("http://", "");
     cluster.servers[0].kill9();
@@ -170,6 +195,8 @@ fn exhaustive_a_disk_of_the_same_size_replaces_a_full_one() {
     await_finding(&cluster.master, "VOLUME_UNDER_REPLICATED");
 
     cluster.add_server(20).await_ready();
+    // File systems differ in their overhead.
+    cluster.occupy(2, cluster.free_bytes(2) - FILE_BYTES / 2);
     eventually("every volume has two replicas", LIMIT, || {
         (crate::health::health(&cluster.master)["tolerance"]["servers"] == 1).then_some(())
     });

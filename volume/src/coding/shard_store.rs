@@ -153,7 +153,7 @@ impl ShardStore {
         let place = || {
             let no_dir = || io::Error::other("no usable data directory has its disk type");
             // As for a replica: it may replace a lost one, and the masters plan the others outside the reserve.
-            claim(largest.ok_or_else(no_dir)?.clone(), Work::Upload)
+            claim(largest.ok_or_else(no_dir)?.clone(), Work::Repair)
         };
         match predecessor {
             Some(dir) => claim(dir, Work::Reclaim).or_else(|error| place().map_err(|_| error)),

@@ -95,7 +95,7 @@ pub(super) async fn claim_for_log(
 /// replica replaces its old one, so both count as reclaiming. Any other replica may replace a lost
 /// one that uploads had put inside the reserve. The masters plan moves outside of it.
 fn work_of(config: &VolumeConfig, me: ServerId) -> Work {
-    if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Upload }
+    if config.has_stubs() || was_member(config, me) { Work::Reclaim } else { Work::Repair }
 }
 
 fn was_member(config: &VolumeConfig, me: ServerId) -> bool {

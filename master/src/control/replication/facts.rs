@@ -70,7 +70,7 @@ fn is_new_and_lacks_space(
     config: &VolumeConfig,
     topology: &Topology,
 ) -> bool {
-    let work = if config.has_stubs() { Work::Reclaim } else { Work::Upload };
+    let work = if config.has_stubs() { Work::Reclaim } else { Work::Repair };
     let mut written = topology.reports_of(config).filter(|(_, report)| !report.was_never_written());
     config.holders().all(|holder| holder.server != server.id)
         && written.any(|(_, report)| {

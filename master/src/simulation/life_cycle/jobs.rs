@@ -82,7 +82,7 @@ impl Fleet {
         let may_create = if config.has_stubs() {
             server.can_take(Work::Reclaim, 1)
         } else {
-            server.can_create(Work::Upload)
+            server.can_create(Work::Repair)
         };
         if config.state == (VolumeState::Repairing { target: at })
             && may_create
@@ -129,7 +129,7 @@ impl Fleet {
         let source = Some(source)
             .filter(|source| source.log_end != own.log_end || own.is_stranded())?
             .clone();
-        let work = if source.base.is_some() { Work::Reclaim } else { Work::Upload };
+        let work = if source.base.is_some() { Work::Reclaim } else { Work::Repair };
         if self[at].can_take(work, source.file_bytes()) {
             self.transferred_bytes += source.file_bytes();
             self[at].discard_replica(volume);

@@ -142,7 +142,7 @@ impl SimServer {
 
     /// A server cannot tell whether a shard replaces a lost one.
     pub(super) fn can_take_shard(&self, volume: VolumeId, bytes: u64) -> bool {
-        self.can_take(self.work_for_shard(volume, Work::Upload), bytes)
+        self.can_take(self.work_for_shard(volume, Work::Repair), bytes)
     }
 
     /// Purges what later writes have displaced.
@@ -162,12 +162,10 @@ impl SimServer {
     }
 
     fn slots(&self) -> u32 {
-        let slots = |work: Work| {
-            work.usable_bytes(self.available_bytes(), RESERVE_BYTES) / MIN_VOLUME_SPACE_BYTES
-        };
-        self.max_volumes.unwrap_or(
-            self.used_slots() + slots(Work::Placement).max(slots(Work::Upload).min(1)) as u32,
-        )
+        let usable = |work: Work| work.usable_bytes(self.available_bytes(), RESERVE_BYTES);
+        let new_volumes = usable(Work::Placement) / MIN_VOLUME_SPACE_BYTES;
+        self.max_volumes
+            .unwrap_or(self.used_slots() + new_volumes.max(usable(Work::Repair).min(1)) as u32)
     }
 
     pub(super) fn can_create(&self, work: Work) -> bool {
