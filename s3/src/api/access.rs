@@ -25,6 +25,7 @@ use crate::{
         keys::ObjectPath,
         objects::{self, Found},
         rows::{Bucket, Object, ObjectMetadata},
+        upload_rows::UploadRows,
         uploads,
     },
 };
@@ -100,10 +101,10 @@ fn check_new_bucket(cx: &Context) -> S3Result<()> {
 }
 
 async fn check_new_object(cx: &mut Context) -> S3Result<()> {
-    let rows = objects::look_up_current(cx.store().catalog(), cx.path()).await?;
-    let bucket = rows[0].decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
+    let rows = UploadRows::read(cx.store(), cx.path()).await?;
+    let bucket = rows.current[0].decode::<Bucket>()?.ok_or(Error::NoSuchBucket)?.value;
     cx.grounds.rules = cx.gateway.policies.rules(cx.store(), &cx.head.bucket, bucket).await?;
-    *cx.grounds.rows.get_mut() = Some(Box::new(rows));
+    *cx.grounds.rows.get_mut() = Some(rows);
     let keys = RequestKeys::of(cx);
     require_with(cx, Action::PutObject, cx.resource(), &keys)?;
     require_implied(cx, Action::PutObject, cx.resource(), &keys)

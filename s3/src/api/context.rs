@@ -23,8 +23,8 @@ use crate::{
     error::{Error, Result},
     gateway::Gateway,
     metadata::{
-        events::entry::Requester, keys::ObjectPath, objects::CurrentRows, rows::Object,
-        store::Store, xml::Element,
+        events::entry::Requester, keys::ObjectPath, rows::Object, store::Store,
+        upload_rows::UploadRows, xml::Element,
     },
 };
 
@@ -50,7 +50,7 @@ pub(super) struct Context {
 pub(super) struct Grounds {
     pub(super) rules: BucketRules,
     /// For a new object.
-    pub(super) rows: Mutex<Option<Box<CurrentRows>>>,
+    pub(super) rows: Mutex<Option<Box<UploadRows>>>,
     /// For an operation on a version's metadata.
     pub(super) version: Option<Box<Result<Object>>>,
     /// For a request of a multipart upload, if a policy could test them.
@@ -84,7 +84,7 @@ impl Context {
             return;
         }
         let rows = self.grounds.rows.get_mut().as_deref();
-        let revision = rows.and_then(|[bucket, _]| Some(bucket.row.as_ref()?.revision));
+        let revision = rows.and_then(|rows| Some(rows.current[0].row.as_ref()?.revision));
         let mut store =
             self.store().confined_to(&self.head.bucket, &self.grounds.rules.bucket, revision);
         store.requester = self.requester.take();

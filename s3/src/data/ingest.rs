@@ -34,8 +34,8 @@ use crate::{
     error::{Error, Result},
     metadata::{
         encryption::envelope::Sse,
-        objects::CurrentRows,
         rows::{Bucket, Checksums, Object, Piece},
+        upload_rows::UploadRows,
     },
 };
 
@@ -60,7 +60,7 @@ pub(crate) struct Payload {
     /// Sees the version that the body is to become: before it is read, and before each attempt to commit.
     pub(crate) on_version: Option<VersionHook>,
     /// The rows that the upload was authorized with. Reading them again would cost a round trip.
-    pub(crate) authorized_rows: Option<Box<CurrentRows>>,
+    pub(crate) authorized_rows: Option<Box<UploadRows>>,
     pub(crate) sse: Option<Sse>,
 }
 

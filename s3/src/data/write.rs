@@ -26,6 +26,7 @@ use crate::{
         rows::{Object, ObjectMetadata, Part, Upload, fids},
         store::Store,
         transaction::Transaction,
+        upload_rows::UploadRows,
         usage,
     },
 };
@@ -50,10 +51,12 @@ pub(crate) async fn put_version(
 ) -> Result<Object> {
     let store = &storage.store;
     let mut txn = store.begin();
-    let mut history = match payload.authorized_rows.take() {
-        Some(rows) => history_from(&mut txn, path, *rows, arrival.purpose()).await?,
-        None => read_history(&mut txn, path, arrival.purpose()).await?,
+    let rows = match payload.authorized_rows.take() {
+        Some(rows) => rows,
+        None => UploadRows::read(store, path).await?,
     };
+    txn.prefetched = rows.slot;
+    let mut history = history_from(&mut txn, path, rows.current, arrival.purpose()).await?;
     let now = store.now().await?;
     if let Arrival::Upload { metadata, .. } = arrival {
         object_lock::require_future(metadata.retention, now)?;

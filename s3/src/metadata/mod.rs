@@ -29,6 +29,7 @@ pub(crate) mod session_salt;
 pub(crate) mod store;
 pub(crate) mod transaction;
 pub(crate) mod turns;
+pub(crate) mod upload_rows;
 pub(crate) mod uploads;
 pub(crate) mod usage;
 pub(crate) mod users;

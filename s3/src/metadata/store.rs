@@ -24,6 +24,7 @@ use super::{
     rows::Bucket,
     transaction::Transaction,
     turns::Turns,
+    upload_rows::SubscribedBuckets,
     walk::Walk,
 };
 use crate::error::{Error, Result};
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) keyring: Keyring,
     pub(crate) progress: Progress,
     pub(crate) event_room: Room,
+    pub(crate) subscribed_buckets: SubscribedBuckets,
 }
 
 impl Deref for Store {
@@ -79,6 +81,7 @@ impl Store {
             keyring: Keyring::default(),
             progress: Progress::default(),
             event_room: Room::default(),
+            subscribed_buckets: SubscribedBuckets::default(),
         };
         Self { catalog, shared: Arc::new(shared), requester: None }
     }

@@ -60,6 +60,9 @@ impl Writes {
 pub(crate) struct Transaction<'a> {
     pub(crate) catalog: &'a dyn Catalog,
     pub(crate) writes: Writes,
+    /// A row that the request has read already, for the first [`Self::get`] of its key. If it has changed
+    /// since, the commit conflicts.
+    pub(crate) prefetched: Option<Lookup>,
     conditions: Commit,
     conflicts: usize,
     is_anchored: bool,
@@ -70,6 +73,7 @@ impl<'a> Transaction<'a> {
         Self {
             catalog,
             writes: Writes::default(),
+            prefetched: None,
             conditions: Commit::default(),
             conflicts: 0,
             is_anchored: false,
@@ -98,6 +102,10 @@ impl<'a> Transaction<'a> {
     }
 
     pub(crate) async fn get<T: RowValue>(&mut self, key: String) -> Result<Option<Stored<T>>> {
+        if let Some(found) = self.prefetched.take_if(|found| found.key == key) {
+            self.require_unchanged(&found);
+            return found.decode();
+        }
         let [found] = self.lookup([key]).await?;
         found.decode()
     }

@@ -224,6 +224,26 @@ async fn a_change_that_matches_no_rule_touches_no_row_of_the_outbox() {
 }
 
 #[tokio::test]
+async fn uploads_read_their_slots_with_their_other_rows_while_they_have_events() {
+    let cluster = Cluster::subscribed().await;
+    cluster.as_root(CONFIGURE, &rules(&[(AWS, &filtered("Suffix", ".jpg"))])).await;
+    let (sender, lookup_sizes) = std::sync::mpsc::channel();
+    let gateway = cluster.gateway_through(Interposed::new(&cluster.catalog, move |call| {
+        if let Call::Get(keys) = call
+            && keys.iter().any(|key| Table::Slots.contains(key))
+        {
+            sender.send(keys.len()).unwrap();
+        }
+        async {}.boxed()
+    }));
+    for (key, expected) in [("a.jpg", &[1][..]), ("b.jpg", &[3]), ("c.txt", &[3]), ("d.txt", &[])] {
+        gateway.as_root(&format!("PUT /bucket/{key}"), "").await;
+        assert_eq!(lookup_sizes.try_iter().collect::<Vec<_>>(), expected, "{key}");
+    }
+    cluster.assert_events("ObjectCreated:Put ObjectCreated:Put", "").await;
+}
+
+#[tokio::test]
 async fn invalid_rules_are_refused_and_change_nothing() {
     let cluster = Cluster::subscribed().await;
     let stored = cluster.as_root("GET /bucket?notification", "").await.text;

@@ -90,7 +90,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// Call it last before the commit, so that the slot rarely changes in between.
+/// Call it last before the commit, so that a slot that is read here rarely changes in between.
 pub(crate) async fn stage(
     store: &Store,
     txn: &mut Transaction<'_>,
@@ -109,9 +109,12 @@ pub(crate) async fn stage(
     Box::pin(enqueue(store, txn, change, rules)).await
 }
 
-/// Refuses an upload before its body is stored, if a full queue would refuse its commit.
+/// Refuses an upload before its body is stored, if a full queue would refuse its commit. Also notes whether
+/// the bucket's next upload should read its slot early.
 pub(crate) async fn check_room(store: &Store, change: Change<'_>) -> Result<()> {
-    for rule in change.rules() {
+    let rules = change.rules();
+    store.subscribed_buckets.observe(change.path.bucket, !rules.is_empty());
+    for rule in rules {
         Box::pin(take_room(store, &rule.queue, 0)).await?;
     }
     Ok(())
