@@ -8,7 +8,8 @@ use dulse_shared::{capacity::Work, wire::Epoch};
 use super::volume::Volume;
 use crate::disk::NoSpace;
 
-/// Sets space aside for the log that `volume` is sent in `epoch`, until that epoch ends.
+/// Sets space aside for the log that `volume` is sent in `epoch`, until that epoch ends. `bytes` is the size of
+/// the whole replica.
 pub(crate) fn claim_for_repair(
     volume: &Volume,
     epoch: Epoch,
@@ -16,7 +17,11 @@ pub(crate) fn claim_for_repair(
     bytes: u64,
 ) -> Result<(), NoSpace> {
     release_repair_claim(volume);
-    let claim = volume.dir.space().claim(work, bytes)?;
+    // An interrupted repair leaves records that take space although they are not reported yet.
+    let log_end = volume.log().end;
+    let uncommitted_bytes = log_end.saturating_sub(volume.published().end);
+    let held_bytes = volume.report().size_bytes + uncommitted_bytes;
+    let claim = volume.dir.space().claim(work, bytes.saturating_sub(held_bytes))?;
     let mut log = volume.log();
     log.repair_claim = (log.config.epoch == epoch).then_some(claim);
     Ok(())

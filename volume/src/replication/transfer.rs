@@ -87,7 +87,6 @@ pub(super) async fn claim_for_log(
     let (snapshot, _) = request(replicator, volume.id(), from, "&snapshot_only=true").await?;
     let (volume, work) = (volume.clone(), work_of(&config, me));
     let bytes = snapshot.dat_len.saturating_add(snapshot.idx_len);
-    let bytes = bytes.saturating_sub(volume.report().size_bytes);
     on_blocking_pool(move || Ok(claim_for_repair(&volume, config.epoch, work, bytes)?)).await
 }
 

@@ -87,8 +87,9 @@ impl Log {
         end: u64,
     ) -> Result<(), Failure> {
         let (start, dat) = (self.end, volume.published().dat.clone());
-        let is_low = volume.dir.is_low();
-        let zeros = if is_low { 0 } else { self.fill.zeros_after(start, end) };
+        // A repair has claimed only its records, and the next repair may need the rest of the disk.
+        let may_preallocate = !volume.dir.is_low() && self.repair_claim.is_none();
+        let zeros = if may_preallocate { self.fill.zeros_after(start, end) } else { 0 };
         volume.dir.take_room(zeros);
         let written = append_records(&*dat, records, zeros, start);
         match written {
