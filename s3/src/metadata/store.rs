@@ -18,13 +18,12 @@ use super::{
     bucket_scope::BucketScope,
     clock::{ClockRow, Time, TrustedClock},
     encryption::keyring::Keyring,
-    events::{entry::Requester, kind::Kind, room::Room},
+    events::{entry::Requester, kind::Kind, room::Room, subscribed_buckets::SubscribedBuckets},
     keys::Table,
     progress::Progress,
     rows::Bucket,
     transaction::Transaction,
     turns::Turns,
-    upload_rows::SubscribedBuckets,
     walk::Walk,
 };
 use crate::error::{Error, Result};

@@ -3,10 +3,6 @@
 //! An event needs the key's slot, but only the bucket's row says whether there is one. So a gateway remembers
 //! that of each bucket's last upload. A wrong guess costs a row or a round trip, and changes no result.
 
-use std::collections::BTreeSet;
-
-use parking_lot::Mutex;
-
 use super::{
     codec::{self, Lookup},
     keys::{self, ObjectPath},
@@ -14,8 +10,6 @@ use super::{
     store::Store,
 };
 use crate::error::Result;
-
-const MAX_REMEMBERED_BUCKETS: usize = 4_096;
 
 pub(crate) struct UploadRows {
     pub(crate) current: CurrentRows,
@@ -33,27 +27,5 @@ impl UploadRows {
         let keys = [keys::bucket(path.bucket), keys::object(path), keys::slot(keys::hash_of(path))];
         let [bucket, current, slot] = codec::lookup(store.catalog(), keys).await?;
         Ok(Box::new(Self { current: [bucket, current], slot: Some(slot) }))
-    }
-}
-
-/// The buckets whose last upload through this gateway matched a subscription.
-#[derive(Default)]
-pub(crate) struct SubscribedBuckets(Mutex<BTreeSet<String>>);
-
-impl SubscribedBuckets {
-    fn contains(&self, name: &str) -> bool {
-        self.0.lock().contains(name)
-    }
-
-    pub(crate) fn observe(&self, name: &str, has_event: bool) {
-        let mut names = self.0.lock();
-        if !has_event {
-            names.remove(name);
-        } else if !names.contains(name) {
-            if names.len() == MAX_REMEMBERED_BUCKETS {
-                names.clear();
-            }
-            names.insert(name.to_owned());
-        }
     }
 }

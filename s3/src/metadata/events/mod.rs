@@ -7,5 +7,6 @@ pub(crate) mod outbox;
 pub(crate) mod queue;
 pub(crate) mod room;
 pub(crate) mod rules;
+pub(crate) mod subscribed_buckets;
 pub(crate) mod subscriptions;
 pub(crate) mod targets;
