@@ -29,6 +29,8 @@ pub struct Published {
     pub(super) revision: u16,
     /// The file offset after the last committed record.
     pub(super) end: u64,
+    /// The file offset after the last record that a repair has stored, committed or not, or else 0.
+    pub(super) repair_end: u64,
     /// The log index after the last committed record.
     pub(super) log_end: LogIndex,
     /// Records from this offset on were written by dulse, and have checksums over header and

@@ -17,10 +17,9 @@ pub(crate) fn claim_for_repair(
     bytes: u64,
 ) -> Result<(), NoSpace> {
     release_repair_claim(volume);
-    // An interrupted repair leaves records that take space although they are not reported yet.
-    let log_end = volume.log().end;
-    let uncommitted_bytes = log_end.saturating_sub(volume.published().end);
-    let held_bytes = volume.report().size_bytes + uncommitted_bytes;
+    let report = volume.report();
+    let index_rows = report.live_needles + report.garbage_needles;
+    let held_bytes = report.size_bytes + index_rows * volume.width.row_len() as u64;
     let claim = volume.dir.space().claim(work, bytes.saturating_sub(held_bytes))?;
     let mut log = volume.log();
     log.repair_claim = (log.config.epoch == epoch).then_some(claim);

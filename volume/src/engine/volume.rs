@@ -231,8 +231,11 @@ impl Volume {
     /// Its status, for heartbeats and status pages.
     pub fn report(&self) -> VolumeReport {
         let (revision, end, size_bytes, log_end, counters) = {
-            let Published { dat, revision, end, log_end, counters, .. } = &*self.published();
-            let size_bytes = dat.stub().map_or(*end, |stub| stub.stored_offset(*end));
+            let Published { dat, revision, end, repair_end, log_end, counters, .. } =
+                &*self.published();
+            // An interrupted repair needs space only for the records that it has not stored yet.
+            let stored_end = *end.max(repair_end);
+            let size_bytes = dat.stub().map_or(stored_end, |stub| stub.stored_offset(stored_end));
             (*revision, *end, size_bytes, *log_end, *counters)
         };
         let config = self.config();

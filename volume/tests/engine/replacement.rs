@@ -380,3 +380,15 @@ fn more_corrupt_needles_than_are_tracked_are_reported_until_a_scrub_finds_none()
         assert_eq!(volume.report().has_bad_needles, are_some_left);
     }
 }
+
+#[test]
+fn the_reported_size_includes_the_uncommitted_records_of_an_interrupted_repair() {
+    let mut pair = Pair::new();
+    let record = pair.put_unreplicated(3, b"new");
+    let (target, members) = (pair.follower.store.server(), vec![pair.primary.member()]);
+    pair.next_epoch(VolumeState::Repairing { target }, members.clone());
+    pair.exchange();
+    pair.next_epoch(VolumeState::Writable, members);
+    let report = pair.follower.volume().report();
+    assert_eq!((report.live_needles, report.size_bytes), (2, record.end));
+}

@@ -81,6 +81,7 @@ impl Copy<'_> {
             own_from: facts.own_from,
             map: self.map,
             counters: Counters { modified_at_secs, ..self.counters },
+            repair_end: 0,
             newer: std::mem::take(&mut published.newer),
         };
         Replaced { _published: std::mem::replace(&mut *published, new), _idx: idx }

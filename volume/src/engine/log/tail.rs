@@ -4,7 +4,10 @@
 
 use std::{io, ops::Range, sync::Arc};
 
-use dulse_shared::id::{LogIndex, ServerId};
+use dulse_shared::{
+    id::{LogIndex, ServerId},
+    wire::VolumeState,
+};
 
 use super::{
     append::{AppendError, RecordBytes, append_records, is_out_of_space},
@@ -63,6 +66,9 @@ impl Log {
             }
         };
         self.end = end;
+        if matches!(self.config.state, VolumeState::Repairing { .. }) {
+            volume.published.write().repair_end = end;
+        }
         if !self.replica.is_alone() {
             self.publish_uncommitted(volume, self.pending.len() - added);
         }
@@ -275,7 +281,11 @@ impl Log {
             self.unpublish(volume, end, len)?;
         }
         self.pending.truncate(usize::try_from(end.0 - self.indexed.0).unwrap_or(usize::MAX));
-        volume.published.write().newer.clear();
+        {
+            let mut published = volume.published.write();
+            published.newer.clear();
+            published.repair_end = published.repair_end.min(len);
+        }
         self.publish_uncommitted(volume, 0);
         let dat = volume.published().dat.clone();
         dat.truncate(len)?;

@@ -225,6 +225,7 @@ impl Opener {
                 own_from: facts.own_from,
                 map,
                 counters,
+                repair_end: 0,
                 newer: HashMap::new(),
             }),
             queue: Queue::default(),
