@@ -36,7 +36,7 @@ impl Work {
             Self::Placement => reserve_bytes,
             Self::Upload => reserve_bytes - reserve_bytes / 4,
             Self::Repair => Self::Upload.must_leave(reserve_bytes) - reserve_bytes / 32,
-            Self::Reclaim => (reserve_bytes / 4).min(MAX_FLOOR_BYTES),
+            Self::Reclaim => (reserve_bytes / 5).min(MAX_FLOOR_BYTES),
             Self::Metadata => 0,
         }
     }
@@ -58,9 +58,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_of_half_the_reserve_can_be_vacuumed_when_uploads_have_stopped() {
+    fn a_volume_of_half_the_reserve_can_be_vacuumed_when_uploads_and_repairs_have_stopped() {
         for reserve in [0, 7, 16 << 20, 3 << 30, 60 << 30] {
-            let available = Work::Upload.must_leave(reserve);
+            let available = Work::Repair.must_leave(reserve);
             assert!(Work::Reclaim.usable_bytes(available, reserve) >= reserve / 2);
             assert_eq!(Work::Placement.usable_bytes(available, reserve), 0);
         }

@@ -88,7 +88,7 @@ pub(super) fn examine_space(
 
     let limit_bytes = layouts.volume_size_limit_bytes;
     let is_too_small = |dir: &DirReport| {
-        let when_full = Work::Upload.must_leave(dir.min_free_bytes);
+        let when_full = Work::Repair.must_leave(dir.min_free_bytes);
         Work::Reclaim.usable_bytes(when_full, dir.min_free_bytes) < limit_bytes
     };
     if let Some(urls) = servers_with(&is_too_small) {

@@ -266,7 +266,7 @@ fn creating_is_repeatable_and_bounded_by_the_slots() {
 #[test]
 fn a_stub_needs_no_slot_and_may_use_the_reserve_down_to_the_floor() {
     let (disk, cluster) = (SimulatedDisk::new(1), ClusterId::from(CLUSTER));
-    let limits = DirLimits { max_volumes: Some(1), min_free_space: MinFreeSpace::Bytes(4 << 20) };
+    let limits = DirLimits { max_volumes: Some(1), min_free_space: MinFreeSpace::Bytes(5 << 20) };
     let files: Arc<dyn Disk> = Arc::new(disk.clone());
     let dirs = open_data_dirs(&files, &[DirConfig::at("/data").with_limits(limits)]).unwrap();
     let store = Store::open(dirs, opener_at(Clock::System)).unwrap();

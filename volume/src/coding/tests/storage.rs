@@ -118,7 +118,7 @@ fn only_the_successor_of_a_shard_may_go_down_to_the_floor() {
     let create = |id, bytes| store.create(id, &DiskType::default(), bytes, None).map(drop);
     let successor = ShardId { generation: 2.into(), number: 1, ..FIRST() };
     let other = ShardId { volume: VolumeId::new(8).unwrap(), ..FIRST() };
-    for (id, most) in [(successor, 310_000), (other, 110_000)] {
+    for (id, most) in [(successor, 330_000), (other, 122_500)] {
         create(id, most).unwrap();
         assert_eq!(create(id, most + 1).unwrap_err().kind(), io::ErrorKind::StorageFull);
     }

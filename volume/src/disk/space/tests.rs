@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-/// Uploads leave 300, and the floor is 100.
+/// Uploads leave 300, and the floor is 80.
 const RESERVE: u64 = 400;
 const DAY_NS: u64 = 24 * 3600 * 1_000_000_000;
 
@@ -63,7 +63,9 @@ fn each_kind_of_work_leaves_its_part_of_the_reserve() {
     let process = Process::new();
     let dir = process.open("/a");
     process.leave_free(&dir, 1000);
-    for (work, most) in [(Work::Placement, 600), (Work::Upload, 700), (Work::Reclaim, 900)] {
+    for (work, most) in
+        [(Work::Placement, 600), (Work::Upload, 700), (Work::Repair, 712), (Work::Reclaim, 920)]
+    {
         let refused = dir.space().claim(work, most + 1).unwrap_err();
         assert_eq!((refused.needed_bytes, refused.usable_bytes), (most + 1, most));
         dir.space().claim(work, most).unwrap();
@@ -96,17 +98,17 @@ fn a_job_may_exceed_its_claim_down_to_half_the_floor() {
     let dir = process.open("/a");
     process.leave_free(&dir, 1000);
     let claim = dir.space().claim(Work::Reclaim, 900).unwrap();
-    claim.consume(951).unwrap_err();
-    claim.consume(950).unwrap();
+    claim.consume(961).unwrap_err();
+    claim.consume(960).unwrap();
     drop(claim);
-    assert_eq!(dir.space().available_bytes(), 50);
+    assert_eq!(dir.space().available_bytes(), 40);
 }
 
 #[test]
 fn a_small_vacuum_runs_below_the_floor() {
     let process = Process::new();
     let dir = process.open("/a");
-    for (free, most) in [(1000, 900), (60, 30)] {
+    for (free, most) in [(1000, 920), (60, 30)] {
         process.leave_free(&dir, free);
         assert_eq!(dir.space().rewritable_bytes(), most);
         assert!(dir.space().claim_for_rewrite(most + 1).is_err());
