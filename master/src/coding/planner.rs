@@ -183,7 +183,7 @@ fn given_up_code(
     };
     let next_shards = next.pending().map_or(0, |generation| generation.code.total_shards());
     let is_given_up = next_shards < code.total_shards() && is_strong_enough(config, code);
-    (is_given_up && !needs_no_code(cluster_view, policy, config)).then_some(code)
+    (is_given_up && !is_empty(cluster_view, config)).then_some(code)
 }
 
 /// Whether a volume is empty, or is replicated and either takes uploads again or is not to be coded.
@@ -220,4 +220,48 @@ fn order(
     task: CodingTask,
 ) -> CodingOrder {
     CodingOrder { cluster, volume: config.id, disk: config.disk.clone(), generation, task }
+}
+
+#[cfg(test)]
+mod tests {
+    use dulse_shared::{
+        clock::BootTime,
+        wire::{Incarnation, VolumeReport},
+    };
+
+    use super::*;
+    use crate::{
+        cluster_state::{ClusterState, Command},
+        testing::{heartbeat, plain_layout, report, server, volume},
+        topology::Topology,
+    };
+
+    #[test]
+    fn a_narrowed_code_is_recorded_before_every_replica_has_reported_that_it_is_full() {
+        let (mut state, layout) = (ClusterState::default(), plain_layout());
+        state.apply(&Command::CreateVolumes {
+            collection: layout.collection,
+            placement: "001".parse().unwrap(),
+            ttl: layout.ttl,
+            disk: layout.disk,
+            members: vec![vec![(server(1), Incarnation(1)), (server(2), Incarnation(1))]],
+        });
+        let mut topology = Topology::default();
+        for (number, condition) in [(1, Condition::Full), (2, Condition::Writable)] {
+            let report = VolumeReport { condition, live_needles: 1, ..report(1) };
+            topology.receive(heartbeat(number, vec![report]), BootTime::default()).unwrap();
+        }
+        let cluster_view = ClusterView { state: &state, topology: &topology };
+        let config = state.volume(volume(1)).unwrap();
+        let [code, wider] = ["3+2", "4+2"].map(|code| code.parse().unwrap());
+        let generations = vec![Generation {
+            id: 1.into(),
+            code,
+            encoder: config.members[0],
+            holders: Vec::new(),
+        }];
+        let coding = Coding { stage: CodingStage::Encoding, generations };
+        let recoding = cluster_view.recoding(config, Some(coding));
+        assert_eq!(given_up_code(cluster_view, ErasurePolicy::Code(wider), &recoding), Some(wider));
+    }
 }
