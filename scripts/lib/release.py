@@ -1,3 +1,3 @@
 """The commit of the last release, which checks compare the current code with."""
 
-RELEASE = "d99a105"
+RELEASE = "3f9cc79b"
