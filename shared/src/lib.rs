@@ -7,6 +7,7 @@
 //! - [`disk`]: directories, locked and made so that a crash does not undo it.
 //! - [`traffic`] and [`history`]: what servers count of their requests, and what graphs show of it.
 //! - [`capacity`]: how much of a disk each kind of work may use.
+//! - [`memory`]: the memory limit, and the share of each buffer pool.
 //! - [`clock`]: the only place that reads a clock.
 
 pub mod capacity;
@@ -14,6 +15,7 @@ pub mod clock;
 pub mod disk;
 pub mod history;
 pub mod id;
+pub mod memory;
 pub mod net;
 pub mod plural;
 pub mod size;

@@ -1,0 +1,171 @@
+//! The memory limit of the process. It is fixed at its first use, so all pools are shares of the same one.
+
+use std::{fmt, fs, path::Path, sync::OnceLock};
+
+use super::cgroup;
+use crate::size::ByteSize;
+
+/// For a system that shows neither a cgroup nor its memory.
+const ASSUMED_BYTES: u64 = 1 << 30;
+
+static OF_PROCESS: OnceLock<MemoryLimit> = OnceLock::new();
+
+/// The memory that a process plans with.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryLimit {
+    bytes: u64,
+    source: LimitSource,
+}
+
+/// Where a limit comes from.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum LimitSource {
+    /// The operator set it.
+    Configured,
+    /// The process's cgroup, or one of its ancestors.
+    Cgroup,
+    /// The machine's memory.
+    Machine,
+    /// Nothing could be detected.
+    Assumed,
+}
+
+impl MemoryLimit {
+    /// Below this, a pool could not hold one request. A lower limit is raised to it.
+    pub const MIN_BYTES: u64 = 64 << 20;
+
+    /// A limit that the operator set.
+    pub fn configured(bytes: u64) -> Self {
+        Self::new(bytes, LimitSource::Configured)
+    }
+
+    /// The lowest of the cgroups' limits and the machine's memory.
+    pub fn detect() -> Self {
+        Self::detect_under(Path::new("/"))
+    }
+
+    /// The limit that was installed, or else the detected one.
+    pub fn of_process() -> Self {
+        *OF_PROCESS.get_or_init(Self::detect)
+    }
+
+    /// Makes this the process's limit. It fails with the one in force if another was used already.
+    pub fn install(self) -> Result<(), Self> {
+        let in_force = *OF_PROCESS.get_or_init(|| self);
+        if in_force == self { Ok(()) } else { Err(in_force) }
+    }
+
+    /// The limit in bytes.
+    pub fn bytes(self) -> u64 {
+        self.bytes
+    }
+
+    /// Where it comes from.
+    pub fn source(self) -> LimitSource {
+        self.source
+    }
+
+    fn new(bytes: u64, source: LimitSource) -> Self {
+        Self { bytes: bytes.max(Self::MIN_BYTES), source }
+    }
+
+    fn detect_under(root: &Path) -> Self {
+        let machine = machine_bytes(root).map(|bytes| Self::new(bytes, LimitSource::Machine));
+        let cgroup = cgroup::limit_bytes(root).map(|bytes| Self::new(bytes, LimitSource::Cgroup));
+        let lowest = machine.into_iter().chain(cgroup).min_by_key(|limit| limit.bytes);
+        lowest.unwrap_or(Self::new(ASSUMED_BYTES, LimitSource::Assumed))
+    }
+}
+
+impl fmt::Display for MemoryLimit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let source = match self.source {
+            LimitSource::Configured => "configured",
+            LimitSource::Cgroup => "from the cgroup",
+            LimitSource::Machine => "the machine's memory",
+            LimitSource::Assumed => "assumed, because /proc is unreadable",
+        };
+        write!(f, "{} ({source})", ByteSize(self.bytes))
+    }
+}
+
+fn machine_bytes(root: &Path) -> Option<u64> {
+    let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1 << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LimitSource::*, *};
+
+    const MACHINE: (&str, &str) = ("proc/meminfo", "MemTotal:    8388608 kB\nMemFree: 1 kB\n");
+    const V2_MOUNT: (&str, &str) =
+        ("proc/self/mountinfo", "30 24 0:26 / /sys/fs/cgroup rw shared:4 - cgroup2 cgroup2 rw\n");
+    const V1_UNLIMITED: &str = "9223372036854771712\n";
+
+    /// The limit in MiB on a system with these files.
+    fn detect(files: &[(&str, &str)]) -> (u64, LimitSource) {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in files {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        let limit = MemoryLimit::detect_under(root.path());
+        (limit.bytes >> 20, limit.source)
+    }
+
+    #[test]
+    fn without_a_lower_cgroup_limit_it_is_the_machines_memory() {
+        assert_eq!(detect(&[]), (1024, Assumed));
+        assert_eq!(detect(&[MACHINE]), (8192, Machine));
+        for max in ["max\n", "17179869184\n", "", "-1"] {
+            let own = [("proc/self/cgroup", "0::/\n"), ("sys/fs/cgroup/memory.max", max)];
+            assert_eq!(detect(&[MACHINE, V2_MOUNT, own[0], own[1]]), (8192, Machine), "{max}");
+        }
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_v2_cgroup_and_its_ancestors_counts() {
+        for (file, bytes, expected) in [
+            ("a/b/memory.max", "268435456\n", 256),
+            ("a/b/memory.high", "268435456\n", 256),
+            ("memory.max", "268435456\n", 256),
+            ("a/b/memory.max", "1073741824\n", 512),
+            ("a/other/memory.max", "268435456\n", 512),
+            ("a/b/memory.max", "4096\n", 64),
+        ] {
+            let files = [
+                MACHINE,
+                V2_MOUNT,
+                ("proc/self/cgroup", "0::/a/b\n"),
+                ("sys/fs/cgroup/a/memory.max", "536870912\n"),
+                (&format!("sys/fs/cgroup/{file}"), bytes),
+            ];
+            assert_eq!(detect(&files), (expected, Cgroup), "{file}");
+        }
+    }
+
+    #[test]
+    fn a_v1_cgroup_is_found_below_its_mounts_root_and_knows_its_hidden_ancestors() {
+        let mounts = "1 0 0:1 /pod /cg/cpu rw - cgroup cgroup rw,cpu\n\
+                      2 0 0:2 /pod /cg/my\\040memory rw - cgroup cgroup rw,blkio,memory\n\
+                      3 0 0:3 / /cg/unified rw - cgroup2 cgroup2 rw\n";
+        for (file, text, expected) in [
+            ("a:b/memory.limit_in_bytes", V1_UNLIMITED, (8192, Machine)),
+            ("a:b/memory.limit_in_bytes", "268435456\n", (256, Cgroup)),
+            ("memory.limit_in_bytes", "268435456\n", (256, Cgroup)),
+            ("a:b/memory.stat", "rss 1\nhierarchical_memory_limit 268435456\n", (256, Cgroup)),
+        ] {
+            let files = [
+                MACHINE,
+                ("proc/self/mountinfo", mounts),
+                ("proc/self/cgroup", "5:cpu:/pod/x\n4:blkio,memory:/pod/a:b\n0::/\n"),
+                (&format!("cg/my memory/{file}"), text),
+            ];
+            assert_eq!(detect(&files), expected, "{file}");
+        }
+    }
+}
