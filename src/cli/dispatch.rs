@@ -5,7 +5,7 @@ use dulse_shared::net::telemetry;
 
 use super::{
     parser::{Cli, Command},
-    service_links,
+    service_links, unknown_variables,
 };
 use crate::{
     commands::{benchmark, run_interruptible, run_with_signals},
@@ -15,6 +15,7 @@ use crate::{
 
 pub(crate) fn run(cli: Cli) -> Result<(), Exit> {
     telemetry::init(cli.log_format == "json");
+    unknown_variables::warn();
     if cli.command.is_role() {
         service_links::log_ignored();
     }

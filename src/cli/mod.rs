@@ -8,6 +8,7 @@ mod seaweedfs_flags;
 mod server_file;
 mod service_links;
 mod settings;
+mod unknown_variables;
 
 pub(crate) use dispatch::run;
 pub(crate) use parser::Cli;

@@ -19,6 +19,15 @@ pub(super) fn is_injected(name: &OsStr) -> bool {
         && env::var(name).is_ok_and(is_link)
 }
 
+/// Whether it is any variable of a link, such as `DULSE_MASTER_SERVICE_HOST` beside `DULSE_MASTER_PORT`.
+pub(super) fn belongs_to_link(name: &str) -> bool {
+    name.match_indices('_').any(|(at, _)| {
+        let (service, suffix) = name.split_at(at);
+        ["_PORT", "_SERVICE_", "_ENV_", "_NAME"].iter().any(|start| suffix.starts_with(start))
+            && is_injected(format!("{service}_PORT").as_ref())
+    })
+}
+
 pub(super) fn log_ignored() {
     for (name, _) in env::vars_os().filter(|(name, _)| is_injected(name)) {
         tracing::info!("ignoring {}, which is a service link and not a port", name.display());

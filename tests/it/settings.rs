@@ -8,3 +8,4 @@ mod root_key;
 mod s3_flags;
 mod text_files;
 mod values;
+mod variables;
