@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
-    id::{Cookie, Fid, NeedleKey, VolumeId},
+    id::{Cookie, Fid, NeedleKey, ServerId, VolumeId},
     wire::{Code, Problem},
 };
 use rand::RngExt;
@@ -170,23 +170,33 @@ impl Assigner {
         {
             self.provisioner.grow_ahead(key, &location, Some(1));
         }
-        self.pick_at(request, &location, avoid)
+        self.pick_at(request, &location, avoid, &self.servers_about_to_stop())
     }
 
+    /// Picks a volume of a server that is about to stop only if there is no other.
     fn pick(
         &self,
         request: &AssignRequest,
         avoid: &[VolumeId],
     ) -> Option<(VolumeId, Arc<ServerLocation>)> {
-        self.pick_at(request, &request.location, avoid)
+        let pick = |spared: &[ServerId]| self.pick_at(request, &request.location, avoid, spared);
+        pick(&self.servers_about_to_stop()).or_else(|| pick(&[]))
     }
 
-    /// `location` may be narrower than the request's, which alone decides about growth.
+    /// The volume servers of the process that has the turn to restart.
+    fn servers_about_to_stop(&self) -> Vec<ServerId> {
+        let mut turns = self.cluster.stop_turns.lock();
+        turns.open(&self.cluster).map(|turn| turn.servers.clone()).unwrap_or_default()
+    }
+
+    /// `location` may be narrower than the request's, which alone decides about growth. The volume has no
+    /// replica on a `spared` server.
     fn pick_at(
         &self,
         request: &AssignRequest,
         location: &LocationFilter,
         avoid: &[VolumeId],
+        spared: &[ServerId],
     ) -> Option<(VolumeId, Arc<ServerLocation>)> {
         let layouts = self.cluster.layouts();
         let now = self.cluster.clock.boot();
@@ -199,7 +209,11 @@ impl Assigner {
         let expected_bytes = |volume| self.expected.of(volume, now).saturating_add(wanted_bytes);
         let wanted =
             Wanted { avoid, location, turn: Turn::at(now), expected_bytes: &expected_bytes };
-        let (volume, place) = layout.writable.pick(&wanted, &mut rand::rng())?;
+        let is_allowed = |id| {
+            let holders = layouts.volumes.get(&id).map_or(&[][..], |volume| &volume.holders);
+            !holders.iter().any(|holder| spared.contains(&holder.server))
+        };
+        let (volume, place) = layout.writable.pick_if(&wanted, &is_allowed, &mut rand::rng())?;
         self.expect(request, layout, volume, now);
         if rand::rng().random_ratio(1, SPREAD_EVERY) {
             self.spread(request, layout);

@@ -12,11 +12,9 @@ use dulse_shared::{
 use super::Assessment;
 use crate::{
     cluster::{Cluster, boards::StopTurn},
-    topology::{Topology, has_healthy_replica, host_of},
+    topology::{Topology, VolumeServer, has_healthy_replica, host_of},
 };
 
-/// A server that has not stopped this long after its grant loses the turn.
-const TURN: Duration = Duration::from_secs(60);
 /// A leader that stops hands over first. Its successor waits this long, until that stop shows in the findings.
 const NEW_LEADER_WAIT: Duration = Duration::from_secs(4);
 
@@ -67,8 +65,7 @@ pub(crate) fn take_turn(
     let (mut turns, now) = (cluster.stop_turns.lock(), cluster.clock.boot());
     turns.term.take_if(|(known, _)| *known != term);
     let (_, first_request_at) = *turns.term.get_or_insert((term, now));
-    turns.current.take_if(|turn| !is_open(cluster, turn));
-    if let Some(turn) = turns.current.as_ref().filter(|turn| turn.holder != holder) {
+    if let Some(turn) = turns.open(cluster).filter(|turn| turn.holder != holder) {
         return Ok(Some(format!("{} has the turn to restart", turn.address)));
     }
     if let Some(reason) = obstacle(cluster, assessment) {
@@ -77,21 +74,16 @@ pub(crate) fn take_turn(
     if assessment.masters.len() > 1 && now.since(first_request_at) < NEW_LEADER_WAIT {
         return Ok(Some("the leader is confirming that no other master has stopped".to_owned()));
     }
-    turns.current = Some(StopTurn { address: address.to_owned(), holder, granted_at: now });
+    let servers =
+        cluster.read(|_, topology| servers_at(topology, address).map(|it| it.id).collect());
+    turns.current =
+        Some(StopTurn { address: address.to_owned(), holder, servers, granted_at: now });
     Ok(None)
-}
-
-fn is_open(cluster: &Cluster, turn: &StopTurn) -> bool {
-    let Member { server, run } = turn.holder;
-    cluster.clock.since(turn.granted_at) < TURN
-        && cluster
-            .read(|_, topology| topology.server(server).is_some_and(|it| it.incarnation == run))
 }
 
 /// The server that has the turn. Only the leader knows.
 pub(super) fn turn_holder(cluster: &Cluster) -> Option<String> {
-    let turns = cluster.stop_turns.lock();
-    turns.current.as_ref().filter(|turn| is_open(cluster, turn)).map(|turn| turn.address.clone())
+    cluster.stop_turns.lock().open(cluster).map(|turn| turn.address.clone())
 }
 
 /// Whether service outlasts the stop of any machine. One process can run several volume servers and masters.
@@ -101,9 +93,14 @@ pub(crate) fn is_redundant(Assessment { tolerance, masters, .. }: &Assessment) -
         && hosts().all(|host| hosts().filter(|other| *other == host).count() <= tolerance.masters)
 }
 
-/// A server with several disks has its address only as their public one. Any of them stands for the process.
+/// A server with several disks has its address only as their public one.
+fn servers_at<'a>(topology: &'a Topology, address: &str) -> impl Iterator<Item = &'a VolumeServer> {
+    topology.servers().filter(move |it| it.url == address || it.public_url == address)
+}
+
+/// Any volume server at the address stands for its process.
 fn run_at(topology: &Topology, address: &str) -> Result<Member, Problem> {
-    let named = topology.servers().filter(|it| it.url == address || it.public_url == address);
+    let named = servers_at(topology, address);
     let server =
         named.max_by_key(|it| (it.is_alive, it.url == address, it.id)).ok_or_else(|| {
             let known: Vec<&str> = topology.alive().map(|server| &*server.url).collect();

@@ -155,15 +155,25 @@ impl Writable {
         wanted: &Wanted<'_>,
         rng: &mut impl Rng,
     ) -> Option<(WritableVolume, &Arc<ServerLocation>)> {
+        self.pick_if(wanted, &|_| true, rng)
+    }
+
+    /// Like [`Writable::pick`], among the volumes that are allowed.
+    pub(crate) fn pick_if(
+        &self,
+        wanted: &Wanted<'_>,
+        is_allowed: &dyn Fn(VolumeId) -> bool,
+        rng: &mut impl Rng,
+    ) -> Option<(WritableVolume, &Arc<ServerLocation>)> {
         if wanted.location.is_none() {
             let start = draw(&self.weight_up_to, rng)?;
             let (before, from) = self.disks.split_at_checked(start)?;
-            return pick_among(from.iter().chain(before), wanted);
+            return pick_among(from.iter().chain(before), wanted, is_allowed);
         }
         let there: Vec<&Disk> = self.disks.iter().filter(|d| d.is_at(wanted.location)).collect();
         let start = draw(&running_sums(there.iter().map(|disk| disk.weight())), rng)?;
         let (before, from) = there.split_at_checked(start)?;
-        pick_among(from.iter().chain(before).copied(), wanted)
+        pick_among(from.iter().chain(before).copied(), wanted, is_allowed)
     }
 }
 
@@ -207,10 +217,13 @@ fn total_counts<'a>(disks: impl Iterator<Item = &'a Disk>) -> VolumeCounts {
 fn pick_among<'a>(
     disks: impl Iterator<Item = &'a Disk>,
     wanted: &Wanted<'_>,
+    is_allowed: &dyn Fn(VolumeId) -> bool,
 ) -> Option<(WritableVolume, &'a Arc<ServerLocation>)> {
     let of_disk =
         |disk: &'a Disk| disk.in_turn(wanted.turn).map(move |volume| (*volume, &disk.place));
-    let is_wanted = |(volume, _): &(WritableVolume, _)| !wanted.avoid.contains(&volume.id);
+    let is_wanted = |(volume, _): &(WritableVolume, _)| {
+        !wanted.avoid.contains(&volume.id) && is_allowed(volume.id)
+    };
     let mut first = None;
     for picked in disks.flat_map(of_disk).filter(is_wanted).take(MAX_LOOKED_AT) {
         if (wanted.expected_bytes)(picked.0.id) < picked.0.remaining_bytes {
