@@ -61,7 +61,7 @@ pub(crate) async fn ask_leader<Q: Serialize + Sync, A: DeserializeOwned>(
         response = peers.post(&address, path, body, limit) => {
             response.map_err(|error| forwarding_error(&leader, error))
         }
-        () = another_leads(cluster) => Err(cluster.log.not_leading(None)),
+        () = another_leads(cluster, &leader) => Err(cluster.log.not_leading(None)),
     }
 }
 
@@ -104,10 +104,9 @@ pub(crate) async fn successor_leads(cluster: &Cluster, leader: &ServerAddress) {
     tokio::time::sleep(LAST_RESPONSE_WAIT).await;
 }
 
-/// Resolves when the known leader changes, or none is known any more.
-async fn another_leads(cluster: &Cluster) {
-    let present = cluster.log.forwarding_target();
-    while cluster.log.forwarding_target() == present {
+/// Resolves when `leader` is no longer the known leader.
+async fn another_leads(cluster: &Cluster, leader: &ServerAddress) {
+    while cluster.log.forwarding_target().as_ref() == Some(leader) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
