@@ -21,18 +21,54 @@ use dulse_shared::{
 use futures_util::future::BoxFuture;
 use http::Request;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::process::{Exit, one_line};
 
 /// Between two refreshes of the list of servers.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// The same while there is no master or no volume server.
+/// The same while there is no master or no volume server, and while a request is overdue.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How often a request without a response checks whether its server was declared dead.
+const OVERDUE_INTERVAL: Duration = Duration::from_millis(250);
+/// A master that has not responded to the leader for this long counts as dead, as a volume server does.
+const MASTER_SILENCE_MS: u64 = 2_000;
 
 /// Servers that can each serve or forward any request. The first is used until it is unreachable.
 struct ServerPool {
     http: GatewayClient,
     addresses: Mutex<Vec<ServerPorts>>,
+    /// The cluster ports of the servers that were dead at the last refresh.
+    dead: Mutex<Vec<String>>,
+    /// Asks for an early refresh.
+    overdue: Notify,
+}
+
+impl ServerPool {
+    fn new(http: GatewayClient, addresses: Vec<ServerPorts>) -> Arc<Self> {
+        let addresses = Mutex::new(addresses);
+        Arc::new(Self { http, addresses, dead: Mutex::default(), overdue: Notify::new() })
+    }
+
+    /// One attempt, which is cancelled once the masters declare the server dead.
+    async fn send(&self, server: &ServerPorts, request: Request<Body>) -> Result<Response, String> {
+        tokio::select! {
+            response = self.http.send(server, request) => response.map_err(|error| one_line(&error)),
+            () = self.await_death(server) => {
+                Err(format!("{} became unreachable during the request: try again", server.public))
+            }
+        }
+    }
+
+    async fn await_death(&self, server: &ServerPorts) {
+        loop {
+            tokio::time::sleep(OVERDUE_INTERVAL).await;
+            if server.cluster.as_ref().is_some_and(|port| self.dead.lock().contains(port)) {
+                return;
+            }
+            self.overdue.notify_one();
+        }
+    }
 }
 
 impl HttpTransport for ServerPool {
@@ -46,7 +82,7 @@ impl HttpTransport for ServerPool {
             for address in addresses.into_iter().take(attempts) {
                 let body = body.take().unwrap_or_default();
                 let request = Request::from_parts(parts.clone(), body);
-                match self.http.send(&address, request).await {
+                match self.send(&address, request).await {
                     Ok(response) => return response,
                     Err(error) => last = Some(error),
                 }
@@ -55,11 +91,11 @@ impl HttpTransport for ServerPool {
                     addresses.rotate_left(1);
                 }
             }
-            let text = last.map_or(
-                "the S3 gateway cannot forward the request: no volume server is available; see `dulse status`"
-                    .to_owned(),
-                |error| one_line(&error),
-            );
+            let text = last.unwrap_or_else(|| {
+                "the S3 gateway cannot forward the request: no volume server is available; see \
+                 `dulse status`"
+                    .to_owned()
+            });
             Problem::new(Code::VolumeUnavailable, text).into_response()
         })
     }
@@ -85,10 +121,8 @@ fn connect(
     tasks: Option<&Tasks>,
 ) -> GatewayConfig {
     let http = GatewayClient::new(http, client.peers().clone());
-    let ports =
-        |addresses| Arc::new(ServerPool { http: http.clone(), addresses: Mutex::new(addresses) });
-    let master = ports(master_ports(&masters, health));
-    let volumes = ports(volume_ports(health));
+    let master = ServerPool::new(http.clone(), master_ports(&masters, health));
+    let volumes = ServerPool::new(http, volume_ports(health));
     let catalog = Arc::new(S3Catalog::from(client.clone()));
     if let Some(tasks) = tasks {
         let refresh =
@@ -107,8 +141,7 @@ pub(crate) fn remote_masters(
     let http = GatewayClient::new(http, client.peers().clone());
     let ports =
         |at: &ServerAddress| ServerPorts { public: at.public(), cluster: Some(at.cluster()) };
-    let addresses = Mutex::new(masters.iter().map(ports).collect());
-    (Arc::new(S3Catalog::from(client)), Arc::new(ServerPool { http, addresses }))
+    (Arc::new(S3Catalog::from(client)), ServerPool::new(http, masters.iter().map(ports).collect()))
 }
 
 /// Like [`cluster`], for a gateway that may start before the masters do.
@@ -139,15 +172,25 @@ async fn refresh_servers(
 ) {
     loop {
         let pause = if volumes.addresses.lock().is_empty() { RETRY_PAUSE } else { POLL_INTERVAL };
+        let overdue = async {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::select! {
+                () = masters.overdue.notified() => {}
+                () = volumes.overdue.notified() => {}
+            }
+        };
         tokio::select! {
             () = tasks.stopped() => return,
             () = tokio::time::sleep(pause) => {}
+            () = overdue => {}
         }
         match client.health().await {
             Ok(health) if health.alive() == 0 => {}
             Ok(health) => {
                 *masters.addresses.lock() = master_ports(&named, &health);
                 *volumes.addresses.lock() = volume_ports(&health);
+                *masters.dead.lock() = dead_masters(&health);
+                *volumes.dead.lock() = dead_volume_servers(&health);
             }
             Err(error) => tracing::warn!("cannot refresh the list of servers: {error}"),
         }
@@ -181,4 +224,19 @@ fn volume_ports(health: &ClusterHealth) -> Vec<ServerPorts> {
         ports.rotate_left(first);
     }
     ports
+}
+
+/// Only the leader knows when it last heard each master.
+fn dead_masters(health: &ClusterHealth) -> Vec<String> {
+    let others = health.masters.iter().filter(|master| health.is_leader && !master.is_this_one);
+    let silent = others.filter(|master| master.heard_ms.is_none_or(|ms| ms >= MASTER_SILENCE_MS));
+    silent.filter_map(|master| Some(master_address(&master.address).ok()?.cluster())).collect()
+}
+
+/// A replaced server is listed as gone beside its successor at the same address.
+fn dead_volume_servers(health: &ClusterHealth) -> Vec<String> {
+    let (running, dead): (Vec<_>, Vec<_>) =
+        health.servers.iter().partition(|server| ["alive", "stopping"].contains(&&*server.state));
+    let ports = dead.into_iter().map(|server| server.cluster_url.clone());
+    ports.filter(|port| running.iter().all(|server| server.cluster_url != *port)).collect()
 }
