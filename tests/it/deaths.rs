@@ -1,4 +1,6 @@
-//! How soon a master notices that a volume server is not there any more.
+//! How soon a master notices that a volume server is not there any more, and what requests make of it.
+
+mod uploads;
 
 use std::time::Duration;
 

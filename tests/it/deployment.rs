@@ -4,6 +4,7 @@ mod addresses;
 mod declarations;
 mod rolling_restart;
 mod settings;
+mod uploads;
 
 use std::time::Duration;
 

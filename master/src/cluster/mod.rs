@@ -2,12 +2,14 @@
 //!
 //! - `handle`: the replicated state, the topology and the layouts built from both, within `rebuild_budget`.
 //! - `log`: reads and proposes changes to the replicated state. `forward`: takes a request to the leader.
+//! - `deaths`: ends the wait for a volume server that was declared dead.
 //! - `leases`, `key_range`: what the leader grants from memory.
 //! - `boards`, `events`, `activity`: what the loops publish.
 //! - `upgrade`, `rollback`: raising the feature level, and detecting masters that lost history.
 
 pub(crate) mod activity;
 pub(crate) mod boards;
+pub(crate) mod deaths;
 mod events;
 pub(crate) mod forward;
 mod handle;

@@ -1,113 +1,184 @@
 //! The client's body in a relayed upload, with limits on its length and its pace.
 //!
-//! The relay shares it with the handler, which drains the rest if the upload is refused.
+//! Every chunk is copied to a spool before it is passed on, so the body can start over at another volume while
+//! the client is still sending. Without a spool it is passed on all the same, but only once.
 
-use std::{
-    pin::Pin,
-    sync::{Arc, OnceLock},
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{io, sync::Arc};
 
+use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use dulse_shared::{
-    net::incoming::{self, Incoming, Pace, max_body_bytes, too_large},
-    wire::Problem,
+    net::incoming::{Incoming, Pace, max_body_bytes, too_large},
+    wire::{Code, Problem},
 };
-use futures_util::{Stream, stream};
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
-/// A shared request body. Cheap to clone.
-#[derive(Clone, Debug)]
-pub(super) struct ClientBody(Arc<Mutex<Incoming>>);
+use super::spool::{Spool, SpoolDir};
+
+pub(super) struct ClientBody {
+    incoming: Incoming,
+    /// From `Content-Length`.
+    length: Option<u64>,
+    max_needle_bytes: u64,
+    pace: Pace,
+    received_bytes: u64,
+    has_ended: bool,
+    /// All received chunks but `unspooled`.
+    spool: Option<Spool>,
+    /// The last chunk until it is in the spool, because a send can be cancelled at any time.
+    unspooled: Option<Bytes>,
+}
 
 impl ClientBody {
-    pub(super) fn new(incoming: Incoming) -> Self {
-        Self(Arc::new(Mutex::new(incoming)))
+    pub(super) fn new(headers: &HeaderMap, incoming: Incoming, max_needle_bytes: u64) -> Self {
+        Self {
+            incoming,
+            length: content_length(headers),
+            max_needle_bytes,
+            pace: Pace::default(),
+            received_bytes: 0,
+            has_ended: false,
+            spool: None,
+            unspooled: None,
+        }
+    }
+
+    /// The announced length, unless it exceeds the limit.
+    pub(super) fn length(&self) -> Result<Option<u64>, Problem> {
+        if self.length.is_some_and(|length| length > max_body_bytes(self.max_needle_bytes)) {
+            return Err(too_large(self.max_needle_bytes));
+        }
+        Ok(self.length)
     }
 
     /// Drains the rest for a limited time, so that the client gets to read the response.
-    pub(super) async fn discard(self) {
-        let is_being_sent = self.with(|incoming| incoming.is_being_sent());
-        if is_being_sent {
-            incoming::read_on(self).await;
+    pub(super) async fn discard(mut self) {
+        self.spool = None;
+        if !self.has_ended {
+            self.incoming.discard().await;
         }
     }
 
-    /// The body's chunks. The stream fails if the client is too slow, sends too much or
-    /// disconnects, and `passage` records which.
-    pub(super) fn chunks(
-        &self,
-        max_needle_bytes: u64,
-        passage: Arc<Passage>,
-    ) -> impl Stream<Item = Result<Bytes, std::io::Error>> + Send + 'static {
-        let begun = (self.clone(), Pace::default(), 0_u64);
-        stream::try_unfold((begun, passage), move |(state, passage)| async move {
-            let (mut body, mut pace, mut taken) = state;
-            let problem = match pace.next_chunk(&mut body).await {
-                Ok(None) => return Ok(None),
-                Ok(Some(chunk)) => {
-                    taken = taken.saturating_add(chunk.len() as u64);
-                    if taken <= max_body_bytes(max_needle_bytes) {
-                        passage.moved();
-                        return Ok(Some((chunk, ((body, pace, taken), passage))));
-                    }
-                    too_large(max_needle_bytes)
-                }
-                Err(problem) => problem,
-            };
-            let error = std::io::Error::other(problem.clone());
-            // The first fault ends the stream, so none was set before.
-            let _ = passage.fault.set(problem);
-            Err(error)
-        })
+    /// Reads a body of `length` bytes into memory.
+    pub(super) async fn read_whole(&mut self, length: usize) -> Result<Bytes, Problem> {
+        let mut whole = Vec::with_capacity(length);
+        while let Some(chunk) = self.receive().await? {
+            whole.extend_from_slice(&chunk);
+        }
+        Ok(whole.into())
     }
 
-    fn with<T>(&self, act: impl FnOnce(&mut Incoming) -> T) -> T {
-        let Self(body) = self;
-        act(&mut body.lock())
+    /// Call it before the first chunk is read.
+    pub(super) async fn begin_spool(&mut self, dir: &Arc<SpoolDir>) {
+        self.spool = dir.create(self.length.unwrap_or(0)).await.inspect_err(log_no_spool).ok();
+    }
+
+    /// Prepares another call of [`Self::chunks`]. Returns whether that can start at the first byte.
+    pub(super) async fn rewind(&mut self) -> bool {
+        self.spool_last_chunk().await;
+        self.spool.is_some() || self.received_bytes == 0
+    }
+
+    /// The spooled chunks, and then the client's further ones. The stream fails if the client is too slow,
+    /// sends too much or disconnects.
+    pub(super) fn chunks(&mut self) -> impl Stream<Item = Result<Bytes, Problem>> {
+        let spooled = stream::iter(self.spool.as_ref().map(Spool::read)).flatten();
+        let arriving = stream::try_unfold(self, async |body| {
+            let Some(chunk) = body.receive().await? else { return Ok(None) };
+            body.unspooled = Some(chunk.clone());
+            body.spool_last_chunk().await;
+            Ok(Some((chunk, body)))
+        });
+        spooled.map_err(|error| unreadable_spool(&error)).chain(arriving)
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, Problem> {
+        if self.has_ended {
+            return Ok(None);
+        }
+        let Some(chunk) = self.pace.next_chunk(&mut self.incoming).await? else {
+            self.has_ended = true;
+            return Ok(None);
+        };
+        self.received_bytes = self.received_bytes.saturating_add(chunk.len() as u64);
+        if self.received_bytes > max_body_bytes(self.max_needle_bytes) {
+            return Err(too_large(self.max_needle_bytes));
+        }
+        Ok(Some(chunk))
+    }
+
+    async fn spool_last_chunk(&mut self) {
+        if let (Some(spool), Some(chunk)) = (&mut self.spool, &self.unspooled)
+            && let Err(error) = spool.append(chunk).await
+        {
+            log_no_spool(&error);
+            self.spool = None;
+        }
+        self.unspooled = None;
     }
 }
 
-impl Stream for ClientBody {
-    type Item = Result<Bytes, axum::Error>;
-
-    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.with(|incoming| Pin::new(incoming).poll_next(context))
-    }
+fn content_length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-/// The progress of a relayed upload: the client's fault, if any, and when the last chunk was
-/// forwarded.
-#[derive(Debug)]
-pub(super) struct Passage {
-    fault: OnceLock<Problem>,
-    last_moved: Mutex<Instant>,
+/// It is an error only if the upload then fails, and that response says so.
+fn log_no_spool(error: &io::Error) {
+    tracing::debug!("cannot spool an upload in the master's directory: {error}");
 }
 
-impl Passage {
-    pub(super) fn begin() -> Arc<Self> {
-        let last_moved = Mutex::new(Instant::now());
-        Arc::new(Self { fault: OnceLock::new(), last_moved })
+fn unreadable_spool(error: &io::Error) -> Problem {
+    let message = format!(
+        "cannot read the upload back from the master's disk: {error}; nothing was stored: retry \
+         the upload"
+    );
+    Problem::new(Code::Internal, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use axum::body::Body;
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    fn digits() -> ClientBody {
+        let chunks = stream::iter(["01", "23", "45", "67", "89"]).map(Ok::<_, io::Error>);
+        let headers = HeaderMap::new();
+        ClientBody::new(&headers, Incoming::new(&headers, Body::from_stream(chunks)), 100)
     }
 
-    pub(super) fn fault(&self) -> Option<Problem> {
-        self.fault.get().cloned()
+    async fn whole(body: &mut ClientBody) -> Vec<u8> {
+        body.chunks().try_collect::<Vec<_>>().await.unwrap().concat()
     }
 
-    /// Returns once no chunk has been forwarded for `limit`.
-    pub(super) async fn stalled(&self, limit: Duration) {
-        loop {
-            let until = *self.last_moved.lock() + limit;
-            if Instant::now() >= until {
-                return;
+    #[tokio::test]
+    async fn a_body_starts_over_wherever_its_send_was_cancelled() {
+        let scratch = tempfile::tempdir().unwrap();
+        for taken in 0..=5 {
+            let mut body = digits();
+            body.begin_spool(&SpoolDir::new(scratch.path().into())).await;
+            {
+                let mut chunks = pin!(body.chunks());
+                assert_eq!(chunks.by_ref().take(taken).count().await, taken);
+                // Cancelled while the next chunk is written to the spool.
+                chunks.next().now_or_never();
             }
-            tokio::time::sleep_until(until).await;
+            for _ in 0..2 {
+                assert!(body.rewind().await);
+                assert_eq!(whole(&mut body).await, b"0123456789", "after {taken} chunks");
+            }
         }
     }
 
-    fn moved(&self) {
-        *self.last_moved.lock() = Instant::now();
+    #[tokio::test]
+    async fn without_a_spool_a_body_is_sent_once() {
+        let (scratch, mut body) = (tempfile::tempdir().unwrap(), digits());
+        body.begin_spool(&SpoolDir::new(scratch.path().join("missing"))).await;
+        assert!(body.rewind().await, "nothing was read yet");
+        assert_eq!(whole(&mut body).await, b"0123456789");
+        assert!(!body.rewind().await);
     }
 }

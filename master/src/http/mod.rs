@@ -24,6 +24,7 @@ mod relay;
 mod render;
 mod restart;
 mod routes;
+mod spool;
 mod state;
 mod status;
 mod submit;

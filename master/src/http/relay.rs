@@ -1,9 +1,9 @@
 //! Relays an upload to a volume server, unchanged and in bounded memory.
 //!
-//! A small body is buffered, so that another volume can be tried if the first refuses it. A larger
-//! one is streamed, and sent only once.
+//! A small body is buffered, and a larger one is spooled while it is streamed. Either can therefore be sent to
+//! another volume if the first one fails.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, path::PathBuf, pin::pin, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -12,107 +12,157 @@ use axum::{
 use bytes::Bytes;
 use dulse_shared::{
     id::Fid,
+    memory::Pool,
     net::{
-        incoming::{broke_off, max_body_bytes, too_large},
         peer::{PeerClient, PeerError},
         public_tls::Authorities,
     },
     wire::{Code, Problem, SUBMIT_QUERY, UploadResponse},
 };
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, stream};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit, mpsc},
+    time::{sleep, timeout},
+};
 
-use super::client_body::{ClientBody, Passage};
+use super::{client_body::ClientBody, spool::SpoolDir};
 use crate::volume_layout::ServerLocation;
 
 /// Bodies up to this size are buffered, which covers most files.
-const MAX_KEPT_BYTES: u64 = 1 << 20;
-/// Concurrently buffered bodies, 64 MiB in total. Further ones are streamed.
-const MAX_KEPT_BODIES: usize = 64;
-/// A volume server that neither reads nor responds for this long has failed. It exceeds both the
-/// server's own wait for capacity and the longest pause that a client may make. A whole upload has
-/// no deadline, because it may be large and its link slow.
+const MAX_BUFFERED_BYTES: u32 = 1 << 20;
+/// A volume server that neither reads nor responds for this long has failed. It exceeds the server's own wait
+/// for capacity. A whole upload has no deadline, because it may be large and its link slow.
 const STALL_LIMIT: Duration = Duration::from_secs(120);
 
 /// Sends uploads to volume servers.
 pub(crate) struct Relay {
     pub(super) http: PeerClient,
-    kept: Arc<Semaphore>,
+    /// One permit for each byte that buffered bodies may take. Further bodies are streamed.
+    memory: Semaphore,
+    spools: Arc<SpoolDir>,
     stall_limit: Duration,
 }
 
 /// The body of an upload.
-pub(super) enum Upload {
-    /// Buffered, so it can be sent more than once.
-    Kept {
+pub(super) enum Upload<'a> {
+    Buffered {
         bytes: Bytes,
         /// Its share of the buffer memory.
-        _permit: OwnedSemaphorePermit,
+        _permit: SemaphorePermit<'a>,
     },
-    /// Still arriving from the client, so it can be sent once.
+    /// Still arriving from the client.
     Streamed {
+        body: &'a mut ClientBody,
         /// From `Content-Length`.
         length: Option<u64>,
     },
 }
 
+impl Upload<'_> {
+    pub(super) fn length(&self) -> Option<u64> {
+        match self {
+            Self::Buffered { bytes, .. } => Some(bytes.len() as u64),
+            Self::Streamed { length, .. } => *length,
+        }
+    }
+
+    /// Prepares to send it again, and returns whether that is possible.
+    pub(super) async fn rewind(&mut self) -> bool {
+        match self {
+            Self::Buffered { .. } => true,
+            Self::Streamed { body, .. } => body.rewind().await,
+        }
+    }
+}
+
 impl Relay {
     /// `authorities` are the CAs of the volume servers' certificates.
-    pub(crate) fn new(authorities: Option<&Authorities>) -> Self {
-        let kept = Arc::new(Semaphore::new(MAX_KEPT_BODIES));
-        let http = PeerClient::for_public_ports(authorities);
-        Self { http, kept, stall_limit: STALL_LIMIT }
+    pub(crate) fn new(authorities: Option<&Authorities>, spool_dir: PathBuf) -> Self {
+        let memory_bytes = usize::try_from(Pool::Relay.bytes()).unwrap_or(Semaphore::MAX_PERMITS);
+        Self {
+            http: PeerClient::for_public_ports(authorities),
+            memory: Semaphore::new(memory_bytes),
+            spools: SpoolDir::new(spool_dir),
+            stall_limit: STALL_LIMIT,
+        }
     }
 
     /// Buffers a small body if there is memory for it, and otherwise leaves it to be streamed.
-    pub(super) async fn receive(
-        &self,
-        headers: &HeaderMap,
-        body: &ClientBody,
-        max_needle_bytes: u64,
-    ) -> Result<Upload, Problem> {
-        let length = content_length(headers);
-        if length.is_some_and(|length| length > max_body_bytes(max_needle_bytes)) {
-            return Err(too_large(max_needle_bytes));
+    pub(super) async fn receive<'a>(
+        &'a self,
+        body: &'a mut ClientBody,
+    ) -> Result<Upload<'a>, Problem> {
+        let length = body.length()?;
+        if let Some(length) = length.and_then(|length| u32::try_from(length).ok())
+            && length <= MAX_BUFFERED_BYTES
+            && let Ok(permit) = self.memory.try_acquire_many(length)
+        {
+            let bytes = body.read_whole(permit.num_permits()).await?;
+            return Ok(Upload::Buffered { bytes, _permit: permit });
         }
-        let is_small = length.is_some_and(|length| length <= MAX_KEPT_BYTES);
-        let permit = self.kept.clone().try_acquire_owned();
-        match permit {
-            Ok(permit) if is_small => {
-                Ok(Upload::Kept { bytes: read_whole(body).await?, _permit: permit })
-            }
-            _ => Ok(Upload::Streamed { length }),
-        }
+        body.begin_spool(&self.spools).await;
+        Ok(Upload::Streamed { body, length })
     }
 
-    /// Sends a body. `length` is that of a streamed one, if the client gave it.
+    /// Sends an upload from its first byte. Dropping the future cancels the request.
     pub(super) async fn send(
         &self,
         target: &Target<'_>,
-        body: Body,
-        length: Option<u64>,
-        passage: &Passage,
+        upload: &mut Upload<'_>,
     ) -> Result<UploadResponse, Problem> {
-        let Target { place, fid, stamp, query: client_query, headers, token } = target;
-        let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
-        let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
-        let mut request =
-            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, *client_query);
-        let relayed = headers.iter().filter(|(name, _)| is_relayed(name));
-        for (name, value) in relayed.chain(token.iter().map(|(name, value)| (name, value))) {
-            request = request.header(name, value);
-        }
-        if let Some(length) = length {
-            request = request.header(header::CONTENT_LENGTH, length);
-        }
-        tokio::select! {
-            response = self.http.call(&place.url, request.body(body), Duration::MAX) => {
-                response.map_err(|error| passage.fault().unwrap_or_else(|| failure(&place.url, error)))
+        let url = &target.place.url;
+        let call = async |body, length, limit| {
+            let response = self.http.call(url, target.request(body, length), limit).await;
+            response.map_err(|error| failure(url, error))
+        };
+        match upload {
+            Upload::Buffered { bytes, .. } => {
+                call(bytes.clone().into(), None, self.stall_limit).await
             }
-            () = passage.stalled(self.stall_limit) => Err(stalled(&place.url, self.stall_limit)),
+            Upload::Streamed { body, length } => {
+                let (sender, receiver) = mpsc::channel(1);
+                tokio::select! {
+                    response = call(piped(receiver), *length, Duration::MAX) => response,
+                    problem = self.feed(body, sender, url) => Err(problem),
+                }
+            }
         }
     }
+
+    /// Passes the body to [`piped`]. Returns only if the client fails, or the volume server stalls.
+    async fn feed(
+        &self,
+        body: &mut ClientBody,
+        sender: mpsc::Sender<Option<Bytes>>,
+        url: &str,
+    ) -> Problem {
+        let mut chunks = pin!(body.chunks());
+        loop {
+            let chunk = match chunks.next().await.transpose() {
+                Ok(chunk) => chunk,
+                Err(problem) => return problem,
+            };
+            let has_ended = chunk.is_none();
+            match timeout(self.stall_limit, sender.send(chunk)).await {
+                Ok(Ok(())) if !has_ended => continue,
+                // The request needs no more, so its response is due.
+                Ok(_) => sleep(self.stall_limit).await,
+                Err(_) => {}
+            }
+            return stalled(url, self.stall_limit);
+        }
+    }
+}
+
+/// A body that ends with `None`. It fails if the sender is dropped before, so no part passes for the whole.
+fn piped(mut receiver: mpsc::Receiver<Option<Bytes>>) -> Body {
+    Body::from_stream(stream::poll_fn(move |context| {
+        receiver.poll_recv(context).map(|message| match message {
+            Some(chunk) => chunk.map(Ok),
+            None => Some(Err(io::Error::other("the upload was cancelled"))),
+        })
+    }))
 }
 
 /// The destination and metadata of an upload.
@@ -128,27 +178,29 @@ pub(super) struct Target<'a> {
     pub(super) token: Option<(HeaderName, HeaderValue)>,
 }
 
+impl Target<'_> {
+    /// `length` is that of a streamed body, if the client gave it.
+    fn request(&self, body: Body, length: Option<u64>) -> axum::http::Result<Request<Body>> {
+        let Self { fid, stamp, query: client_query, headers, token, .. } = self;
+        let encoded = |stamp| utf8_percent_encode(stamp, NON_ALPHANUMERIC);
+        let query = stamp.map(|stamp| format!("?ts={}", encoded(stamp))).unwrap_or_default();
+        let mut request =
+            Request::post(format!("/{fid}{query}")).header(SUBMIT_QUERY, *client_query);
+        let relayed = headers.iter().filter(|(name, _)| is_relayed(name));
+        for (name, value) in relayed.chain(token.iter().map(|(name, value)| (name, value))) {
+            request = request.header(name, value);
+        }
+        if let Some(length) = length {
+            request = request.header(header::CONTENT_LENGTH, length);
+        }
+        request.body(body)
+    }
+}
+
 /// Headers that describe the file; the others concern the connection or this server.
 fn is_relayed(name: &HeaderName) -> bool {
     let is_about_body = name.as_str().starts_with("content-") && *name != header::CONTENT_LENGTH;
     is_about_body || name.as_str().starts_with("seaweed-")
-}
-
-fn content_length(headers: &HeaderMap) -> Option<u64> {
-    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
-}
-
-async fn read_whole(body: &ClientBody) -> Result<Bytes, Problem> {
-    let passage = Passage::begin();
-    let chunks = body.chunks(MAX_KEPT_BYTES, passage.clone());
-    let whole = chunks.try_fold(Vec::new(), |mut whole, chunk| async move {
-        whole.extend_from_slice(&chunk);
-        Ok(whole)
-    });
-    match whole.await {
-        Ok(whole) => Ok(Bytes::from(whole)),
-        Err(error) => Err(passage.fault().unwrap_or_else(|| broke_off(&error))),
-    }
 }
 
 /// Without a connection nothing can have been stored; after that only the volume server knows.
@@ -188,7 +240,6 @@ mod tests {
 
     use axum::{Json, Router, http::StatusCode, routing::post};
     use dulse_shared::net::{incoming::Incoming, tasks::Tasks};
-    use futures_util::{StreamExt, stream};
     use http_body_util::BodyExt;
 
     use super::*;
@@ -200,7 +251,8 @@ mod tests {
             tokio::time::sleep(LIMIT / 4).await;
             Ok::<_, std::io::Error>("0123456789")
         });
-        ClientBody::new(Incoming::new(&HeaderMap::new(), Body::from_stream(pieces)))
+        let headers = HeaderMap::new();
+        ClientBody::new(&headers, Incoming::new(&headers, Body::from_stream(pieces)), 1 << 20)
     }
 
     #[tokio::test]
@@ -217,7 +269,7 @@ mod tests {
         let url = listener.local_addr().unwrap().to_string();
         let routes = Router::new().route("/{fid}", post(take));
         Tasks::new().spawn_contained(async move { axum::serve(listener, routes).await.unwrap() });
-        let relay = Relay { stall_limit: LIMIT, ..Relay::new(None) };
+        let relay = Relay { stall_limit: LIMIT, ..Relay::new(None, std::env::temp_dir()) };
         let place = ServerLocation {
             server: dulse_shared::id::ServerId::from(1),
             public_url: url.clone(),
@@ -230,12 +282,13 @@ mod tests {
         let headers = HeaderMap::new();
         let target =
             Target { place: &place, fid, stamp: None, query: "", headers: &headers, token: None };
-        let passage = Passage::begin();
-        let slow = Body::from_stream(ClientBody::chunks(&slow_body(), 1 << 20, passage.clone()));
-        let stored = relay.send(&target, slow, None, &passage).await.unwrap();
+        let mut slow = slow_body();
+        let mut upload = relay.receive(&mut slow).await.unwrap();
+        let stored = relay.send(&target, &mut upload).await.unwrap();
         assert_eq!(stored.size, 100);
         IS_DEAF.store(true, Ordering::SeqCst);
-        let Err(problem) = relay.send(&target, "x".into(), None, &Passage::begin()).await else {
+        assert!(upload.rewind().await);
+        let Err(problem) = relay.send(&target, &mut upload).await else {
             panic!("it never answered");
         };
         assert_eq!(problem.code, Code::WriteUnknown);

@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use axum::{
-    body::Body,
     extract::{Request, State},
     http::{StatusCode, request::Parts},
     response::Response,
 };
-use bytes::Bytes;
 use dulse_shared::{
+    id::VolumeId,
     net::{gateway::Caller, incoming::Incoming},
     wire::{Code, Problem, SubmitResponse, UploadResponse},
 };
 
 use super::{
-    client_body::{ClientBody, Passage},
+    client_body::ClientBody,
     client_location::for_client,
     location_filter::require_known_location,
     params::{Params, bad_request},
@@ -23,10 +22,13 @@ use super::{
     render::json,
     state::HttpState,
 };
-use crate::assign::{AssignRequest, Assignment};
+use crate::{
+    assign::{AssignRequest, Assignment},
+    cluster::deaths::member_dies,
+};
 
-/// The most volumes that a buffered body is offered to. When a server dies, half of all volumes may
-/// refuse writes until the masters notice.
+/// The most volumes that a body is offered to. When a server dies, half of all volumes may refuse
+/// writes until the masters notice.
 const MAX_VOLUMES_TRIED: usize = 7;
 /// The pause before the second volume is tried. It doubles each time, to 0.6 s in total.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
@@ -38,8 +40,9 @@ pub(super) async fn submit(
     request: Request,
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
-    let body = ClientBody::new(Incoming::new(&head.headers, body));
-    let result = assign_and_send(&state, &head, &body).await;
+    let incoming = Incoming::new(&head.headers, body);
+    let mut body = ClientBody::new(&head.headers, incoming, state.max_needle_bytes);
+    let result = assign_and_send(&state, &head, &mut body).await;
     if result.is_err() {
         body.discard().await;
     }
@@ -49,7 +52,7 @@ pub(super) async fn submit(
 async fn assign_and_send(
     state: &HttpState,
     head: &Parts,
-    body: &ClientBody,
+    body: &mut ClientBody,
 ) -> Result<Response, Problem> {
     // The upload goes to a public port, whoever submitted it.
     state.check_fid_api(Caller::Public)?;
@@ -63,53 +66,76 @@ async fn assign_and_send(
     }
     let wanted = params.assign_request(state)?;
     require_known_location(state, &wanted.location)?;
-    let max_needle_bytes = state.max_needle_bytes;
-    let upload = state.relay.receive(&head.headers, body, max_needle_bytes).await?;
+    let mut upload = state.relay.receive(body).await?;
+    let data_bytes = upload.length().unwrap_or(wanted.data_bytes);
+    let wanted = AssignRequest { data_bytes, ..wanted };
     let stamp = params.value("ts");
-    let (assignment, stored) = match upload {
-        Upload::Kept { bytes, _permit } => {
-            let wanted = AssignRequest { data_bytes: bytes.len() as u64, ..wanted };
-            send_to_any(state, &wanted, head, stamp, &bytes).await?
-        }
-        Upload::Streamed { length } => {
-            let data_bytes = length.unwrap_or(wanted.data_bytes);
-            let wanted = AssignRequest { data_bytes, ..wanted };
-            let assignment = state.assign(Caller::Public, &wanted, &[]).await?;
-            let target = target(state, &assignment, head, stamp);
-            let passage = Passage::begin();
-            let body = Body::from_stream(body.chunks(max_needle_bytes, passage.clone()));
-            let stored = state.relay.send(&target, body, length, &passage).await?;
-            (assignment, stored)
-        }
-    };
+    let (assignment, stored) = send_to_any(state, &wanted, head, stamp, &mut upload).await?;
     json(StatusCode::CREATED, &params, &response_body(&assignment, head, stored))
 }
 
-/// Tries one volume after another while they refuse.
+/// Tries one volume after another while they fail. The client never learns the fid of a failed attempt, so it
+/// does no harm if that write took effect.
 async fn send_to_any(
     state: &HttpState,
     wanted: &AssignRequest,
     head: &Parts,
     stamp: Option<&str>,
-    bytes: &Bytes,
+    upload: &mut Upload<'_>,
 ) -> Result<(Assignment, UploadResponse), Problem> {
-    let mut refused = Vec::new();
+    let mut failed = Vec::new();
+    let mut assignment = assign(state, wanted, &failed).await?;
     loop {
-        let assignment = state.assign(Caller::Public, wanted, &refused).await?;
-        let target = target(state, &assignment, head, stamp);
-        let passage = Passage::begin();
-        match state.relay.send(&target, bytes.clone().into(), None, &passage).await {
+        let (volume, target) = (assignment.fid.volume, target(state, &assignment, head, stamp));
+        let sent = tokio::select! {
+            sent = state.relay.send(&target, upload) => sent,
+            server = member_dies(&state.cluster, volume, target.place.server) => Err(died(&server)),
+        };
+        let problem = match sent {
             Ok(stored) => return Ok((assignment, stored)),
-            // The client never learns this fid, so it does no harm if the write took effect.
-            Err(problem)
-                if may_be_sent_again(&problem) && refused.len() + 1 < MAX_VOLUMES_TRIED =>
-            {
-                tokio::time::sleep(FIRST_PAUSE * (1 << refused.len())).await;
-                refused.push(assignment.fid.volume);
-            }
-            Err(problem) => return Err(problem),
+            Err(problem) => problem,
+        };
+        if !may_be_sent_again(&problem) || failed.len() + 1 == MAX_VOLUMES_TRIED {
+            return Err(problem);
         }
+        if !upload.rewind().await {
+            return Err(not_spooled(problem));
+        }
+        tokio::time::sleep(FIRST_PAUSE * (1 << failed.len())).await;
+        failed.push(volume);
+        assignment = match assign(state, wanted, &failed).await {
+            // Volumes may still take smaller uploads, so the refusal of this one says more.
+            Err(_) if matches!(upload, Upload::Streamed { .. }) => return Err(problem),
+            assigned => assigned?,
+        };
     }
+}
+
+/// Waits for a leader twice as long as `/dir/assign` does, because a retry costs the client a whole upload.
+async fn assign(
+    state: &HttpState,
+    wanted: &AssignRequest,
+    avoid: &[VolumeId],
+) -> Result<Assignment, Problem> {
+    match state.assign(Caller::Public, wanted, avoid).await {
+        Err(problem) if problem.code == Code::NoLeader => {
+            state.assign(Caller::Public, wanted, avoid).await
+        }
+        assigned => assigned,
+    }
+}
+
+fn died(server: &str) -> Problem {
+    let message = format!(
+        "volume server {server} became unreachable during the upload: upload the file again to \
+         get a new fid"
+    );
+    Problem::new(Code::WriteUnknown, message)
+}
+
+fn not_spooled(Problem { code, message }: Problem) -> Problem {
+    let cause = "no other volume was tried, because the master's disk could not hold a copy";
+    Problem::new(code, format!("{message} ({cause})"))
 }
 
 /// Whether another volume may accept an upload that failed this way.

@@ -190,7 +190,7 @@ impl Rig {
             cluster: cluster.clone(),
             assigner,
             assessor: Arc::new(Assessor::new(cluster.clone(), provisioner.clone(), peers.clone())),
-            relay: Relay::new(None),
+            relay: Relay::new(None, std::env::temp_dir()),
             watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
             peers,
             max_needle_bytes: MAX_NEEDLE_BYTES,
@@ -797,14 +797,15 @@ async fn a_small_body_is_offered_to_another_volume_when_the_first_refuses() {
 }
 
 #[tokio::test]
-async fn a_refused_stream_is_reported_and_not_repeated() {
+async fn a_refused_stream_is_sent_again() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.fake.refusals.store(1, Ordering::SeqCst);
     let chunks = futures_util::stream::iter((0..5).map(|n| Ok::<_, std::io::Error>(vec![n; 9])));
-    let problem = rig.submit(Body::from_stream(chunks)).await.unwrap_err();
-    assert_eq!(problem.code, Code::VolumeReadOnly);
-    assert_eq!(rig.fake.arrived.lock().len(), 1);
+    assert_eq!(rig.submit(Body::from_stream(chunks)).await.unwrap().size, 45);
+    let arrived = rig.fake.arrived.lock();
+    let [refused, stored] = arrived.as_slice() else { panic!("two uploads") };
+    assert_eq!(refused.body, stored.body);
 }
 
 #[tokio::test]

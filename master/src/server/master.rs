@@ -256,7 +256,10 @@ fn serving(
     Arc::new(Serving {
         assessor,
         assigner: Arc::new(Assigner::new(cluster.clone(), provisioner)),
-        relay: Relay::new(config.listening.tls.as_ref().map(|tls| &tls.authorities)),
+        relay: Relay::new(
+            config.listening.tls.as_ref().map(|tls| &tls.authorities),
+            config.dir.clone(),
+        ),
         watches: Watches::new(cluster.clone(), peers.clone(), tasks.clone()),
         cluster,
         peers,

@@ -1,0 +1,49 @@
+//! Ends the wait for a volume server once this master has declared it dead.
+//!
+//! A frozen process or a machine without power closes no connection, so a request to it never fails by itself.
+//! The waits poll: most requests end before the first check, and take no lock.
+
+use std::time::Duration;
+
+use dulse_shared::{
+    clock::BootTime,
+    id::{ServerId, VolumeId},
+};
+
+use super::Cluster;
+use crate::topology::{SILENCE_LIMIT, Topology};
+
+/// Small beside the heartbeat timeout.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The leader uses no server that it has not heard for this long. If it still chose one that this master has
+/// not heard, only the heartbeats to this master are lost.
+const OWN_LINK_SILENCE: Duration = SILENCE_LIMIT.saturating_mul(2);
+
+/// Resolves with a server's address once `server` or any member of `volume` is dead. A write needs them all.
+/// Call it right after the leader has chosen them.
+pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: ServerId) -> String {
+    let (chosen_at, mut servers) = (cluster.clock.boot(), vec![server]);
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let dead = cluster.read(|state, topology| {
+            // A follower may learn of the volume late, and a failover drops the dead member from it.
+            let members = state.volume(volume).into_iter().flat_map(|config| &config.members);
+            for member in members {
+                if !servers.contains(&member.server) {
+                    servers.push(member.server);
+                }
+            }
+            let dead = servers.iter().find(|server| has_died(topology, **server, chosen_at));
+            dead.map(|server| topology.name_of(*server))
+        });
+        if let Some(address) = dead {
+            return address;
+        }
+    }
+}
+
+fn has_died(topology: &Topology, server: ServerId, chosen_at: BootTime) -> bool {
+    topology.server(server).is_some_and(|server| {
+        server.loss.is_some() && chosen_at < server.last_seen.plus(OWN_LINK_SILENCE)
+    })
+}

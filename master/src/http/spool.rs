@@ -1,0 +1,184 @@
+//! The copy of a streamed upload, in an unnamed file in the master's directory.
+//!
+//! A spool claims its space before it writes. It only serves to send an upload again, so all spools together
+//! take a small part of the free space, and leave the rest to the volumes that may share the disk.
+
+use std::{
+    fs::File,
+    io,
+    os::unix::fs::FileExt,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
+
+use bytes::Bytes;
+use dulse_shared::capacity::default_reserve;
+use futures_util::{Stream, stream};
+
+/// All claims together take at most the free space above the default reserve, divided by this.
+const FREE_SPACE_DIVISOR: u64 = 4;
+/// A body of unknown length claims its space in steps of this size.
+const CLAIM_STEP_BYTES: u64 = 4 << 20;
+/// The size of one read, which is that of a connection's buffer.
+const READ_BYTES: u64 = 128 << 10;
+
+/// Where spools are created, and the space that they have claimed.
+pub(super) struct SpoolDir {
+    path: PathBuf,
+    claimed_bytes: AtomicU64,
+}
+
+/// An append-only file. Dropping it frees its space and its claim.
+pub(super) struct Spool {
+    file: Arc<ClaimedFile>,
+    len_bytes: u64,
+    /// Of all its bytes. The volume server cannot tell what this disk has corrupted.
+    checksum: u32,
+}
+
+/// Shared with the blocking threads, which may outlive a cancelled call.
+struct ClaimedFile {
+    file: File,
+    dir: Arc<SpoolDir>,
+    claimed_bytes: AtomicU64,
+}
+
+impl SpoolDir {
+    pub(super) fn new(path: PathBuf) -> Arc<Self> {
+        Arc::new(Self { path, claimed_bytes: AtomicU64::new(0) })
+    }
+
+    /// An empty spool with a claim of `expected_bytes`.
+    pub(super) async fn create(self: &Arc<Self>, expected_bytes: u64) -> io::Result<Spool> {
+        let dir = self.clone();
+        let file = blocking(move || {
+            let file = tempfile::tempfile_in(&dir.path)?;
+            let file = ClaimedFile { file, dir, claimed_bytes: AtomicU64::new(0) };
+            file.claim_up_to(expected_bytes).map(|()| file)
+        });
+        Ok(Spool { file: Arc::new(file.await?), len_bytes: 0, checksum: 0 })
+    }
+}
+
+impl Spool {
+    /// A cancelled call has no effect, provided that the next one appends the same bytes.
+    pub(super) async fn append(&mut self, bytes: &Bytes) -> io::Result<()> {
+        let (file, data, offset) = (self.file.clone(), bytes.clone(), self.len_bytes);
+        let end = offset + bytes.len() as u64;
+        blocking(move || {
+            if end > file.claimed_bytes.load(Ordering::Relaxed) {
+                file.claim_up_to(end.next_multiple_of(CLAIM_STEP_BYTES))?;
+            }
+            file.file.write_all_at(&data, offset)
+        })
+        .await?;
+        self.len_bytes = end;
+        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        Ok(())
+    }
+
+    /// All that was appended so far. If it is corrupt, an error takes the place of the last block.
+    pub(super) fn read(&self) -> impl Stream<Item = io::Result<Bytes>> + use<> {
+        let (file, len_bytes, expected) = (self.file.clone(), self.len_bytes, self.checksum);
+        stream::try_unfold((0, 0), move |(offset, checksum)| {
+            let file = file.clone();
+            async move {
+                if offset == len_bytes {
+                    return Ok(None);
+                }
+                let end = len_bytes.min(offset + READ_BYTES);
+                let mut block = vec![0; usize::try_from(end - offset).map_err(io::Error::other)?];
+                let read = move || file.file.read_exact_at(&mut block, offset).map(|()| block);
+                let block = blocking(read).await?;
+                let checksum = crc32c::crc32c_append(checksum, &block);
+                if end == len_bytes && checksum != expected {
+                    return Err(io::Error::other("checksum mismatch"));
+                }
+                Ok(Some((block.into(), (end, checksum))))
+            }
+        })
+    }
+}
+
+impl ClaimedFile {
+    fn claim_up_to(&self, bytes: u64) -> io::Result<()> {
+        let space = rustix::fs::fstatvfs(&self.file)?;
+        let [free_bytes, total_bytes] =
+            [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
+        let limit = free_bytes.saturating_sub(default_reserve(total_bytes)) / FREE_SPACE_DIVISOR;
+        let more = bytes.saturating_sub(self.claimed_bytes.load(Ordering::Relaxed));
+        let grown = |all: u64| all.checked_add(more).filter(|all| *all <= limit);
+        if self.dir.claimed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err()
+        {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, "not enough free space"));
+        }
+        self.claimed_bytes.fetch_add(more, Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl Drop for ClaimedFile {
+    fn drop(&mut self) {
+        self.dir.claimed_bytes.fetch_sub(*self.claimed_bytes.get_mut(), Ordering::Relaxed);
+    }
+}
+
+impl Drop for Spool {
+    /// Freeing a large file's pages takes as long as many small requests, so a blocking thread does it.
+    fn drop(&mut self) {
+        let (file, runtime) = (self.file.clone(), tokio::runtime::Handle::try_current());
+        if let Ok(runtime) = runtime {
+            runtime.spawn_blocking(move || file.file.set_len(0));
+        }
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::TryStreamExt;
+
+    use super::*;
+
+    async fn content(spool: &Spool) -> io::Result<Vec<u8>> {
+        Ok(spool.read().try_collect::<Vec<_>>().await?.concat())
+    }
+
+    #[tokio::test]
+    async fn a_spool_returns_its_bytes_or_an_error() {
+        let scratch = tempfile::tempdir().unwrap();
+        let mut spool = SpoolDir::new(scratch.path().into()).create(0).await.unwrap();
+        let mut expected = Vec::new();
+        for (byte, len) in [(1, 0), (2, 7), (3, 300_000)] {
+            spool.append(&vec![byte; len].into()).await.unwrap();
+            expected.extend(vec![byte; len]);
+            assert!(content(&spool).await.unwrap() == expected);
+        }
+        spool.file.file.write_all_at(b"x", 3).unwrap();
+        assert_eq!(content(&spool).await.unwrap_err().to_string(), "checksum mismatch");
+    }
+
+    #[tokio::test]
+    async fn spools_share_a_part_of_the_free_space_and_return_their_claims() {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = SpoolDir::new(scratch.path().into());
+        let space = rustix::fs::statvfs(scratch.path()).unwrap();
+        let reserve = default_reserve(space.f_blocks * space.f_frsize);
+        let sixth = (space.f_bavail * space.f_frsize - reserve) / 6;
+        let first = dir.create(sixth).await.unwrap();
+        assert_eq!(dir.create(sixth).await.err().unwrap().kind(), io::ErrorKind::StorageFull);
+        drop(first);
+        while dir.claimed_bytes.load(Ordering::Relaxed) > 0 {
+            tokio::task::yield_now().await;
+        }
+        dir.create(sixth).await.unwrap();
+    }
+}
