@@ -11,6 +11,7 @@ mod fid_api;
 mod gateway;
 mod key_file;
 mod listen;
+mod memory;
 mod paths;
 mod raft;
 mod roles;

@@ -14,6 +14,7 @@ use super::{
     admin_token::AdminTokenArgs,
     coding::CodingArgs,
     gateway::S3Args,
+    memory::MemoryArgs,
     raft::RaftArgs,
     values::{
         VolumeDir, parse_bytes, parse_dir, parse_interval, parse_positive_ratio, parse_public_url,
@@ -47,6 +48,8 @@ pub(crate) struct ServerArgs {
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
     #[command(flatten)]
+    pub(crate) memory: MemoryArgs,
+    #[command(flatten)]
     pub(crate) fid_api: FidApiArgs,
     #[command(flatten)]
     pub(crate) cluster: ClusterArgs,
@@ -76,6 +79,8 @@ pub(crate) struct MasterArgs {
     pub(crate) cluster_port: Option<u16>,
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
+    #[command(flatten)]
+    pub(crate) memory: MemoryArgs,
     #[command(flatten)]
     pub(crate) fid_api: FidApiArgs,
     #[command(flatten)]
@@ -112,6 +117,8 @@ pub(crate) struct VolumeServerArgs {
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
     #[command(flatten)]
+    pub(crate) memory: MemoryArgs,
+    #[command(flatten)]
     pub(crate) fid_api: FidApiArgs,
     #[command(flatten)]
     pub(crate) store: StoreArgs,
@@ -136,6 +143,8 @@ pub(crate) struct GatewayArgs {
     pub(crate) master: Vec<String>,
     #[command(flatten)]
     pub(crate) listen: ListenArgs,
+    #[command(flatten)]
+    pub(crate) memory: MemoryArgs,
 }
 
 /// A master's settings for the cluster.

@@ -23,6 +23,7 @@ use crate::{
 
 /// Runs a master until it is told to stop.
 pub(crate) fn run_master(args: MasterArgs) -> Result<(), Exit> {
+    args.memory.install()?;
     let dir = match args.dir {
         Some(dir) => data_dir(dir).map_err(Exit::Usage)?,
         None => default_dir()?.join("master"),

@@ -32,6 +32,7 @@ const QUIET_AFTER_START: Duration = Duration::from_secs(600);
 
 /// Runs a volume server until it is told to stop.
 pub(crate) fn run_volume(args: VolumeServerArgs) -> Result<(), Exit> {
+    args.memory.install()?;
     let cluster_port = cluster_port(args.cluster_port, args.port, "volume")?;
     let dirs = with_limits(dirs(args.dir)?, &args.store)?;
     let setup = VolumeSetup {

@@ -29,6 +29,7 @@ servers:
     size: 20Gi
     # The cluster's default if empty.
     className: ""
+  # dulse sizes its buffers by the memory limit, or else by the memory request.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
   nodeSelector: {}
@@ -41,6 +42,7 @@ volumeServers:
   storage:
     size: 100Gi
     className: ""
+  # dulse sizes its buffers by the memory limit, or else by the memory request.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
   nodeSelector: {}

@@ -28,6 +28,7 @@ use crate::{
 
 /// Runs a server until it is told to stop.
 pub(crate) fn run_server(args: ServerArgs) -> Result<(), Exit> {
+    args.memory.install()?;
     if let Some(limit) = args.cluster.volume_size_limit {
         check_volume_size_limit(limit.get(), MAX_NEEDLE_BYTES, args.store.large_volumes)
             .map_err(Exit::Usage)?;

@@ -77,6 +77,13 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             - name: DULSE_ADVERTISE
               value: $(POD_NAME).{{ include "dulse.podDomain" $ }}
+            {{- /* Without a limit, dulse would size its buffers by the whole node. */}}
+            {{- $resources := $group.resources | default dict }}
+            {{- if and ($resources.requests).memory (not ($resources.limits).memory) }}
+            - name: DULSE_MEMORY_LIMIT
+              valueFrom:
+                resourceFieldRef: {resource: requests.memory}
+            {{- end }}
             {{- if $isServer }}
             {{- include "dulse.s3Env" $ | nindent 12 }}
             {{- end }}
