@@ -17,7 +17,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use super::{
     cluster_identity::ClusterIdentity, cluster_trust::is_about_secrets, public_tls::PublicTls,
-    write_limit::WriteLimited,
+    socket_memory::BudgetedStream, write_limit::WriteLimited,
 };
 
 /// From the connection to the end of the handshake, which takes milliseconds between servers.
@@ -44,7 +44,7 @@ pub(super) struct SecureTransport {
     turns: Semaphore,
 }
 
-type Refused = (io::Error, Option<WriteLimited<TcpStream>>);
+type Refused = (io::Error, Option<WriteLimited<BudgetedStream>>);
 
 impl SecureTransport {
     pub(super) fn with_members(identity: &ClusterIdentity) -> Self {
@@ -63,7 +63,7 @@ impl SecureTransport {
         &self,
         stream: TcpStream,
         write_limit: Duration,
-    ) -> Result<TlsStream<WriteLimited<TcpStream>>, Refused> {
+    ) -> Result<TlsStream<WriteLimited<BudgetedStream>>, Refused> {
         let mut first = [0];
         stream.peek(&mut first).await.map_err(|error| (error, None))?;
         if self.fingerprint.is_none() && first != TLS_HANDSHAKE {
@@ -99,7 +99,7 @@ impl SecureTransport {
         &self,
         stream: TcpStream,
         write_limit: Duration,
-    ) -> Option<TlsStream<WriteLimited<TcpStream>>> {
+    ) -> Option<TlsStream<WriteLimited<BudgetedStream>>> {
         let address = stream.peer_addr().ok()?.ip().to_canonical();
         let limit = if self.fingerprint.is_some() {
             MEMBER_HANDSHAKE_LIMIT
@@ -125,7 +125,7 @@ impl SecureTransport {
 
 /// Says no more, and reads on for a while: closing a connection on which something is still unread
 /// may take from the other side what was said to it.
-async fn close(mut stream: WriteLimited<TcpStream>) -> io::Result<()> {
+async fn close(mut stream: WriteLimited<BudgetedStream>) -> io::Result<()> {
     stream.shutdown().await?;
     tokio::io::copy(&mut stream.take(MAX_DISCARDED_BYTES), &mut tokio::io::sink()).await?;
     Ok(())

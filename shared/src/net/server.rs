@@ -30,7 +30,8 @@ use tower::ServiceExt;
 
 use super::{
     connection_threads::note_request, head_timer::HeadTimer, metrics::RequestMetrics,
-    secure_transport::SecureTransport, tasks::Tasks, write_limit::WriteLimited,
+    paced_body::PacedBody, secure_transport::SecureTransport, tasks::Tasks,
+    write_limit::WriteLimited,
 };
 use crate::{
     clock::Clock,
@@ -280,7 +281,7 @@ async fn answer(
     mut request: hyper::Request<Incoming>,
     peer: Option<SocketAddr>,
     shared: Arc<Shared>,
-) -> Result<Response, Infallible> {
+) -> Result<Response<PacedBody>, Infallible> {
     let start = shared.clock.boot();
     let id = RequestId(rand::random());
     if shared.settings.needs_request_info {
@@ -297,7 +298,7 @@ async fn answer(
     let response = finish(response, id, &verb);
     let seconds = shared.clock.since(start).as_secs_f64();
     shared.metrics.observe(&verb, response.status(), seconds);
-    Ok(response)
+    Ok(response.map(PacedBody::new))
 }
 
 /// Renders a [`Problem`] and adds the headers that every response has.

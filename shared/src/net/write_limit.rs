@@ -16,14 +16,16 @@ use std::{
     time::Duration,
 };
 
-use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
     time::{Instant, Sleep, sleep},
 };
 
-/// The kernel wakes a writer once half of this is sent. By default it waits for a third of its buffer, 1.3 MB.
+use super::socket_memory::BudgetedStream;
+
+/// Makes a slow reader's progress visible: the kernel wakes a writer once half of this is sent. By default it
+/// waits for a third of its buffer, 1.3 MB.
 const MAX_UNSENT_BYTES: u32 = 256 << 10;
 /// The limit for a peer that has earned all the time it can, which covers the longer wait. Frequent
 /// wakeups cost a fast download a third of its CPU time.
@@ -32,13 +34,6 @@ const FAST_PEER_UNSENT_BYTES: u32 = 3 << 20;
 const BYTES_PER_LIMIT: f64 = (512 << 10) as f64;
 /// No write waits for more than this many limits.
 const MAX_EARNED_LIMITS: u32 = 5;
-
-/// Makes a slow reader's progress visible to the writer. Data in flight is not limited.
-fn limit_unsent_bytes(stream: &TcpStream, bytes: u32) {
-    if let Err(error) = SockRef::from(stream).set_tcp_notsent_lowat(bytes) {
-        tracing::debug!("cannot set TCP_NOTSENT_LOWAT: {error}");
-    }
-}
 
 /// A connection whose writes fail with [`io::ErrorKind::TimedOut`] when one has waited for `limit`, and for
 /// the time that the peer has earned.
@@ -51,13 +46,14 @@ pub(super) struct WriteLimited<I> {
     /// Since when a write waits, and its timeout.
     waiting: Option<(Instant, Pin<Box<Sleep>>)>,
     /// Called once, when the peer has earned the most.
-    on_fast_peer: Option<fn(&I)>,
+    on_fast_peer: Option<fn(&mut I)>,
 }
 
-impl WriteLimited<TcpStream> {
+impl WriteLimited<BudgetedStream> {
     pub(super) fn tcp(stream: TcpStream, limit: Duration) -> Self {
-        limit_unsent_bytes(&stream, MAX_UNSENT_BYTES);
-        let raise = |stream: &TcpStream| limit_unsent_bytes(stream, FAST_PEER_UNSENT_BYTES);
+        let mut stream = BudgetedStream::new(stream);
+        stream.limit_unsent(MAX_UNSENT_BYTES);
+        let raise = |stream: &mut BudgetedStream| stream.limit_unsent(FAST_PEER_UNSENT_BYTES);
         Self { on_fast_peer: Some(raise), ..Self::new(stream, limit) }
     }
 }
@@ -92,7 +88,7 @@ impl<I> WriteLimited<I> {
         let most = self.limit * MAX_EARNED_LIMITS;
         self.earned = (self.earned.saturating_sub(waited) + more).min(most);
         if let Some(on_fast_peer) = self.on_fast_peer.take_if(|_| self.earned == most) {
-            on_fast_peer(&self.io);
+            on_fast_peer(&mut self.io);
         }
     }
 }
@@ -205,7 +201,7 @@ mod tests {
         let mut ours = WriteLimited::tcp(stream, LIMIT);
         for expected in [MAX_UNSENT_BYTES, MAX_UNSENT_BYTES, FAST_PEER_UNSENT_BYTES] {
             ours.earn(1 << 20);
-            assert_eq!(SockRef::from(&ours.io).tcp_notsent_lowat().unwrap(), expected);
+            assert_eq!(ours.io.socket().tcp_notsent_lowat().unwrap(), expected);
         }
     }
 

@@ -193,7 +193,7 @@ impl<'a> Responder<'a> {
         // An error in the first piece can still be reported with a status.
         match data.as_mut().peek().await {
             Some(Err(error)) => Err(Problem::new(Code::VolumeUnavailable, error.to_string())),
-            _ => Ok(respond(status, headers, response_memory::body(data))),
+            _ => Ok(respond(status, headers, Body::from_stream(data))),
         }
     }
 
@@ -218,7 +218,7 @@ impl<'a> Responder<'a> {
         };
         let part = (status == StatusCode::PARTIAL_CONTENT).then_some(range);
         let data = stream_needle(port, fid, needle, part).await?;
-        Ok(respond(status, headers, response_memory::body(data)))
+        Ok(respond(status, headers, Body::from_stream(data)))
     }
 
     fn selection(&self, len: u64) -> Selection {
@@ -291,7 +291,7 @@ impl<'a> Responder<'a> {
             return Ok(head_only(headers, len.map_err(|error| self.broken_gzip(&error))?));
         }
         headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("none"));
-        let body = response_memory::body(gunzip::decompress(zipped));
+        let body = Body::from_stream(gunzip::decompress(zipped));
         Ok(respond(StatusCode::OK, headers, body))
     }
 

@@ -1,26 +1,15 @@
 //! Accounts for the memory that responses hold until their clients have read them.
 //!
-//! The more is held, the smaller the pieces in which responses are read from the disk. Above a
-//! threshold each response holds only one piece at a time. Stalled clients therefore cost little,
-//! and nobody waits for them.
+//! The more of [`Pool::Responses`] is held, the smaller the pieces in which responses are read from the
+//! disk. Stalled clients therefore cost little. Nothing here waits, so a consumer may keep its pieces.
 
-use std::{
-    io,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use axum::body::Body;
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream};
-use tokio::sync::Semaphore;
+use dulse_shared::memory::Pool;
 
-/// The threshold above which memory counts as short.
-const MUCH_BYTES: usize = 40 << 20;
-/// A piece is at most this fraction of what remains below the threshold: 64 responses get 200 KiB
-/// each.
+/// A piece is at most this fraction of what remains of the pool: of 40 MiB, 64 responses get
+/// 200 KiB each.
 const SHARES: usize = 8;
 /// The smallest piece. At this size the fixed cost of a read about equals that of its bytes.
 const MIN_PIECE_BYTES: usize = 16 << 10;
@@ -29,29 +18,19 @@ pub(crate) const SMALL_BYTES: u32 = 64 << 10;
 
 static HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// Whether responses hold more than the threshold.
+fn pool_bytes() -> usize {
+    Pool::Responses.bytes() as usize
+}
+
+/// Whether responses hold more than their pool.
 pub(crate) fn is_short() -> bool {
-    HELD_BYTES.load(Ordering::Relaxed) > MUCH_BYTES
+    HELD_BYTES.load(Ordering::Relaxed) > pool_bytes()
 }
 
 /// The length of a response's next piece: `longest` while memory is plentiful.
 pub(crate) fn share(longest: usize) -> usize {
-    let left = MUCH_BYTES.saturating_sub(HELD_BYTES.load(Ordering::Relaxed));
+    let left = pool_bytes().saturating_sub(HELD_BYTES.load(Ordering::Relaxed));
     (left / SHARES).clamp(MIN_PIECE_BYTES, longest)
-}
-
-/// A response body made of `pieces`. While memory is short, the next piece is produced only after
-/// the previous one is dropped, so a consumer that collects pieces must copy them or it deadlocks.
-pub(crate) fn body(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static) -> Body {
-    let turn = Arc::new(Semaphore::new(1));
-    Body::from_stream(stream::unfold((Box::pin(pieces), turn), async |(mut pieces, turn)| {
-        let taken = if is_short() { turn.clone().acquire_owned().await.ok() } else { None };
-        let piece = pieces.next().await?.map(|piece| match taken {
-            Some(taken) => Bytes::from_owner(With(piece, taken)),
-            None => piece,
-        });
-        Some((piece, (pieces, turn)))
-    }))
 }
 
 /// Accounted memory. It counts from before the buffer is filled, so that concurrent readers see it.
@@ -71,7 +50,7 @@ impl Held {
     /// Keeps the memory counted until the last reference to `data` is dropped.
     pub(crate) fn with(self, data: impl Into<Bytes>) -> Bytes {
         let data = data.into();
-        if self.0 == 0 { data } else { Bytes::from_owner(With(data, self)) }
+        if self.0 == 0 { data } else { Bytes::from_owner(Counted { data, _held: self }) }
     }
 }
 
@@ -81,12 +60,15 @@ impl Drop for Held {
     }
 }
 
-/// Data, and a guard that is dropped with it.
-struct With<T>(Bytes, T);
+/// Data that is counted until it is dropped.
+struct Counted {
+    data: Bytes,
+    _held: Held,
+}
 
-impl<T> AsRef<[u8]> for With<T> {
+impl AsRef<[u8]> for Counted {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        &self.data
     }
 }
 
@@ -96,7 +78,7 @@ mod tests {
 
     #[test]
     fn what_nobody_has_any_more_is_not_counted() {
-        let data = Bytes::from(vec![7; MUCH_BYTES + 1]);
+        let data = Bytes::from(vec![7; pool_bytes() + 1]);
         let held = Held::new(data.len()).with(data.clone());
         let part = held.slice(1..2);
         drop(held);
