@@ -4,7 +4,12 @@
 //! necessary. An invalid manifest fails a read, since no client wants it in place of the file, but
 //! it can be deleted.
 
-use std::{fmt::Display, io, ops::Range, sync::Arc};
+use std::{
+    fmt::Display,
+    io,
+    ops::Range,
+    sync::{Arc, LazyLock},
+};
 
 use axum::{
     body::{Body, to_bytes},
@@ -41,7 +46,7 @@ const MAX_RESPONSE_BYTES: usize = 4 << 10;
 
 /// A reader of ranges needs one manifest again and again, and a long one takes milliseconds to
 /// parse.
-static PARSED: Recent<VersionId, Manifest> = Recent::new(4 << 20);
+static PARSED: LazyLock<Recent<VersionId, Manifest>> = LazyLock::new(Recent::in_half_of_pool);
 
 /// The list of a file's chunks, in their order.
 #[derive(Debug)]

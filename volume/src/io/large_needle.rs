@@ -4,7 +4,11 @@
 //! read whole to compute them for a range. A stream of all of such a needle withholds only its last
 //! chunk until the checksum matches, and otherwise ends with an error.
 
-use std::{io, ops::Range, sync::Arc};
+use std::{
+    io,
+    ops::Range,
+    sync::{Arc, LazyLock},
+};
 
 use bytes::Bytes;
 use dulse_shared::id::{Cookie, NeedleKey, Ts, VolumeId};
@@ -35,8 +39,9 @@ const CACHED_CHUNK_BYTES: usize = 256 << 10;
 /// For a longer range, the kernel's read-ahead wastes little, and needs less CPU time.
 const MAX_PREFETCH_BYTES: u64 = 4 << 20;
 
-/// The computed checksums of needles that store none: those of about 25 GiB in S3's needles.
-static COMPUTED: Recent<VersionId, BlockChecksums> = Recent::new(4 << 20);
+/// The computed checksums of needles that store none: a MiB holds those of 6 GiB in S3's needles.
+static COMPUTED: LazyLock<Recent<VersionId, BlockChecksums>> =
+    LazyLock::new(Recent::in_half_of_pool);
 
 /// Identifies the data of one version of a needle, wherever a compaction moves it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 
 /// About what an entry takes besides its value's heap memory.
@@ -23,7 +24,12 @@ struct Entries<K, V> {
 }
 
 impl<K: Ord + Copy, V> Recent<K, V> {
-    pub(crate) const fn new(max_bytes: usize) -> Self {
+    /// One of the two caches that share [`Pool::ReadCaches`].
+    pub(crate) fn in_half_of_pool() -> Self {
+        Self::new(Pool::ReadCaches.bytes() as usize / 2)
+    }
+
+    fn new(max_bytes: usize) -> Self {
         let entries = Entries { values: BTreeMap::new(), order: VecDeque::new(), bytes: 0 };
         Self { max_bytes, entries: Mutex::new(entries) }
     }

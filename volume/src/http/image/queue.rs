@@ -2,10 +2,13 @@
 //!
 //! A source is loaded only once it has a worker, so a waiting request holds no more than an ordinary read.
 
-use std::{io, time::Duration};
+use std::{io, sync::LazyLock, time::Duration};
 
 use bytes::Bytes;
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    memory::Pool,
+    wire::{Code, Problem},
+};
 use futures_util::{TryStreamExt, stream::BoxStream};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
@@ -13,7 +16,7 @@ use tokio::{
 };
 
 use super::{
-    render::render,
+    render::{render, workers},
     transform::{Transform, invalid},
 };
 use crate::io::{blocking::on_blocking_pool, gunzip};
@@ -23,10 +26,11 @@ const MAX_SOURCE_BYTES: usize = 32 << 20;
 pub(in crate::http) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// Each may hold a few copies of the largest decoded image.
-static WORKERS: Semaphore = Semaphore::const_new(2);
+static WORKERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(workers()));
 /// Enough for the thumbnails of a few gallery pages.
 static REQUESTS: Semaphore = Semaphore::const_new(256);
-static UNSENT_BYTES: Semaphore = Semaphore::const_new(256 << 20);
+static UNSENT_BYTES: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(Pool::Images.bytes() as usize));
 
 /// The transformed image, from the `len` stored bytes of `source`.
 pub(in crate::http) async fn transformed(
@@ -52,7 +56,9 @@ pub(in crate::http) async fn transformed(
     let data = rendered.await.map_err(|error| {
         Problem::new(Code::Internal, format!("image processing failed: {error}"))
     })??;
-    let permit = UNSENT_BYTES.try_acquire_many(data.len().try_into().unwrap_or(u32::MAX));
+    // A result that exceeds the pool takes all of it.
+    let bytes = Pool::Images.bytes().min(data.len() as u64);
+    let permit = UNSENT_BYTES.try_acquire_many(bytes.try_into().unwrap_or(u32::MAX));
     Ok(Bytes::from_owner(Unsent { data, _permit: permit.map_err(|_| overloaded())? }))
 }
 
@@ -111,6 +117,6 @@ mod tests {
         assert!(waiting.iter_mut().all(|request| request.now_or_never().is_none()));
         assert_eq!((refusal(1), WORKERS.available_permits()), (Some(Code::Overloaded), 0));
         drop(waiting);
-        assert_eq!((refusal(1), WORKERS.available_permits()), (None, 2));
+        assert_eq!((refusal(1), WORKERS.available_permits()), (None, workers()));
     }
 }

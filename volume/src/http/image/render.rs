@@ -6,7 +6,10 @@
 use std::io::Cursor;
 
 use bytes::Bytes;
-use dulse_shared::wire::{Code, Problem};
+use dulse_shared::{
+    memory::MemoryLimit,
+    wire::{Code, Problem},
+};
 use image::{
     DynamicImage, ImageDecoder, ImageError, ImageFormat, ImageReader, ImageResult, Limits,
     codecs::{gif::GifEncoder, jpeg::JpegEncoder, png::PngEncoder, webp::WebPEncoder},
@@ -17,14 +20,34 @@ use image::{
 use super::transform::{Plan, Size, Transform, invalid};
 
 const MAX_SOURCE_MEGAPIXELS: u64 = 50;
-/// The largest source at four bytes per pixel.
-const MAX_DECODED_BYTES: u64 = MAX_SOURCE_MEGAPIXELS * 4_000_000;
-/// The Lanczos filter needs 16 bytes for each pixel of source width times result height.
-const MAX_FILTERED_PIXELS: u64 = MAX_DECODED_BYTES / 16;
+/// The memory limit that a decoded megapixel calls for. A worker holds two copies of 4 MB at most, and so uses
+/// half of the limit.
+const LIMIT_BYTES_PER_MEGAPIXEL: u64 = 16 << 20;
+const MAX_WORKERS: u64 = 2;
+/// What the Lanczos filter needs for each pixel of source width times result height.
+const FILTER_BYTES_PER_PIXEL: u64 = 16;
 /// The box filter sums in 32 bits, which this keeps from overflowing.
 const MIN_BOX_SIDE: u32 = 64;
 /// From 1 to 30. The default of 1 trains the palette on every pixel.
 const GIF_SPEED: i32 = 20;
+
+/// How many images of the largest size the memory limit allows at a time.
+pub(super) fn workers() -> usize {
+    (megapixels_in_memory() / MAX_SOURCE_MEGAPIXELS).clamp(1, MAX_WORKERS) as usize
+}
+
+fn megapixels_in_memory() -> u64 {
+    MemoryLimit::of_process().bytes() / LIMIT_BYTES_PER_MEGAPIXEL
+}
+
+fn max_source_megapixels() -> u64 {
+    megapixels_in_memory().min(MAX_SOURCE_MEGAPIXELS)
+}
+
+/// The largest source at four bytes per pixel.
+fn max_decoded_bytes() -> u64 {
+    max_source_megapixels() * 4_000_000
+}
 
 pub(super) fn render(source: Bytes, transform: Transform) -> Result<Bytes, Problem> {
     let format = image::guess_format(&source).ok().filter(ImageFormat::reading_enabled);
@@ -51,7 +74,7 @@ fn decode(
     transform: Transform,
 ) -> Result<Option<(DynamicImage, Plan)>, Problem> {
     let mut limits = Limits::default();
-    limits.max_alloc = Some(MAX_DECODED_BYTES);
+    limits.max_alloc = Some(max_decoded_bytes());
     let mut reader = ImageReader::with_format(Cursor::new(source), format);
     reader.limits(limits.clone());
     let mut decoder = reader.into_decoder().map_err(problem)?;
@@ -61,8 +84,9 @@ fn decode(
         (Rotate90 | Rotate270 | Rotate90FlipH | Rotate270FlipH, (height, width))
         | (_, (width, height)) => Size { width, height },
     };
-    size.check("the stored image", MAX_SOURCE_MEGAPIXELS)?;
+    size.check("the stored image", max_source_megapixels())?;
     let Some(plan) = transform.plan(size)? else { return Ok(None) };
+    plan.result.check("the requested image", max_source_megapixels())?;
     limits.reserve(decoder.total_bytes()).map_err(problem)?;
     let image = DynamicImage::from_decoder(decoder).map_err(problem)?;
     let mut image: DynamicImage =
@@ -79,9 +103,10 @@ fn scale(mut image: DynamicImage, Size { width, height }: Size) -> DynamicImage 
     if image.width() >= 2 * box_width && image.height() >= 2 * box_height {
         image = image.thumbnail_exact(box_width, box_height);
     }
-    image = match u64::from(image.width()) * u64::from(height) {
-        ..=MAX_FILTERED_PIXELS => image.resize_exact(width, height, FilterType::Lanczos3),
-        _ => image.thumbnail_exact(width, height),
+    let filter_bytes = u64::from(image.width()) * u64::from(height) * FILTER_BYTES_PER_PIXEL;
+    image = match filter_bytes <= max_decoded_bytes() {
+        true => image.resize_exact(width, height, FilterType::Lanczos3),
+        false => image.thumbnail_exact(width, height),
     };
     map_colours(&mut image, |colour, alpha| (colour * 255 + alpha / 2) / alpha.max(1));
     image
