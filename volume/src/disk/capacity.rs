@@ -52,6 +52,8 @@ pub(super) struct Counts {
     pub(super) taken_bytes: u64,
     /// What running jobs have claimed and not written yet.
     pub(super) claimed_bytes: u64,
+    /// The sizes of the spools, whose data is yet to be copied into volumes.
+    pub(super) spool_bytes: u64,
     /// Trash that may be purged on demand.
     pub(super) trash_bytes: u64,
 }
