@@ -90,7 +90,8 @@ impl BodyBudget {
         Err(too_many_uploads())
     }
 
-    fn evict_slowest(&self) {
+    /// Aborts the slowest body that is being waited for, if it is slow. For whoever needs what bodies hold.
+    pub fn evict_slowest(&self) {
         let mut awaited = self.awaited.lock();
         if let Some(slowest) = awaited.first_entry().filter(|it| it.key().0.elapsed() >= SLOW) {
             slowest.remove().notify_one();
@@ -105,8 +106,7 @@ pub fn too_many_uploads() -> Problem {
 }
 
 fn evicted() -> Problem {
-    let text =
-        "the upload stalled and was aborted to free memory for others; nothing was stored: retry";
+    let text = "the upload stalled and was aborted to free resources for others; nothing was stored: retry";
     Problem::new(Code::Overloaded, text)
 }
 

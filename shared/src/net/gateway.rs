@@ -3,7 +3,7 @@
 //! Gateways send the fid API's requests to cluster ports. A server of feature level 1 has no such route and
 //! no protection either, so it is called on its public port.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashSet, path::Path, sync::Arc};
 
 use axum::{Router, body::Body, extract::Request, response::Response, routing::any};
 use bytes::Bytes;
@@ -71,6 +71,21 @@ pub trait LocalVolumes: Send + Sync {
     /// A needle of up to about a megabyte, verified as for a GET, without the cost of HTTP. `None` in every
     /// other case, errors included: the caller then sends the GET.
     fn read_whole(&self, fid: Fid) -> BoxFuture<'_, Option<WholeNeedle>>;
+
+    /// Space in a data directory for a body that the gateway must receive before it can store it. `None` if no
+    /// directory is usable.
+    fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
+        None
+    }
+}
+
+/// The disk space of one spool file, claimed as it grows.
+pub trait SpoolSpace: Send {
+    /// Where the file is to be created.
+    fn dir(&self) -> &Path;
+
+    /// Counts `bytes` that are about to be written, unless they do not fit. It may block on the disk.
+    fn take(&mut self, bytes: u64) -> Result<(), Problem>;
 }
 
 /// A needle that is neither compressed nor a manifest.

@@ -38,7 +38,7 @@ pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
 pub use real::{RealDisk, RealFile};
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
-pub(crate) use space::{Claim, DirSpace, NoSpace};
+pub(crate) use space::{Claim, DirSpace, NoSpace, Shortage, SpoolClaim};
 pub(crate) use stub::Stub;
 #[cfg(test)]
 pub(crate) use test_dir::test_dir;

@@ -3,6 +3,7 @@
 //! Work is admitted by the *available* space. Trash counts as available, so whoever is admitted purges what is in
 //! its way before it writes; a refusal purges nothing. All methods that admit or count may block on the disk.
 
+mod spool;
 #[cfg(test)]
 mod tests;
 
@@ -16,6 +17,7 @@ use std::{
 use dulse_shared::capacity::Work;
 use parking_lot::{Mutex, MutexGuard};
 
+pub(crate) use self::spool::{Shortage, SpoolClaim};
 use super::{
     capacity::{Counts, FileSystemSpace, FileSystems},
     file::{Capacity, Disk},

@@ -1,15 +1,18 @@
-//! Reads for the S3 gateway in this process, without the HTTP layer.
+//! Reads and spool space for the S3 gateway in this process, without the HTTP layer.
 //!
 //! Only a plain success is served here. Forwarding, repair and error reports stay with the GET route.
 
 use dulse_shared::{
     id::Fid,
-    net::gateway::{Caller, LocalVolumes, WholeNeedle},
+    net::gateway::{Caller, LocalVolumes, SpoolSpace, WholeNeedle},
 };
 use futures_util::future::BoxFuture;
 
 use super::state::{HttpSettings, PublicPort};
-use crate::io::reader::{Found, read_needle};
+use crate::{
+    disk::SpoolClaim,
+    io::reader::{Found, read_needle},
+};
 
 impl LocalVolumes for PublicPort {
     fn url(&self) -> &str {
@@ -30,5 +33,11 @@ impl LocalVolumes for PublicPort {
             traffic.note(true, false, needle.data.len() as u64, clock.since(begun));
             Some(WholeNeedle { pairs: needle.meta.pairs, data: needle.data })
         })
+    }
+
+    fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
+        let usable = self.settings.store.data_dirs().iter().filter(|dir| dir.failure().is_none());
+        let dir = usable.max_by_key(|dir| dir.space().available_bytes())?;
+        Some(Box::new(SpoolClaim::new(dir.space())))
     }
 }

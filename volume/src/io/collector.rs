@@ -5,12 +5,12 @@
 //! other goes into a spool file.
 
 use bytes::{Bytes, BytesMut};
-use dulse_shared::wire::Problem;
+use dulse_shared::{net::body_budget::BodyBudget, wire::Problem};
 use tokio::sync::Semaphore;
 
 use super::{
     large_buffer::{self, Lease},
-    spooler::Spooler,
+    spooler::{Sender, Spooler},
 };
 use crate::{
     disk::DataDir,
@@ -18,15 +18,26 @@ use crate::{
     format::{BlockChecksums, BlockHasher},
 };
 
-/// An upload up to this size always stays in memory, since a spooled one holds about as much there.
+/// An upload up to this size stays in memory, since a spooled one may hold as much there.
 /// A larger one is budgeted as spooled, even if `large_buffer` finds memory for it.
 pub(crate) const SPOOLED_ABOVE_BYTES: u64 = 1 << 20;
+/// What a body that announces more must send before it gets a buffer or disk space for all of it.
+const ANNOUNCED_LARGE_ABOVE_BYTES: u64 = 128 << 10;
+
+/// How much of a body of the `expected` length is received before it counts as large.
+pub(crate) fn large_above_bytes(expected: Option<u64>) -> u64 {
+    match expected {
+        Some(len) if len > SPOOLED_ABOVE_BYTES => ANNOUNCED_LARGE_ABOVE_BYTES,
+        _ => SPOOLED_ABOVE_BYTES,
+    }
+}
 
 /// What was received so far.
 #[derive(Debug)]
 pub(crate) struct Collector<'a> {
     /// The directory for a spool file.
     dir: &'a DataDir,
+    sender: Sender<'a>,
     /// The length of the whole, if it is known.
     expected: Option<u64>,
     first: Bytes,
@@ -38,11 +49,22 @@ pub(crate) struct Collector<'a> {
 }
 
 impl<'a> Collector<'a> {
+    /// For the records of another replica.
     pub(crate) fn new(dir: &'a DataDir, expected: Option<u64>) -> Self {
         let (first, joined) = (Bytes::new(), BytesMut::new());
-        let budget = &large_buffer::BUDGET;
+        let budget = &*large_buffer::BUDGET;
         let hasher = BlockHasher::default();
-        Self { dir, expected, first, joined, hasher, budget, lease: None, spooler: None }
+        let sender = Sender::Replica;
+        Self { dir, sender, expected, first, joined, hasher, budget, lease: None, spooler: None }
+    }
+
+    /// For a client's upload. `large_uploads` is the budget of those that it competes with for disk space.
+    pub(crate) fn for_upload(
+        dir: &'a DataDir,
+        expected: Option<u64>,
+        large_uploads: &'a BodyBudget,
+    ) -> Self {
+        Self { sender: Sender::Client(large_uploads), ..Self::new(dir, expected) }
     }
 
     pub(crate) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
@@ -52,11 +74,12 @@ impl<'a> Collector<'a> {
             return spooler.push(chunk).await;
         }
         // Only now, so that a sender that announces much and sends little holds none of the budget.
-        if len > SPOOLED_ABOVE_BYTES && self.lease.is_none() {
+        if len > large_above_bytes(self.expected) && self.lease.is_none() {
             self.lease = self.expected.and_then(|expected| Lease::take(self.budget, expected));
         }
         if len > self.memory_limit() {
-            let mut spooler = Spooler::create(self.dir).await?;
+            let mut spooler =
+                Spooler::create(self.dir, self.sender, self.expected.unwrap_or(0)).await?;
             spooler.push(std::mem::take(&mut self.first)).await?;
             spooler.push(std::mem::take(&mut self.joined).freeze()).await?;
             spooler.push(chunk).await?;
@@ -68,7 +91,7 @@ impl<'a> Collector<'a> {
     }
 
     fn memory_limit(&self) -> u64 {
-        self.lease.as_ref().map_or(SPOOLED_ABOVE_BYTES, Lease::bytes)
+        self.lease.as_ref().map_or(large_above_bytes(self.expected), Lease::bytes)
     }
 
     fn join(&mut self, chunk: Bytes) {

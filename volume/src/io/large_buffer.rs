@@ -2,15 +2,18 @@
 //!
 //! Nobody waits for it: an upload that finds none is spooled, which only costs more CPU time.
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
+use dulse_shared::memory::Pool;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// For all uploads and replication streams of the process: twenty of S3's largest needles.
-const BUDGET_BYTES: usize = 164 << 20;
 /// So that one upload cannot take most of the budget.
 const MAX_BUFFERED_BYTES: u64 = 32 << 20;
 
-pub(super) static BUDGET: Semaphore = Semaphore::const_new(BUDGET_BYTES);
+/// For all uploads and replication streams of the process.
+pub(super) static BUDGET: LazyLock<Semaphore> =
+    LazyLock::new(|| Semaphore::new(Pool::LargeUploads.bytes() as usize));
 
 /// A share of the budget, which is returned on drop.
 #[derive(Debug)]

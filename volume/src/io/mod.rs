@@ -18,5 +18,5 @@ mod read_buffer;
 pub mod reader;
 pub(crate) mod recent;
 pub(crate) mod response_memory;
-mod spooler;
+pub(crate) mod spooler;
 pub mod writer;

@@ -6,49 +6,87 @@
 
 use std::{
     io::{self, IoSlice},
-    path::PathBuf,
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
-use dulse_shared::wire::{Code, Problem};
-use tokio::task::JoinHandle;
+use dulse_shared::{
+    memory::Pool,
+    net::{body_budget::BodyBudget, gateway::SpoolSpace},
+    wire::{Code, Problem},
+};
+use parking_lot::Mutex;
+use tokio::{
+    task::{JoinError, JoinHandle, spawn_blocking},
+    time::{Instant, sleep},
+};
 
-use super::blocking::on_blocking_pool;
 use crate::{
-    disk::{DataDir, DirSpace, VolumeFile, write_all_at},
+    disk::{DataDir, Shortage, SpoolClaim, VolumeFile, write_all_at},
     engine::needle_data::{NeedleData, Spool},
 };
 
-/// The write size, at which the handover costs far less than the write. An upload holds one piece
-/// that is filling, one that is being written, and the arriving chunk.
-const PIECE_BYTES: usize = 512 << 10;
+/// The write size at which the handover costs far less than the write.
+const MAX_PIECE_BYTES: u64 = 512 << 10;
+/// The longest chunk that a connection reads.
+const MIN_PIECE_BYTES: u64 = 128 << 10;
+/// Pieces are smaller if the pool would otherwise hold fewer uploads than this.
+const WANTED_UPLOADS: u64 = 256;
 /// A slow sender's chunks are short, and each keeps a read buffer of its connection alive.
 const MAX_PIECE_CHUNKS: usize = 64;
+/// How long an upload waits for the disk space that other spools hold, and how often it tries.
+const SPACE_WAIT: Duration = Duration::from_secs(60);
+const SPACE_RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// The memory that a spooler holds: one piece that is filling, and one that is being written.
+pub(crate) fn memory_bytes() -> u64 {
+    (Pool::Spools.bytes() / WANTED_UPLOADS).clamp(2 * MIN_PIECE_BYTES, 2 * MAX_PIECE_BYTES)
+}
+
+/// Whose data is spooled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Sender<'a> {
+    /// A client, whose upload is refused unless it fits. While it waits for space, it evicts the slow uploads of
+    /// this budget.
+    Client(&'a BodyBudget),
+    /// Another replica, whose records cannot be refused.
+    Replica,
+}
 
 /// A spool file, and the chunks that are not written yet.
 #[derive(Debug)]
 pub(super) struct Spooler {
-    file: Arc<dyn VolumeFile>,
-    dir: PathBuf,
-    space: Arc<DirSpace>,
+    file: Arc<ClaimedFile>,
+    is_refusable: bool,
     pending: Vec<Bytes>,
-    pending_bytes: usize,
+    pending_bytes: u64,
     /// Bytes that are in the file or on their way into it.
     handed_over: u64,
     /// The running write.
-    writing: Option<JoinHandle<io::Result<()>>>,
+    writing: Option<JoinHandle<Result<(), Problem>>>,
 }
 
 impl Spooler {
-    /// An empty spool in `dir`.
-    pub(super) async fn create(dir: &DataDir) -> Result<Self, Problem> {
-        let (files, path) = (dir.files().clone(), dir.path().to_owned());
-        let created = on_blocking_pool(move || files.spool(&path)).await;
+    /// An empty spool in `dir`, with a claim for the `expected` bytes. Beyond them it claims as it grows.
+    pub(super) async fn create(
+        dir: &DataDir,
+        sender: Sender<'_>,
+        expected: u64,
+    ) -> Result<Self, Problem> {
+        let mut claim = SpoolClaim::new(dir.space());
+        match sender {
+            Sender::Client(others) => claim = wait_for_space(claim, expected, others).await?,
+            Sender::Replica => claim.force(expected),
+        }
+        let files = dir.files().clone();
+        let created = spawn_blocking(move || match files.spool(claim.dir()) {
+            Ok(file) => Ok(ClaimedFile { file, claim: Mutex::new(claim) }),
+            Err(error) => Err(claim.failure(&error)),
+        });
         Ok(Self {
-            file: created.map_err(|error| problem(&error, dir.path().to_owned()))?,
-            dir: dir.path().to_owned(),
-            space: dir.space().clone(),
+            file: Arc::new(created.await.map_err(aborted)??),
+            is_refusable: matches!(sender, Sender::Client(_)),
             pending: Vec::new(),
             pending_bytes: 0,
             handed_over: 0,
@@ -58,13 +96,15 @@ impl Spooler {
 
     /// Bytes so far.
     pub(super) fn len(&self) -> u64 {
-        self.handed_over + self.pending_bytes as u64
+        self.handed_over + self.pending_bytes
     }
 
     pub(super) async fn push(&mut self, chunk: Bytes) -> Result<(), Problem> {
-        self.pending_bytes += chunk.len();
+        self.pending_bytes += chunk.len() as u64;
         self.pending.push(chunk);
-        if self.pending_bytes < PIECE_BYTES && self.pending.len() < MAX_PIECE_CHUNKS {
+        // A chunk of the usual length must not take the piece beyond its size.
+        let is_full = self.pending_bytes + MIN_PIECE_BYTES / 2 > memory_bytes() / 2;
+        if !is_full && self.pending.len() < MAX_PIECE_CHUNKS {
             return Ok(());
         }
         self.hand_over().await
@@ -80,45 +120,85 @@ impl Spooler {
     /// Starts the write of the pending chunks, after the previous write has finished.
     async fn hand_over(&mut self) -> Result<(), Problem> {
         self.written().await?;
-        let piece = std::mem::take(&mut self.pending);
-        let (file, offset) = (self.file.clone(), self.handed_over);
-        self.handed_over += std::mem::take(&mut self.pending_bytes) as u64;
-        let (space, len) = (self.space.clone(), self.handed_over);
-        self.writing = Some(tokio::task::spawn_blocking(move || {
-            // The upload was admitted as a whole, possibly counting on trash that must be purged
-            // now.
-            space.clear_for(len);
+        let (piece, len) =
+            (std::mem::take(&mut self.pending), std::mem::take(&mut self.pending_bytes));
+        let (file, offset, is_refusable) = (self.file.clone(), self.handed_over, self.is_refusable);
+        self.handed_over += len;
+        self.writing = Some(spawn_blocking(move || {
+            let mut claim = file.claim.lock();
+            match is_refusable {
+                true => claim.take(len)?,
+                false => claim.consume(len),
+            }
             let mut slices: Vec<_> = piece.iter().map(|chunk| IoSlice::new(chunk)).collect();
-            write_all_at(&*file, &mut slices, offset)
+            write_all_at(&*file.file, &mut slices, offset).map_err(|error| claim.failure(&error))
         }));
         Ok(())
     }
 
     async fn written(&mut self) -> Result<(), Problem> {
-        if let Some(writing) = self.writing.take() {
-            let written = writing.await.map_err(io::Error::other).flatten();
-            written.map_err(|error| problem(&error, self.dir.clone()))?;
+        match self.writing.take() {
+            Some(writing) => writing.await.map_err(aborted)?,
+            None => Ok(()),
         }
-        Ok(())
     }
 }
 
-fn problem(error: &io::Error, dir: PathBuf) -> Problem {
-    let dir = dir.display();
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Problem::new(
-            Code::VolumeFull,
-            format!(
-                "not enough free space in {dir} for this upload; nothing was stored: free space \
-                 or assign a new fid"
-            ),
-        ),
-        _ => Problem::new(
-            Code::Internal,
-            format!(
-                "cannot buffer the upload in {dir}: {error}; nothing was stored: check the disk"
-            ),
-        ),
+/// Raises an empty claim to `bytes`. It holds nothing meanwhile, so no two uploads wait for each other.
+async fn wait_for_space(
+    mut claim: SpoolClaim,
+    bytes: u64,
+    others: &BodyBudget,
+) -> Result<SpoolClaim, Problem> {
+    let begun = Instant::now();
+    loop {
+        let outcome;
+        let trying = spawn_blocking(move || (claim.try_grow_to(bytes), claim));
+        (outcome, claim) = trying.await.map_err(aborted)?;
+        match outcome {
+            Ok(()) => return Ok(claim),
+            Err(Shortage::Temporary) if begun.elapsed() < SPACE_WAIT => others.evict_slowest(),
+            Err(shortage) => return Err(claim.refusal(shortage)),
+        }
+        sleep(SPACE_RETRY_PAUSE).await;
+    }
+}
+
+/// Refuses an upload of `bytes` that would not fit even without the other spools, before its body is read.
+pub(crate) async fn check_space(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
+    if dir.has_room_for(bytes.saturating_mul(2)) {
+        return Ok(());
+    }
+    let mut claim = SpoolClaim::new(dir.space());
+    let checking = spawn_blocking(move || match claim.try_grow_to(bytes) {
+        Ok(()) | Err(Shortage::Temporary) => Ok(()),
+        Err(shortage) => Err(claim.refusal(shortage)),
+    });
+    checking.await.map_err(aborted)?
+}
+
+fn aborted(error: JoinError) -> Problem {
+    Problem::new(Code::Internal, format!("cannot buffer the upload: {error}; nothing was stored"))
+}
+
+/// A spool file that returns its claim once it is closed.
+#[derive(Debug)]
+struct ClaimedFile {
+    file: Arc<dyn VolumeFile>,
+    claim: Mutex<SpoolClaim>,
+}
+
+impl VolumeFile for ClaimedFile {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.file.read_at(buffer, offset)
+    }
+
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
+        self.file.read_cached_at(buffer, offset)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
     }
 }
 
@@ -132,10 +212,12 @@ mod tests {
         test_dir,
     };
 
+    const PIECE_BYTES: usize = MAX_PIECE_BYTES as usize;
+
     #[tokio::test]
     async fn chunks_of_any_length_come_out_as_one() {
         let (_, dir) = test_dir();
-        let mut spooler = Spooler::create(&dir).await.unwrap();
+        let mut spooler = Spooler::create(&dir, Sender::Replica, 0).await.unwrap();
         let mut whole = Vec::new();
         for len in [1, 0, PIECE_BYTES, 7, PIECE_BYTES - 1, 3 * PIECE_BYTES, 5] {
             let start = whole.len();
@@ -157,12 +239,35 @@ mod tests {
             (Fault::Tears, Code::VolumeFull),
             (Fault::Fails(5), Code::Internal),
         ] {
-            let mut spooler = Spooler::create(&dir).await.unwrap();
+            let mut spooler = Spooler::create(&dir, Sender::Replica, 0).await.unwrap();
             disk.plan(Operation::Write, None, 0, fault);
             spooler.push(Bytes::from_static(b"x")).await.unwrap();
             assert_eq!(spooler.finish().await.unwrap_err().code, code);
         }
         disk.plan(Operation::Create, None, 0, Fault::Fails(ENOSPC));
-        assert_eq!(Spooler::create(&dir).await.unwrap_err().code, Code::VolumeFull);
+        assert_eq!(
+            Spooler::create(&dir, Sender::Replica, 0).await.unwrap_err().code,
+            Code::VolumeFull
+        );
+    }
+
+    #[tokio::test]
+    async fn an_upload_waits_for_the_space_of_another_spool_and_never_takes_the_reserve() {
+        let (disk, dir) = test_dir();
+        // Uploads leave 3 MiB.
+        disk.limit_free_bytes(11 << 20);
+        dir.measure(&dulse_shared::clock::Clock::System);
+        assert_eq!(check_space(&dir, (4 << 20) + 1).await.unwrap_err().code, Code::VolumeFull);
+        let budget = BodyBudget::new(0, 0, Duration::ZERO);
+        let create = |expected| Spooler::create(&dir, Sender::Client(&budget), expected);
+        let first = create(3 << 20).await.unwrap();
+        check_space(&dir, 4 << 20).await.unwrap();
+        let mut second = std::pin::pin!(create(2 << 20));
+        assert!(tokio::time::timeout(3 * SPACE_RETRY_PAUSE, second.as_mut()).await.is_err());
+        drop(first);
+        let mut second = second.await.unwrap();
+        second.push(vec![0; 4 << 20].into()).await.unwrap();
+        second.push(vec![0; 1].into()).await.unwrap();
+        assert_eq!(second.finish().await.unwrap_err().code, Code::VolumeFull);
     }
 }

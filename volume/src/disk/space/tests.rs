@@ -195,3 +195,34 @@ fn volume_servers_on_one_file_system_share_claims_trash_and_the_turn_to_vacuum()
     a.space().claim(Work::Placement, 1).unwrap_err();
     assert_eq!(process.trash(), ["2.2.dat"], "a failed directory is not touched");
 }
+
+#[test]
+fn a_spool_claims_its_file_and_keeps_other_spools_from_the_space_of_its_copy() {
+    let process = Process::new();
+    let dir = process.open("/a");
+    process.leave_free(&dir, 1_300);
+    let (mut first, mut second) = (SpoolClaim::new(dir.space()), SpoolClaim::new(dir.space()));
+    assert_eq!(first.try_grow_to(501), Err(Shortage::Lasting));
+    first.try_grow_to(300).unwrap();
+    assert_eq!(dir.space().available_bytes(), 1_000);
+    assert_eq!(second.try_grow_to(201), Err(Shortage::Temporary));
+    assert_eq!(second.try_grow_to(501), Err(Shortage::Lasting));
+    second.try_grow_to(200).unwrap();
+    first.consume(100);
+    assert_eq!(dir.space().available_bytes(), 800);
+    assert!(dir.try_take_room(300) && dir.try_take_room(200) && !dir.try_take_room(1));
+    drop((first, second));
+    assert_eq!((dir.space().counts().claimed_bytes, dir.space().counts().spool_bytes), (0, 0));
+}
+
+#[test]
+fn the_spool_of_a_replica_may_claim_the_reserve() {
+    let process = Process::new();
+    let dir = process.open("/a");
+    process.leave_free(&dir, 350);
+    let mut claim = SpoolClaim::new(dir.space());
+    claim.force(u64::MAX);
+    assert_eq!(dir.space().available_bytes(), 0);
+    drop(claim);
+    assert_eq!(dir.space().available_bytes(), 350);
+}

@@ -1,45 +1,64 @@
-//! The bounds on what uploads in progress occupy: memory, and spool files for large ones.
+//! The bounds on the memory of uploads in progress, in the whole process.
 //!
-//! An upload is charged for the bytes received, so a sender that sends nothing holds nothing. The two budgets
-//! are separate, so that small uploads never wait for large ones.
+//! A small upload is charged for the bytes received, so a sender that sends nothing holds nothing. A large one
+//! is charged for the buffers of a spool, whose disk space the spooler claims. The two budgets are separate, so
+//! that small uploads never wait for large ones.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use dulse_shared::{
+    memory::Pool,
     net::{
         body_budget::{Account, BodyBudget, Charge, too_many_uploads},
-        incoming::{PATIENCE, max_body_bytes, too_large},
+        incoming::{PATIENCE, too_large},
     },
-    wire::{Code, Problem},
+    wire::Problem,
 };
 use tokio::sync::Semaphore;
 
-use crate::{disk::DataDir, io::collector::SPOOLED_ABOVE_BYTES};
+use crate::{
+    disk::DataDir,
+    io::{
+        collector::{Collector, SPOOLED_ABOVE_BYTES, large_above_bytes},
+        spooler,
+    },
+};
 
-/// Bytes of small uploads in memory at a time: hundreds of the longest, many thousands of usual
-/// ones.
-const MEMORY_BYTES: u64 = 256 << 20;
-const MEMORY_RESERVE_BYTES: u64 = 16 * SPOOLED_ABOVE_BYTES;
-/// Bytes of large uploads in spool files at a time, unless a single needle may be larger. They
-/// occupy the page cache, as do their copies in the volume files.
-const SPOOL_BYTES: u64 = 2 << 30;
-/// Two of the largest needles, by default.
-const SPOOL_RESERVE_BYTES: u64 = 512 << 20;
-/// The minimum charge for a large upload. Spooling holds about a megabyte of memory whatever the
-/// length, so 256 of them hold as much as all small uploads.
-const MIN_SPOOL_BYTES: u64 = 8 << 20;
-/// Uploads that outgrew memory and wait for the spool budget, each still holding its first
-/// megabyte. They may take half of the memory, so that small uploads keep the rest. One more is
-/// refused at once.
-const MAX_OUTGROWN: usize = 128;
+/// The charge for a large upload that has arrived, and whose spool needs no buffers any more.
+const ARRIVED_BYTES: u64 = 16 << 10;
 /// How long an upload waits for its budget.
 const WAIT: Duration = Duration::from_secs(60);
 
+/// Several disks have a volume server each, but one memory.
+static OF_PROCESS: LazyLock<Arc<Pools>> =
+    LazyLock::new(|| Arc::new(Pools::new(Pool::SmallUploads.bytes(), Pool::Spools.bytes(), WAIT)));
+
+#[derive(Debug)]
+struct Pools {
+    small: BodyBudget,
+    large: BodyBudget,
+    /// The bytes of uploads that wait for the large budget while they still hold some of the small one. They may
+    /// take half of that, so that small uploads keep the rest. One more is refused at once.
+    outgrown: Semaphore,
+}
+
+impl Pools {
+    fn new(small_bytes: u64, large_bytes: u64, wait: Duration) -> Self {
+        Self {
+            small: BodyBudget::new(small_bytes, (small_bytes / 16).max(SPOOLED_ABOVE_BYTES), wait),
+            // A charge here never grows, so it needs no reserve.
+            large: BodyBudget::new(large_bytes, 0, wait),
+            outgrown: Semaphore::new(small_bytes as usize / 2),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(in crate::http) struct UploadBudget {
-    memory: BodyBudget,
-    spool: BodyBudget,
-    outgrown: Semaphore,
+    pools: Arc<Pools>,
     /// The largest needle, in bytes of data.
     pub(super) max_needle_bytes: u64,
     /// How far a sender may fall behind the lowest speed.
@@ -47,53 +66,36 @@ pub(in crate::http) struct UploadBudget {
 }
 
 impl UploadBudget {
-    /// Bounds that admit at least one needle of the largest size.
     pub(in crate::http) fn new(max_needle_bytes: u64) -> Self {
-        Self::with_wait(max_needle_bytes, WAIT)
+        Self { pools: OF_PROCESS.clone(), max_needle_bytes, patience: PATIENCE }
     }
 
-    fn with_wait(max_needle_bytes: u64, wait: Duration) -> Self {
-        let reserve_bytes = SPOOL_RESERVE_BYTES.max(max_body_bytes(max_needle_bytes));
-        Self {
-            memory: BodyBudget::new(MEMORY_BYTES, MEMORY_RESERVE_BYTES, wait),
-            spool: BodyBudget::new(SPOOL_BYTES.max(reserve_bytes), reserve_bytes, wait),
-            outgrown: Semaphore::new(MAX_OUTGROWN),
-            max_needle_bytes,
-            patience: PATIENCE,
-        }
+    /// With memory of its own, of `pool_bytes` for each of the two budgets.
+    #[cfg(test)]
+    pub(super) fn apart(max_needle_bytes: u64, pool_bytes: u64, wait: Duration) -> Self {
+        let pools = Arc::new(Pools::new(pool_bytes, pool_bytes, wait));
+        Self { pools, ..Self::new(max_needle_bytes) }
     }
 
     /// Starts accounting for a body of `len` bytes, or of unknown length. A large one is spooled in
     /// `dir`.
-    pub(super) fn admit<'a>(
+    pub(super) async fn admit<'a>(
         &'a self,
         len: Option<u64>,
         dir: &'a DataDir,
     ) -> Result<Reservation<'a>, Problem> {
         if let Some(len) = len.filter(|len| *len > SPOOLED_ABOVE_BYTES) {
-            // It is on the disk twice until it is stored.
-            check_disk(dir, len.saturating_mul(2))?;
+            spooler::check_space(dir, len).await?;
         }
-        Ok(Reservation { budget: self, dir, len, account: self.memory.account(), is_large: false })
+        let account = self.pools.small.account();
+        Ok(Reservation { budget: self, dir, len, account, is_large: false })
     }
 
     /// In KiB.
     #[cfg(test)]
     pub(super) fn free_memory(&self) -> usize {
-        (self.memory.free_bytes() >> 10) as usize
+        (self.pools.small.free_bytes() >> 10) as usize
     }
-}
-
-fn check_disk(dir: &DataDir, bytes: u64) -> Result<(), Problem> {
-    if dir.has_room_for(bytes) {
-        return Ok(());
-    }
-    let text = format!(
-        "not enough free space in {} for this upload; nothing was stored: free space or assign a \
-         new fid",
-        dir.path().display()
-    );
-    Err(Problem::new(Code::VolumeFull, text))
 }
 
 /// One upload's share of the budget, which is returned on drop.
@@ -104,11 +106,16 @@ pub(in crate::http) struct Reservation<'a> {
     /// The declared length.
     len: Option<u64>,
     account: Account<'a>,
-    /// Whether the account is with the spool budget.
+    /// Whether the account is with the large budget.
     is_large: bool,
 }
 
-impl Reservation<'_> {
+impl<'a> Reservation<'a> {
+    /// A collector for the upload's data.
+    pub(super) fn collector(&self) -> Collector<'a> {
+        Collector::for_upload(self.dir, self.len, &self.budget.pools.large)
+    }
+
     /// Detaches the charge, for a holder of the bytes that outlives the request.
     pub(in crate::http) fn into_charge(self) -> Charge {
         self.account.into_charge()
@@ -129,36 +136,34 @@ impl Reservation<'_> {
         if bytes > budget.max_needle_bytes {
             return Err(too_large(budget.max_needle_bytes));
         }
-        let max_bytes = self.len.unwrap_or(u64::MAX).min(budget.max_needle_bytes);
         self.account.note_received(bytes);
-        if !self.is_large && bytes <= SPOOLED_ABOVE_BYTES {
-            return self.account.grow_to(bytes, max_bytes.min(SPOOLED_ABOVE_BYTES)).await;
-        }
-        if self.len.is_none() {
-            // The spool file has its space already. The copy in the volume needs as much again.
-            check_disk(self.dir, bytes)?;
-        }
-        let charged = bytes.max(MIN_SPOOL_BYTES);
+        let small_bytes = large_above_bytes(self.len);
         if self.is_large {
-            return self.account.grow_to(charged, max_bytes).await;
+            return Ok(());
+        } else if bytes <= small_bytes {
+            let max_bytes = self.len.unwrap_or(budget.max_needle_bytes).min(small_bytes);
+            return self.account.grow_to(bytes, max_bytes).await;
         }
-        let _outgrown = budget.outgrown.try_acquire().map_err(|_| too_many_uploads())?;
-        let mut account = budget.spool.account();
+        let outgrown =
+            budget.pools.outgrown.try_acquire_many(small_bytes.try_into().unwrap_or(u32::MAX));
+        let _outgrown = outgrown.map_err(|_| too_many_uploads())?;
+        let mut account = budget.pools.large.account();
         account.note_received(bytes);
-        account.grow_to(charged, max_bytes).await?;
-        // Returns the memory budget, since the bytes are about to move to a spool file.
+        account.grow_to(spooler::memory_bytes(), spooler::memory_bytes()).await?;
+        // Returns the small budget, since the bytes are about to move on.
         (self.account, self.is_large) = (account, true);
         Ok(())
     }
 
-    /// Returns the unused part, once all data has arrived.
+    /// Returns the unused part, once all data has arrived and is collected.
     pub(super) fn shrink_to(&mut self, bytes: u64) {
-        self.account.shrink_to(if self.is_large { bytes.max(MIN_SPOOL_BYTES) } else { bytes });
+        self.account.shrink_to(if self.is_large { ARRIVED_BYTES } else { bytes });
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use dulse_shared::wire::Code;
     use tokio::time::Instant;
 
     use super::*;
@@ -166,11 +171,12 @@ mod tests {
 
     const LARGE: u64 = SPOOLED_ABOVE_BYTES + 1;
     const LARGEST: u64 = 256 << 20;
+    const POOL_BYTES: u64 = 16 << 20;
     /// A sender that lags by this much may be evicted.
     const SLOW: Duration = Duration::from_secs(1);
 
-    fn impatient(max_needle_bytes: u64) -> UploadBudget {
-        UploadBudget::with_wait(max_needle_bytes, Duration::ZERO)
+    fn budget(wait: Duration) -> UploadBudget {
+        UploadBudget::apart(LARGEST, POOL_BYTES, wait)
     }
 
     /// A body that `bytes` have come of.
@@ -180,17 +186,26 @@ mod tests {
         len: Option<u64>,
         bytes: u64,
     ) -> Result<Reservation<'a>, Problem> {
-        let mut growing = budget.admit(len, dir)?;
+        let mut growing = budget.admit(len, dir).await?;
         growing.grow_to(bytes).await?;
         Ok(growing)
+    }
+
+    /// Large uploads that take all of their budget.
+    async fn most_large<'a>(budget: &'a UploadBudget, dir: &'a DataDir) -> Vec<Reservation<'a>> {
+        let mut uploads = Vec::new();
+        for _ in 0..POOL_BYTES / spooler::memory_bytes() {
+            uploads.push(grown(budget, dir, None, LARGE).await.unwrap());
+        }
+        uploads
     }
 
     #[tokio::test]
     async fn who_announces_much_and_sends_little_holds_little() {
         let (_, dir) = test_dir();
-        let budget = impatient(SPOOL_BYTES);
+        let budget = budget(Duration::ZERO);
         let (all, mut idle) = (budget.free_memory(), Vec::new());
-        for len in [SPOOLED_ABOVE_BYTES, SPOOL_BYTES].repeat(1_000) {
+        for len in [SPOOLED_ABOVE_BYTES, LARGEST].repeat(1_000) {
             idle.push(grown(&budget, &dir, Some(len), 1).await.unwrap());
         }
         assert_eq!(budget.free_memory(), all - idle.len());
@@ -200,10 +215,10 @@ mod tests {
     #[tokio::test]
     async fn where_room_is_short_the_slowest_sender_loses_its_own() {
         let (_, dir) = test_dir();
-        let budget = UploadBudget::new(SPOOL_BYTES);
+        let budget = budget(WAIT);
         let silence = std::future::pending::<Result<(), Problem>>;
         let mut held = Vec::new();
-        for _ in 0..MEMORY_BYTES / SPOOLED_ABOVE_BYTES {
+        for _ in 0..POOL_BYTES / SPOOLED_ABOVE_BYTES {
             let full = SPOOLED_ABOVE_BYTES;
             held.push(grown(&budget, &dir, Some(full), full).await.unwrap());
         }
@@ -227,24 +242,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_upload_that_outgrew_memory_gives_it_back_and_is_charged_for_its_bytes() {
+    async fn a_large_upload_is_charged_for_its_buffers_whatever_its_length() {
         let (_, dir) = test_dir();
-        let budget = impatient(LARGEST);
-        let (all, mut slow) = (budget.free_memory(), Vec::new());
-        for len in [None, Some(LARGEST)].repeat(90) {
-            slow.push(grown(&budget, &dir, len, LARGE).await.unwrap());
-        }
+        let budget = budget(Duration::ZERO);
+        let all = budget.free_memory();
+        let mut uploads = most_large(&budget, &dir).await;
         assert_eq!(budget.free_memory(), all);
-        assert_eq!(budget.spool.free_bytes(), SPOOL_BYTES - 180 * MIN_SPOOL_BYTES);
-        for upload in &mut slow[..2] {
+        for upload in &mut uploads {
             upload.grow_to(LARGEST).await.unwrap();
         }
-        assert_eq!(slow[2].grow_to(LARGEST).await.unwrap_err().code, Code::Overloaded);
-        slow[0].shrink_to(LARGE);
-        slow[2].grow_to(LARGEST).await.unwrap();
-        let charge = slow.remove(0).into_charge();
-        drop(slow);
-        assert_eq!(budget.spool.free_bytes(), SPOOL_BYTES - MIN_SPOOL_BYTES);
+        assert_eq!(grown(&budget, &dir, None, LARGE).await.unwrap_err().code, Code::Overloaded);
+        uploads[0].shrink_to(LARGEST);
+        let charge = uploads.remove(0).into_charge();
+        drop(uploads);
+        assert_eq!(budget.pools.large.free_bytes(), POOL_BYTES - ARRIVED_BYTES);
         drop(charge);
         let mut small = grown(&budget, &dir, None, 9 << 10).await.unwrap();
         small.shrink_to(3);
@@ -252,40 +263,28 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn uploads_that_wait_for_a_disk_leave_memory_to_small_ones() {
+    async fn large_uploads_that_wait_leave_memory_to_small_ones() {
         let (_, dir) = test_dir();
-        let budget = UploadBudget::new(SPOOL_BYTES);
-        let _all = grown(&budget, &dir, None, LARGE).await.unwrap();
-        let waiting = (0..MAX_OUTGROWN).map(|_| grown(&budget, &dir, None, LARGE));
-        let waiting = futures_util::future::join_all(waiting);
+        let (budget, full) = (budget(WAIT), SPOOLED_ABOVE_BYTES);
+        let _all = most_large(&budget, &dir).await;
+        let outgrow = async || grown(&budget, &dir, None, full).await?.grow_to(LARGE).await;
+        let waiting = futures_util::future::join_all((0..POOL_BYTES / 2 / full).map(|_| outgrow()));
         let others = async {
             // Before anything else could end: one more is refused at once.
-            let refused = grown(&budget, &dir, None, LARGE).await.unwrap_err();
-            assert_eq!(refused.code, Code::Overloaded);
-            let full = SPOOLED_ABOVE_BYTES;
-            for _ in 0..MEMORY_BYTES / full {
+            assert_eq!(outgrow().await.unwrap_err().code, Code::Overloaded);
+            for _ in 0..POOL_BYTES / 2 / full {
                 std::mem::forget(grown(&budget, &dir, None, full).await.unwrap());
             }
         };
         tokio::select! {
             biased;
-            _ = waiting => panic!("there is no room on the disk"),
+            _ = waiting => panic!("the large budget is used up"),
             () = others => {}
         }
     }
 
-    #[tokio::test]
-    async fn a_large_upload_needs_room_for_two_copies_above_three_quarters_of_the_reserve() {
-        let (disk, dir) = test_dir();
-        let budget = UploadBudget::new(SPOOL_BYTES);
-        // The reserve is 4 MiB.
-        disk.limit_free_bytes(11 << 20);
-        dir.measure(&dulse_shared::clock::Clock::System);
-        assert!(budget.admit(Some(4 << 20), &dir).is_ok());
-        let refused = budget.admit(Some((4 << 20) + 1), &dir).unwrap_err();
-        assert_eq!(refused.code, Code::VolumeFull);
-        let mut growing = budget.admit(None, &dir).unwrap();
-        growing.grow_to(8 << 20).await.unwrap();
-        assert_eq!(growing.grow_to((8 << 20) + 1).await.unwrap_err().code, Code::VolumeFull);
+    #[test]
+    fn the_volume_servers_of_a_process_share_their_memory() {
+        assert!(Arc::ptr_eq(&UploadBudget::new(1).pools, &UploadBudget::new(2).pools));
     }
 }

@@ -24,7 +24,6 @@ use crate::{
     disk::DataDir,
     engine::needle_data::NeedleData,
     format::{BlockChecksums, DataLen},
-    io::collector::Collector,
 };
 
 /// Parts of a form at most: an upload is one file and the other fields of a web form.
@@ -54,9 +53,7 @@ pub(super) async fn receive<'a>(
         received_bytes: 0,
         pace: Pace::with_patience(budget.patience),
         budget,
-        dir,
-        reservation: budget.admit(expected, dir)?,
-        expected,
+        reservation: budget.admit(expected, dir).await?,
     };
     let File { headers, data, checksums } = form.file(&FormFields::of(request)).await?;
     let info = FileInfo::of_part(&headers, &request.headers)?;
@@ -85,9 +82,7 @@ struct Form<'a, 'b> {
     received_bytes: u64,
     pace: Pace,
     budget: &'a UploadBudget,
-    dir: &'a DataDir,
     reservation: Reservation<'a>,
-    expected: Option<u64>,
 }
 
 impl Form<'_, '_> {
@@ -185,7 +180,7 @@ impl Form<'_, '_> {
     }
 
     async fn collect(&mut self, headers: HeaderMap) -> Result<File, Problem> {
-        let mut collector = Collector::new(self.dir, self.expected);
+        let mut collector = self.reservation.collector();
         while let Some(chunk) = self.next_chunk().await? {
             self.reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
             collector.push(chunk).await?;

@@ -14,7 +14,7 @@ use super::{
     headers::FileInfo,
     receive::Upload,
 };
-use crate::{disk::DataDir, io::collector::Collector};
+use crate::disk::DataDir;
 
 /// Receives a raw body, named by its `Content-Disposition` or else `base`.
 pub(super) async fn receive<'a>(
@@ -29,15 +29,16 @@ pub(super) async fn receive<'a>(
     if expected.is_some_and(|len| len > budget.max_needle_bytes) {
         return Err(too_large(budget.max_needle_bytes));
     }
-    let mut reservation = budget.admit(expected, dir)?;
-    let mut collector = Collector::new(dir, expected);
+    let mut reservation = budget.admit(expected, dir).await?;
+    let mut collector = reservation.collector();
     let mut pace = Pace::with_patience(budget.patience);
     while let Some(chunk) = reservation.wait(pace.next_chunk(body)).await? {
         reservation.grow_to(collector.len().saturating_add(chunk.len() as u64)).await?;
         collector.push(chunk).await?;
     }
-    reservation.shrink_to(collector.len());
+    let len = collector.len();
     let (data, checksums) = collector.finish().await?;
+    reservation.shrink_to(len);
     Ok((Upload { data, checksums, info }, reservation))
 }
 
@@ -72,7 +73,7 @@ mod tests {
     #[tokio::test]
     async fn a_trickle_is_given_up_and_its_room_given_back() {
         let patience = Duration::from_millis(100);
-        let mut budget = UploadBudget::new(1 << 20);
+        let mut budget = UploadBudget::apart(1 << 20, 16 << 20, patience);
         budget.patience = patience;
         let (_, dir) = test_dir();
         let free = || budget.free_memory();
