@@ -98,6 +98,8 @@ pub struct Gateway {
     pub(crate) identities: Arc<Identities>,
     pub(crate) lifecycle_rules: Arc<RuleCache>,
     pub(crate) policies: Arc<PolicyCache>,
+    /// The volume server in this process.
+    pub(crate) local_volumes: Option<Arc<dyn LocalVolumes>>,
     has_unique_name: bool,
     has_bucket_metrics: bool,
     has_started: watch::Sender<bool>,
@@ -118,13 +120,14 @@ impl Gateway {
             StdRng::from_seed(rand::random()),
         );
         store.keyring.set_file(config.key_file);
-        let local = config.local_volumes;
+        let local = config.local_volumes.clone();
         let needles = Arc::new(HttpNeedles { master, volumes, local, tokens, clock });
         Self {
             storage: Arc::new(Storage::new(store, needles, name, Sizes::STANDARD)),
             identities: Arc::new(Identities::new(config.keys)),
             lifecycle_rules: Arc::default(),
             policies: Arc::default(),
+            local_volumes: config.local_volumes,
             has_unique_name: config.has_unique_name,
             has_bucket_metrics: config.has_bucket_metrics,
             has_started: watch::Sender::new(false),

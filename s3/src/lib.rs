@@ -33,6 +33,7 @@ pub use compat::{
     remove_identity, set_identity,
 };
 pub use data::http_needles::{COLLECTION, HttpTransport, HttpTransport as Door};
+pub use data::spool::check_spool_directory;
 pub use declaration::{Declaration, DeclaredBucket, DeclaredUser};
 pub use gateway::{Gateway, GatewayConfig};
 pub use import::{Import, ImportCounts, ImportFinding, ImportOptions, ImportSource};

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use dulse_client::Client;
 use dulse_postgres::SelectedCatalog;
-use dulse_s3::{Gateway, GatewayConfig, S3Port};
+use dulse_s3::{Gateway, GatewayConfig, S3Port, check_spool_directory};
 use dulse_shared::net::{
     address::master_address, listening::Listening, metrics::Metrics, peer::PeerClient, tasks::Tasks,
 };
@@ -43,7 +43,11 @@ pub(super) async fn start_in_server(
 
 /// Runs a standalone gateway until it is told to stop.
 pub(crate) fn run_gateway(args: GatewayArgs) -> Result<(), Exit> {
+    args.memory.install()?;
     let (at, settings) = (from_args(&args.listen)?, args.s3.read(&[])?);
+    if let Err(problem) = check_spool_directory() {
+        tracing::warn!("{}", problem.message);
+    }
     run(at.tls.clone(), async |tasks| {
         let authorities = at.tls.as_ref().map(|tls| &tls.authorities);
         let client = Client::with_trust(&args.master, at.identity.as_ref(), authorities);

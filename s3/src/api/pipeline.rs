@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use axum::response::Response;
-use dulse_shared::net::tasks::Tasks;
+use axum::{body::Body, response::Response};
+use dulse_shared::{memory::Pool, net::tasks::Tasks};
+use futures_util::{StreamExt, TryStreamExt};
 use s3s::{S3Result, s3_error};
 
 use super::{
@@ -22,7 +23,7 @@ use super::{
         head::Head,
         members,
         origin::Origin,
-        payload::Content,
+        payload::{Content, Data},
         post_policy,
         routes::{BodyKind, Operation},
         spooling::{self, DiskBudget},
@@ -34,11 +35,14 @@ use super::{
     },
     xml_body,
 };
-use crate::{auth::policy::document::MAX_POLICY_BYTES, error::Error, gateway::Gateway};
+use crate::{
+    auth::policy::document::MAX_POLICY_BYTES, data::spool::Spool, error::Error, gateway::Gateway,
+};
 
-const FORM_BUDGET_BYTES: u64 = 512 << 20;
-/// A parsed document takes several times the size of its text.
-const XML_BUDGET_BYTES: u64 = 64 << 20;
+/// The longest POST upload that is buffered in memory. A longer one is spooled.
+fn max_buffered_form_bytes() -> u64 {
+    Pool::S3Forms.bytes() / 8
+}
 
 pub(super) struct Pipeline {
     pub(super) gateway: Gateway,
@@ -51,7 +55,8 @@ pub(super) struct Pipeline {
 
 impl Pipeline {
     pub(super) fn new(gateway: Gateway, tasks: Tasks) -> Self {
-        let (forms, documents) = (Budget::new(FORM_BUDGET_BYTES), Budget::new(XML_BUDGET_BYTES));
+        let forms = Budget::new(Pool::S3Forms.bytes(), max_buffered_form_bytes());
+        let documents = Budget::new(Pool::S3Documents.bytes(), xml_body::MAX_XML_BYTES);
         let spools = DiskBudget::default();
         Self { dispatcher: Dispatcher::new(), gateway, tasks, forms, documents, spools }
     }
@@ -99,17 +104,41 @@ impl Pipeline {
 
         let (min_bytes, max_bytes) = sizes.into_inner();
         let size = body.length.unwrap_or(max_bytes).min(max_bytes);
-        let reading = form.read_file(body, max_bytes);
-        let (file, _charge) = self.forms.buffer(&context.principal, body, size, reading).await?;
-        if (file.len() as u64) < min_bytes {
+        let (file, len, _charge) = if size <= max_buffered_form_bytes() {
+            let reading = form.read_file(body, max_bytes);
+            let (file, charge) = self.forms.buffer(&context.principal, body, size, reading).await?;
+            let len = file.len() as u64;
+            (Body::from(file), len, Some(charge))
+        } else {
+            let failing = body.clone();
+            let chunks =
+                form.file_chunks(body, max_bytes).map_err(move |error| failing.fail(error));
+            let (file, len) = self.spool(&context, chunks.boxed(), body.clone()).await?;
+            (Body::from_stream(file), len, None)
+        };
+        if len < min_bytes {
             return Err(s3_error!(
                 EntityTooSmall,
                 "the POST policy requires a file of at least {min_bytes} bytes"
             )
-            .with_element("ProposedSize", file.len())
+            .with_element("ProposedSize", len)
             .with_element("MinSizeAllowed", min_bytes));
         }
-        success.respond(self.execute(context, RequestBody::new(file.into()), None).await?)
+        let mut file = RequestBody::new(file);
+        file.length = Some(len);
+        success.respond(self.execute(context, file, None).await?)
+    }
+
+    /// Receives `data`, which is the content of `body`, and returns it again with its size.
+    async fn spool(
+        &self,
+        context: &Context,
+        data: Data,
+        body: RequestBody,
+    ) -> S3Result<(Data, u64)> {
+        let spool = Spool::new(self.gateway.local_volumes.as_deref());
+        let charge = self.spools.open(&context.principal);
+        spooling::receive(data, body, spool, charge, |size| quota::check_part(context, size)).await
     }
 
     fn origin(&self, entry: &Entry) -> Origin {
@@ -164,10 +193,7 @@ impl Pipeline {
         let content = Content::new(head, operation, body.clone(), verifier)?;
         match operation.body {
             BodyKind::Data => {
-                let admit = |size| quota::check_part(&context, size);
-                let measure = |data| {
-                    spooling::receive(data, body, self.spools.open(&context.principal), admit)
-                };
+                let measure = |data| self.spool(&context, data, body);
                 context.payload = Some(content.into_payload(measure).await?).into();
                 self.dispatcher.call(context).await
             }

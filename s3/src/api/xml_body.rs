@@ -17,7 +17,7 @@ use super::{
 use crate::metadata::xml::Element;
 
 /// The longest XML body: a thousand keys to delete, or ten thousand parts.
-const MAX_XML_BYTES: u64 = 8 << 20;
+pub(super) const MAX_XML_BYTES: u64 = 8 << 20;
 
 /// Elements of S3 and MinIO that `s3s` does not know, and would call malformed.
 const UNIMPLEMENTED: &[&str] = &[

@@ -7,11 +7,12 @@
 use std::{
     cell::RefCell,
     collections::VecDeque,
-    sync::{Arc, Weak},
+    sync::{Arc, LazyLock, Weak},
 };
 
 use bytes::{Buf, Bytes};
 use dulse_codec::md5::compress;
+use dulse_shared::memory::Pool;
 use parking_lot::Mutex;
 
 const BLOCK_BYTES: usize = 64;
@@ -23,6 +24,12 @@ const MAX_BACKLOG_BYTES: usize = 512 << 10;
 const MAX_BACKLOG_CHUNKS: usize = 32;
 /// The width of the widest kernel. It also bounds the backlogs of a thread.
 const MAX_GROUP: usize = 8;
+
+/// The backlogs of all connection threads fit their pool.
+static FULL_BACKLOG_BYTES: LazyLock<usize> = LazyLock::new(|| {
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    (Pool::S3Digests.bytes() as usize / threads / MAX_GROUP).min(MAX_BACKLOG_BYTES)
+});
 
 thread_local! {
     /// The streams that have recently received data on this thread.
@@ -132,7 +139,7 @@ impl Stream {
 
     fn is_full(&self) -> bool {
         self.backlog.len() >= MAX_BACKLOG_CHUNKS
-            || self.backlog.iter().map(Bytes::len).sum::<usize>() >= MAX_BACKLOG_BYTES
+            || self.backlog.iter().map(Bytes::len).sum::<usize>() >= *FULL_BACKLOG_BYTES
     }
 
     fn partial_len(&self) -> usize {

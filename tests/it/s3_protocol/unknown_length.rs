@@ -10,7 +10,7 @@ use base64::{Engine, engine::general_purpose::STANDARD as BASE64};
 use md5::{Digest, Md5};
 
 use super::store::{FIRST_PART, Store, refused};
-use crate::{harness::Server, s3_client::hex, s3_encryption::SSE_C};
+use crate::{s3_client::hex, s3_encryption::SSE_C};
 
 const CHUNKED: (&str, &str) = ("transfer-encoding", "chunked");
 
@@ -98,14 +98,4 @@ fn a_quota_stops_an_upload_before_it_ends() {
     store.ok("PUT /bucket/a", &[CHUNKED], "1234");
     let refusal = response(begin(&store, "PUT /bucket/b", "", &"x".repeat((8 << 20) + 1)));
     assert!(refusal.contains("QuotaExceeded"), "{refusal}");
-}
-
-#[test]
-fn without_a_temporary_directory_only_small_uploads_are_stored() {
-    let missing = tempfile::tempdir().unwrap().path().to_str().unwrap().to_owned();
-    let store = Store::with(Server::builder().env("TMPDIR", &missing));
-    store.ok("PUT /bucket/a", &[CHUNKED], "kept");
-    let answer = store.signed("PUT /bucket/a", &[CHUNKED], &"x".repeat(300_000));
-    assert!(refused(answer, 503, "ServiceUnavailable").contains("TMPDIR"));
-    assert_eq!(store.text("/bucket/a"), "kept");
 }

@@ -27,9 +27,10 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// For bodies of up to an eighth of `bytes`.
-    pub(crate) fn new(bytes: u64) -> Self {
-        let half = || BodyBudget::new(bytes / 2, bytes / 8, MAX_WAIT);
+    /// For bodies of up to `max_body_bytes`. Each half holds one of them, however small `bytes` is.
+    pub(crate) fn new(bytes: u64, max_body_bytes: u64) -> Self {
+        let half_bytes = (bytes / 2).max(max_body_bytes + bytes / 4);
+        let half = || BodyBudget::new(half_bytes, max_body_bytes, MAX_WAIT);
         Self { signed: half(), anonymous: half() }
     }
 

@@ -1,12 +1,12 @@
 //! The form of a POST upload, and its translation into the PUT request that it stands for.
 //!
 //! The fields are read from a bounded start of the body. The file is read only once they are authorized,
-//! and into memory, because a needle's size must be known before it is written.
+//! and completely, because a needle's size must be known before it is written.
 
 use std::{collections::BTreeMap, convert::Infallible};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::Method;
 use multer::{Constraints, Field, Multipart, SizeLimit};
 use s3s::{S3Error, S3Result, s3_error};
@@ -202,8 +202,21 @@ impl Form {
         Ok(put)
     }
 
-    /// Reads the rest of the body.
+    /// Reads the rest of the body into memory.
     pub(crate) async fn read_file(&self, body: &RequestBody, max_bytes: u64) -> S3Result<Bytes> {
+        let join = |mut file: Vec<u8>, chunk: Bytes| {
+            file.extend_from_slice(&chunk);
+            std::future::ready(Ok(file))
+        };
+        self.file_chunks(body, max_bytes).try_fold(Vec::new(), join).await.map(Bytes::from)
+    }
+
+    /// The file. The stream ends once the rest of the body is read and found valid.
+    pub(crate) fn file_chunks(
+        &self,
+        body: &RequestBody,
+        max_bytes: u64,
+    ) -> impl Stream<Item = S3Result<Bytes>> + Send + use<> {
         let rest = stream::try_unfold(body.clone(), |body| async move {
             body.next()
                 .await
@@ -212,30 +225,57 @@ impl Form {
         });
         let limit = SizeLimit::new().whole_stream(max_bytes + 2 * MAX_FIELDS_BYTES as u64);
         let whole = stream::iter([Ok(self.start.clone())]).chain(rest);
-        let mut parts = Multipart::with_constraints(
+        let parts = Multipart::with_constraints(
             whole,
             &self.boundary,
             Constraints::new().size_limit(limit),
         );
+        let reader = FileReader { parts, file: None, len: None, body: body.clone(), max_bytes };
+        stream::try_unfold(reader, |mut reader| async move {
+            Ok(reader.next().await?.map(|chunk| (chunk, reader)))
+        })
+    }
+}
+
+struct FileReader {
+    parts: Multipart<'static>,
+    /// The file's field, while it is read.
+    file: Option<Field<'static>>,
+    /// The file's bytes so far, once it has begun.
+    len: Option<u64>,
+    body: RequestBody,
+    max_bytes: u64,
+}
+
+impl FileReader {
+    async fn next(&mut self) -> S3Result<Option<Bytes>> {
+        let Self { parts, file, len, body, max_bytes } = self;
+        let max_bytes = *max_bytes;
         // The parser wraps this error in another while it reads a field.
         let invalid = |error| match body.received_bytes() > max_bytes + 2 * MAX_FIELDS_BYTES as u64
         {
             true => too_large(max_bytes),
             false => malformed(error),
         };
-        let mut file = None;
-        while let Some(field) = parts.next_field().await.map_err(invalid)? {
+        loop {
+            if let Some(field) = file
+                && let Some(chunk) = field.chunk().await.map_err(invalid)?
+            {
+                let len = len.insert(len.unwrap_or(0) + chunk.len() as u64);
+                return if *len <= max_bytes { Ok(Some(chunk)) } else { Err(too_large(max_bytes)) };
+            }
+            *file = None;
+            let Some(field) = parts.next_field().await.map_err(invalid)? else { return Ok(None) };
             let name = name_of(&field);
-            if file.is_some() && has_effect(&name) {
+            if len.is_some() && has_effect(&name) {
                 return Err(malformed(format!(
                     "the field {name:?} follows `file`, which must be last"
                 )));
             }
             if name == "file" {
-                file = Some(field.bytes().await.map_err(invalid)?);
+                (*file, *len) = (Some(field), Some(0));
             }
         }
-        file.filter(|file| file.len() as u64 <= max_bytes).ok_or_else(|| too_large(max_bytes))
     }
 }
 

@@ -68,11 +68,12 @@ impl Drop for DiskCharge {
 pub(crate) async fn receive<F: Future<Output = S3Result<()>>>(
     data: Data,
     body: RequestBody,
+    spool: Spool,
     mut charge: DiskCharge,
     admit: impl Fn(u64) -> F,
 ) -> S3Result<(Data, u64)> {
     let late = |_| s3_error!(RequestTimeout, "the request body did not arrive within 47 hours");
-    let filling = fill(data, Pace::default(), &mut charge, admit);
+    let filling = fill(data, Pace::default(), spool, &mut charge, admit);
     let spool = timeout(TIME_LIMIT, filling).await.map_err(late)??;
     let size = spool.size();
     // The closure owns the charge for as long as the stream lives.
@@ -86,10 +87,11 @@ pub(crate) async fn receive<F: Future<Output = S3Result<()>>>(
 async fn fill<F: Future<Output = S3Result<()>>>(
     mut data: Data,
     mut pace: Pace,
+    mut spool: Spool,
     charge: &mut DiskCharge,
     admit: impl Fn(u64) -> F,
 ) -> S3Result<Spool> {
-    let (mut spool, mut admitted) = (Spool::default(), 0);
+    let mut admitted = 0;
     while let Some(bytes) = pace.wait(data.next()).await.map_err(Error::from)? {
         let bytes = bytes.map_err(|cause| Error::IncompleteBody(cause.to_string()))?;
         pace.earn(bytes.len());
@@ -116,7 +118,7 @@ mod tests {
         let upload = |bytes: usize| {
             let data = stream::iter([Ok(vec![0; bytes].into())]).boxed();
             let (body, charge) = (RequestBody::new(().into()), budget.open(&Principal::Anonymous));
-            receive(data, body, charge, async |_| Ok(()))
+            receive(data, body, Spool::new(None), charge, async |_| Ok(()))
         };
         let mut others = budget.open(&Principal::Anonymous);
         others.grow_to(SHARE_BYTES - (256 << 10)).unwrap();
@@ -131,7 +133,9 @@ mod tests {
     async fn a_silent_sender_times_out() {
         let pace = Pace::with_patience(Duration::from_millis(10));
         let mut charge = DiskBudget::default().open(&Principal::Anonymous);
-        let filled = fill(stream::pending().boxed(), pace, &mut charge, async |_| Ok(())).await;
+        let filled =
+            fill(stream::pending().boxed(), pace, Spool::new(None), &mut charge, async |_| Ok(()))
+                .await;
         assert_eq!(filled.err().unwrap().code().as_str(), "RequestTimeout");
     }
 }

@@ -24,7 +24,7 @@ use dulse_shared::{
     id::ClusterId,
     id::{Fid, VolumeId},
     net::{
-        gateway::{Caller, LocalVolumes, WholeNeedle},
+        gateway::{Caller, LocalVolumes, SpoolSpace, WholeNeedle},
         server::Answer,
     },
     wire::{Code, Commit, FeatureLevel, Page, Problem, Row, Scan},
@@ -255,6 +255,16 @@ impl LocalVolumes for LocalDisks {
             let servers = self.live.servers_for(Some(fid.volume));
             servers.first()?.gateway.read_whole(fid).await
         })
+    }
+
+    /// On the responsive disk with the most free space.
+    fn spool_space(&self) -> Option<Box<dyn SpoolSpace>> {
+        let disks = (0..self.urls.len()).filter_map(|disk| self.live.volume(disk));
+        let free_bytes =
+            |live: &Arc<LiveVolume>| live.server.room().iter().map(|dir| dir.free_bytes).max();
+        let mut disks: Vec<_> = disks.filter(|live| !live.is_avoided()).collect();
+        disks.sort_by_cached_key(free_bytes);
+        disks.iter().rev().find_map(|live| live.gateway.spool_space())
     }
 }
 
