@@ -1,5 +1,8 @@
 //! What runs out on the machine, or goes wrong with each request, takes neither ports nor log with it.
 
+mod memory;
+mod spools;
+
 use std::{net::TcpStream, time::Duration};
 
 use dulse_shared::clock::Clock;

@@ -1,0 +1,84 @@
+//! The memory limit, and requests while memory is short.
+
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    time::Duration,
+};
+
+use crate::{
+    harness::{Role, Server, dulse, run},
+    needles::body,
+    s3_protocol::store::{FIRST_PART, Store, refused},
+};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// A variable instead of the flag, so that releases without the limit start too.
+fn store_with_little_memory() -> Store {
+    Store::with(Server::builder().env("DULSE_MEMORY_LIMIT", "64MB"))
+}
+
+#[test]
+fn the_limit_is_logged_and_a_tiny_one_is_refused() {
+    let master = Server::builder().role(Role::Master).env("DULSE_MEMORY_LIMIT", "256Mi").start();
+    assert!(master.stderr().contains("memory limit: 256MB (configured)"), "{}", master.stderr());
+    for role in ["server", "master", "volume", "s3"] {
+        let output = run(dulse().args([role, "--memory-limit=256"]));
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && said.contains("at least 64MB"), "{said}");
+    }
+}
+
+/// A download of which only the first byte is read.
+fn stalled_download(store: &Store, path: &str) -> TcpStream {
+    let (request, host) = (store.presign(&format!("GET {path}"), &[]), &store.caller.host);
+    let mut stream = TcpStream::connect(host).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+    write!(stream, "{request} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+    stream.read_exact(&mut [0]).unwrap();
+    stream
+}
+
+#[test]
+fn copies_finish_while_slow_downloads_hold_the_memory_for_responses() {
+    let store = store_with_little_memory();
+    let (popular, large) = (body(1, 950_000), body(2, 4 << 20));
+    store.caller.put("/bucket/popular", popular.clone());
+    store.caller.put("/bucket/large", large.clone());
+    let downloads: Vec<_> = (0..60).map(|_| stalled_download(&store, "/bucket/popular")).collect();
+
+    let source = [("x-amz-copy-source", "/bucket/large")];
+    store.ok("PUT /bucket/copy", &source, "");
+    let upload = store.begin_upload("/bucket/parts", &[]);
+    store.ok(&format!("PUT {upload}&partNumber=1"), &source, "");
+    store.ok(&format!("POST {upload}"), &[], FIRST_PART);
+    for key in ["/bucket/copy", "/bucket/parts"] {
+        assert!(store.caller.get(key).body == large, "{key}");
+    }
+    for mut download in downloads {
+        let mut response = Vec::new();
+        download.read_to_end(&mut response).unwrap();
+        assert!(response.ends_with(&popular));
+    }
+}
+
+#[test]
+fn a_post_upload_that_exceeds_its_pool_is_spooled_and_validated() {
+    let store = store_with_little_memory();
+    store.ok("PUT /bucket?acl", &[("x-amz-acl", "public-read-write")], "");
+    let post = |file: &str, last_field: &str| {
+        let part = |(name, value)| {
+            format!("--b\r\nContent-Disposition: form-data; name={name}\r\n\r\n{value}\r\n")
+        };
+        let form = [("key", "a"), ("file; filename=a", file), (last_field, "private")].map(part);
+        let kind = [("content-type", "multipart/form-data; boundary=b")];
+        store.unsigned("POST /bucket", &kind, &(form.concat() + "--b--\r\n"))
+    };
+    let file = "0123456789".repeat(100_000);
+    let stored = post(&file, "submit");
+    assert_eq!(stored.status, 204, "{}", stored.text());
+    let message = refused(post(&"x".repeat(file.len()), "acl"), 400, "MalformedPOSTRequest");
+    assert!(message.contains("must be last"), "{message}");
+    assert!(store.text("/bucket/a") == file);
+}
