@@ -1,0 +1,251 @@
+"""Upgrades three servers and a volume server in turn under load, and watches their disks for volumes that move.
+
+    scripts/check rolling-upgrade --before OLD_BINARY [--scenario NAME] [--watch 15]
+
+It follows docs/upgrades.md, while clients upload, read and delete through /submit and S3. Machines are loopback
+addresses. Both scenarios run unless one is named:
+
+    spread            Every server has its own machine. The cluster must be healthy after each step.
+    shared-machine    The old binary has put both replicas of some volumes on the first machine, as when a server with a
+                      second volume server grows into a cluster. The final verdict and findings are only printed.
+
+Exit 1 if an acknowledged file is lost or changed, or if a volume's files appear on or vanish from a server, until
+--watch seconds after finalize-upgrade.
+"""
+
+import argparse
+import os
+import subprocess
+import sys
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Self
+
+from file_ledger import Api, BackgroundLoad, FidApi, Ledger, S3Api, Violation, retry
+from process import ScriptError
+from s3_deployment import Deployment, Host, wait_until
+from servers import get_json, say
+
+# The one beside the first server needs a port of its own.
+SERVER_VOLUME_PORT, VOLUME_PORT = 8080, 8081
+# By default, moves wait for 15 minutes after a server has stopped, which would hide them from this check.
+SERVER_FLAGS = ["--shard-repair-delay=1s"]
+FILES_PER_API, FILE_BYTES = 15, 20_000
+LOAD_PAUSE_S, SCAN_PAUSE_S = 0.02, 0.1
+REQUESTS_PER_STEP = 60
+SUPERBLOCK_BYTES, RECORD_HEADER_BYTES = 8, 16
+
+
+class Disks:
+    """Scans the data directories while the context is open. It never asks a master where a volume is."""
+
+    def __init__(self, hosts: Sequence[Host]) -> None:
+        self.hosts = hosts
+        self.known: dict[str, set[Host]] = {}
+        self.changes: dict[str, str] = {}
+        self.step = "before the upgrade"
+        self.stopping = threading.Event()
+        self.scanner = threading.Thread(target=self._run)
+
+    def __enter__(self) -> Self:
+        self.known = self.holders()
+        self.scanner.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stopping.set()
+        self.scanner.join()
+
+    def holders(self) -> dict[str, set[Host]]:
+        """By the name of a volume's data file."""
+        found = defaultdict(set)
+        for host in self.hosts:
+            for path in Path(host.directory).glob("*.dat"):
+                found[path.name].add(host)
+        return dict(found)
+
+    def on_one_machine(self) -> list[str]:
+        """The volumes with several replicas, all at one address."""
+        holders = self.holders().items()
+        return sorted(name for name, hosts in holders if len(hosts) > 1 and len({host.ip for host in hosts}) == 1)
+
+    def verify(self) -> None:
+        if not self.scanner.is_alive():
+            raise ScriptError("the scan of the disks has failed")
+        if self.changes:
+            raise Violation(f"{len(self.changes)} volumes moved: {'; '.join(self.changes.copy().values())}")
+
+    def _run(self) -> None:
+        while not self.stopping.wait(SCAN_PAUSE_S):
+            # A new volume's replicas appear one after the other, but all before its first record.
+            new = {name: hosts for name, hosts in self.holders().items() if name not in self.known}
+            written = [name for name, hosts in new.items() if any(has_record(host, name) for host in hosts)]
+            found = self.holders()
+            self.known |= {name: found.get(name, set()) for name in written}
+            for name, before in self.known.items():
+                if (now := found.get(name, set())) != before:
+                    self.changes.setdefault(name, f"{name} from {labels(before)} to {labels(now)} {self.step}")
+
+
+def has_record(host: Host, name: str) -> bool:
+    with suppress(FileNotFoundError), Path(host.directory, name).open("rb") as file:
+        file.seek(SUPERBLOCK_BYTES)
+        return any(file.read(RECORD_HEADER_BYTES))
+    return False
+
+
+def labels(hosts: set[Host]) -> list[str]:
+    return sorted(host.label for host in hosts)
+
+
+class Upgrade:
+    """One cluster, from its first start with the old binary to the verdict of the new one."""
+
+    def __init__(self, cluster: Deployment, shares_machine: bool) -> None:
+        self.cluster, self.shares_machine = cluster, shares_machine
+        self.ledger = Ledger()
+        for server in cluster.servers:
+            server.arguments += SERVER_FLAGS
+        self.volume_server = cluster.add("volume", "v1")
+        self.volume_server.arguments.append(f"--port={VOLUME_PORT}")
+        self.disks = Disks(cluster.hosts)
+        self.fid_api = FidApi(lambda: [server.address for server in self._running()])
+        self.s3_api = S3Api(lambda: [cluster.s3(server) for server in self._running()], "load")
+
+    def run(self, new: str, watch_s: float) -> None:
+        self._start()
+        self.cluster.admin("cluster", "backup", str(self.cluster.directory / "backup"))
+        fid_load = BackgroundLoad(self.ledger, [self.fid_api] * 2, LOAD_PAUSE_S)
+        s3_load = BackgroundLoad(self.ledger, [self.s3_api] * 2, LOAD_PAUSE_S)
+        with self.disks:
+            with fid_load, s3_load:
+                for host in self.cluster.hosts:
+                    self._begin(f"with the upgrade of {host.label}", fid_load, s3_load)
+                    self._replace(host, new)
+                self._begin("after finalize-upgrade", fid_load, s3_load)
+                self.cluster.binary = new
+                say(wait_until("the upgrade is finalized", lambda: self.cluster.admin("cluster", "finalize-upgrade")))
+                time.sleep(watch_s)
+                self._begin("after the load", fid_load, s3_load)
+            files = self.ledger.read_all()
+            self._settle()
+            self.disks.verify()
+        for label, load in (("fid", fid_load), ("S3", s3_load)):
+            print(f"{label}: {load.summary()}", *load.failed[:3], sep="\n  ")
+        print(f"none of {files} files is lost, and none of {len(self.disks.known)} volumes moved")
+        self._print_health()
+
+    def _running(self) -> list[Host]:
+        return [server for server in self.cluster.servers if server.process]
+
+    def _start(self) -> None:
+        if self.shares_machine:
+            self._grow_on_the_first_machine()
+        else:
+            self.volume_server.run(self.cluster.binary)
+        self.cluster.start()
+        self._wait_until_healthy()
+        self.s3_api.create_bucket()
+        self._store_files(self.fid_api, self.s3_api)
+        shared = self.disks.on_one_machine()
+        if self.shares_machine and not shared:
+            raise ScriptError("the old binary has left no volume on one machine, so this scenario does not apply to it")
+        print(f"before: {len(self.disks.holders())} volumes, of which {len(shared)} are on one machine")
+
+    def _grow_on_the_first_machine(self) -> None:
+        """The first machine restarts for a cluster, and raises its volumes before the others have started."""
+        first, second, old = self.cluster.servers[0], self.volume_server, self.cluster.binary
+        second.ip = first.ip
+        for_cluster = first.arguments
+        first.arguments = [word for word in for_cluster if not word.startswith("--peers=")]
+        for host in (first, second):
+            host.run(old)
+        self._wait("--healthy", "--servers=2")
+        self._store_files(self.fid_api)
+        first.stop()
+        first.arguments = for_cluster
+        first.run(old)
+        wait_until("the volumes are raised", lambda: self.disks.on_one_machine() == sorted(self.disks.holders()))
+        # Deployment.start starts all three.
+        first.stop()
+
+    def _store_files(self, *apis: Api) -> None:
+        for api in apis:
+            for _ in range(FILES_PER_API):
+                retry(partial(self.ledger.upload, api, FILE_BYTES))
+
+    def _begin(self, step: str, *loads: BackgroundLoad) -> None:
+        """Ends the previous step, once each load has made progress in the state that it left."""
+        goals = {load: len(load.succeeded) + REQUESTS_PER_STEP for load in loads}
+
+        def has_progressed() -> bool:
+            for load in loads:
+                load.check()
+            return all(len(load.succeeded) >= goal for load, goal in goals.items())
+
+        wait_until(f"requests succeed {self.disks.step}", has_progressed)
+        self.disks.verify()
+        self.disks.step = step
+
+    def _replace(self, host: Host, new: str) -> None:
+        port = VOLUME_PORT if host is self.volume_server else SERVER_VOLUME_PORT
+        maintenance = ("cluster", "maintenance", f"{host.ip}:{port}")
+        wait_until("the maintenance begins", lambda: self.cluster.admin(*maintenance, "--for=10m"))
+        host.stop()
+        host.run(new)
+        wait_until(f"{host.label} is back", lambda: get_json(f"{host.ip}:{port}", "/status", timeout=5))
+        self._settle()
+        # An open window could hold back a move that the check is to find.
+        wait_until("the maintenance ends", lambda: self.cluster.admin(*maintenance, "--for=0s"))
+        say(f"{host.label} upgraded; {self.cluster.leader().label} leads")
+
+    def _settle(self) -> None:
+        if self.shares_machine:
+            self._wait(f"--servers={len(self.cluster.hosts)}")
+        else:
+            self._wait_until_healthy()
+        self.cluster.wait_until_whole()
+
+    def _wait_until_healthy(self) -> None:
+        self._wait("--healthy", f"--servers={len(self.cluster.hosts)}")
+
+    def _wait(self, *flags: str) -> None:
+        """Unlike the commands of `Deployment.admin`, this one takes no secret."""
+        command = [self.cluster.binary, "cluster", "wait", f"--master={self.cluster.masters}", *flags]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise ScriptError(f"dulse cluster wait {' '.join(flags)}: {done.stderr[-2000:]}")
+
+    def _print_health(self) -> None:
+        health: dict[str, Any] = get_json(self.cluster.leader().address, "/cluster/health")
+        shared = len(self.disks.on_one_machine())
+        print(f"after: {health['verdict']} at feature level {health['feature_level']}; {shared} volumes on one machine")
+        for finding in (*health["findings"], *health.get("notices", ())):
+            print(f"  {finding['code']}: {finding['sentence']}")
+
+
+def main() -> None:
+    scenarios = ("spread", "shared-machine")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--before", required=True, type=os.path.realpath, help="the binary to upgrade from")
+    parser.add_argument("--scenario", choices=scenarios)
+    parser.add_argument("--watch", type=float, default=15, help="seconds to watch for moves after finalizing")
+    options = parser.parse_args()
+    for scenario in [options.scenario] if options.scenario else scenarios:
+        print(f"== {scenario}", flush=True)
+        directory = Path(os.environ["SCRATCH"], scenario)
+        directory.mkdir()
+        with Deployment(options.before, directory=directory) as cluster:
+            Upgrade(cluster, scenario == "shared-machine").run(os.environ["DULSE"], options.watch)
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except (ScriptError, Violation, OSError) as error:
+        sys.exit(f"error: {error}")
