@@ -1,0 +1,97 @@
+"""What the processes say about themselves and the cluster. Nothing here is taken as true."""
+
+import json
+import re
+from dataclasses import dataclass
+from typing import Any
+
+from operator_ledger import send
+
+ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+")
+VOLUME_LIST = re.compile(r"\bvolumes? \(?(\d+(?:, \d+)*)\b(?!\.\d)")
+INCOMPLETE = re.compile(r"\b[A-Z]{2,}\b|masters add$")
+
+
+@dataclass(frozen=True)
+class Finding:
+    code: str
+    # The message and the remedy.
+    text: str
+    commands: tuple[str, ...]
+    # The release has no list of commands, so they were taken from the message.
+    is_prose: bool
+
+    @staticmethod
+    def parse(stated: Any) -> "Finding":
+        sentence, remedy = stated["sentence"], stated.get("remedy", "")
+        text = sentence if remedy in sentence else f"{sentence}: {remedy}"
+        if "commands" in stated:
+            return Finding(stated["code"], text, tuple(stated["commands"]), is_prose=False)
+        return Finding(stated["code"], text, quoted_commands(text), is_prose=True)
+
+    def addresses(self) -> set[str]:
+        return set(ADDRESS.findall(" ".join([self.text, *self.commands])))
+
+    def volumes(self) -> set[int]:
+        return {int(volume) for listed in VOLUME_LIST.findall(self.text) for volume in listed.split(", ")}
+
+    def __str__(self) -> str:
+        return f"{self.code}: {self.text}" + ("" if self.is_prose else f" {list(self.commands)}")
+
+
+@dataclass(frozen=True)
+class Status:
+    """One master's `/ui/status.json`."""
+
+    cluster: str | None
+    is_healthy: bool
+    findings: tuple[Finding, ...]
+    notices: dict[str, str]
+    default_replicas: int
+    volume_replicas: dict[int, int]
+    # By `servers`, `machines` and `masters`; 0 if it is unknown.
+    tolerance: dict[str, int]
+    voters: int
+    # The addresses of the volume servers that `dulse cluster wait --servers` counts.
+    connected: tuple[str, ...]
+
+    @staticmethod
+    def parse(stated: Any) -> "Status":
+        return Status(
+            cluster=stated["cluster"],
+            is_healthy=stated["health"]["verdict"] == "healthy",
+            findings=tuple(map(Finding.parse, stated["health"]["findings"])),
+            notices={notice["code"]: notice["sentence"] for notice in stated["notices"]},
+            default_replicas=_replicas(stated["default_replication"]),
+            volume_replicas={volume["id"]: _replicas(volume["replication"]) for volume in stated["volumes"]},
+            tolerance={scope: stated["tolerance"][scope] or 0 for scope in ("servers", "machines", "masters")},
+            voters=stated["tolerance"]["of"]["masters"],
+            connected=tuple(server["url"] for server in stated["servers"] if server["state"] == "alive"),
+        )
+
+    def replicas_of(self, volume: int) -> int:
+        is_excepted = "REPLICATION_BELOW_DEFAULT" in self.notices
+        return max(self.volume_replicas.get(volume, 1), 1 if is_excepted else self.default_replicas)
+
+
+def status_of(master: str) -> Status | None:
+    response = send(master, "/ui/status.json")
+    return Status.parse(json.loads(response.body)) if response.status == 200 else None
+
+
+def is_ready(address: str) -> bool:
+    return send(address, "/readyz").status == 200
+
+
+def is_safe_to_stop(master: str) -> bool:
+    response = send(master, "/cluster/safe-to-stop")
+    return response.status == 200 and json.loads(response.body)["status"] == "safe"
+
+
+def quoted_commands(text: str) -> tuple[str, ...]:
+    """The commands between backticks that need nothing filled in."""
+    return tuple(line for line in re.findall(r"`((?:dulse|mv) [^`]+)`", text) if not INCOMPLETE.search(line))
+
+
+def _replicas(replication: str) -> int:
+    return 1 + sum(map(int, replication))

@@ -1,0 +1,189 @@
+"""One dulse process: the command that it should have, the one that it has, and its directory."""
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from process import ScriptError, ServerProcess
+
+Role = Literal["server", "master", "volume"]
+# By the name without dashes. A name in capitals is an environment variable.
+Flags = dict[str, str]
+
+DEFAULT_HOST = "127.0.0.1"
+MASTER_PORT, VOLUME_PORT, CLUSTER_PORT_OFFSET = 9333, 8080, 10000
+START_LIMIT_S = 120
+# Idle masters cost less, a busy machine causes fewer elections, and repairs begin within a step.
+MASTER_TIMERS = ["--raft-heartbeat-interval=150ms", "--raft-election-timeout=1s", "--repair-delay=2s"]
+
+
+@dataclass(frozen=True)
+class Identity:
+    """What `dulse.json` says."""
+
+    server: str
+    cluster: str | None
+
+
+class Node(ServerProcess):
+    def __init__(self, name: str, role: Role, flags: Flags, root: Path, logs: Path) -> None:
+        self.name, self.role = name, role
+        self.intended, self.flags = flags, dict(flags)
+        self.directory, self.backup = root / name, root / f"{name}.backup"
+        self.log_path = logs / f"{name}.log"
+        self.process: subprocess.Popen[bytes] | None = None
+        self.is_frozen = self.is_draining = False
+        self.blocked_port: tuple[str, int] | None = None
+        # Every address by which a finding may name it.
+        self.known_addresses: set[str] = set()
+
+    def __str__(self) -> str:
+        return self.name
+
+    @property
+    def has_master(self) -> bool:
+        return self.role != "volume"
+
+    @property
+    def has_volumes(self) -> bool:
+        return self.role != "master"
+
+    @property
+    def machine(self) -> str:
+        return self.flags.get("ip", DEFAULT_HOST)
+
+    @property
+    def advertised_host(self) -> str:
+        return self.flags.get("advertise", self.machine)
+
+    @property
+    def volume_port(self) -> int:
+        return int(self.flags.get("volume-port" if self.role == "server" else "port", VOLUME_PORT))
+
+    @property
+    def master_address(self) -> str:
+        return f"{self.machine}:{MASTER_PORT}"
+
+    @property
+    def volume_address(self) -> str:
+        return f"{self.advertised_host}:{self.volume_port}"
+
+    @property
+    def client_ports(self) -> list[int]:
+        return [MASTER_PORT] * self.has_master + [self.volume_port] * self.has_volumes
+
+    @property
+    def advertised_addresses(self) -> set[str]:
+        return {f"{self.advertised_host}:{port}" for port in self.client_ports}
+
+    @property
+    def master_directory(self) -> Path:
+        return self.directory / "master" if self.role == "server" else self.directory
+
+    @property
+    def is_running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    @property
+    def is_awake(self) -> bool:
+        return self.is_running and not self.is_frozen
+
+    @property
+    def is_in_order(self) -> bool:
+        """It runs with the right command, and nothing keeps others from it."""
+        return self.is_awake and self.flags == self.intended and self.blocked_port is None
+
+    @property
+    def exit_code(self) -> int | None:
+        """Of a process that has ended by itself."""
+        return self.process.poll() if self.process else None
+
+    def identity(self) -> Identity | None:
+        try:
+            stored = json.loads((self.directory / "dulse.json").read_bytes())
+        except (OSError, ValueError):
+            return None
+        return Identity(stored["server"], stored.get("cluster"))
+
+    def master_inode(self) -> int | None:
+        """Follows a master's directory when it is moved, and differs for a copy or a replacement."""
+        try:
+            return self.master_directory.stat().st_ino if self.has_master else None
+        except FileNotFoundError:
+            return None
+
+    def launch(self) -> None:
+        variables = {name: value for name, value in self.flags.items() if name.isupper()}
+        flags = [f"--{name}={value}" for name, value in self.flags.items() if name not in variables]
+        command = [os.environ["DULSE"], self.role, f"--dir={self.directory}", *flags]
+        command += MASTER_TIMERS if self.has_master else []
+        self.known_addresses |= self.advertised_addresses
+        with self.log_path.open("a") as log:
+            print("$", *(f"{name}={value}" for name, value in variables.items()), *command, file=log, flush=True)
+            env = base_environment(self.directory.parent) | variables
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=env)
+
+    def await_port(self) -> None:
+        """Returns once it listens or has exited. With a wrong command it may never be ready."""
+        deadline = time.monotonic() + START_LIMIT_S
+        while self.is_running and self.blocked_port is None and not accepts(self.machine, self.client_ports[0]):
+            if time.monotonic() > deadline:
+                raise ScriptError(f"{self} neither listens nor exits within {START_LIMIT_S} s")
+            time.sleep(0.1)
+
+    def halt(self, *, is_orderly: bool = True) -> None:
+        if is_orderly and not self.is_frozen:
+            self.stop()
+        else:
+            self.kill9()
+        self.is_frozen = False
+
+    def set_frozen(self, is_frozen: bool) -> None:
+        if self.process and self.is_running:
+            self.process.send_signal(signal.SIGSTOP if is_frozen else signal.SIGCONT)
+            self.is_frozen = is_frozen
+
+    def block(self, port: int) -> None:
+        self.blocked_port = (self.machine, port)
+        _change_rule("add", *self.blocked_port)
+
+    def unblock(self) -> None:
+        if self.blocked_port:
+            _change_rule("del", *self.blocked_port)
+            self.blocked_port = None
+
+
+def start(*nodes: Node) -> None:
+    for node in nodes:
+        node.launch()
+    for node in nodes:
+        node.await_port()
+
+
+def base_environment(root: Path) -> dict[str, str]:
+    """Nothing of the caller's settings, and no default path outside `root`."""
+    return {"PATH": os.environ["PATH"], "HOME": str(root), "AWS_EC2_METADATA_DISABLED": "true"}
+
+
+def accepts(host: str, port: int) -> bool:
+    try:
+        socket.create_connection((host, port), timeout=2).close()
+    except OSError:
+        return False
+    return True
+
+
+def allow_blocking() -> None:
+    """Local addresses are routed before any rule applies, unless their table is moved back. Call after `isolate`."""
+    subprocess.run(["ip", "-batch", "-"], input=b"rule add pref 100 lookup local\nrule del pref 0\n", check=True)
+
+
+def _change_rule(verb: str, host: str, port: int) -> None:
+    rule = f"pref 10 to {host} ipproto tcp dport {port} prohibit"
+    subprocess.run(["ip", "rule", verb, *rule.split()], check=True)

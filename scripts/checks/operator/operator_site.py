@@ -1,0 +1,196 @@
+"""The machines of one history, and what their operator knows from having set them up and mistreated them."""
+
+import os
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from operator_claims import Status, status_of
+from operator_ledger import Ledger, Response
+from operator_nodes import Flags, Node, Role, base_environment, start
+
+COMMAND_LIMIT_S = 60
+
+
+class Violation(Exception):
+    def __init__(self, kind: str, detail: str) -> None:
+        super().__init__(detail)
+        self.kind = kind
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """Of a command. The code is None if it did not end in time."""
+
+    code: int | None
+    output: str
+
+
+@dataclass(frozen=True, eq=False)
+class Undo:
+    """Takes back a change to the directories of these nodes."""
+
+    nodes: tuple[Node, ...]
+    description: str
+    run: Callable[[], None]
+
+
+class Site:
+    def __init__(self, root: Path, logs: Path) -> None:
+        self.root, self.logs, self.began = root, logs, time.monotonic()
+        self.secret = root / "cluster.secret"
+        self.nodes: list[Node] = []
+        # Nodes that are lost for good, with their directories.
+        self.lost: list[Node] = []
+        # Addresses at which a directory was destroyed. Only these may be forgotten while a node has them.
+        self.lost_addresses: set[str] = set()
+        self.undos: list[Undo] = []
+        self.ledger = Ledger()
+        self.journal: list[str] = []
+        self.step = 0
+        self.cluster: str | None = None
+        # The volume servers that have joined and not left: the address of each, by its id.
+        self.roster: dict[str, str] = {}
+        # The inodes of the masters' directories when the cluster was last healthy.
+        self.real_masters: set[int] = set()
+        # Half of those are gone. The masters may then know nothing of a server or a file that they cannot see.
+        self.is_record_lost = False
+        self.promised_replicas = 1
+        self._machines = self._names = 0
+
+    def note(self, text: str) -> None:
+        self.journal.append(f"{time.monotonic() - self.began:5.0f} s {self.step:3}  {text}")
+        with (self.logs / "steps.txt").open("a") as steps:
+            print(self.journal[-1], file=steps)
+
+    def new_machine(self) -> str:
+        self._machines += 1
+        return f"127.0.1.{self._machines}"
+
+    def add(self, role: Role, flags: Flags) -> Node:
+        self._names += 1
+        flags = flags | {"cluster-secret-file": str(self.secret)}
+        self.nodes.append(Node(f"{role}{self._names}", role, flags, self.root, self.logs))
+        return self.nodes[-1]
+
+    def add_volume_server(self, beside: Node | None = None) -> Node:
+        flags = {"master": ",".join(node.intended.get("ip", "127.0.0.1") for node in self.masters(self.lost))}
+        if beside is None:
+            return self.add("volume", flags | {"ip": self.new_machine()})
+        address = {name: value for name, value in beside.intended.items() if name == "ip"}
+        return self.add("volume", flags | address | {"port": str(8080 + self._names)})
+
+    def masters(self, also: list[Node] | None = None) -> list[Node]:
+        return [node for node in self.nodes + (also or []) if node.has_master]
+
+    def volume_servers(self) -> list[Node]:
+        return [node for node in self.nodes if node.has_volumes]
+
+    def is_apart(self, node: Node) -> bool:
+        """With neither the cluster's state nor the right command, it cannot know that it belongs to the cluster."""
+        if node.has_master:
+            return node.flags.get("peers") != node.intended.get("peers") and not self.is_real_master(node)
+        identity = node.identity()
+        return node.flags != node.intended and (identity is None or identity.cluster != self.cluster)
+
+    def is_real_master(self, node: Node) -> bool:
+        return node.master_inode() in self.real_masters
+
+    def speakers(self) -> list[Node]:
+        """The masters whose claims are about this cluster."""
+        return [node for node in self.masters() if node.is_awake and not self.is_apart(node)]
+
+    def statuses(self) -> dict[Node, Status]:
+        return {node: status for node in self.speakers() if (status := status_of(node.master_address))}
+
+    def upload(self, master: Node) -> Response:
+        if all(node.flags.get("default-replication") == "000" for node in self.masters()):
+            self.promised_replicas = 1
+        return self.ledger.upload(master.master_address, self.promised_replicas)
+
+    def note_health(self, statuses: dict[Node, Status]) -> None:
+        """All masters are healthy, and the oracle agrees: from now on they answer for what they have."""
+        self.real_masters = {inode for node in statuses if (inode := node.master_inode())}
+        self.promised_replicas = max(self.promised_replicas, *(it.default_replicas for it in statuses.values()))
+        connected = {address for status in statuses.values() for address in status.connected}
+        for node in self.volume_servers():
+            identity = node.identity()
+            if identity and node.is_awake and node.volume_address in connected and not node.is_draining:
+                self.roster[identity.server] = node.volume_address
+
+    def note_destruction(self) -> None:
+        """Call after the operator has changed a directory."""
+        self.ledger.note_destruction(self.nodes)
+        if 2 * sum(map(self.is_real_master, self.nodes)) <= len(self.real_masters):
+            self.is_record_lost = True
+        if self.is_record_lost:
+            self.roster.clear()
+            self.promised_replicas = 1
+            self.ledger.write_off()
+
+    def erase(self, node: Node, path: Path) -> None:
+        """Destroys the directory of a stopped node, or its master's part."""
+        if path == node.directory:
+            self.lost_addresses |= node.known_addresses
+            if identity := node.identity():
+                self.lost_addresses |= {identity.server, self.roster.get(identity.server, identity.server)}
+        if path.exists():
+            shutil.rmtree(path)
+
+    def discard(self, node: Node) -> None:
+        node.halt(is_orderly=False)
+        node.unblock()
+        self.erase(node, node.directory)
+        self.nodes.remove(node)
+        self.undos = [undo for undo in self.undos if node not in undo.nodes]
+        self.note_destruction()
+
+    @contextmanager
+    def stopped(self, *nodes: Node) -> Iterator[None]:
+        """For work on their directories. They all run afterwards."""
+        for node in nodes:
+            node.halt()
+        yield
+        self.note_destruction()
+        start(*nodes)
+
+    def dulse(self, *words: str, limit_s: float = COMMAND_LIMIT_S) -> Outcome:
+        """Runs an administrative command, and notes what the operator has given up by it."""
+        masters = ",".join(node.master_address for node in self.speakers() or self.masters(self.lost))
+        env = base_environment(self.root) | {"DULSE_CLUSTER_SECRET_FILE": str(self.secret)}
+        env |= {"DULSE_MASTER": masters} if masters else {}
+        try:
+            done = subprocess.run(
+                [os.environ["DULSE"], *words], env=env, input="", capture_output=True, text=True, timeout=limit_s
+            )
+            outcome = Outcome(done.returncode, (done.stdout + done.stderr).strip())
+        except subprocess.TimeoutExpired:
+            outcome = Outcome(None, f"still running after {limit_s} s")
+        with (self.logs / "commands.log").open("a") as log:
+            print("$ dulse", *words, f"\n{outcome.output}\nexit code {outcome.code}", file=log)
+        # A command that fails may have taken effect, unless it asks for consent.
+        if outcome.code == 0 or (outcome.code != 2 and "--yes" not in outcome.output):
+            self._note_command(words)
+        return outcome
+
+    def _note_command(self, words: tuple[str, ...]) -> None:
+        if {"--yes", "--may-lose", "accept-copy"} & set(words):
+            self.ledger.write_off()
+        match words:
+            case ("cluster", "forget", *rest):
+                self.roster = {server: at for server, at in self.roster.items() if not {server, at} & set(rest)}
+            case ("cluster", "set-replication", "000", *_):
+                self.promised_replicas = 1
+                for file in self.ledger.files:
+                    file.replicas = 1
+            case ("cluster", "recover", "--survivor", directory, *_):
+                survivors = [node for node in self.nodes if Path(directory).is_relative_to(node.directory)]
+                self.real_masters &= {node.master_inode() for node in survivors}
+
+    def close(self) -> None:
+        for node in self.nodes:
+            node.halt(is_orderly=False)
