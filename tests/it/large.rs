@@ -1,5 +1,7 @@
 //! Needles of some megabytes, which a server buffers or spools before it stores them.
 
+mod slow_link;
+
 use std::{
     io::{Read, Write},
     net::TcpStream,

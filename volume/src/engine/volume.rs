@@ -25,7 +25,7 @@ use super::{
     base::conversion_of,
     clock_trust::ClockTrust,
     lease::Lease,
-    log::{Log, Outbox, Queue},
+    log::{Log, Outbox, Progress, Queue},
     metrics::EngineMetrics,
     obstacle::Obstacle,
     records::Scanner,
@@ -82,6 +82,7 @@ pub struct Volume {
     /// Whoever changes the files holds this lock, usually the writer thread.
     pub(super) log: Mutex<Log>,
     pub(super) queue: Queue,
+    pub(super) progress: Progress,
     /// When the running sync began.
     pub(super) syncing_since: Mutex<Option<BootTime>>,
     /// The last epoch in which a message to another member was lost or not acknowledged.

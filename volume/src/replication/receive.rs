@@ -1,7 +1,15 @@
 //! The receiving side of replication: the `/replica` routes, which other members and the leading
 //! master call.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use axum::{
     Json, Router,
@@ -13,12 +21,13 @@ use dulse_shared::{
     id::{Fid, NeedleKey, ServerId, VolumeId},
     wire::{Code, Configure, CopyNeedles, CopyReport, DescribedNeedles, Discard, Epoch, Problem},
 };
+use futures_util::StreamExt;
 use serde::Deserialize;
 
 use super::{exhausted, frame::Frames, repair::send_record, send::Replicator, transfer};
 use crate::{
     engine::{
-        log::{Incoming, deliver},
+        log::{Incoming, deliver, report_receiving},
         volume::Volume,
     },
     erasure::UNAVAILABLE,
@@ -32,6 +41,8 @@ use crate::{
 
 /// How long a message waits for its epoch's configuration, and for space in the volume's queue.
 const READY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the sender of a message is told that it is still arriving.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The page size of `/replica/described`.
 const MAX_DESCRIBED: usize = 1_000;
 /// The polling interval of that wait.
@@ -65,7 +76,9 @@ async fn receive_log(
     Query(Sender { volume: id, from }): Query<Sender>,
     body: Body,
 ) -> Result<(), Problem> {
-    let mut frames = Frames::new(body.into_data_stream());
+    let has_news = AtomicBool::new(false);
+    let chunks = body.into_data_stream().inspect(|_| has_news.store(true, Ordering::Relaxed));
+    let mut frames = Frames::new(chunks);
     let broken = |error: io::Error| Problem::new(Code::BadRequest, error.to_string());
     let store = &replicator.store;
     // Only the directory is kept: the volume's open files would hold their space after a move to
@@ -75,6 +88,7 @@ async fn receive_log(
         let next = tokio::select! {
             next = frames.next(&dir) => next,
             () = replicator.stopped() => return Ok(()),
+            never = report_progress(store, id, from, &has_news) => match never {},
         };
         let Some((message, records)) = next.map_err(broken)? else { return Ok(()) };
         let volume = find(store, id)?;
@@ -93,6 +107,24 @@ async fn receive_log(
         }
         let delivered = deliver(&volume, Incoming { from, message, records });
         delivered.map_err(|error| broken(io::Error::other(error)))?;
+    }
+}
+
+/// Runs while one message is awaited, and tells its sender whenever more of it has arrived.
+async fn report_progress(
+    store: &Store,
+    id: VolumeId,
+    from: ServerId,
+    has_news: &AtomicBool,
+) -> Infallible {
+    loop {
+        has_news.store(false, Ordering::Relaxed);
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        if has_news.load(Ordering::Relaxed)
+            && let Some(volume) = store.volume(id)
+        {
+            report_receiving(&volume, from);
+        }
     }
 }
 

@@ -1,8 +1,11 @@
 //! How queued writes are grouped into batches.
 //!
 //! Small writes are batched in arrival order. A large write is a batch of its own, because it takes
-//! long to write and sync. Large writes and small batches alternate, so a small write never waits
-//! for two large ones, and neither kind starves.
+//! long to write and sync. Large writes and small batches alternate, so neither kind starves.
+//!
+//! Records commit in log order, so a write waits for everything that was appended before it. The
+//! [`Window`] therefore keeps writes in the queue, where small ones can still overtake large ones,
+//! until the other replicas have caught up.
 
 use std::collections::VecDeque;
 
@@ -12,6 +15,29 @@ use super::queue::Queued;
 pub(super) const BATCH_WRITES: usize = 1024;
 /// The most bytes in a batch, unless a single needle is larger.
 const BATCH_BYTES: u64 = 32 << 20;
+
+/// One is transferred while the other replicas sync the one before.
+const MAX_UNCOMMITTED_LARGE: usize = 2;
+
+/// Which kinds of writes may be appended now. At most two large writes and two full batches of
+/// small ones are ever uncommitted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Window {
+    admits_small: bool,
+    admits_large: bool,
+}
+
+impl Window {
+    pub(super) const OPEN: Self = Self { admits_small: true, admits_large: true };
+
+    /// The window after these uncommitted records.
+    pub(super) fn after(large_records: usize, small_bytes: u64) -> Self {
+        Self {
+            admits_small: small_bytes < BATCH_BYTES,
+            admits_large: large_records < MAX_UNCOMMITTED_LARGE,
+        }
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
@@ -31,6 +57,13 @@ impl Waiting {
         self.small.len() + self.large.len()
     }
 
+    /// The number of writes of the kinds that `window` admits.
+    pub(super) fn admitted(&self, window: Window) -> usize {
+        let small = if window.admits_small { self.small.len() } else { 0 };
+        let large = if window.admits_large { self.large.len() } else { 0 };
+        small + large
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -39,15 +72,16 @@ impl Waiting {
         *self = Self::default();
     }
 
-    /// Removes the next batch, which is empty if nothing is queued.
-    pub(super) fn take_batch(&mut self) -> Vec<Queued> {
-        let takes_small =
-            !self.small.is_empty() && (self.is_turn_of_small || self.large.is_empty());
+    /// Removes the next batch, which is empty if `window` admits no queued write.
+    pub(super) fn take_batch(&mut self, window: Window) -> Vec<Queued> {
+        let has_small = window.admits_small && !self.small.is_empty();
+        let has_large = window.admits_large && !self.large.is_empty();
+        let takes_small = has_small && (self.is_turn_of_small || !has_large);
         self.is_turn_of_small = !takes_small;
         if takes_small {
             take_small(&mut self.small)
         } else {
-            self.large.pop_front().into_iter().collect()
+            self.large.pop_front_if(|_| has_large).into_iter().collect()
         }
     }
 }
@@ -108,13 +142,28 @@ mod tests {
         for queued in [small(1), small(2), spooled(3), spooled(4), spooled(5), small(6)] {
             waiting.push(queued);
         }
-        assert_eq!(keys(&waiting.take_batch()), [3], "the small ones had the turn before");
-        assert_eq!(keys(&waiting.take_batch()), [1, 2, 6]);
+        assert_eq!(
+            keys(&waiting.take_batch(Window::OPEN)),
+            [3],
+            "the small ones had the turn before"
+        );
+        assert_eq!(keys(&waiting.take_batch(Window::OPEN)), [1, 2, 6]);
         waiting.push(small(7));
-        assert_eq!(keys(&waiting.take_batch()), [4]);
-        assert_eq!(keys(&waiting.take_batch()), [7]);
-        assert_eq!(keys(&waiting.take_batch()), [5]);
-        assert!(waiting.is_empty() && waiting.take_batch().is_empty());
+        assert_eq!(keys(&waiting.take_batch(Window::OPEN)), [4]);
+        assert_eq!(keys(&waiting.take_batch(Window::OPEN)), [7]);
+        assert_eq!(keys(&waiting.take_batch(Window::OPEN)), [5]);
+        assert!(waiting.is_empty() && waiting.take_batch(Window::OPEN).is_empty());
+    }
+
+    #[tokio::test]
+    async fn each_kind_of_write_waits_only_for_its_own_part_of_the_window() {
+        let mut waiting = Waiting::default();
+        waiting.push(put(1, Bytes::from(vec![0; 2 << 20]).into()));
+        waiting.push(put(2, Bytes::new().into()));
+        assert!(waiting.take_batch(Window::after(2, BATCH_BYTES)).is_empty());
+        assert_eq!(keys(&waiting.take_batch(Window::after(2, 0))), [2]);
+        assert_eq!(waiting.admitted(Window::after(2, 0)), 0);
+        assert_eq!(keys(&waiting.take_batch(Window::after(1, BATCH_BYTES))), [1]);
     }
 
     #[tokio::test]
@@ -124,8 +173,8 @@ mod tests {
         for key in 1..=3 {
             waiting.push(put(key, half.clone().into()));
         }
-        assert_eq!(keys(&waiting.take_batch()), [1]);
-        assert_eq!(keys(&waiting.take_batch()), [2]);
+        assert_eq!(keys(&waiting.take_batch(Window::OPEN)), [1]);
+        assert_eq!(keys(&waiting.take_batch(Window::OPEN)), [2]);
         assert_eq!(waiting.len(), 1);
     }
 }

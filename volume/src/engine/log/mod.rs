@@ -8,7 +8,8 @@
 //! 3. `commit`: steps the state machine of [`crate::replica`], and executes its actions.
 //! 4. `tail`: those actions. It writes the records (`append`, `fill`), hands them to the other
 //!    members (`outbox`), syncs, and publishes them to the map and the `index_file`.
-//! 5. `pending`: holds the records and their clients until every member has acknowledged.
+//! 5. `pending`: holds the records and their clients until every member has acknowledged, or
+//!    the volume has made no `progress` for too long.
 //!
 //! `volume_log` is the state that all of these share. `checkpoint` stores it in the [`sidecar`].
 //! `buffered` lets replication read new records from memory. `snapshot` exposes the files for a
@@ -27,6 +28,7 @@ mod increment;
 mod index_file;
 mod outbox;
 mod pending;
+mod progress;
 mod queue;
 mod repair;
 pub mod sidecar;
@@ -50,9 +52,10 @@ pub use self::{
     write::{Write, WriteError, Written},
 };
 pub(in crate::engine) use self::{
-    existing::Existing, fill::FillAhead, pending::Pending, thread::enqueue_all, volume_log::Log,
+    existing::Existing, fill::FillAhead, pending::Pending, progress::Progress, thread::enqueue_all,
+    volume_log::Log,
 };
-pub(crate) use increment::Committed;
+pub(crate) use self::{increment::Committed, progress::report_receiving};
 
 // Released names.
 pub use self::{

@@ -11,8 +11,10 @@ use dulse_shared::{
 };
 
 use super::{
+    batching::Window,
     buffered::BufferedRecords,
     queue::{Client, Outcome},
+    write::LARGE_ABOVE_BYTES,
 };
 use crate::format::{IndexRow, Offset};
 
@@ -20,10 +22,34 @@ use crate::format::{IndexRow, Offset};
 pub(in crate::engine) struct Pending {
     /// In log order.
     records: VecDeque<NewRecord>,
-    /// When the oldest record was first seen waiting.
-    since: Option<BootTime>,
+    load: Load,
+    /// The count of the volume's progress, and when it was first seen while records waited.
+    since: Option<(u64, BootTime)>,
     waiters: VecDeque<Waiter>,
     buffers: Vec<KeptBuffers>,
+}
+
+/// How much is uncommitted.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    large_records: usize,
+    small_bytes: u64,
+}
+
+impl Load {
+    fn add(&mut self, record: &NewRecord) {
+        match u64::from(record.row.size.body_len()) {
+            bytes if bytes > LARGE_ABOVE_BYTES => self.large_records += 1,
+            bytes => self.small_bytes += bytes,
+        }
+    }
+
+    fn remove(&mut self, record: &NewRecord) {
+        match u64::from(record.row.size.body_len()) {
+            bytes if bytes > LARGE_ABOVE_BYTES => self.large_records -= 1,
+            bytes => self.small_bytes -= bytes,
+        }
+    }
 }
 
 /// The buffers from which a batch is sent to another member.
@@ -61,16 +87,23 @@ impl Pending {
     }
 
     pub(super) fn push(&mut self, records: impl IntoIterator<Item = NewRecord>) {
-        self.records.extend(records);
+        self.records.extend(records.into_iter().inspect(|record| self.load.add(record)));
     }
 
-    /// How long the oldest record has waited, counted from the first call that saw it.
-    pub(super) fn waits_for(&mut self, now: BootTime) -> Duration {
+    /// Which writes may be appended after these records.
+    pub(super) fn window(&self) -> Window {
+        Window::after(self.load.large_records, self.load.small_bytes)
+    }
+
+    /// How long records have waited while `progress` stayed the same, counted from the first call
+    /// that saw it.
+    pub(super) fn stalled_for(&mut self, progress: u64, now: BootTime) -> Duration {
         if self.records.is_empty() {
             self.since = None;
             return Duration::ZERO;
         }
-        now.since(*self.since.get_or_insert(now))
+        self.since.take_if(|(seen, _)| *seen != progress);
+        now.since(self.since.get_or_insert((progress, now)).1)
     }
 
     /// Holds back a client's outcome until the records before `until` are committed.
@@ -95,9 +128,7 @@ impl Pending {
 
     /// Removes the oldest `count` records, which are now committed.
     pub(super) fn take(&mut self, count: usize) -> impl Iterator<Item = NewRecord> + '_ {
-        if count > 0 {
-            self.since = None;
-        }
+        self.records.iter().take(count).for_each(|record| self.load.remove(record));
         self.records.drain(..count.min(self.records.len()))
     }
 
@@ -112,6 +143,7 @@ impl Pending {
 
     /// Keeps only the oldest `count` records.
     pub(super) fn truncate(&mut self, count: usize) {
+        self.records.iter().skip(count).for_each(|record| self.load.remove(record));
         self.records.truncate(count);
     }
 

@@ -7,7 +7,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{
     append::RecordBytes,
-    batching::Waiting,
+    batching::{Waiting, Window},
     write::{Write, WriteError, Written},
 };
 use crate::replica::Message;
@@ -121,28 +121,43 @@ impl Queue {
     }
 
     /// Waits up to `delay` for `expected` writes, and if nothing is queued then, up to `idle` for
-    /// anything. Replication messages go before writes.
-    pub(super) fn next(&self, expected: usize, delay: Duration, idle: Duration) -> Next {
+    /// anything. Replication messages go before writes. Writes outside `window` stay queued, unless
+    /// the queue is closed.
+    pub(super) fn next(
+        &self,
+        window: Window,
+        expected: usize,
+        delay: Duration,
+        idle: Duration,
+    ) -> Next {
         let mut state = self.state.lock();
         // A single sleep for all expected writes, so that the first one does not cause a wakeup.
-        self.sleep(&mut state, expected, delay);
-        if state.waiting.is_empty() && state.incoming.is_empty() {
-            self.sleep(&mut state, 1, idle);
+        self.sleep(&mut state, window, expected, delay);
+        if state.waiting.admitted(window) == 0 && state.incoming.is_empty() {
+            self.sleep(&mut state, window, 1, idle);
         }
         if !state.incoming.is_empty() {
             return Next::Incoming(std::mem::take(&mut state.incoming));
         }
-        if state.waiting.is_empty() {
+        let window = if state.is_closed { Window::OPEN } else { window };
+        if state.waiting.admitted(window) == 0 {
             return if state.is_closed { Next::End } else { Next::Rest };
         }
-        Next::Batch(state.waiting.take_batch())
+        Next::Batch(state.waiting.take_batch(window))
     }
 
-    /// Sleeps until `wanted` writes or any message are queued, the queue closes, or `limit` passes.
-    fn sleep(&self, state: &mut MutexGuard<'_, QueueState>, wanted: usize, limit: Duration) {
+    /// Sleeps until `window` admits `wanted` writes, a message is queued, the queue closes, or
+    /// `limit` passes.
+    fn sleep(
+        &self,
+        state: &mut MutexGuard<'_, QueueState>,
+        window: Window,
+        wanted: usize,
+        limit: Duration,
+    ) {
         state.wakes_at = Some(wanted);
         let is_early = |state: &mut QueueState| {
-            state.waiting.len() < wanted && state.incoming.is_empty() && !state.is_closed
+            state.waiting.admitted(window) < wanted && state.incoming.is_empty() && !state.is_closed
         };
         self.wake.wait_while_for(state, is_early, limit);
         state.wakes_at = None;

@@ -207,6 +207,7 @@ impl Log {
         published.log_end = end;
         drop(published);
         self.indexed = end;
+        volume.progress.advance();
         self.responses.extend(self.pending.take_committed_waiters(end));
     }
 

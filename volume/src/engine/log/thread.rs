@@ -23,7 +23,8 @@ use tokio::{
 };
 
 use super::{
-    batching::BATCH_WRITES,
+    batching::{BATCH_WRITES, Window},
+    progress::{CHECK_INTERVAL, StallTimer, note_message},
     queue::{Client, Incoming, Next, NotQueued, Outcome, Queued},
     volume_log::Log,
     write::{Write, WriteError, Written},
@@ -34,14 +35,15 @@ use crate::engine::volume::Volume;
 const FULL_BATCH_BYTES: u64 = 1 << 20;
 /// The longest that writes are delayed to share a sync, however slow syncs are.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(2);
-/// A follower that has not acknowledged a batch within this time is considered stalled.
+/// A follower is considered stalled after this time without progress.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(5);
-/// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes.
+/// Extends `REPLICA_TIMEOUT` by one second for this many uncommitted bytes, which the follower has
+/// to write and sync.
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 /// How often the thread checks for a stalled follower while records are uncommitted.
-const IDLE_WITH_PENDING: Duration = Duration::from_secs(1);
-/// After this time a waiting client is told that the outcome of its write is unknown.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_WITH_PENDING: Duration = Duration::from_millis(250);
+/// After this time, uncommitted records are sent from the file and no longer from memory.
+const BUFFERS_KEPT_FOR: Duration = Duration::from_secs(10);
 /// The polling interval of `enqueue_all`.
 const PAUSE: Duration = Duration::from_millis(1);
 /// After this long without work, the thread trims and checkpoints the files, and exits.
@@ -64,9 +66,23 @@ pub async fn enqueue(volume: &Arc<Volume>, write: Write) -> Result<Written, Writ
     // Only a replicated write needs a timeout: it may wait for a member that has failed.
     let outcome = match is_only_replica {
         true => receiver.await.ok(),
-        false => timeout(RESPONSE_TIMEOUT, receiver).await.ok().and_then(Result::ok),
+        false => await_while_progressing(volume, receiver).await,
     };
     outcome.unwrap_or(Err(WriteError::Unknown(volume.id())))
+}
+
+async fn await_while_progressing(
+    volume: &Volume,
+    mut receiver: oneshot::Receiver<Outcome>,
+) -> Option<Outcome> {
+    let mut timer = StallTimer::start(volume);
+    loop {
+        match timeout(CHECK_INTERVAL, &mut receiver).await {
+            Ok(outcome) => return outcome.ok(),
+            Err(_) if timer.has_expired(CHECK_INTERVAL) => return None,
+            Err(_) => {}
+        }
+    }
 }
 
 /// Commits on the calling thread. Queues the write instead if the log is locked or a checkpoint is
@@ -94,12 +110,12 @@ pub(in crate::engine) fn enqueue_all(
     writes: Vec<Write>,
 ) -> Vec<Result<Written, WriteError>> {
     let pushed: Vec<_> = writes.into_iter().map(|write| push(volume, write, None)).collect();
-    let until = volume.clock().boot().plus(RESPONSE_TIMEOUT);
-    let wait = |mut receiver: oneshot::Receiver<Outcome>| loop {
+    let mut timer = StallTimer::start(volume);
+    let mut wait = |mut receiver: oneshot::Receiver<Outcome>| loop {
         match receiver.try_recv() {
             Ok(outcome) => return outcome,
             // A failed member can delay the commit for hours.
-            Err(TryRecvError::Empty) if volume.clock().boot() < until => std::thread::sleep(PAUSE),
+            Err(TryRecvError::Empty) if !timer.has_expired(PAUSE) => std::thread::sleep(PAUSE),
             Err(_) => return Err(WriteError::Unknown(volume.id())),
         }
     };
@@ -123,6 +139,7 @@ fn push(
 
 /// Queues a replication message for the volume's writer thread.
 pub fn deliver(volume: &Arc<Volume>, incoming: Incoming) -> Result<(), NotQueued> {
+    note_message(volume, &incoming.message);
     volume.queue.push_incoming(incoming, || spawn_thread(volume.clone()))
 }
 
@@ -170,9 +187,15 @@ fn run(volume: &Volume) {
     let _panic_guard = PanicGuard(volume);
     let mut pace = Pace::default();
     loop {
-        let has_pending = volume.log().pending.len() > 0;
+        let (has_pending, window) = {
+            let pending = &volume.log().pending;
+            (pending.len() > 0, pending.window())
+        };
+        // A volume that cannot commit refuses its queued writes at once.
+        let is_stopped = window != Window::OPEN && !volume.condition().takes_deletes();
+        let window = if is_stopped { Window::OPEN } else { window };
         let idle = if has_pending { IDLE_WITH_PENDING } else { IDLE };
-        match volume.queue.next(pace.expected, pace.commit.min(MAX_BATCH_DELAY), idle) {
+        match volume.queue.next(window, pace.expected, pace.commit.min(MAX_BATCH_DELAY), idle) {
             Next::Batch(batch) => {
                 let (len, start) = (batch.len(), volume.clock().boot());
                 observe_waits(volume, &batch, start);
@@ -224,19 +247,19 @@ fn observe_waits(volume: &Volume, batch: &[Queued], taken_at: BootTime) {
     }
 }
 
-/// Marks the volume as stuck if a follower has not acknowledged for too long, so that the masters
+/// Marks the volume as stuck if a follower has made no progress for too long, so that the masters
 /// exclude it. Only a primary does so: records left over from an older epoch wait for the next
 /// epoch, which the masters are already preparing.
 fn detect_stalled_replica(volume: &Volume) {
     let mut log = volume.log();
     // The upload budget accounts for a write's buffers only while its client waits.
-    log.pending.expire_buffers(volume.clock().boot(), RESPONSE_TIMEOUT);
+    log.pending.expire_buffers(volume.clock().boot(), BUFFERS_KEPT_FOR);
     if !log.replica.is_primary() {
         return;
     }
     let bytes = log.end.saturating_sub(volume.published().end);
     let limit = REPLICA_TIMEOUT + Duration::from_secs(bytes / SLOWEST_BYTES_A_SECOND);
-    if log.pending.waits_for(volume.clock().boot()) >= limit {
+    if log.pending.stalled_for(volume.progress.count(), volume.clock().boot()) >= limit {
         volume.note_stuck();
     }
 }

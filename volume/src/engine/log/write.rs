@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// About a millisecond of a disk's time.
-const LARGE_ABOVE_BYTES: u64 = 1 << 20;
+pub(super) const LARGE_ABOVE_BYTES: u64 = 1 << 20;
 
 /// One client write.
 #[derive(Clone, Debug)]

@@ -24,7 +24,7 @@ use crate::{
     engine::{
         compact::finish_swap,
         log::{
-            FillAhead, Log, Pending, Queue, Snapshot,
+            FillAhead, Log, Pending, Progress, Queue, Snapshot,
             sidecar::{Checkpoint, FileFacts, Found, LogStart, Sidecar},
         },
         obstacle::Obstacle,
@@ -229,6 +229,7 @@ impl Opener {
                 newer: HashMap::new(),
             }),
             queue: Queue::default(),
+            progress: Progress::default(),
             syncing_since: Mutex::default(),
             stuck_in: AtomicU64::new(u64::MAX),
             obstacle: Obstacle::default(),

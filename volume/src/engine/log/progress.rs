@@ -1,0 +1,91 @@
+//! Decides how long a replicated write is waited for.
+//!
+//! Only the lack of progress counts, never the time in a queue: on a slow link, a write may wait
+//! for minutes behind others. Progress is a commit, or a follower's report that a long message
+//! is still arriving. What the primary has sent proves nothing, because socket buffers accept
+//! megabytes for a frozen server, and hide them on a slow link.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use dulse_shared::id::{LogIndex, ServerId};
+
+use super::outbox::Outgoing;
+use crate::{
+    engine::volume::Volume,
+    replica::{Message, MessageBody},
+};
+
+/// The interval at which a waiting client checks for progress.
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The limit once the masters have excluded a member. It covers a quick restart of that member.
+const LIMIT_WITHOUT_MEMBER: Duration = Duration::from_secs(3);
+/// The limit while the volume waits for a new epoch with the same members.
+const LIMIT_BETWEEN_EPOCHS: Duration = Duration::from_secs(10);
+/// The limit while the volume seems to work. Its writer thread detects a stalled member sooner,
+/// unless that thread hangs itself.
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Counts a volume's steps towards its next commit.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Progress(AtomicU64);
+
+impl Progress {
+    pub(super) fn count(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn advance(&self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+/// An acknowledgement of no record. The protocol ignores it, and so do earlier releases.
+const STILL_RECEIVING: MessageBody = MessageBody::Stored { end: LogIndex(0) };
+
+/// Tells server `to` that more bytes of its current message have arrived.
+pub(crate) fn report_receiving(volume: &Volume, to: ServerId) {
+    let message = Message { epoch: volume.config().epoch, word: STILL_RECEIVING };
+    volume.shared.outbox.send(volume.id(), to, Outgoing { message, records: None });
+}
+
+/// Counts such a report from another member as progress.
+pub(super) fn note_message(volume: &Volume, message: &Message) {
+    if message.word == STILL_RECEIVING {
+        volume.progress.advance();
+    }
+}
+
+/// The timeout of one waiting client.
+pub(super) struct StallTimer<'a> {
+    volume: &'a Volume,
+    seen: u64,
+    stalled_for: Duration,
+}
+
+impl<'a> StallTimer<'a> {
+    pub(super) fn start(volume: &'a Volume) -> Self {
+        Self { volume, seen: volume.progress.count(), stalled_for: Duration::ZERO }
+    }
+
+    /// Whether to give up, after waiting for a further `waited`.
+    pub(super) fn has_expired(&mut self, waited: Duration) -> bool {
+        let seen = std::mem::replace(&mut self.seen, self.volume.progress.count());
+        self.stalled_for =
+            if seen == self.seen { self.stalled_for + waited } else { Duration::ZERO };
+        self.stalled_for >= self.limit()
+    }
+
+    fn limit(&self) -> Duration {
+        let config = self.volume.config();
+        if self.volume.condition().takes_deletes() {
+            LIMIT
+        } else if config.members.len() < config.log_copies() {
+            LIMIT_WITHOUT_MEMBER
+        } else {
+            LIMIT_BETWEEN_EPOCHS
+        }
+    }
+}
