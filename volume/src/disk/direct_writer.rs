@@ -3,6 +3,9 @@
 //! Direct I/O needs memory that is aligned like the file offset, which is unknown while an upload
 //! arrives. So the bytes are copied through an aligned buffer. The partial pages at both ends go
 //! through the page cache, so no byte outside the run is ever written.
+//!
+//! Only a run that extends its file bypasses the cache. Within the file, a reader's readahead could
+//! load the old bytes during the write, and later reads would find those in the cache.
 
 use std::io::{self, IoSlice};
 
@@ -11,8 +14,6 @@ use parking_lot::Mutex;
 
 use super::file::{VolumeFile, write_all_at};
 
-/// A multiple of all common sector and block sizes.
-const PAGE_BYTES: usize = 4 << 10;
 /// One huge page. It is the size of a write, which the kernel splits into parallel requests.
 const BUFFER_BYTES: usize = 2 << 20;
 /// Buffers that are kept for reuse, because the kernel has to zero a new one.
@@ -23,7 +24,9 @@ static IDLE: Mutex<Vec<MmapMut>> = Mutex::new(Vec::new());
 pub(crate) struct DirectWriter<'a> {
     file: &'a dyn VolumeFile,
     buffer: MmapMut,
-    /// The file offset of the buffer's first byte, at the start of a page.
+    /// The unit of direct writes. `None` if everything goes through the page cache.
+    alignment: Option<usize>,
+    /// The file offset of the buffer's first byte, which is aligned.
     offset: u64,
     /// The bytes from `start` to `end` of the buffer are not written yet.
     start: usize,
@@ -34,8 +37,11 @@ impl<'a> DirectWriter<'a> {
     pub(crate) fn new(file: &'a dyn VolumeFile, offset: u64) -> io::Result<Self> {
         let idle = IDLE.lock().pop();
         let buffer = idle.map_or_else(new_buffer, Ok)?;
-        let start = (offset % PAGE_BYTES as u64) as usize;
-        Ok(Self { file, buffer, offset: offset - start as u64, start, end: start })
+        let is_append = offset >= file.len()?;
+        let alignment = Some(file.direct_alignment())
+            .filter(|alignment| is_append && BUFFER_BYTES.is_multiple_of(*alignment));
+        let start = alignment.map_or(0, |alignment| (offset % alignment as u64) as usize);
+        Ok(Self { file, buffer, alignment, offset: offset - start as u64, start, end: start })
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -70,7 +76,8 @@ impl<'a> DirectWriter<'a> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let pages = self.start.next_multiple_of(PAGE_BYTES)..self.end / PAGE_BYTES * PAGE_BYTES;
+        let aligned = |unit: usize| self.start.next_multiple_of(unit)..self.end / unit * unit;
+        let pages = self.alignment.map_or(0..0, aligned);
         if !pages.is_empty() {
             self.write_cached_up_to(pages.start)?;
             let offset = self.offset + pages.start as u64;
@@ -101,10 +108,55 @@ fn new_buffer() -> io::Result<MmapMut> {
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, path::Path};
+    use std::{fs, ops::Range, path::Path};
 
     use super::*;
     use crate::disk::{OpenMode, RealFile};
+
+    const PAGE_BYTES: usize = 4 << 10;
+
+    /// A file on a device with large blocks, which records its direct writes.
+    #[derive(Debug)]
+    struct LargeBlocks {
+        len: u64,
+        direct: Mutex<Vec<Range<u64>>>,
+    }
+
+    impl VolumeFile for LargeBlocks {
+        fn read_at(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<usize> {
+            Ok(0)
+        }
+
+        fn write_vectored_at(&self, slices: &[IoSlice<'_>], _offset: u64) -> io::Result<usize> {
+            Ok(slices.iter().map(|slice| slice.len()).sum())
+        }
+
+        fn write_direct_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+            self.direct.lock().push(offset..offset + bytes.len() as u64);
+            Ok(bytes.len())
+        }
+
+        fn direct_alignment(&self) -> usize {
+            64 << 10
+        }
+
+        fn len(&self) -> io::Result<u64> {
+            Ok(self.len)
+        }
+    }
+
+    #[test]
+    fn direct_writes_have_the_alignment_of_the_file_and_never_overlap_its_bytes() {
+        let direct_writes = |len| {
+            let file = LargeBlocks { len, direct: Mutex::default() };
+            let mut writer = DirectWriter::new(&file, 5_000).unwrap();
+            writer.write(&vec![1; 3 << 20]).unwrap();
+            writer.finish().unwrap();
+            file.direct.into_inner()
+        };
+        assert_eq!(direct_writes(5_000), [64 << 10..2 << 20, 2 << 20..3 << 20]);
+        assert!(direct_writes(100_000).is_empty());
+    }
 
     #[test]
     fn a_run_at_any_alignment_replaces_exactly_its_bytes_also_in_the_page_cache() {
@@ -114,8 +166,11 @@ mod tests {
             let dir = tempfile::tempdir_in(parent).unwrap();
             let path = dir.path().join("f");
             for offset in [0, 8, PAGE_BYTES - 8, PAGE_BYTES] {
-                for len in [0, 8, PAGE_BYTES, 9_000, BUFFER_BYTES - offset, run.len()] {
-                    let mut expected = vec![1; 5 * PAGE_BYTES];
+                let lens = [0, 8, PAGE_BYTES, 9_000, BUFFER_BYTES - offset, run.len()];
+                for (len, file_len) in
+                    lens.into_iter().flat_map(|len| [(len, offset), (len, 5 * PAGE_BYTES)])
+                {
+                    let mut expected = vec![1; file_len];
                     fs::write(&path, &expected).unwrap();
                     let file = RealFile::open(&path, OpenMode::Write).unwrap();
                     let mut writer = DirectWriter::new(&file, offset as u64).unwrap();

@@ -46,10 +46,15 @@ pub trait VolumeFile: Send + Sync + Debug {
     }
 
     /// Writes a prefix of `bytes` past the page cache if it can, and otherwise through it. That
-    /// needs an address, a length and an offset that are multiples of 4 KiB. Either way the bytes
-    /// are durable only after a sync.
+    /// needs an address, a length and an offset that are multiples of
+    /// [`VolumeFile::direct_alignment`]. Either way the bytes are durable only after a sync.
     fn write_direct_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.write_vectored_at(&[IoSlice::new(bytes)], offset)
+    }
+
+    /// The alignment that a direct write needs, in bytes: at least a page.
+    fn direct_alignment(&self) -> usize {
+        rustix::param::page_size()
     }
 
     /// Returns once everything written is durable, the length included.

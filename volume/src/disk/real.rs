@@ -19,7 +19,7 @@ use std::{
 
 use dulse_shared::disk::{create_dir, fsync_dir, lock_dir};
 use rustix::{
-    fs::{Advice, Mode, OFlags, StatVfsMountFlags, fadvise, statvfs},
+    fs::{Advice, AtFlags, Mode, OFlags, StatVfsMountFlags, StatxFlags, fadvise, statvfs, statx},
     io::{Errno, ReadWriteFlags, preadv2, pwrite, pwritev},
 };
 
@@ -204,6 +204,14 @@ impl VolumeFile for RealFile {
         let written = self.file.write_at(bytes, offset)?;
         self.begin_writeback(offset..offset + written as u64);
         Ok(written)
+    }
+
+    /// A page is the minimum, because the kernel caches whole pages. Kernels before 6.1 report no
+    /// alignment, and refuse a write that needs a larger one.
+    fn direct_alignment(&self) -> usize {
+        let stat = statx(&self.file, "", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN);
+        let needed = stat.map_or(0, |stat| stat.stx_dio_offset_align.max(stat.stx_dio_mem_align));
+        rustix::param::page_size().max(needed as usize)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use dulse_volume::{
-    disk::simulated::SimulatedDisk,
+    disk::simulated::{Operation, SimulatedDisk},
     engine::log::Write,
     large_needle::LargeNeedle,
     reader::{Found, ReadError, WHOLE_BODY_BYTES, read_needle},
@@ -139,4 +139,15 @@ proptest! {
             prop_assert_eq!(whole(&rig, 1).unwrap(), (data(2), true));
         }
     }
+}
+
+#[test]
+fn a_large_needle_is_appended_after_the_preallocated_zeros_are_truncated() {
+    let disk = SimulatedDisk::new(1);
+    let rig = Rig::on(&disk);
+    rig.put(1, b"small").unwrap();
+    let before = disk.operations().len();
+    rig.put(2, &data(2)).unwrap();
+    assert_eq!(disk.operations()[before], Operation::Truncate);
+    assert_eq!(whole(&rig, 2).unwrap(), (data(2), true));
 }

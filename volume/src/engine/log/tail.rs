@@ -93,6 +93,13 @@ impl Log {
         end: u64,
     ) -> Result<(), Failure> {
         let (start, dat) = (self.end, volume.published().dat.clone());
+        if self.fill.is_beyond(start) && records.iter().any(|record| record.is_direct()) {
+            // A write bypasses the page cache only at the end of the file.
+            if let Err(error) = dat.truncate(start) {
+                return Err(self.roll_back(volume, AppendError::Volume(error)));
+            }
+            self.fill = FillAhead::at_rest(start);
+        }
         // A repair has claimed only its records, and the next repair may need the rest of the disk.
         let may_preallocate = !volume.dir.is_low() && self.repair_claim.is_none();
         let zeros = if may_preallocate { self.fill.zeros_after(start, end) } else { 0 };
