@@ -1,5 +1,7 @@
 //! Directories: making what was done in one survive a crash, and having one to oneself.
 
+mod pinned;
+
 use std::{
     fs::{self, File},
     io,
@@ -7,6 +9,8 @@ use std::{
 };
 
 use rustix::fs::{FlockOperation, flock};
+
+pub use self::pinned::PinnedPath;
 
 /// Makes creations, renames and removals in `dir` survive a crash.
 pub fn fsync_dir(dir: &Path) -> io::Result<()> {

@@ -48,6 +48,15 @@ pub(super) fn await_disks(dirs: &[PathBuf]) {
     }
 }
 
+/// The same for the master of `dulse server` in `dir`, if its directory has a disk of its own.
+pub(super) fn await_master_disk(dir: &Path) {
+    let master = dir.join("master");
+    let is_recorded = record_path(&master).is_some_and(|path| path.exists());
+    if is_recorded || mount_point(&master) != mount_point(dir) {
+        await_disks(&[master]);
+    }
+}
+
 fn is_initialized(dir: &Path) -> bool {
     MARKERS.iter().any(|name| dir.join(name).exists())
 }

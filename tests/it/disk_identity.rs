@@ -194,3 +194,18 @@ fn an_added_directory_is_used_only_once_its_disk_is_mounted() {
     assert!(server.stderr().contains("cannot record the mount point"), "it has no usable home");
     drop(server);
 }
+
+#[test]
+fn a_server_waits_for_a_disk_that_only_its_master_uses() {
+    let (disks, state) = (Disks::choose(), tempfile::tempdir().unwrap());
+    let master = disks.dir(1).join("master");
+    let Some(mount) = Mount::new(&master) else { return };
+    let state = state.path().to_str().unwrap();
+    let builder = || Server::builder().dir(disks.dir(1)).env("XDG_STATE_HOME", state);
+    drop(builder().start());
+    mount.detach();
+    let mut server = spawn_waiting(builder());
+    assert_eq!(fs::read_dir(&master).unwrap().count(), 0);
+    mount.attach();
+    server.await_ready();
+}

@@ -1,4 +1,4 @@
-//! The moment between an unmount and its detection.
+//! Nothing is written into the mount point of a disk that has gone.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use serde_json::{Value, from_value};
 
 use crate::{
     harness::{Role, Server},
-    http::send,
+    http::{attempt, send},
 };
 
 /// The masters would take the disk's return for a rollback, and pause garbage collection.
@@ -34,4 +34,23 @@ fn a_server_does_not_acknowledge_what_it_would_write_into_an_empty_mount_point()
     fs::create_dir(volume.dir()).unwrap();
     assert_eq!(offer(&first.advanced(2)), "unwritable");
     assert_eq!(fs::read_dir(volume.dir()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_master_whose_disk_has_gone_acknowledges_nothing_and_stops() {
+    for is_idle in [true, false] {
+        let mut master = Server::builder().role(Role::Master).start();
+        let _volume = master.volume_server().start();
+        let (dir, away) = (master.dir().to_owned(), master.dir().with_extension("unmounted"));
+        fs::rename(&dir, &away).unwrap();
+        fs::create_dir(&dir).unwrap();
+        if !is_idle {
+            let url = format!("{}/vol/grow?count=1", master.master_url());
+            let grown = attempt(Method::GET, &url, &[], Vec::new());
+            assert!(!grown.is_ok_and(|answer| answer.status == 200));
+        }
+        assert!(!master.wait_for_exit().success());
+        assert!(master.stderr().contains("mount the disk"), "{}", master.stderr());
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+    }
 }

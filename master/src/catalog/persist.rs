@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_shared::disk::{fsync_dir, parent};
+use dulse_shared::disk::{PinnedPath, fsync_dir, parent};
 use parking_lot::RwLockUpgradableReadGuard;
 use tokio_util::sync::CancellationToken;
 
@@ -118,6 +118,7 @@ impl Catalog {
         applied: u64,
         fill: impl FnOnce(&mut Writer) -> io::Result<()>,
     ) -> io::Result<View> {
+        self.check_dir()?;
         remove_staged(&self.0.path)?;
         let header = Header { format: self.0.state.read().format, applied, ..Header::default() };
         let staged = CatalogFile::open(&staged_path(&self.0.path)).and_then(|file| {
@@ -132,8 +133,9 @@ impl Catalog {
     /// Makes the staged file the current one. The caller holds `writing`.
     pub(super) fn install(&self, staged: View) -> io::Result<()> {
         let path = &self.0.path;
+        self.check_dir()?;
         fs::rename(staged_path(path), path)?;
-        let synced = fsync_dir(parent(path));
+        let synced = fsync_dir(parent(path)).and_then(|()| self.check_dir());
         let mut state = self.0.state.write();
         if let Err(error) = &synced {
             self.mark_damaged(&mut state, format!("cannot sync the catalog's directory: {error}"));
@@ -144,6 +146,11 @@ impl Catalog {
         drop(state);
         drop(replaced);
         synced
+    }
+
+    /// Keeps new files out of the mount point of a disk that has gone.
+    fn check_dir(&self) -> io::Result<()> {
+        self.0.dir.iter().try_for_each(PinnedPath::check)
     }
 
     /// Decides the backlog on a replaced file, entry by entry, and returns the catalog to service.

@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use dulse_shared::disk::{PinnedPath, parent};
 use dulse_shared::wire::{Commit, FeatureLevel, Item, Page, Row, Scan, behind_all};
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use tokio::sync::{Notify, Semaphore};
@@ -39,6 +40,8 @@ pub(crate) struct Catalog(pub(super) Arc<Inner>);
 
 pub(super) struct Inner {
     pub(super) path: PathBuf,
+    /// The file's directory. `None` if the file is simulated.
+    pub(super) dir: Option<PinnedPath>,
     pub(super) state: RwLock<State>,
     /// Held while the file is written or replaced. Taken before `state`.
     pub(super) writing: Mutex<()>,
@@ -79,6 +82,7 @@ impl Catalog {
     pub(super) fn new(path: PathBuf, view: View) -> Self {
         let (applied, format) = (view.header.applied, view.header.format);
         Self(Arc::new(Inner {
+            dir: PinnedPath::new(parent(&path)).ok(),
             path,
             state: RwLock::new(State { view, applied, format, ..State::default() }),
             writing: Mutex::default(),

@@ -2,7 +2,8 @@
 //!
 //! Invariants: the changes of one [`Database::commit`] are atomic, and durable when it returns. The
 //! log has no holes. After a failed commit nothing more is written, because the state of the disk
-//! is unknown until the next start reads it.
+//! is unknown until the next start reads it. A commit also fails if the file is no longer at its
+//! path, because the next start would not find it.
 //!
 //! A redb commit takes one sync. Tests on a simulated disk check that the invariants survive power
 //! cuts and I/O errors. The storage thread orders the calls.
@@ -13,7 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use dulse_shared::disk::create_dir;
+use dulse_shared::disk::{PinnedPath, create_dir};
 use openraft::EntryPayload;
 use redb::{
     ReadableDatabase, ReadableTable, StorageBackend, TableDefinition, TableHandle,
@@ -31,7 +32,10 @@ use super::{
 };
 use crate::{
     cluster_state::desired::ReplicatedState,
-    storage::full_disk::{Retries, RetryingFile},
+    storage::{
+        full_disk::{Retries, RetryingFile},
+        presence::describe_loss,
+    },
 };
 
 /// The database's name in the master's directory.
@@ -52,6 +56,8 @@ const SNAPSHOT: &str = "snapshot";
 /// An open database. No other process can open it meanwhile.
 pub(super) struct Database {
     path: PathBuf,
+    /// `None` for a simulated file.
+    pinned: Option<PinnedPath>,
     redb: redb::Database,
     pub(super) retries: Retries,
     node: NodeId,
@@ -108,6 +114,9 @@ pub(super) enum DatabaseError {
     /// Its contents are invalid.
     #[error(transparent)]
     Format(#[from] FormatError),
+    /// The file is no longer at its path.
+    #[error("{}", describe_loss(.0))]
+    Displaced(io::Error),
     /// An earlier commit failed.
     #[error(
         "the Raft database rejects writes after an earlier write error: check the disk and \
@@ -126,7 +135,8 @@ impl Database {
         let path = dir.join(DATABASE_FILE);
         let file = open_file(&path).map_err(|source| unwritable(&path, source))?;
         let backend = FileBackend::new(file).map_err(|error| refused(&path, error))?;
-        Self::open_on(backend, path)
+        let pinned = PinnedPath::new(&path).map_err(|source| unwritable(&path, source))?;
+        Ok(Self { pinned: Some(pinned), ..Self::open_on(backend, path)? })
     }
 
     /// Opens the database in `file`, or creates it if that is empty. `path` is for messages.
@@ -147,7 +157,7 @@ impl Database {
                 reason: error.to_string(),
             })?,
         };
-        Ok(Self { path, redb, retries, node, failed: false, snapshot: None })
+        Ok(Self { path, pinned: None, redb, retries, node, failed: false, snapshot: None })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -207,7 +217,7 @@ impl Database {
         if self.failed {
             return Err(DatabaseError::Failed);
         }
-        let committed = self.try_commit(changes);
+        let committed = self.try_commit(changes).and_then(|()| self.check_path());
         self.failed = committed.is_err();
         committed
     }
@@ -218,6 +228,10 @@ impl Database {
         put(&write, HEADER, &HeaderJson { version: Version, node })?;
         changes.iter().try_for_each(|change| apply(&write, change))?;
         Ok(write.commit().map_err(redb::Error::from)?)
+    }
+
+    fn check_path(&self) -> Result<(), DatabaseError> {
+        self.pinned.iter().try_for_each(PinnedPath::check).map_err(DatabaseError::Displaced)
     }
 
     fn try_commit(&mut self, changes: &[Change]) -> Result<(), DatabaseError> {

@@ -41,6 +41,7 @@ use super::{
 use crate::{
     catalog::Catalog,
     config::{MasterOptions, VolumesBeside},
+    storage::presence,
 };
 
 /// How often an unnamed cluster is checked for whether it may be named.
@@ -184,6 +185,7 @@ impl Raft {
                 () = inner.stopped() => {}
                 () = raft.stopping.cancelled() => {}
                 reason = raft.watch() => inner.fail(reason),
+                reason = presence::await_loss(&raft.path) => inner.fail(reason),
             }
         });
     }

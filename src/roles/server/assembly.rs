@@ -59,6 +59,9 @@ fn await_data_dirs(args: &ServerArgs) -> Result<Vec<PathBuf>, Exit> {
         dirs.push(default_dir()?);
     }
     mounts::await_disks(&dirs);
+    if let [only] = dirs.as_slice() {
+        mounts::await_master_disk(only);
+    }
     for dir in dirs.iter().filter(|dir| dir.join(".minio.sys").exists()) {
         tracing::warn!(
             "{} contains MinIO data, which is not imported: copy the objects with an S3 client",

@@ -4,12 +4,12 @@
 //! was created meanwhile would be acknowledged, and be hidden as soon as the disk returned.
 
 use std::{
-    fs, io,
-    os::unix::fs::MetadataExt,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
+use dulse_shared::disk::PinnedPath;
 use parking_lot::RwLock;
 
 use super::{
@@ -17,13 +17,10 @@ use super::{
     real::RealDisk,
 };
 
-/// A device and an inode. The lock keeps the directory open, so neither is reused.
-type DirId = (u64, u64);
-
 /// Refuses changes below a locked directory once its path names another one.
 #[derive(Debug, Default)]
 pub(crate) struct MountGuard {
-    locked: RwLock<Vec<(PathBuf, DirId)>>,
+    locked: RwLock<Vec<PinnedPath>>,
 }
 
 impl MountGuard {
@@ -35,18 +32,9 @@ impl MountGuard {
     }
 
     fn check(&self, path: &Path) -> io::Result<()> {
-        for (dir, locked) in self.locked.read().iter().filter(|(dir, _)| path.starts_with(dir)) {
-            if identify(dir)? != *locked {
-                let message = format!("{} was unmounted or replaced", dir.display());
-                return Err(io::Error::other(message));
-            }
-        }
-        Ok(())
+        let locked = self.locked.read();
+        locked.iter().filter(|dir| path.starts_with(dir.path())).try_for_each(PinnedPath::check)
     }
-}
-
-fn identify(dir: &Path) -> io::Result<DirId> {
-    fs::metadata(dir).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 impl Disk for MountGuard {
@@ -86,8 +74,10 @@ impl Disk for MountGuard {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        let (lock, id) = (RealDisk.lock(path)?, identify(path)?);
-        self.locked.write().push((path.to_owned(), id));
+        let (lock, pinned) = (RealDisk.lock(path)?, PinnedPath::new(path)?);
+        let mut locked = self.locked.write();
+        locked.retain(|dir| dir.path() != path);
+        locked.push(pinned);
         Ok(lock)
     }
 

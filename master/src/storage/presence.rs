@@ -1,0 +1,33 @@
+//! Stops a master whose database is no longer at its path, even while it writes nothing.
+//!
+//! Its next start would not find what it has acknowledged, so it must not count as a working master.
+
+use std::{future::pending, io, path::Path, time::Duration};
+
+use dulse_shared::disk::PinnedPath;
+use tokio::{task::spawn_blocking, time::sleep};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Resolves with the reason once `path` has failed two checks in a row.
+pub(crate) async fn await_loss(path: &Path) -> String {
+    // A simulated database has no file.
+    let Ok(pinned) = PinnedPath::new(path) else { return pending().await };
+    let mut has_failed = false;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let pinned = pinned.clone();
+        match spawn_blocking(move || pinned.check()).await {
+            Ok(Err(error)) if has_failed => return describe_loss(&error),
+            checked => has_failed = matches!(checked, Ok(Err(_))),
+        }
+    }
+}
+
+/// The failed check of a master's file, with its remedy.
+pub(crate) fn describe_loss(error: &io::Error) -> String {
+    format!(
+        "the master cannot use its files: {error}; mount the disk or put the files back, and \
+         start it again"
+    )
+}
