@@ -1,5 +1,7 @@
 //! What the copies of a volume give each other, and what operators decide about them.
 
+mod displaced;
+
 use std::{
     path::{Path, PathBuf},
     process::Output,

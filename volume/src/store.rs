@@ -8,6 +8,7 @@ pub(crate) mod gauges;
 mod holdings;
 mod level;
 mod parallel;
+mod presence;
 mod replicas;
 mod restore;
 mod stored_lineage;
@@ -34,8 +35,9 @@ pub use self::{
     foreign::{Foreign, ForeignVolumes},
     replicas::Neighbours,
 };
-use self::{level::StoredLevel, parallel::in_parallel, unserved::Unserved};
+use self::{level::StoredLevel, parallel::in_parallel, presence::ProbeCursor, unserved::Unserved};
 pub(crate) use self::{
+    presence::restore_files,
     restore::IncomingVolume,
     stored_lineage::StoredLineage,
     stubs::{connect_stubs, shared_neighbours},
@@ -45,6 +47,7 @@ use crate::{
     disk::{DataDir, DataDirError, VolumeName},
     engine::{
         base::takes_slot,
+        displaced::restore_now,
         log::close,
         open::Opener,
         volume::{Shared, Volume},
@@ -83,6 +86,7 @@ struct Inner {
     changed: watch::Sender<()>,
     /// Held while joining a cluster, because masters of two clusters may respond at once.
     joining: Mutex<()>,
+    probe_cursor: Mutex<ProbeCursor>,
 }
 
 /// Why a volume cannot be created, or its configuration cannot be accepted.
@@ -144,6 +148,7 @@ impl Store {
             replaced: Mutex::default(),
             changed: watch::Sender::new(()),
             joining: Mutex::default(),
+            probe_cursor: Mutex::default(),
         }));
         let mut found = Vec::new();
         for dir in &store.0.dirs {
@@ -250,11 +255,13 @@ impl Store {
         &self.0.neighbours
     }
 
-    /// Measures the free space of every disk again.
+    /// Measures the free space of every disk again, and checks that the directories and the
+    /// volumes' files are still at their paths.
     pub fn measure(&self) {
         for dir in &self.0.dirs {
             dir.measure(&self.shared().clock);
         }
+        presence::probe_files(self);
     }
 
     /// The data directories.
@@ -395,8 +402,13 @@ impl Store {
     }
 
     /// Closes all volumes in parallel: each commits its queued writes and takes a checkpoint.
+    /// Files that were removed while they were open are put back first.
     pub fn close(&self) {
-        in_parallel(&self.open_volumes(), CLOSED_AT_ONCE, |volume| close(volume));
+        self.0.dirs.iter().for_each(|dir| dir.reclaim());
+        in_parallel(&self.open_volumes(), CLOSED_AT_ONCE, |volume| {
+            close(volume);
+            restore_now(volume);
+        });
     }
 }
 

@@ -31,13 +31,6 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
         (0..4).all(|n| pages(&cluster, n) == intact[n]).then_some(())
     });
 
-    let removed = cluster.shard_file(2);
-    fs::remove_file(&removed).unwrap();
-    assert!(
-        cluster.run(&["volume", "scrub", "--volume", "1"], 1).contains("cannot verify shard 2")
-    );
-    eventually("the shard is back", LIMIT, || removed.exists().then_some(()));
-
     let stub = cluster.all_files("/1.dat").remove(0);
     let before = fs::read(&stub).unwrap();
     flip(&stub, before.len() as u64 - 15);
@@ -47,6 +40,33 @@ fn reads_and_scrubs_find_corrupt_pages_in_every_shard_and_they_are_repaired() {
     });
     cluster.await_intact();
     cluster.run(&["volume", "scrub", "--volume", "1"], 0);
+}
+
+#[test]
+fn shards_and_stubs_that_are_all_removed_return_from_their_open_files() {
+    let mut cluster = Cluster::start(4, &[]);
+    let fids = cluster.put([100_000; 4]);
+    cluster.encode();
+    cluster.delete(&fids[0]);
+    let stubs = cluster.members().into_iter().map(|n| cluster.servers[n].dir().join("1.dat"));
+    let stubs = stubs.flat_map(|dat| [dat.with_extension("idx"), dat]);
+    let removed: Vec<_> = (0..4).map(|number| cluster.shard_file(number)).chain(stubs).collect();
+    // One shard cannot be written, so the scrub finds it missing.
+    let obstacle = removed[2].with_added_extension("new");
+    fs::create_dir(&obstacle).unwrap();
+    removed.iter().for_each(|path| fs::remove_file(path).unwrap());
+    let are_back = |except| removed.iter().all(|path| Some(path) == except || path.exists());
+    eventually("the others are back", LIMIT, || are_back(Some(&removed[2])).then_some(()));
+    eventually("the scrub names the shard", LIMIT, || {
+        let report = cluster.run(&["volume", "scrub", "--volume", "1"], 1);
+        report.contains("cannot verify shard 2").then_some(())
+    });
+    fs::remove_dir(obstacle).unwrap();
+    eventually("all are back", LIMIT, || are_back(None).then_some(()));
+    cluster.servers.iter_mut().for_each(|server| server.kill9());
+    cluster.servers.iter_mut().for_each(|server| server.restart());
+    cluster.await_intact();
+    cluster.assert_files();
 }
 
 #[test]

@@ -158,7 +158,11 @@ async fn scrub(
 ) -> Result<Json<Vec<u64>>, Problem> {
     let (shard, pages) = (query.shard(&service)?, query.pages()?);
     let shards = service.shards.clone();
-    on_blocking_pool(move || shards.check_presence(shard)).await.map_err(failed)?;
+    let probe = move || {
+        shards.probe(shard);
+        Ok(())
+    };
+    on_blocking_pool(probe).await.map_err(failed)?;
     let file = query.found(service.shards.held(shard))?;
     let verify = move || Ok(file.verify(pages.start, &file.read_from_disk(pages)?));
     on_blocking_pool(verify).await.map(Json).map_err(failed)

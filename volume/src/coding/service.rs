@@ -26,6 +26,7 @@ use crate::{
     },
     erasure::ShardAccess,
     io::{blocking::on_blocking_pool, pacer::Pacer},
+    maintenance::presence::repeat,
     replication::Replicator,
     store::{Store, connect_stubs},
 };
@@ -50,6 +51,7 @@ impl CodingService {
         let shards = Arc::new(on_blocking_pool(move || Ok(ShardStore::open(&dirs, clock))).await?);
         let remote = Arc::new(RemoteShards::new(&store, shards.clone(), replicator.peers.clone()));
         connect_stubs(&store, remote.clone());
+        tasks.spawn("displaced shards", keep_on_disk(shards.clone(), tasks.clone()));
         Ok(Self { store, shards, remote, jobs, repair_rate: replicator.rate.clone() })
     }
 
@@ -127,5 +129,21 @@ impl CodingService {
     pub(super) fn check_pending(&self, order: &CodingOrder) -> io::Result<()> {
         let is_pending = self.is_pending(order.volume, order.generation.id);
         is_pending.then_some(()).ok_or_else(|| io::Error::other("the encoding was cancelled"))
+    }
+}
+
+/// Probes the shards' files and restores the displaced ones, a last time when the process stops.
+async fn keep_on_disk(shards: Arc<ShardStore>, tasks: Tasks) {
+    let (probed, restored) = (shards.clone(), shards.clone());
+    tokio::join!(
+        repeat(tasks.clone(), move || probed.probe_next()),
+        repeat(tasks, move || restored.restore_due()),
+    );
+    let finished = on_blocking_pool(move || {
+        shards.restore_now();
+        Ok(())
+    });
+    if let Err(error) = finished.await {
+        tracing::error!("cannot check the shard files before stopping: {error}");
     }
 }

@@ -3,6 +3,8 @@
 //! A shard gets its name only after it was synced and verified from the disk. It leaves only by a decision that
 //! is newer than its assignment, never for being unknown.
 
+mod presence;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, IoSlice},
@@ -13,7 +15,7 @@ use std::{
 
 use dulse_shared::{
     capacity::Work,
-    clock::Clock,
+    clock::{BootTime, Clock},
     wire::{DiskType, Epoch, ShardId, ShardReport},
 };
 use parking_lot::{Mutex, RwLock};
@@ -38,12 +40,27 @@ pub(crate) struct ShardStore {
     writing: Mutex<BTreeSet<ShardId>>,
     /// Held while a shard is installed or discarded.
     changing: Mutex<()>,
+    /// The last shard of the previous turn of probes, unless that was the last of all.
+    probed_last: Mutex<Option<ShardId>>,
 }
 
 #[derive(Clone, Debug)]
 struct Stored {
     dir: Arc<DataDir>,
     file: Arc<ShardFile>,
+    /// When to copy the file back, if its path no longer names it.
+    restore_at: Option<BootTime>,
+}
+
+impl Stored {
+    fn new(dir: &Arc<DataDir>, file: ShardFile) -> Self {
+        Self { dir: dir.clone(), file: Arc::new(file), restore_at: None }
+    }
+
+    /// Whether the next start would find it.
+    fn is_on_disk(&self) -> bool {
+        self.dir.failure().is_none() && self.restore_at.is_none()
+    }
 }
 
 impl ShardStore {
@@ -59,24 +76,34 @@ impl ShardStore {
                 let assigned_in = file.trailer.assigned_in;
                 let is_newest = |other: &Stored| other.file.trailer.assigned_in < assigned_in;
                 if shards.get(&file.id).is_none_or(is_newest) {
-                    shards.insert(file.id, Stored { dir: dir.clone(), file: Arc::new(file) });
+                    shards.insert(file.id, Stored::new(dir, file));
                 }
             }
         }
-        let (writing, changing) = Default::default();
-        Self { dirs: dirs.to_vec(), clock, shards: RwLock::new(shards), writing, changing }
+        let (writing, changing, probed_last) = Default::default();
+        Self {
+            dirs: dirs.to_vec(),
+            clock,
+            shards: RwLock::new(shards),
+            writing,
+            changing,
+            probed_last,
+        }
     }
 
     /// A shard that this server holds.
     pub(crate) fn held(&self, id: ShardId) -> Option<Arc<ShardFile>> {
         let shards = self.shards.read();
-        let stored = shards.get(&id).filter(|stored| stored.dir.failure().is_none());
+        let stored = shards.get(&id).filter(|stored| stored.is_on_disk());
         stored.map(|stored| stored.file.clone())
     }
 
-    /// The same, or one that it has just discarded.
+    /// The same, or one that it is restoring or has just discarded.
     pub(crate) fn readable(&self, id: ShardId) -> Option<Arc<ShardFile>> {
-        self.held(id)
+        let stored = self.shards.read().get(&id).cloned();
+        stored
+            .filter(|stored| stored.dir.failure().is_none())
+            .map(|stored| stored.file)
             .or_else(|| self.dirs.iter().find_map(|dir| dir.space().trash().open_shard(id)))
     }
 
@@ -85,19 +112,8 @@ impl ShardStore {
             dir.space().trash().close_shards(|at| self.clock.since(at) >= READABLE_AFTER_DISCARD);
         }
         let shards = self.shards.read();
-        let usable = shards.values().filter(|stored| stored.dir.failure().is_none());
+        let usable = shards.values().filter(|stored| stored.is_on_disk());
         usable.map(|stored| stored.file.report()).collect()
-    }
-
-    /// Forgets a shard whose file was removed: it is readable only until this process ends.
-    pub(crate) fn check_presence(&self, id: ShardId) -> io::Result<()> {
-        let _changing = self.changing.lock();
-        let Some(Stored { dir, .. }) = self.shards.read().get(&id).cloned() else { return Ok(()) };
-        if !dir.files().is_there(&path_of(&dir, id))? {
-            tracing::error!("{} is missing", path_of(&dir, id).display());
-            self.shards.write().remove(&id);
-        }
-        Ok(())
     }
 
     /// Begins to write a shard whose estimated size is `bytes`. `replaces` is the directory of a full replica that
@@ -112,10 +128,7 @@ impl ShardStore {
         let (dir, space) = self.claim_space(id, disk, bytes, replaces).map_err(|error| {
             io::Error::new(error.kind(), format!("cannot store {}: {error}", shard_name(id)))
         })?;
-        if !self.writing.lock().insert(id) {
-            return Err(io::Error::other(format!("{} is already being written", shard_name(id))));
-        }
-        let staging = Staging { store: self.clone(), dir, id };
+        let staging = Staging::begin(self, dir, id)?;
         let file = staging.dir.files().open(&staging.staged(), OpenMode::WriteOrCreate)?;
         file.truncate(0)?;
         Ok(NewShard { staging, space, file, len: 0, synced: 0 })
@@ -165,7 +178,7 @@ impl ShardStore {
     pub(crate) fn discard(&self, id: ShardId, decided_in: Epoch) -> io::Result<()> {
         let _changing = self.changing.lock();
         let stored = self.shards.read().get(&id).cloned();
-        let Some(Stored { dir, file }) =
+        let Some(Stored { dir, file, .. }) =
             stored.filter(|at| at.file.trailer.assigned_in < decided_in)
         else {
             return Ok(());
@@ -214,6 +227,13 @@ struct Staging {
 }
 
 impl Staging {
+    fn begin(store: &Arc<ShardStore>, dir: Arc<DataDir>, id: ShardId) -> io::Result<Self> {
+        if !store.writing.lock().insert(id) {
+            return Err(io::Error::other(format!("{} is already being written", shard_name(id))));
+        }
+        Ok(Self { store: store.clone(), dir, id })
+    }
+
     fn staged(&self) -> PathBuf {
         staged_path(&path_of(&self.dir, self.id))
     }
@@ -269,7 +289,7 @@ impl NewShard {
             }
         }
         replace_file(&**dir.files(), &self.staging.staged(), &path_of(dir, *id))?;
-        store.shards.write().insert(*id, Stored { dir: dir.clone(), file: Arc::new(new) });
+        store.shards.write().insert(*id, Stored::new(dir, new));
         Ok(())
     }
 }

@@ -3,6 +3,8 @@
 //! One process holds a directory at a time. The identity (`dulse.json`) names the server and the
 //! cluster that own the files, whatever the server's current address.
 
+mod reclaim;
+
 use std::{
     io,
     path::{Path, PathBuf},
@@ -114,7 +116,7 @@ pub struct DataDir {
     /// The moving average of the sync latency, in microseconds.
     mean_sync: AtomicU64,
     /// Held while the directory is in use. `None` if it is unusable.
-    _lock: Option<Box<dyn Lock>>,
+    lock: Mutex<Option<Box<dyn Lock>>>,
 }
 
 /// The contents of the identity file.
@@ -161,7 +163,7 @@ impl DataDir {
             troubled_since: Mutex::default(),
             failure: OnceLock::new(),
             mean_sync: AtomicU64::default(),
-            _lock: lock,
+            lock: Mutex::new(lock),
         }
     }
 
@@ -284,6 +286,10 @@ impl DataDir {
         if clock.since(*since.get_or_insert(clock.boot())) < PATIENCE {
             return tracing::warn!("{path}: {reason}");
         }
+        if self.restore_identity() {
+            *since = None;
+            return;
+        }
         self.fail(&reason);
         tracing::error!(
             "data directory {path} failed: {reason}; its volumes are read-only until the server \
@@ -302,6 +308,7 @@ impl DataDir {
         if capacity.is_read_only {
             return Err("the disk is mounted read-only".to_owned());
         }
+        self.files.stamp(&self.path).map_err(|error| error.to_string())?;
         match self.files.is_there(&self.path.join(IDENTITY_FILE)) {
             Ok(true) => Ok(()),
             Ok(false) => Err(format!("the identity file {IDENTITY_FILE} is missing")),

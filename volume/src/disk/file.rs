@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use dulse_shared::disk::parent;
 
-use super::Stub;
+use super::{FileStamp, Stub};
 
 /// The largest unit in which the kernel caches a file. Units are aligned to their size.
 pub const CACHED_AS_ONE_BYTES: u64 = 2 << 20;
@@ -86,6 +86,11 @@ pub trait VolumeFile: Send + Sync + Debug {
         Ok(self.len()? == 0)
     }
 
+    /// The stamp of the open file, if its file system has inodes.
+    fn stamp(&self) -> Option<FileStamp> {
+        None
+    }
+
     /// This file as a stub, if it is one: its needles are then stored in shards.
     fn stub(&self) -> Option<&Stub> {
         None
@@ -143,7 +148,12 @@ pub struct Capacity {
 }
 
 /// A lock, held until it is dropped or its process ends.
-pub trait Lock: Send + Sync + Debug {}
+pub trait Lock: Send + Sync + Debug {
+    /// Whether the locked directory is known to have been removed.
+    fn is_removed(&self) -> bool {
+        false
+    }
+}
 
 /// A file system: real, or simulated in tests.
 pub trait Disk: Send + Sync + Debug {
@@ -178,6 +188,11 @@ pub trait Disk: Send + Sync + Debug {
 
     /// Whether a path exists, without opening it.
     fn is_there(&self, path: &Path) -> io::Result<bool>;
+
+    /// The stamp of the file at `path`; `None` if this file system has no inodes.
+    fn stamp(&self, _path: &Path) -> io::Result<Option<FileStamp>> {
+        Ok(None)
+    }
 
     /// The capacity of the file system that holds `dir`.
     fn room(&self, dir: &Path) -> io::Result<Capacity>;

@@ -3,6 +3,7 @@
 //! - `file`: the [`Disk`] and [`VolumeFile`] traits. `real` and [`simulated`] implement them.
 //! - `direct_writer`: long writes past the page cache.
 //! - `data_dir`, `open_dirs`, `names`: directories, their identity, and the names in them.
+//! - `mount_guard`, `presence`: whether paths still name the open directories and files.
 //! - `capacity`, `space`: free space and its admission control. `trash`: deleted files.
 //! - `shard_file`, `stub`: the files of erasure-coded volumes. `seaweedfs_shards`: those of
 //!   SeaweedFS.
@@ -14,6 +15,7 @@ mod file;
 mod mount_guard;
 mod names;
 mod open_dirs;
+pub(crate) mod presence;
 mod real;
 pub(crate) mod seaweedfs_shards;
 mod shard_file;
@@ -36,6 +38,7 @@ pub(crate) use mount_guard::MountGuard;
 pub use names::VolumeName;
 pub(crate) use open_dirs::open_data_dirs_on;
 pub use open_dirs::{cluster_of, identity_of, open_data_dirs};
+pub use presence::FileStamp;
 pub use real::{RealDisk, RealFile};
 pub(crate) use shard_file::{ShardFile, parse_shard_name, shard_name};
 pub(crate) use space::{Claim, DirSpace, NoSpace, Shortage, SpoolClaim};

@@ -13,6 +13,7 @@ use dulse_shared::disk::PinnedPath;
 use parking_lot::RwLock;
 
 use super::{
+    FileStamp,
     file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile},
     real::RealDisk,
 };
@@ -83,6 +84,12 @@ impl Disk for MountGuard {
 
     fn is_there(&self, path: &Path) -> io::Result<bool> {
         RealDisk.is_there(path)
+    }
+
+    /// A file of a directory that has gone is not missing: it is wherever the directory is.
+    fn stamp(&self, path: &Path) -> io::Result<Option<FileStamp>> {
+        let stamp = RealDisk.stamp(path);
+        self.check(path).and(stamp)
     }
 
     fn room(&self, dir: &Path) -> io::Result<Capacity> {

@@ -23,7 +23,10 @@ use rustix::{
     io::{Errno, ReadWriteFlags, preadv2, pwrite, pwritev},
 };
 
-use super::file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile};
+use super::{
+    FileStamp,
+    file::{Capacity, DirEntry, Disk, Lock, OpenMode, VolumeFile},
+};
 
 /// The operating system's file system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -85,6 +88,10 @@ impl Disk for RealDisk {
         path.try_exists()
     }
 
+    fn stamp(&self, path: &Path) -> io::Result<Option<FileStamp>> {
+        Ok(Some(FileStamp::of(&fs::metadata(path)?)))
+    }
+
     fn room(&self, dir: &Path) -> io::Result<Capacity> {
         let stat = statvfs(dir)?;
         Ok(Capacity {
@@ -105,9 +112,13 @@ impl Disk for RealDisk {
 }
 
 #[derive(Debug)]
-struct RealLock(#[expect(dead_code, reason = "the open directory is the lock")] File);
+struct RealLock(File);
 
-impl Lock for RealLock {}
+impl Lock for RealLock {
+    fn is_removed(&self) -> bool {
+        self.0.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
+    }
+}
 
 /// A file of the operating system.
 #[derive(Debug)]
@@ -241,6 +252,10 @@ impl VolumeFile for RealFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn stamp(&self) -> Option<FileStamp> {
+        self.file.metadata().ok().as_ref().map(FileStamp::of)
     }
 }
 

@@ -75,6 +75,16 @@ impl ShardFile {
         Ok(Self { id, trailer, size_bytes: file.len()?, file, corrupt_page: OnceLock::new() })
     }
 
+    /// The file as it is stored.
+    pub(crate) fn stored_file(&self) -> &dyn VolumeFile {
+        &*self.file
+    }
+
+    /// The same shard in `file`, a copy of the stored one.
+    pub(crate) fn copied_to(&self, file: Arc<dyn VolumeFile>) -> io::Result<Self> {
+        Ok(Self { corrupt_page: self.corrupt_page.clone(), ..Self::open(file, self.id)? })
+    }
+
     pub(crate) fn report(&self) -> ShardReport {
         ShardReport {
             id: self.id,

@@ -125,6 +125,17 @@ impl Stub {
         }
     }
 
+    /// The same stub in `file`, a copy of the stored one.
+    pub(crate) fn copied_to(&self, file: Arc<dyn VolumeFile>) -> Self {
+        Self {
+            holders: RwLock::new(self.holders.read().clone()),
+            access: self.access.clone(),
+            has_corrupt_rows: self.has_corrupt_rows().into(),
+            wants_vacuum: self.wants_vacuum().into(),
+            ..Self::new(file, self.superblock, self.descriptor.clone(), self.rows_start)
+        }
+    }
+
     pub(crate) fn descriptor(&self) -> &Descriptor {
         &self.descriptor
     }

@@ -12,6 +12,7 @@ use dulse_shared::{
 };
 
 use super::{
+    displaced::is_displaced,
     records::{LiveEntry, live_entries},
     volume::Volume,
 };
@@ -176,6 +177,9 @@ impl LiveReader<'_, '_> {
     fn flush(&mut self) -> io::Result<()> {
         let mut rows = Vec::new();
         while !self.chosen.is_empty() {
+            if is_displaced(self.volume) {
+                return Err(io::Error::other("the volume's files have to be restored first"));
+            }
             let len = (self.chosen.end - self.chosen.start).min(2 * PIECE_BYTES);
             self.buffer.resize(len as usize, 0);
             let read = read_exact_at(self.dat, &mut self.buffer, self.chosen.start);

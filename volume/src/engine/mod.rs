@@ -7,6 +7,7 @@
 //! - [`map`]: needle locations in memory. [`records`]: scans of a volume file.
 //! - [`compact`], [`scrub`], [`check`], [`expiry`]: vacuum, verification and expiry.
 //! - [`salvage`]: repairs from a replica that is being replaced or is in the trash.
+//! - `displaced`: files that were removed or replaced while they were open.
 //! - `base`: the erasure-coded part of a volume.
 //! - `space`: the claim of a new replica, and uploads that another replica has no space for.
 
@@ -15,6 +16,7 @@ pub mod check;
 pub mod clock_trust;
 pub mod compact;
 pub mod counters;
+pub(crate) mod displaced;
 pub mod expiry;
 pub mod findings;
 pub mod lease;

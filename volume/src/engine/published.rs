@@ -85,6 +85,20 @@ impl Located {
 }
 
 impl Published {
+    /// A volume that was just opened, which has no uncommitted records.
+    pub(super) fn opened(
+        dat: Arc<dyn VolumeFile>,
+        revision: u16,
+        end: u64,
+        log_end: LogIndex,
+        own_from: u64,
+        map: NeedleMap,
+        counters: Counters,
+    ) -> Self {
+        let (repair_end, newer) = (0, HashMap::new());
+        Self { dat, revision, end, repair_end, log_end, own_from, map, counters, newer }
+    }
+
     /// Keys in the map, tombstones included.
     pub fn keys(&self) -> usize {
         self.map.len()

@@ -24,6 +24,7 @@ pub use super::published::{Located, Published};
 use super::{
     base::conversion_of,
     clock_trust::ClockTrust,
+    displaced::{Displacement, is_displaced},
     lease::Lease,
     log::{Log, Outbox, Progress, Queue},
     metrics::EngineMetrics,
@@ -88,6 +89,7 @@ pub struct Volume {
     /// The last epoch in which a message to another member was lost or not acknowledged.
     pub(super) stuck_in: AtomicU64,
     pub(super) obstacle: Obstacle,
+    pub(super) displacement: Displacement,
     /// Allows one compaction at a time.
     pub(super) compaction: Mutex<()>,
     /// Lets one reader at a time compute the block checksums of a needle.
@@ -266,7 +268,12 @@ impl Volume {
 
     /// Whether it accepts writes, and if not, why.
     pub fn condition(&self) -> Condition {
-        if let Some(condition) = self.obstacle.condition() {
+        let obstacle = self.obstacle.condition();
+        if is_displaced(self) && !matches!(obstacle, Some(Condition::Expired | Condition::Deleted))
+        {
+            // Not `Failed`, whose remedy is a restart: that would close the only current files.
+            Condition::Damaged
+        } else if let Some(condition) = obstacle {
             condition
         } else if self.dir.failure().is_some() || self.hangs() {
             Condition::Failed
@@ -357,7 +364,8 @@ fn trouble(volume: &Volume) -> Option<String> {
                 .to_owned()
         })
     };
-    volume.obstacle.message().or_else(of_disk).or_else(stranded)
+    let of_files = volume.displacement.message().or_else(|| volume.obstacle.message());
+    of_files.or_else(of_disk).or_else(stranded)
 }
 
 fn capacity_condition(volume: &Volume) -> Condition {

@@ -1,7 +1,8 @@
-//! Background work on a server's volumes: scrubs and vacuums, one job at a time per disk, and
-//! purges of the trash.
+//! Background work on a server's volumes: scrubs and vacuums, one job at a time per disk,
+//! purges of the trash, and restoring removed files.
 
 mod metrics;
+pub(crate) mod presence;
 pub(crate) mod purge;
 mod scrub_file;
 mod scrub_job;

@@ -15,6 +15,7 @@ use dulse_shared::{
 
 use super::{
     metrics::{ScrubMetrics, VacuumMetrics},
+    presence,
     vacuum_schedule::{DEFAULT_THRESHOLD, is_above},
     worker::Worker,
 };
@@ -22,7 +23,7 @@ use crate::{
     config::Routine,
     engine::{base::base_of, volume::Volume},
     io::blocking::on_blocking_pool,
-    store::Store,
+    store::{Store, restore_files},
 };
 
 /// The background work of a server. Cheap to clone.
@@ -46,6 +47,11 @@ impl Maintenance {
         for worker in self.workers.iter() {
             tasks.spawn("maintenance", live(worker.clone(), tasks.clone()));
         }
+        let store = self.store.clone();
+        tasks.spawn(
+            "displaced files",
+            presence::repeat(tasks.clone(), move || restore_files(&store)),
+        );
     }
 
     /// The running jobs.

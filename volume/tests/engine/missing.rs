@@ -158,8 +158,54 @@ fn a_bad_answer_is_forgotten_once_a_good_one_came() {
     store.measure();
     clock.advance(Duration::from_secs(2));
     store.measure();
-    let trouble = store.dirs()[1].trouble.clone().unwrap();
-    assert!(trouble.contains("dulse.json is missing"), "{trouble}");
+    assert!(store.dirs()[1].trouble.is_none());
+    assert!(b.join(IDENTITY_FILE).exists(), "the identity file is written again");
+}
+
+#[test]
+fn writes_checkpoints_and_compactions_never_look_like_displaced_files() {
+    let temp = tempfile::tempdir().unwrap();
+    let clock = Clock::manual(1_795_305_600_000_000_000);
+    let store = store(&[temp.path()], clock.clone());
+    let volume = store.create(cluster(), config(&store, 1)).unwrap();
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| {
+            for _ in 0..20 {
+                volume.commit(vec![Write::Put(needle(1, b"x"))]).remove(0).unwrap();
+                volume.rest().unwrap();
+                volume.compact(&mut |_| true).unwrap();
+            }
+        });
+        while !changes.is_finished() {
+            clock.advance(Duration::from_secs(1));
+            store.measure();
+            assert_ne!(volume.condition(), Condition::Damaged);
+            std::thread::yield_now();
+        }
+    });
+    fs::remove_file(temp.path().join("1.dat")).unwrap();
+    clock.advance(Duration::from_secs(1));
+    store.measure();
+    assert_eq!(volume.condition(), Condition::Damaged);
+}
+
+#[test]
+fn a_removed_index_is_rebuilt_past_a_corrupt_record_header() {
+    let temp = tempfile::tempdir().unwrap();
+    let running = store(&[temp.path()], Clock::System);
+    let volume = running.create(cluster(), config(&running, 1)).unwrap();
+    for key in [1, 2, 2, 3] {
+        volume.commit(vec![Write::Put(needle(key, b"x"))]).remove(0).unwrap();
+    }
+    volume.rest().unwrap();
+    let (dat, idx) = (temp.path().join("1.dat"), temp.path().join("1.idx"));
+    let (rows, mut bytes) = (fs::read(&idx).unwrap(), fs::read(&dat).unwrap());
+    // The size of the first record.
+    bytes[20] ^= 1;
+    fs::write(&dat, &bytes).unwrap();
+    [&dat, &idx].into_iter().for_each(|path| fs::remove_file(path).unwrap());
+    running.close();
+    assert_eq!((fs::read(dat).unwrap(), fs::read(idx).unwrap()), (bytes, rows));
 }
 
 #[test]

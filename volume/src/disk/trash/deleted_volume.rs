@@ -47,6 +47,17 @@ impl Trash {
         self.take_companions(name)
     }
 
+    /// Moves whatever has the name of a volume's `.dat` here, without its companions.
+    pub(crate) fn take_volume_file(&self, name: &VolumeName, now_ns: u64) -> io::Result<()> {
+        if !self.disk.is_there(&name.dat(&self.dir))? {
+            return Ok(());
+        }
+        self.disk.create_dir(&self.path)?;
+        let to = self.path.join(kept_name(&name.stem(), now_ns, VOLUME_FILE));
+        self.disk.rename(&name.dat(&self.dir), &to)?;
+        self.sync_move()
+    }
+
     /// Completes the moves that a crash or an error interrupted, and returns their volumes.
     pub fn finish_moves(&self) -> io::Result<Vec<VolumeName>> {
         let kept = self.names()?;

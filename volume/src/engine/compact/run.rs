@@ -16,6 +16,7 @@ use crate::{
     disk::{Claim, NoSpace},
     engine::{
         base::{base_of, may_switch},
+        displaced::is_displaced,
         log::WriteError,
         volume::{Refusal, Volume},
     },
@@ -154,6 +155,8 @@ fn rewrite(
     let _alone = volume.compaction.try_lock().ok_or(CompactionError::Busy)?;
     output.check(volume, &volume.config())?;
     let claim = claim_space(volume, output)?;
+    // Restoring displaced files waits for this lock.
+    let pace = &mut |bytes| !is_displaced(volume) && pace(bytes);
     let compacted = copy_and_swap(volume, output, &claim, pace);
     match &compacted {
         Err(_) => abort(volume),

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     engine::{
         base::conversion_of,
+        displaced::is_displaced,
         volume::{Served, Volume},
     },
     replica::Event,
@@ -59,6 +60,10 @@ impl Volume {
     /// first configuration admits a foreign volume into `cluster`.
     pub fn accept_config(&self, cluster: ClusterId, config: VolumeConfig) -> io::Result<LogReport> {
         let report = adopt_config(self, cluster, config)?;
+        if is_displaced(self) {
+            // Its log is not on disk, so the masters must not rely on it.
+            return Ok(LogReport { tip: None, ..report });
+        }
         if conversion_of(self) != Conversion::Stranded {
             return Ok(report);
         }
@@ -155,6 +160,8 @@ impl Log {
             ..Sidecar::new(self.cluster, (*self.config).clone(), file)
         };
         sidecar.write(&**volume.dir.files(), volume.dir.path(), &volume.name)?;
+        let path = volume.name.sidecar(volume.dir.path());
+        self.sidecar_stamp = volume.dir.files().stamp(&path).ok().flatten();
         self.sidecar_is_unknown = false;
         self.idx.close();
         self.checkpoint = file.checkpoint;
@@ -162,7 +169,7 @@ impl Log {
         Ok(())
     }
 
-    fn facts(&self, volume: &Volume) -> FileFacts {
+    pub(in crate::engine) fn facts(&self, volume: &Volume) -> FileFacts {
         let checkpoint = self.next_checkpoint(volume);
         let published = volume.published();
         let (revision, own_from) = (published.revision, published.own_from);

@@ -26,8 +26,8 @@ use super::{
     write::{Write, WriteError, Written},
 };
 use crate::{
-    engine::volume::Volume,
-    replica::{Action, Event, Reads},
+    engine::{displaced::is_displaced, volume::Volume},
+    replica::{Action, Event, Message, MessageBody, Reads},
 };
 
 /// Why an action of the state machine failed.
@@ -98,6 +98,7 @@ impl Log {
     ) -> Vec<(Client, Outcome)> {
         let (writes, clients): (Vec<Write>, Vec<Client>) =
             writes.into_iter().map(|queued| (queued.write, queued.client)).unzip();
+        self.probe_files_if_due(volume);
         let (batch, mut outcomes) = Batch::validate(volume, self, writes);
         if volume.reads(false) == Reads::Refused {
             refuse_stale_outcomes(volume, &batch, &mut outcomes);
@@ -131,7 +132,13 @@ impl Log {
         volume: &Volume,
         incoming: Vec<Incoming>,
     ) -> Vec<(Client, Outcome)> {
+        self.probe_files_if_due(volume);
         for Incoming { from, message, records } in incoming {
+            if is_displaced(volume) && needs_files(&message) {
+                // As for any lost message, the masters begin a new epoch.
+                volume.note_stuck();
+                continue;
+            }
             let payload = records.map_or(Payload::Nothing, Payload::Replicated);
             let event = Event::Received { from, message };
             if let Err(failure) = self.step(event, volume, &payload) {
@@ -223,6 +230,15 @@ impl Log {
             );
             if is_out_of_space(&error) { Failure::NoRoom } else { Failure::RolledBack }
         })
+    }
+}
+
+/// Whether a message is about more than the commit index.
+fn needs_files(message: &Message) -> bool {
+    match &message.word {
+        MessageBody::Batch { run, .. } => run.count > 0,
+        MessageBody::Stored { .. } => false,
+        MessageBody::Follow { .. } | MessageBody::Parted { .. } => true,
     }
 }
 

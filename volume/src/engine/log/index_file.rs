@@ -10,7 +10,7 @@ use std::{
 };
 
 use crate::{
-    disk::{OpenMode, VolumeFile, read_exact_at, write_all_at},
+    disk::{FileStamp, OpenMode, VolumeFile, presence::lacks, read_exact_at, write_all_at},
     engine::{
         counters::Counters,
         map::{Entry, Loader, NeedleMap},
@@ -28,6 +28,8 @@ pub struct IndexFile {
     /// Closed from a checkpoint until the next append: file descriptors are limited, and most
     /// volumes are idle.
     file: Option<Arc<dyn VolumeFile>>,
+    /// The file as it was closed.
+    closed_as: Option<FileStamp>,
     width: OffsetWidth,
     len: u64,
     crc: u32,
@@ -37,22 +39,34 @@ impl IndexFile {
     /// The index in the first `len` bytes of `file`, whose CRC-32C is `crc`. Later bytes are
     /// overwritten by appends, or removed by [`IndexFile::trim`].
     pub fn over(file: Arc<dyn VolumeFile>, width: OffsetWidth, len: u64, crc: u32) -> Self {
-        Self { file: Some(file), width, len, crc }
+        Self { file: Some(file), closed_as: None, width, len, crc }
     }
 
     /// Closes the file, whose rows must be durable. [`IndexFile::sync`] does nothing until it is
     /// reopened.
     pub fn close(&mut self) {
-        self.file = None;
+        if let Some(file) = self.file.take() {
+            self.closed_as = file.stamp();
+        }
     }
 
     /// Reopens the index of `volume` if it was closed.
     pub fn reopen(&mut self, volume: &Volume) -> io::Result<()> {
         if self.file.is_none() {
+            if self.is_displaced(volume) {
+                return Err(io::Error::other("the file was removed, moved or replaced"));
+            }
             let path = volume.name.idx(volume.dir.path());
             self.file = Some(volume.dir.files().open(&path, OpenMode::Write)?);
         }
         Ok(())
+    }
+
+    /// Whether the path of the index of `volume` no longer names this file.
+    pub(in crate::engine) fn is_displaced(&self, volume: &Volume) -> bool {
+        let (disk, path) = (&**volume.dir.files(), volume.name.idx(volume.dir.path()));
+        let own = self.file.as_ref().map_or(self.closed_as, |file| file.stamp());
+        own.is_some_and(|own| lacks(disk, &path, |found| found.is_same_file(own)))
     }
 
     fn file(&self) -> io::Result<&Arc<dyn VolumeFile>> {

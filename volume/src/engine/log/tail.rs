@@ -37,6 +37,7 @@ impl Log {
     ) -> Result<(), Failure> {
         self.idx.reopen(volume).map_err(|error| {
             tracing::error!(volume = %volume.id(), "cannot open the index file: {error}; nothing was stored");
+            self.probe_files(volume);
             Failure::RolledBack
         })?;
         let (added, end) = match payload {
@@ -192,8 +193,11 @@ impl Log {
         if !self.idx_is_broken {
             let rows = self.pending.records().take(count).map(|record| record.row);
             if let Err(error) = self.idx.reopen(volume).and_then(|()| self.idx.append(rows)) {
+                // Restoring a displaced index adds the missing rows.
+                if !self.probe_files(volume) {
+                    volume.fail("writing the index file", &error);
+                }
                 self.idx_is_broken = true;
-                volume.fail("writing the index file", &error);
             }
         }
         let mut published = volume.published.write();

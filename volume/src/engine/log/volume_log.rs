@@ -16,7 +16,10 @@ use super::{
     queue::{Client, Outcome},
     sidecar::{Checkpoint, FileFacts, LogStart},
 };
-use crate::{disk::Claim, replica::Replica};
+use crate::{
+    disk::{Claim, FileStamp},
+    replica::Replica,
+};
 
 #[derive(Debug)]
 pub(in crate::engine) struct Log {
@@ -49,6 +52,10 @@ pub(in crate::engine) struct Log {
     /// Whether the sidecar needs rewriting. After a failed replacement, either version may be on
     /// disk.
     pub(in crate::engine) sidecar_is_unknown: bool,
+    /// The sidecar as it was last written or read.
+    pub(in crate::engine) sidecar_stamp: Option<FileStamp>,
+    /// When the volume's paths were last compared with its files.
+    pub(in crate::engine) probed_at: BootTime,
     pub(in crate::engine) checkpointed_at: BootTime,
     /// When a master last sent the configuration.
     pub(in crate::engine) configured_at: Option<BootTime>,

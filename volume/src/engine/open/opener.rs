@@ -1,7 +1,6 @@
 //! Opens an existing volume, creates a new one, or installs transferred files.
 
 use std::{
-    collections::HashMap,
     io,
     path::Path,
     sync::{Arc, atomic::AtomicU64},
@@ -23,6 +22,7 @@ use crate::{
     disk::{DataDir, Disk, OpenMode, VolumeName, replace_file, staged_path, write_file},
     engine::{
         compact::finish_swap,
+        displaced::Displacement,
         log::{
             FillAhead, Log, Pending, Progress, Queue, Snapshot,
             sidecar::{Checkpoint, FileFacts, Found, LogStart, Sidecar},
@@ -186,6 +186,8 @@ impl Opener {
         let log = LogExtent { history, begin: facts.log.index, end: next_index };
         let replica = Replica::recovered(me, &config, log);
         let revision = files.superblock.compaction_revision;
+        let (dat, own_from) = (files.dat.clone(), facts.own_from);
+        let published = Published::opened(dat, revision, end, next_index, own_from, map, counters);
         let volume = Volume {
             name: files.name.clone(),
             dir: dir.clone(),
@@ -210,6 +212,8 @@ impl Opener {
                 fill: FillAhead::at_rest(end),
                 checkpoint: facts.checkpoint,
                 sidecar_is_unknown: false,
+                sidecar_stamp: dir.files().stamp(&files.name.sidecar(dir.path())).ok().flatten(),
+                probed_at: self.shared.clock.boot(),
                 checkpointed_at: self.shared.clock.boot(),
                 configured_at: None,
                 has_expired,
@@ -217,22 +221,13 @@ impl Opener {
                 next: None,
                 repair_claim: None,
             }),
-            published: RwLock::new(Published {
-                dat: files.dat.clone(),
-                revision,
-                end,
-                log_end: next_index,
-                own_from: facts.own_from,
-                map,
-                counters,
-                repair_end: 0,
-                newer: HashMap::new(),
-            }),
+            published: RwLock::new(published),
             queue: Queue::default(),
             progress: Progress::default(),
             syncing_since: Mutex::default(),
             stuck_in: AtomicU64::new(u64::MAX),
             obstacle: Obstacle::default(),
+            displacement: Displacement::default(),
             compaction: Mutex::new(()),
             verified: VerifiedLately::default(),
             scrubbed: ScrubBook::default(),

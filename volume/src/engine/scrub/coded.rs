@@ -36,7 +36,6 @@ pub(super) fn scrub_coded(volume: &Volume, stub: &Stub, pace: &Pace<'_>) -> Scru
     if volume.published().dat.stub().map(Stub::generation) != Some(stub.generation()) {
         return ScrubEnd::Replaced;
     }
-    volume.scrubbed.complete(scrub.findings.clone(), volume.clock().wall_secs());
     ScrubEnd::Complete(scrub.findings)
 }
 

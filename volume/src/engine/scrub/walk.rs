@@ -64,15 +64,17 @@ impl Volume {
     pub fn scrub(&self, pace: &Pace<'_>) -> ScrubEnd {
         let subject = Subject::of(self);
         self.scrubbed.keep_revision(subject.revision);
-        if let Some(stub) = subject.dat.stub() {
-            return scrub_coded(self, stub, pace);
-        }
-        let (halt, findings) = subject.walk(self, pace, |walk| walk.all());
-        match halt {
-            Err(Halt::Replaced) => return ScrubEnd::Replaced,
-            Err(Halt::Stopped) => return ScrubEnd::Stopped,
-            Err(Halt::Unreadable) => {}
-            Ok(()) => self.scrubbed.note_all_read(findings.len()),
+        let end = match subject.dat.stub() {
+            Some(stub) => scrub_coded(self, stub, pace),
+            None => subject.scrub(self, pace),
+        };
+        let ScrubEnd::Complete(mut findings) = end else { return end };
+        self.log().probe_files(self);
+        if let Some(reason) = self.displacement.message() {
+            findings.push(ScrubFinding { offset: 0, key: None, fid: None, reason });
+        } else if !Arc::ptr_eq(&subject.dat, &self.published().dat) {
+            // It has read a file that is no longer the one on disk.
+            return ScrubEnd::Replaced;
         }
         self.scrubbed.complete(findings.clone(), self.clock().wall_secs());
         ScrubEnd::Complete(findings)
@@ -120,6 +122,17 @@ impl Subject {
             own_from: published.own_from,
             end: published.end,
         }
+    }
+
+    fn scrub(&self, volume: &Volume, pace: &Pace<'_>) -> ScrubEnd {
+        let (halt, findings) = self.walk(volume, pace, |walk| walk.all());
+        match halt {
+            Err(Halt::Replaced) => return ScrubEnd::Replaced,
+            Err(Halt::Stopped) => return ScrubEnd::Stopped,
+            Err(Halt::Unreadable) => {}
+            Ok(()) => volume.scrubbed.note_all_read(findings.len()),
+        }
+        ScrubEnd::Complete(findings)
     }
 
     fn walk(

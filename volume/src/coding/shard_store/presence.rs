@@ -1,0 +1,98 @@
+//! Shards whose files were removed, moved or replaced while they were open.
+//!
+//! Such a shard counts as missing, so the masters may have it rebuilt. It stays readable, and is
+//! copied back from its open file, because the other shards may have gone the same way.
+
+use std::{io, ops::Bound, sync::Arc};
+
+use dulse_shared::{capacity::Work, wire::ShardId};
+
+use super::{ShardStore, Staging, Stored, path_of};
+use crate::disk::{
+    OpenMode,
+    presence::{RESTORE_DELAY, RESTORE_RETRY, copy_file, is_displaced},
+    replace_file, shard_name,
+};
+
+/// A probe takes three `stat` calls, so a turn takes a few milliseconds.
+const SHARDS_PER_TURN: usize = 1_000;
+
+impl ShardStore {
+    /// Probes the next shards in turn.
+    pub(crate) fn probe_next(&self) {
+        let mut after = self.probed_last.lock();
+        let rest = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let turn: Vec<ShardId> =
+            self.shards.read().range(rest).take(SHARDS_PER_TURN).map(|(id, _)| *id).collect();
+        turn.iter().for_each(|id| self.probe(*id));
+        *after = turn.get(SHARDS_PER_TURN - 1).copied();
+    }
+
+    /// Checks that a shard's path still names its file.
+    pub(crate) fn probe(&self, id: ShardId) {
+        let _changing = self.changing.lock();
+        let Some(stored) = self.stored(id).filter(|stored| stored.restore_at.is_none()) else {
+            return;
+        };
+        let path = path_of(&stored.dir, id);
+        if is_displaced(&**stored.dir.files(), &path, stored.file.stored_file()) {
+            tracing::error!("{} was removed, moved or replaced: restoring it", path.display());
+            let restore_at = Some(self.clock.boot().plus(RESTORE_DELAY));
+            self.shards.write().insert(id, Stored { restore_at, ..stored });
+        }
+    }
+
+    /// Restores the displaced shards whose delay is over. Blocks while they are copied.
+    pub(crate) fn restore_due(self: &Arc<Self>) {
+        let now = self.clock.boot();
+        self.restore_if(|stored| stored.restore_at.is_some_and(|at| at <= now));
+    }
+
+    /// Probes all shards and restores them at once, because the process is about to close them.
+    pub(crate) fn restore_now(self: &Arc<Self>) {
+        self.dirs.iter().for_each(|dir| dir.reclaim());
+        let ids: Vec<ShardId> = self.shards.read().keys().copied().collect();
+        ids.into_iter().for_each(|id| self.probe(id));
+        self.restore_if(|stored| stored.restore_at.is_some());
+    }
+
+    fn stored(&self, id: ShardId) -> Option<Stored> {
+        self.shards.read().get(&id).cloned()
+    }
+
+    fn restore_if(self: &Arc<Self>, is_due: impl Fn(&Stored) -> bool) {
+        let due: Vec<Stored> =
+            self.shards.read().values().filter(|stored| is_due(stored)).cloned().collect();
+        for stored in due {
+            let id = stored.file.id;
+            let Err(error) = self.restore(&stored) else { continue };
+            tracing::error!("cannot restore {}: {error}", shard_name(id));
+            let mut shards = self.shards.write();
+            if let Some(at) = shards.get_mut(&id).and_then(|stored| stored.restore_at.as_mut()) {
+                *at = self.clock.boot().plus(RESTORE_RETRY);
+            }
+        }
+    }
+
+    fn restore(self: &Arc<Self>, Stored { dir, file: old, .. }: &Stored) -> io::Result<()> {
+        let (id, disk) = (old.id, &**dir.files());
+        let claim = dir.space().claim(Work::Reclaim, old.report().size_bytes)?;
+        let staging = Staging::begin(self, dir.clone(), id)?;
+        let copy = disk.open(&staging.staged(), OpenMode::WriteOrCreate)?;
+        copy_file(old.stored_file(), &*copy, &claim, &|| Ok(()))?;
+        let file = Arc::new(old.copied_to(copy)?);
+        let _changing = self.changing.lock();
+        if !self.stored(id).is_some_and(|stored| Arc::ptr_eq(&stored.file, old)) {
+            // It was discarded or rebuilt meanwhile.
+            return Ok(());
+        }
+        let (path, now_ns) = (path_of(dir, id), self.clock.wall_ns());
+        if disk.is_there(&path)? {
+            dir.space().move_to_trash(|trash| trash.take_shard(&shard_name(id), now_ns))?;
+        }
+        replace_file(disk, &staging.staged(), &path)?;
+        self.shards.write().insert(id, Stored { dir: dir.clone(), file, restore_at: None });
+        tracing::info!("restored {}", path.display());
+        Ok(())
+    }
+}

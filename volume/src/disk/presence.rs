@@ -1,0 +1,92 @@
+//! Tells whether a path still names a file that this server uses, and copies one back that it does not.
+//!
+//! A file that was removed, moved or replaced is *displaced*. Its descriptor goes on working, so
+//! nothing fails until the next start, which finds other data or none.
+
+use std::{
+    fs::Metadata,
+    io::{self, IoSlice},
+    os::unix::fs::MetadataExt,
+    path::Path,
+    time::Duration,
+};
+
+use dulse_shared::disk::parent;
+
+use super::{
+    file::{Disk, VolumeFile, write_all_at},
+    space::Claim,
+};
+
+/// A displaced file is left alone for this long, so that the command which moved it can finish.
+pub(crate) const RESTORE_DELAY: Duration = Duration::from_secs(1);
+/// The pause after a failed attempt to put a file back.
+pub(crate) const RESTORE_RETRY: Duration = Duration::from_secs(5);
+const COPY_BYTES: usize = 1 << 20;
+/// The most that a copy leaves to the page cache: a longer sync would delay those of writers.
+const UNSYNCED_BYTES: u64 = 32 << 20;
+
+/// Identifies a file and its contents without reading them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct FileStamp {
+    inode: (u64, u64),
+    len: u64,
+    modified: (i64, i64),
+}
+
+impl FileStamp {
+    pub(super) fn of(metadata: &Metadata) -> Self {
+        let modified = (metadata.mtime(), metadata.mtime_nsec());
+        Self { inode: (metadata.dev(), metadata.ino()), len: metadata.len(), modified }
+    }
+
+    /// Whether both have one inode and one length. An inode alone identifies only an open file,
+    /// because the number of a removed one is reused at once.
+    pub(crate) fn is_same_file(self, other: Self) -> bool {
+        (self.inode, self.len) == (other.inode, other.len)
+    }
+}
+
+/// Whether `path` names no file, or one that is not `expected`. An error or a missing
+/// directory proves neither: the directory's own probe reports those.
+pub(crate) fn lacks(
+    disk: &dyn Disk,
+    path: &Path,
+    expected: impl FnOnce(FileStamp) -> bool,
+) -> bool {
+    match disk.stamp(path) {
+        Ok(found) => found.is_some_and(|found| !expected(found)),
+        Err(error) => error.kind() == io::ErrorKind::NotFound && disk.stamp(parent(path)).is_ok(),
+    }
+}
+
+/// Whether `path` no longer names the open `file`.
+pub(crate) fn is_displaced(disk: &dyn Disk, path: &Path, file: &dyn VolumeFile) -> bool {
+    file.stamp().is_some_and(|open| lacks(disk, path, |found| found.inode == open.inode))
+}
+
+/// Durably makes `to` a copy of `from`. An error of `check`, which precedes each piece, ends it.
+pub(crate) fn copy_file(
+    from: &dyn VolumeFile,
+    to: &dyn VolumeFile,
+    claim: &Claim,
+    check: &dyn Fn() -> io::Result<()>,
+) -> io::Result<()> {
+    to.truncate(0)?;
+    let (mut buffer, mut copied, mut synced) = (vec![0; COPY_BYTES], 0, 0);
+    loop {
+        check()?;
+        let read = from.read_at(&mut buffer, copied)?;
+        if read == 0 {
+            return to.sync_data();
+        }
+        claim.consume(read as u64)?;
+        write_all_at(to, &mut [IoSlice::new(&buffer[..read])], copied)?;
+        copied += read as u64;
+        if copied - synced >= UNSYNCED_BYTES {
+            to.sync_data()?;
+            synced = copied;
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Compares a volume's paths with the files that it uses.
+//!
+//! Whoever renames or replaces those files holds the log's lock, and so does the probe. It therefore
+//! never sees a compaction, a transfer or a move to the trash half done.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_shared::{
+    clock::BootTime,
+    wire::{Condition, bounded_sentence},
+};
+use parking_lot::Mutex;
+
+use crate::{
+    disk::{
+        VolumeFile,
+        presence::{self, RESTORE_DELAY, RESTORE_RETRY},
+    },
+    engine::{log::Log, volume::Volume},
+};
+
+/// How often a volume that is being written probes its own files.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Whether a volume's files are displaced.
+#[derive(Debug, Default)]
+pub(in crate::engine) struct Displacement {
+    /// Whether `found` is set. Every write asks.
+    is_found: AtomicBool,
+    found: Mutex<Option<Found>>,
+}
+
+#[derive(Debug)]
+struct Found {
+    /// The name of the first displaced file.
+    file: String,
+    /// Why the last attempt to restore the files failed.
+    error: Option<String>,
+    restore_at: BootTime,
+}
+
+impl Displacement {
+    /// What happened and what to do, for the status.
+    pub(in crate::engine) fn message(&self) -> Option<String> {
+        let found = self.found.lock();
+        let Found { file, error, .. } = found.as_ref()?;
+        let state = match error {
+            None => "it is being restored from the open volume file".to_owned(),
+            Some(error) => format!("restoring it failed and is retried: {error}"),
+        };
+        Some(bounded_sentence(&format!(
+            "{file} was removed, moved or replaced, so keep the server running: {state}"
+        )))
+    }
+
+    pub(super) fn is_restore_due(&self, now: BootTime) -> bool {
+        self.found.lock().as_ref().is_some_and(|found| found.restore_at <= now)
+    }
+
+    /// Postpones the next attempt. Returns whether the error differs from the last one.
+    pub(super) fn note_failure(&self, error: String, now: BootTime) -> bool {
+        self.found.lock().as_mut().is_some_and(|found| {
+            found.restore_at = now.plus(RESTORE_RETRY);
+            found.error.replace(error) != found.error
+        })
+    }
+
+    fn set(&self, found: Option<Found>) {
+        let mut known = self.found.lock();
+        self.is_found.store(found.is_some(), Ordering::Relaxed);
+        *known = found;
+    }
+
+    pub(super) fn clear(&self) {
+        self.set(None);
+    }
+}
+
+/// Whether a probe has found displaced files that are not restored yet.
+pub(crate) fn is_displaced(volume: &Volume) -> bool {
+    volume.displacement.is_found.load(Ordering::Relaxed)
+}
+
+/// Probes a volume without waiting for its log. One that is being written probes itself.
+pub(crate) fn probe_unless_busy(volume: &Volume) {
+    if let Some(mut log) = volume.log.try_lock() {
+        log.probe_files(volume);
+    }
+}
+
+/// The `.dat` as it is stored, which differs from the volume file for a stub.
+pub(super) fn stored_file(volume: &Volume) -> Arc<dyn VolumeFile> {
+    let dat = &volume.published().dat;
+    dat.stub().map_or(dat, |stub| stub.stored_file()).clone()
+}
+
+pub(super) fn is_dat_displaced(volume: &Volume) -> bool {
+    let (disk, path) = (&**volume.dir.files(), volume.name.dat(volume.dir.path()));
+    presence::is_displaced(disk, &path, &*stored_file(volume))
+}
+
+/// Whether the volume has expired or was deleted, so that its files no longer matter.
+pub(super) fn has_ended(volume: &Volume) -> bool {
+    matches!(volume.obstacle.condition(), Some(Condition::Expired | Condition::Deleted))
+}
+
+impl Log {
+    pub(in crate::engine) fn probe_files_if_due(&mut self, volume: &Volume) {
+        if volume.clock().since(self.probed_at) >= PROBE_INTERVAL {
+            self.probe_files(volume);
+        }
+    }
+
+    /// Returns whether the volume's files are displaced.
+    pub(in crate::engine) fn probe_files(&mut self, volume: &Volume) -> bool {
+        self.probed_at = volume.clock().boot();
+        if has_ended(volume) || volume.is_foreign() || is_displaced(volume) {
+            return is_displaced(volume);
+        }
+        self.check_length(volume);
+        let Some(suffix) = self.displaced_suffix(volume) else { return false };
+        let (file, dir) = (volume.name.with_suffix(suffix), volume.dir.path().display());
+        tracing::error!(
+            volume = %volume.id(),
+            "{file} in {dir} was removed, moved or replaced: the replica is read-only until it is \
+             restored from the open volume file"
+        );
+        let restore_at = self.probed_at.plus(RESTORE_DELAY);
+        volume.displacement.set(Some(Found { file, error: None, restore_at }));
+        true
+    }
+
+    fn displaced_suffix(&self, volume: &Volume) -> Option<&'static str> {
+        let (disk, sidecar) = (&**volume.dir.files(), volume.name.sidecar(volume.dir.path()));
+        let written = self.sidecar_stamp.filter(|_| !self.sidecar_is_unknown);
+        if is_dat_displaced(volume) {
+            Some("dat")
+        } else if !self.idx_is_broken && self.idx.is_displaced(volume) {
+            Some("idx")
+        } else {
+            let differs = |written| presence::lacks(disk, &sidecar, |found| found == written);
+            written.is_some_and(differs).then_some("dulse")
+        }
+    }
+
+    /// A copy over the file keeps its inode, and destroys the data. An older copy is shorter.
+    fn check_length(&self, volume: &Volume) {
+        let dat = volume.published().dat.clone();
+        let Ok(len) = dat.len() else { return };
+        if len < self.end && volume.obstacle.condition().is_none() {
+            let message = format!(
+                "another program truncated or overwrote the volume file, which has {len} of {} \
+                 bytes: restore it from a replica or backup",
+                self.end
+            );
+            tracing::error!(volume = %volume.id(), "{message}");
+            volume.obstacle.set(Condition::Damaged, Some(&message));
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Repeats the work on displaced files in the background, apart from scrubs and vacuums: a
+//! displaced file is lost if the process dies, so it waits for no other job.
+
+use std::{sync::Arc, time::Duration};
+
+use dulse_shared::net::tasks::Tasks;
+
+use crate::io::blocking::on_blocking_pool;
+
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Calls `work` on the blocking pool until the process stops.
+pub(crate) async fn repeat(tasks: Tasks, work: impl Fn() + Send + Sync + 'static) {
+    let work = Arc::new(work);
+    while tasks.pause(PAUSE).await {
+        let work = work.clone();
+        let done = on_blocking_pool(move || {
+            work();
+            Ok(())
+        });
+        if let Err(error) = done.await {
+            tracing::error!("cannot look after removed or replaced files: {error}");
+        }
+    }
+}
