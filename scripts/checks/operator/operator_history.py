@@ -43,6 +43,7 @@ def play(site: Site, seed: int, skipped: Collection[int]) -> None:
     site.dulse("cluster", "new-secret", str(site.secret))
     _set_up(site, Random(f"{seed}"))
     follow_remedies(site)
+    _upload(site)
     last: Node | None = None
     for number in range(1, STEPS + 1):
         turn = Turn(site, Random(f"{seed} {number}"), last)

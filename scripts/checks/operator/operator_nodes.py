@@ -104,6 +104,11 @@ class Node(ServerProcess):
         """Of a process that has ended by itself."""
         return self.process.poll() if self.process else None
 
+    @property
+    def has_given_up(self) -> bool:
+        """It was started with the right command, and has refused to run."""
+        return self.exit_code == 1 and self.flags == self.intended
+
     def identity(self) -> Identity | None:
         try:
             stored = json.loads((self.directory / "dulse.json").read_bytes())

@@ -42,7 +42,7 @@ class Observation:
         self.files = [
             file
             for file, holders in self.holders.items()
-            if not site.is_record_lost or any(node.is_in_order for node in holders)
+            if not site.is_record_lost or any(node.is_in_order or node.has_given_up for node in holders)
         ]
         # Files of one volume that are on the same disks share their fate.
         self.sample = list({(file.volume, self.holders[file]): file for file in self.files}.values())
@@ -240,7 +240,9 @@ def _missing_servers(seen: Observation, master: Node, status: Status) -> Iterato
     listed = {*status.connected, *ADDRESS.findall(" ".join(status.notices.values()))}
     for node in seen.members:
         is_expected = node.is_in_order and not node.is_draining and status.cluster == seen.site.cluster
-        if is_expected and node.volume_address not in listed:
+        # A master with a wrong command may never have heard of a newcomer.
+        is_known = master.is_in_order or seen.site.roster.get(seen.identities[node].server) == node.volume_address
+        if is_expected and is_known and node.volume_address not in listed:
             detail = f"{master} is healthy, but neither lists nor names {node}, which runs at {node.volume_address}"
             yield Contradiction("healthy-ignores-server", f"{master} {node}", detail)
 

@@ -133,12 +133,15 @@ def _cancel_drain(site: Site, node: Node) -> None:
 
 
 def _commands(site: Site, findings: list[Finding]) -> Iterator[Action]:
+    lines = [shlex.split(line) for finding in findings for line in finding.commands]
+    refused = {word for words in lines if "accept-copy" in words for word in words}
     for finding in findings:
-        if finding.commands and not any(_presumes_false_loss(site, shlex.split(line)) for line in finding.commands):
+        is_premature = any(_presumes_false_loss(site, shlex.split(line), refused) for line in finding.commands)
+        if finding.commands and not is_premature:
             yield Action(f"{finding.code}: {'; '.join(finding.commands)}", partial(_run_commands, site, finding))
 
 
-def _presumes_false_loss(site: Site, words: list[str]) -> bool:
+def _presumes_false_loss(site: Site, words: list[str], refused: set[str]) -> bool:
     """Whether a command is meant for a loss that, as the operator knows, has not happened."""
     present = {address for node in site.nodes for address in node.advertised_addresses}
     match words:
@@ -148,9 +151,8 @@ def _presumes_false_loss(site: Site, words: list[str]) -> bool:
         case ["dulse", "cluster", "masters", "remove", *rest]:
             return bool(set(rest) & present)
         case ["dulse", "cluster", "accept-copy", *rest]:
-            servers = [identity.server for node in site.nodes if (identity := node.identity())]
-            copies = [node.identity() for node in site.nodes if node.volume_address in rest]
-            return any(copy and servers.count(copy.server) > 1 for copy in copies)
+            originals = [node.identity() for node in site.volume_servers() if node.volume_address not in refused]
+            return any(node.identity() in originals for node in site.volume_servers() if node.volume_address in rest)
         case ["dulse", "volume", "delete", *rest]:
             return any(_is_on_a_disk(site, int(word)) for word in rest if word.isdigit())
     return "--survivor" in words and not site.is_record_lost
@@ -188,11 +190,9 @@ def _move_aside(site: Site, finding: Finding, words: list[str]) -> bool:
     for node in site.nodes:
         if source in (node.directory, node.directory / "dulse.json"):
             site.lost_addresses |= node.known_addresses
-    kept = [file for file, holders in site.ledger.holders(site.nodes).items() if holders]
     source.rename(target)
-    holders = site.ledger.holders(site.nodes)
-    if gone := [file.fid for file in kept if not holders[file]]:
-        raise Violation("remedy-removes-last-copy", f"no server has {gone[0]} after {finding}")
+    # A last copy in there is not destroyed, but no server has it: the status must name that loss.
+    site.note_destruction()
     return True
 
 
@@ -220,7 +220,7 @@ def _run_dulse(site: Site, finding: Finding, words: list[str]) -> bool:
 def _startup_advice(site: Site) -> Iterator[Action]:
     """A process that exits has no status. Its remedy is the last line of its log."""
     for node in site.nodes:
-        if node.exit_code == 1 and node.flags == node.intended:
+        if node.has_given_up:
             text = node.log_tail(1).strip()
             commands = quoted_commands(text)
             if not commands and re.search(r"empty (master |data )?directory", text):
