@@ -102,7 +102,7 @@ def _give_up(*_: object) -> None:
 def _interrupt(*_: object) -> None:
     """Only the first signal counts, so that a second cannot keep the servers from being stopped."""
     for number in STOP_SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
+        signal.signal(number, lambda *_: None)
     sys.exit(130)
 
 

@@ -9,7 +9,7 @@ from operator_ledger import send
 
 ADDRESS = re.compile(r"\d+\.\d+\.\d+\.\d+:\d+")
 VOLUME_LIST = re.compile(r"\bvolumes? \(?(\d+(?:, \d+)*)\b(?!\.\d)")
-INCOMPLETE = re.compile(r"\b[A-Z]{2,}\b|masters add$")
+NO_REMEDY = re.compile(r"\b[A-Z]{2,}\b|masters add$|^dulse status")
 
 
 @dataclass(frozen=True)
@@ -89,8 +89,8 @@ def is_safe_to_stop(master: str) -> bool:
 
 
 def quoted_commands(text: str) -> tuple[str, ...]:
-    """The commands between backticks that need nothing filled in."""
-    return tuple(line for line in re.findall(r"`((?:dulse|mv) [^`]+)`", text) if not INCOMPLETE.search(line))
+    """The commands between backticks that change something and need nothing filled in."""
+    return tuple(line for line in re.findall(r"`((?:dulse|mv) [^`]+)`", text) if not NO_REMEDY.search(line))
 
 
 def _replicas(replication: str) -> int:

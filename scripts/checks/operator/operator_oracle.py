@@ -94,6 +94,7 @@ def audit(site: Site) -> dict[Node, Status]:
                 site.note_health(statuses)
             return statuses
         found &= set(_contradictions(seen, site.statuses(), _ready_addresses(site)))
+        site.trace(f"{stopwatch.elapsed_s:.0f} s: {sorted(f'{each.kind} {each.subject}' for each in found)}")
         since = {each: since.get(each, stopwatch.elapsed_s) for each in found}
         overdue = [each for each, began in since.items() if stopwatch.elapsed_s - began >= DETECTION_S]
         if overdue:
@@ -134,8 +135,8 @@ def service_failure(site: Site) -> str | None:
 def emptied_masters(site: Site, finding: Finding) -> list[Node]:
     """The masters whose directory a finding tells the operator to empty or to move aside."""
     moved = [Path(line.split()[1].strip("'\"")) for line in finding.commands if line.startswith("mv ")]
-    is_advised = finding.is_prose and re.search(r"with an empty (master )?directory", finding.text)
-    subject = ADDRESS.findall(finding.text)[:1] if is_advised else []
+    advice = re.search(r"with an empty (master )?directory", finding.text) if finding.is_prose else None
+    subject = ADDRESS.findall(finding.text[: advice.start()])[-1:] if advice else []
     return [
         node
         for node in site.masters()
@@ -157,7 +158,8 @@ def _ready_addresses(site: Site) -> list[str]:
 def _contradictions(seen: Observation, statuses: dict[Node, Status], ready: list[str]) -> Iterator[Contradiction]:
     for file in seen.holders:
         if not seen.holders[file] and not file.is_destroyed:
-            yield Contradiction("last-copy-destroyed", file.fid, f"dulse has removed the last copy of {file.fid}")
+            detail = f"no disk has {file.fid}, although the operator has not destroyed it"
+            yield Contradiction("file-vanished", file.fid, detail)
     for address in ready:
         yield from _denials(seen, address)
     for master, status in statuses.items():
@@ -198,7 +200,7 @@ def _false_tolerance(seen: Observation, master: Node, status: Status) -> Iterato
             if tolerated and seen.spread(file)[scope] <= tolerated:
                 detail = f"{master} tolerates the loss of {tolerated} of the {scope}, but {seen.describe(file)}"
                 yield Contradiction("false-tolerance", f"{master} {scope} {file.volume}", detail)
-    running, tolerated = len(seen.site.speakers()), status.tolerance["masters"]
+    running, tolerated = sum(node.is_awake for node in seen.site.masters()), status.tolerance["masters"]
     if tolerated and running - tolerated <= status.voters // 2:
         detail = f"{master} tolerates the loss of {tolerated} of {status.voters} masters, but {running} run"
         yield Contradiction("false-tolerance", f"{master} masters", detail)

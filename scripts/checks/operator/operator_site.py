@@ -14,6 +14,8 @@ from operator_ledger import Ledger, Response
 from operator_nodes import Flags, Node, Role, base_environment, start
 
 COMMAND_LIMIT_S = 60
+# What a master needs to hear from the rest of its cluster.
+CONTACT_FLAGS = ("peers", "ip", "cluster-secret-file")
 
 
 class Violation(Exception):
@@ -67,6 +69,10 @@ class Site:
         with (self.logs / "steps.txt").open("a") as steps:
             print(self.journal[-1], file=steps)
 
+    def trace(self, text: str) -> None:
+        with (self.logs / "contradictions.log").open("a") as log:
+            print(f"step {self.step}, {text}", file=log)
+
     def new_machine(self) -> str:
         self._machines += 1
         return f"127.0.1.{self._machines}"
@@ -91,9 +97,10 @@ class Site:
         return [node for node in self.nodes if node.has_volumes]
 
     def is_apart(self, node: Node) -> bool:
-        """With neither the cluster's state nor the right command, it cannot know that it belongs to the cluster."""
+        """With neither the cluster's state nor contact with it, it cannot know that it belongs to the cluster."""
         if node.has_master:
-            return node.flags.get("peers") != node.intended.get("peers") and not self.is_real_master(node)
+            is_astray = any(node.flags.get(name) != node.intended.get(name) for name in CONTACT_FLAGS)
+            return (is_astray or node.blocked_port is not None) and not self.is_real_master(node)
         identity = node.identity()
         return node.flags != node.intended and (identity is None or identity.cluster != self.cluster)
 
