@@ -41,7 +41,9 @@ from operator_site import Site, Violation
 from isolation import isolate
 from process import ScriptError
 
-DEFAULT_SEEDS, QUICK_SEEDS = range(300), range(4)
+DEFAULT_SEEDS = range(300)
+# One of each starting shape.
+QUICK_SEEDS = (2, 4, 8, 13)
 JOBS_PER_CORE = 12
 # Starting a cluster is the costliest part of a seed.
 START_GAP_S = 0.5

@@ -16,6 +16,8 @@ from operator_site import Site, Violation
 from operator_stopwatch import Stopwatch
 
 DETECTION_S = 30
+# Servers that make a claim in every round get at least this share of the time, however busy the machine is.
+LEAST_DETECTION_SHARE = 1 / 3
 # The status has settled once all masters are healthy, or their findings have stayed the same for so long.
 STEADY_S, SETTLE_LIMIT_S, SETTLE_PAUSE_S = 2.5, 12, 0.6
 # What dulse exits with when it refuses its command or its directory.
@@ -83,7 +85,7 @@ class Observation:
 
 def audit(site: Site) -> dict[Node, Status]:
     """Returns the masters' statuses once nothing contradicts them. Raises Violation if something keeps doing so."""
-    stopwatch, since = Stopwatch(site), dict[Contradiction, float]()
+    stopwatch, since = Stopwatch(site, LEAST_DETECTION_SHARE), dict[Contradiction, float]()
     while True:
         _require_no_crash(site)
         statuses, ready = site.statuses(), _ready_addresses(site)

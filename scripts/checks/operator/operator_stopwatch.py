@@ -15,8 +15,8 @@ LEAST_SHARE = 0.1
 class Stopwatch:
     """A round counts without the time that the servers' threads have waited for a processor."""
 
-    def __init__(self, site: Site) -> None:
-        self.site, self.elapsed_s = site, 0.0
+    def __init__(self, site: Site, least_share: float = LEAST_SHARE) -> None:
+        self.site, self.least_share, self.elapsed_s = site, least_share, 0.0
         self._last, self._delays_s = time.monotonic(), _run_delays_s(site)
 
     def pause(self, pause_s: float = ROUND_PAUSE_S) -> None:
@@ -24,7 +24,7 @@ class Stopwatch:
         now, delays_s = time.monotonic(), _run_delays_s(self.site)
         longest_s = max((it - self._delays_s.get(thread, 0) for thread, it in delays_s.items()), default=0)
         # A request waits for a thread at each end.
-        share = max(1 - 2 * longest_s / (now - self._last), LEAST_SHARE)
+        share = max(1 - 2 * longest_s / (now - self._last), self.least_share)
         self.elapsed_s += share * min(now - self._last, LONGEST_ROUND_S)
         self._last, self._delays_s = now, delays_s
 
