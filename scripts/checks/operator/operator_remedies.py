@@ -224,9 +224,12 @@ def _startup_advice(site: Site) -> Iterator[Action]:
             text = node.log_tail(1).strip()
             commands = quoted_commands(text)
             if not commands and re.search(r"empty (master |data )?directory", text):
-                path = node.master_directory if "master" in text else node.directory
+                # Of two masters with one id, the operator knows which is the copy.
+                twins = [it for it in site.masters() if "one of them" in text and it.master_address in text]
+                copy = twins[0] if twins and site.is_real_master(node) else node
+                path = copy.master_directory if "master" in text else copy.directory
                 commands = (f"mv {path} {path}.aside",)
-            yield from _commands(site, [Finding(f"the log of {node}", text, commands, is_prose=True)])
+            yield from _commands(site, [Finding(f"the log of {node}", text, commands, is_prose=False)])
 
 
 def _stop_refused_copies(site: Site, statuses: dict[Node, Status], named: list[Node]) -> Iterator[Action]:
