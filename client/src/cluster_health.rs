@@ -14,6 +14,7 @@ use dulse_shared::{
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use crate::{client::Client, error::ClientError, inventory::Inventory};
 
@@ -69,6 +70,9 @@ pub(crate) struct HealthReport {
     pub(crate) tolerance: Option<Tolerance>,
     #[serde(flatten)]
     pub(crate) inventory: Inventory,
+    /// The findings and notices as the master sent them, with the fields that the released types lack.
+    #[serde(skip)]
+    pub(crate) verbatim: Map<String, Value>,
 }
 
 /// The further losses that the cluster survives, and how many there are of each.
@@ -174,5 +178,20 @@ pub(crate) async fn fetch(client: &Client) -> Result<HealthReport, ClientError> 
 }
 
 pub(crate) async fn ask(client: &Client, place: &str) -> Result<HealthReport, ClientError> {
-    Ok(client.http().fetch(place, "/cluster/health", LIMIT).await?)
+    let report: Verbatim = client.http().fetch(place, "/cluster/health", LIMIT).await?;
+    Ok(report.0)
+}
+
+#[derive(Deserialize)]
+#[serde(try_from = "Map<String, Value>")]
+struct Verbatim(HealthReport);
+
+impl TryFrom<Map<String, Value>> for Verbatim {
+    type Error = serde_json::Error;
+
+    fn try_from(mut fields: Map<String, Value>) -> Result<Self, Self::Error> {
+        let report = serde_json::from_value(fields.clone().into())?;
+        fields.retain(|name, _| name == "findings" || name == "notices");
+        Ok(Self(HealthReport { verbatim: fields, ..report }))
+    }
 }

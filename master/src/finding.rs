@@ -2,15 +2,19 @@
 
 use std::borrow::Cow;
 
-use dulse_shared::id::VolumeId;
+use dulse_shared::{
+    id::VolumeId,
+    wire::{FindingCode, Severity},
+};
 use serde::{Deserialize, Serialize};
 
-/// Volume ids in one message. The status page lists all.
+/// Volume ids in one message, and commands in one finding. The status page lists all.
 const MAX_NAMED: usize = 10;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Verdict {
+    #[default]
     Healthy,
     /// Everything can be read; something needs attention.
     AtRisk,
@@ -19,6 +23,10 @@ pub(crate) enum Verdict {
 }
 
 impl Verdict {
+    pub(crate) fn is_healthy(&self) -> bool {
+        *self == Self::Healthy
+    }
+
     /// The name for operators.
     pub(crate) const fn words(self) -> &'static str {
         match self {
@@ -46,23 +54,91 @@ impl Verdict {
     }
 }
 
-/// One cause of bad health.
+impl From<Severity> for Verdict {
+    fn from(severity: Severity) -> Self {
+        match severity {
+            Severity::Notice => Self::Healthy,
+            Severity::Unavailable => Self::Unavailable,
+            _ => Self::AtRisk,
+        }
+    }
+}
+
+/// One cause of bad health, or a notice. Masters exchange them, so new fields need defaults.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Finding {
+    /// Healthy for a notice.
+    #[serde(default, skip_serializing_if = "Verdict::is_healthy")]
     pub(crate) verdict: Verdict,
-    /// A stable identifier for programs.
+    /// That of a [`FindingCode`], or one that a server of a later version has reported.
     pub(crate) code: Cow<'static, str>,
-    /// The cause and the remedy.
+    /// The cause, and the remedy for this case.
     pub(crate) sentence: String,
+    /// The remedy in general.
+    #[serde(default)]
+    pub(crate) remedy: Cow<'static, str>,
+    /// Shell lines that apply the remedy. None destroys data without asking for `--yes`.
+    #[serde(default)]
+    pub(crate) commands: Vec<String>,
+    /// The machine on which they must run, while its server is stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) host: Option<String>,
 }
 
 impl Finding {
-    pub(crate) fn new(
-        verdict: Verdict,
-        code: impl Into<Cow<'static, str>>,
-        sentence: impl Into<String>,
-    ) -> Self {
-        Self { verdict, code: code.into(), sentence: sentence.into() }
+    /// With the code's severity, and those of its commands that have no placeholder.
+    pub(crate) fn new(code: FindingCode, sentence: impl Into<String>) -> Self {
+        let commands = code.commands().filter(|command| !command.contains(char::is_uppercase));
+        Self {
+            verdict: code.severity().into(),
+            code: code.as_str().into(),
+            sentence: sentence.into(),
+            remedy: code.remedy().into(),
+            commands: commands.map(str::to_owned).collect(),
+            host: None,
+        }
+    }
+
+    /// One that a volume server or a gateway has reported. An unknown code counts as a risk.
+    pub(crate) fn reported(code: &str, sentence: impl Into<String>) -> Self {
+        match FindingCode::parse(code) {
+            Some(code) => Self::new(code, sentence),
+            None => Self {
+                verdict: Verdict::AtRisk,
+                code: code.to_owned().into(),
+                sentence: sentence.into(),
+                remedy: "Do what the message says".into(),
+                commands: Vec::new(),
+                host: None,
+            },
+        }
+    }
+
+    /// Lowers the severity, for a case that is less grave than the code's worst.
+    pub(crate) fn at_most(self, verdict: Verdict) -> Self {
+        Self { verdict: self.verdict.min(verdict), ..self }
+    }
+
+    /// Replaces the commands. Their arguments must have passed [`shell_word`].
+    pub(crate) fn with_commands(self, commands: impl IntoIterator<Item = String>) -> Self {
+        Self { commands: commands.into_iter().take(MAX_NAMED).collect(), ..self }
+    }
+
+    pub(crate) fn on_host(self, host: &str) -> Self {
+        Self { host: Some(host.to_owned()), ..self }
+    }
+
+    pub(crate) fn is(&self, code: FindingCode) -> bool {
+        self.code == code.as_str()
+    }
+}
+
+/// An address, a name or a path as one argument of a shell command.
+pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+.,:/@=".contains(c);
+    match !text.is_empty() && text.chars().all(is_plain) {
+        true => text.into(),
+        false => format!("'{}'", text.replace('\'', r"'\''")).into(),
     }
 }
 
@@ -73,5 +149,24 @@ pub(crate) fn named(mut ids: Vec<VolumeId>) -> String {
     match ids.len().checked_sub(MAX_NAMED) {
         Some(more) if more > 0 => format!("{noun} {} and {more} more", listed.join(", ")),
         _ => format!("{noun} {}", listed.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_is_offered_only_if_it_can_be_run_as_it_stands() {
+        let commands = |code| Finding::new(code, "").commands;
+        assert_eq!(commands(FindingCode::UpgradeNotFinalized), ["dulse cluster finalize-upgrade"]);
+        assert!(commands(FindingCode::ServerGone).is_empty());
+    }
+
+    #[test]
+    fn reported_text_stays_one_argument() {
+        assert_eq!(shell_word("10.0.0.1:8080"), "10.0.0.1:8080");
+        assert_eq!(shell_word(""), "''");
+        assert_eq!(shell_word("a'; rm $x"), r"'a'\''; rm $x'");
     }
 }

@@ -1,5 +1,7 @@
 //! Every master, page, command and metric gives the same account, and it matches real requests.
 
+mod remedies;
+
 use std::time::Duration;
 
 use serde_json::Value;

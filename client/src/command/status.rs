@@ -46,6 +46,7 @@ fn render(status: &HealthReport) -> String {
         summary: meaning,
         tolerance,
         inventory,
+        verbatim: _,
     } = status;
     let mut text = format!("{}features  level {feature_level}\n", summary(health));
     text.extend(inventory.disk_usage.as_ref().map(usage_line));
@@ -177,6 +178,7 @@ mod tests {
             volumes: [("server_gone".to_owned(), 2), ("writable".to_owned(), 5)].into(),
         };
         let text = render(&HealthReport {
+            verbatim: Default::default(),
             event_targets: Vec::new(),
             health,
             feature_level: FeatureLevel(2),

@@ -9,6 +9,9 @@ use crate::{Client, cluster_health::HealthReport};
 pub(crate) async fn status_json(client: &Client, report: &HealthReport) -> Value {
     let status = ClusterStatus::gather(client, &report.health).await;
     let mut output = json!(report);
+    for (name, value) in &report.verbatim {
+        output[name] = value.clone();
+    }
     output["peers"] = json!(status.peers);
     output["free_slots"] = json!(status.free_slots);
     let entries = output["servers"].as_array_mut().into_iter().flatten();

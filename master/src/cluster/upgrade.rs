@@ -6,13 +6,18 @@ use std::{collections::BTreeSet, time::Duration};
 use dulse_shared::{
     id::ServerId,
     net::{address::ServerAddress, feature_level::fetch_levels, peer::PeerClient},
-    wire::{Code, FeatureLevel, FinalizedUpgrade, Problem, ServerLevels, VolumeConfig, Warning},
+    wire::{
+        Code, FeatureLevel, FinalizedUpgrade, FindingCode, Problem, ServerLevels, VolumeConfig,
+    },
 };
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::Cluster;
-use crate::cluster_state::{ClusterState, Command};
+use crate::{
+    cluster_state::{ClusterState, Command},
+    finding::Finding,
+};
 
 /// Volume servers learn the new level with their next heartbeat, and sync it to their disks.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -74,15 +79,15 @@ pub(crate) async fn restore_level(
 }
 
 /// Asks the operator to finalize. It is no health finding, because a rolling upgrade waits for health.
-pub(crate) fn notice(state: &ClusterState) -> Option<Warning> {
+pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let (level, highest) = (state.feature_level, FeatureLevel::HIGHEST);
-    (state.cluster.is_some() && level < highest).then(|| Warning {
-        code: "UPGRADE_NOT_FINALIZED".to_owned(),
-        sentence: format!(
+    (state.cluster.is_some() && level < highest).then(|| {
+ let sentence = format!(
             "the cluster is at feature level {level} of {highest}: once all servers and gateways run \
              this version, run `dulse cluster finalize-upgrade`"
-        ),
-    })
+        );
+ Finding::new(FindingCode::UpgradeNotFinalized, sentence)
+})
 }
 
 /// Volume servers without volumes are known only by their heartbeats.

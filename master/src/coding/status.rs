@@ -4,7 +4,8 @@ use dulse_shared::{
     id::VolumeId,
     wire::{
         CodedVolume, Coding, CodingFailure, CodingJobState, CodingProgress, CodingStatus,
-        ErasurePolicy, FeatureLevel, Generation, ShardState, ShardStatus, VolumeConfig, Warning,
+        ErasurePolicy, FeatureLevel, FindingCode, Generation, ShardState, ShardStatus,
+        VolumeConfig,
     },
 };
 
@@ -14,7 +15,7 @@ use super::{
 };
 use crate::{
     cluster::{Cluster, boards::Survey},
-    finding::{Finding, Verdict, named},
+    finding::{Finding, named},
     plan::coding::CodingView,
     topology::Topology,
 };
@@ -155,7 +156,7 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
              servers, or give the volume up with `dulse cluster forget` and restore it from a backup",
             names(&lost)
         );
-        findings.push(Finding::new(Verdict::Unavailable, "VOLUME_SHARDS_LOST", sentence));
+        findings.push(Finding::new(FindingCode::VolumeShardsLost, sentence));
     }
     if let Some(least) = degraded.iter().filter_map(|volume| volume.tolerated_failures).min() {
         let sentence = format!(
@@ -163,19 +164,19 @@ pub(crate) fn findings(status: &CodingStatus) -> Vec<Finding> {
              restart their servers, or forget them and add a failure domain with free space; see `dulse volume shards`",
             names(&degraded)
         );
-        findings.push(Finding::new(Verdict::AtRisk, "VOLUME_DEGRADED", sentence));
+        findings.push(Finding::new(FindingCode::VolumeDegraded, sentence));
     }
     findings
 }
 
 /// What keeps volumes from being coded. It puts no data at risk.
-pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Warning> {
+pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Finding> {
     let mut notices = Vec::new();
     let asked = cluster.coding.settings().policy.filter(|policy| *policy != ErasurePolicy::Off);
     if asked.is_some() && cluster.feature_level() < FeatureLevel::ERASURE_CODING {
         let sentence =
             "--erasure-coding takes effect after `dulse cluster finalize-upgrade`".to_owned();
-        notices.push(Warning { code: "ERASURE_CODING_WAITS".to_owned(), sentence });
+        notices.push(Finding::new(FindingCode::ErasureCodingWaits, sentence));
     }
     let survey = cluster.coding.survey();
     let unknown: Vec<VolumeId> = cluster.log.read(|state| {
@@ -191,7 +192,7 @@ pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Warning> 
              `dulse cluster recover`, or save its files with `dulse export --may-lose`",
             named(unknown)
         );
-        notices.push(Warning { code: "SHARDS_UNKNOWN".to_owned(), sentence });
+        notices.push(Finding::new(FindingCode::ShardsUnknown, sentence));
     }
     if !status.failures.is_empty() {
         let quote =
@@ -199,7 +200,7 @@ pub(crate) fn notices(cluster: &Cluster, status: &CodingStatus) -> Vec<Warning> 
         let quoted: Vec<String> = status.failures.iter().take(MAX_QUOTED).map(quote).collect();
         let sentence =
             format!("erasure coding work has failed or cannot begin ({})", quoted.join("; "));
-        notices.push(Warning { code: "ERASURE_CODING_FAILED".to_owned(), sentence });
+        notices.push(Finding::new(FindingCode::ErasureCodingFailed, sentence));
     }
     notices
 }

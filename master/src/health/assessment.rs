@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use dulse_shared::wire::{
-    CodingStatus, EventTargetStatus, MasterReport, Member, S3Status, Warning, mirror::MirrorStatus,
+    CodingStatus, EventTargetStatus, FindingCode, MasterReport, Member, S3Status,
+    mirror::MirrorStatus,
 };
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,7 @@ use crate::{
     cluster::{Cluster, upgrade},
     coding::{self, ClusterView},
     convergence::served_layouts,
-    finding::{Finding, Verdict},
+    finding::Finding,
 };
 
 /// Followers receive it from the leader, so new fields need defaults.
@@ -23,7 +24,7 @@ use crate::{
 pub(crate) struct Assessment {
     pub(crate) health: Health,
     /// What operators should know that does not affect the verdict.
-    pub(crate) notices: Vec<Warning>,
+    pub(crate) notices: Vec<Finding>,
     pub(crate) tolerance: Tolerance,
     /// Without its volumes.
     pub(crate) erasure_coding: CodingStatus,
@@ -79,7 +80,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
             volumes::examine(&mut report, cluster_view, &layouts, &erasure_coding, has_leader);
         let is_read =
             |id| layouts.volumes.get(&id).is_some_and(|volume| !volume.holders.is_empty());
-        report.findings.extend(disks::findings(topology, is_read));
+        report.extend(disks::findings(topology, is_read));
         if has_leader {
             let failing = match vantage {
                 Vantage::Leader { failing } => *failing,
@@ -90,25 +91,24 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
             servers::examine_space(&mut report, topology, &layouts, takes_uploads);
             progress::examine(&mut report, cluster, cluster_view, &desired);
         }
-        report.notices.extend(upgrade::notice(state));
+        report.extend(upgrade::notice(state));
         (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
     });
     processes::examine(&mut report, &processes::list(cluster), cluster.clock.wall_secs());
-    report.findings.extend(cluster.log.findings());
-    report.findings.extend(s3_status::findings(cluster, s3.as_ref()));
-    report.findings.extend(coding::findings(&erasure_coding));
-    report.notices.extend(coding::notices(cluster, &erasure_coding));
+    report.extend(cluster.log.findings());
+    report.extend(s3_status::findings(cluster, s3.as_ref()));
+    report.extend(coding::findings(&erasure_coding));
+    report.extend(coding::notices(cluster, &erasure_coding));
     let event_targets = event_targets::read(cluster);
-    report.notices.extend(event_targets.iter().flat_map(event_targets::notices));
+    report.extend(event_targets.iter().flat_map(event_targets::findings));
     let mirrors = mirrors::read(cluster);
-    report.notices.extend(mirrors.iter().flat_map(mirrors::notices));
+    report.extend(mirrors.iter().flat_map(mirrors::notices));
 
     erasure_coding.volumes.clear();
     erasure_coding.tolerated_master_failures = tolerated_masters;
     // This master may lack the latest changes to the volumes.
     erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
-    let mut health = Health::of(report.findings, counts.with_one_replica > 0);
-    event_targets::correct_summary(&mut health, &event_targets);
+    let health = Health::of(report.findings, counts.with_one_replica > 0);
     Assessment {
         health,
         notices: report.notices,
@@ -143,6 +143,6 @@ impl Assessment {
             "this master cannot get the cluster's status from the leader, and shows only what it sees itself \
              ({cause}): check the network between the masters"
         );
-        self.supplement(vec![Finding::new(Verdict::AtRisk, "LEADER_UNREACHABLE", sentence)]);
+        self.supplement(vec![Finding::new(FindingCode::LeaderUnreachable, sentence)]);
     }
 }

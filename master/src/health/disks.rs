@@ -5,7 +5,7 @@
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{Condition, UnservedVolume, VolumeConfig, bounded_sentence},
+    wire::{Condition, FindingCode, UnservedVolume, VolumeConfig, bounded_sentence},
 };
 
 use crate::{
@@ -22,12 +22,12 @@ pub(crate) fn findings(topology: &Topology, is_read: impl Fn(VolumeId) -> bool) 
     for server in topology.alive() {
         findings.extend(of_dirs(server));
         findings.extend(server.warnings.iter().take(MAX_NAMED).map(|warning| {
-            let sentence = match &*warning.code {
+            let sentence = match FindingCode::parse(&warning.code) {
                 // A working disk reports this for another one, which the sentence names.
-                "DISK_FAILED" => bounded_sentence(&warning.sentence),
+                Some(FindingCode::DiskFailed) => bounded_sentence(&warning.sentence),
                 _ => format!("{}: {}", server.url, bounded_sentence(&warning.sentence)),
             };
-            Finding::new(Verdict::AtRisk, warning.code.clone(), sentence)
+            Finding::reported(&warning.code, sentence)
         }));
         findings.extend(of_troubled_volumes(server));
         findings.extend(of_unserved_volumes(server, &is_read));
@@ -49,7 +49,7 @@ fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
     troubled.take(MAX_NAMED).map(|(dir, trouble)| {
         let sentence = format!("data directory {} on {} failed: {trouble}", dir.dir, server.url);
-        Finding::new(Verdict::Unavailable, "DIRECTORY_FAILED", sentence)
+        Finding::new(FindingCode::DirectoryFailed, sentence)
     })
 }
 
@@ -57,9 +57,9 @@ fn of_troubled_volumes(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.volumes.values().filter_map(|report| {
         let trouble = report.trouble.as_deref()?;
         let is_damaged = report.condition == Condition::Damaged;
-        let code = if is_damaged { "VOLUME_DAMAGED" } else { "VOLUME_FAILED" };
+        let code = if is_damaged { FindingCode::VolumeDamaged } else { FindingCode::VolumeFailed };
         let sentence = format!("volume {} on {}: {trouble}", report.id, server.url);
-        Some(Finding::new(Verdict::AtRisk, code, sentence))
+        Some(Finding::new(code, sentence))
     });
     troubled.take(MAX_NAMED)
 }
@@ -78,7 +78,7 @@ fn of_unserved_volumes(
         };
         let UnservedVolume { id, reason, .. } = volume;
         let sentence = format!("volume {id} on {} is not served: {reason}{hint}", server.url);
-        Finding::new(verdict, "VOLUME_NOT_SERVED", sentence)
+        Finding::new(FindingCode::VolumeNotServed, sentence).at_most(verdict)
     })
 }
 

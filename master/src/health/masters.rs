@@ -1,9 +1,8 @@
 //! Findings about the masters, and how many more of them can fail.
 
-use dulse_shared::wire::{MasterReport, MasterRole};
+use dulse_shared::wire::{FindingCode, MasterReport, MasterRole};
 
 use super::{Report, assessment::Vantage};
-use crate::finding::Verdict;
 
 /// A master that has not responded to the leader for this long is unreachable.
 const SILENCE_MS: u64 = 3_000;
@@ -26,10 +25,10 @@ pub(super) fn examine(
             .map(|(_, responds)| *responds),
     };
     if let Vantage::Leaderless { why, .. } = vantage {
-        report.find(Verdict::Unavailable, "NO_LEADER", *why);
+        report.find(FindingCode::NoLeader, *why);
         let sentence = "without a leader, this master shows only what it sees itself: it does not know the latest \
                         changes to volumes, whether uploads would fit, or how many more failures the data survives";
-        report.notice("STATUS_INCOMPLETE", sentence);
+        report.find(FindingCode::StatusIncomplete, sentence);
     }
     // A full disk has its own finding, and a restart would not help.
     let is_full = |master: &MasterReport| with_full_disks.contains(&master.address);
@@ -60,20 +59,16 @@ fn examine_one(
                  not stop another master until then"
             ),
         };
-        report.find(
-            Verdict::AtRisk,
-            "MASTER_GONE",
-            format!("master {address} is unreachable: {remedy}"),
-        );
+        report.find(FindingCode::MasterGone, format!("master {address} is unreachable: {remedy}"));
     } else if master.role == MasterRole::Learner {
         let sentence =
             format!("master {address} is joining and cannot vote yet: do not stop another master");
-        report.find(Verdict::AtRisk, "MASTER_JOINING", sentence);
+        report.find(FindingCode::MasterJoining, sentence);
     } else if let Some(behind) = entries_behind.filter(|behind| *behind > MAX_BEHIND) {
         let sentence = format!(
             "master {address} is {behind} log entries behind the leader: do not stop another master until it \
              catches up"
         );
-        report.find(Verdict::AtRisk, "MASTER_BEHIND", sentence);
+        report.find(FindingCode::MasterBehind, sentence);
     }
 }

@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use dulse_shared::wire::{
-    Code, Commit, FeatureLevel, Problem, Warning, bounded_sentence,
+    Code, Commit, FeatureLevel, FindingCode, Problem, bounded_sentence,
     mirror::{MirrorEvent, MirrorReport, MirrorStatus},
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{cluster::Cluster, cluster_state::Command};
+use crate::{cluster::Cluster, cluster_state::Command, finding::Finding};
 
 /// The row of all mirrors, by name, in the embedded catalog. Like all that begin with `#`, it is neither
 /// exported nor migrated.
@@ -99,18 +99,18 @@ pub(super) fn read(cluster: &Cluster) -> Vec<MirrorStatus> {
     load(cluster).into_iter().map(describe).collect()
 }
 
-pub(super) fn notices(mirror: &MirrorStatus) -> impl Iterator<Item = Warning> {
+pub(super) fn notices(mirror: &MirrorStatus) -> impl Iterator<Item = Finding> {
     let MirrorStatus { name, age_secs, max_age_secs, error, .. } = mirror;
-    let late = (age_secs > max_age_secs).then(|| Warning {
-        code: "MIRROR_LATE".to_owned(),
-        sentence: format!(
+    let late = (age_secs > max_age_secs).then(|| {
+        let sentence = format!(
             "the mirror {name} has no complete round from the last {age_secs} seconds: see its log, \
              or run `dulse cluster forget-mirror {name}` if it was retired"
-        ),
+        );
+        Finding::new(FindingCode::MirrorLate, sentence)
     });
-    let failing = error.as_ref().map(|error| Warning {
-        code: "MIRROR_FAILING".to_owned(),
-        sentence: format!("the last round of the mirror {name} failed: {error}"),
+    let failing = error.as_ref().map(|error| {
+        let sentence = format!("the last round of the mirror {name} failed: {error}");
+        Finding::new(FindingCode::MirrorFailing, sentence)
     });
     late.into_iter().chain(failing)
 }

@@ -32,5 +32,5 @@ pub(crate) use assessment::Assessment;
 pub(crate) use assessment::{Vantage, assess};
 pub(crate) use assessor::{ASSESSMENT_ROUTE, Assessor};
 use report::Report;
-pub(crate) use report::{Health, severity};
+pub(crate) use report::{Health, finding_code};
 pub(crate) use tolerance::Tolerance;

@@ -3,14 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use dulse_shared::net::pages::in_words;
+use dulse_shared::{net::pages::in_words, wire::FindingCode};
 use serde::Serialize;
 
 use super::Report;
-use crate::{
-    cluster::{Cluster, boards::ProcessInfo},
-    finding::Verdict,
-};
+use crate::cluster::{Cluster, boards::ProcessInfo};
 
 /// Automatic renewal of a 90-day certificate is overdue by then, and there is still time to do it by hand.
 const WARNING_SECS: u64 = 14 * 24 * 3_600;
@@ -64,10 +61,10 @@ pub(super) fn examine(report: &mut Report, processes: &[Process], now_secs: u64)
         let subject = format!("the TLS certificate of {}", named(servers));
         if let Some(left_secs) = secs.checked_sub(now_secs) {
             let sentence = format!("{subject} expires in {}: {remedy}", in_words(left_secs));
-            report.notice("CERTIFICATE_EXPIRING", sentence);
+            report.find(FindingCode::CertificateExpiring, sentence);
         } else {
             let sentence = format!("{subject} has expired, so clients cannot connect: {remedy}");
-            report.find(Verdict::AtRisk, "CERTIFICATE_EXPIRED", sentence);
+            report.find(FindingCode::CertificateExpired, sentence);
         }
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use dulse_shared::{
     id::{Collection, VolumeId},
     plural::counted,
-    wire::{VolumeConfig, VolumeState},
+    wire::{FindingCode, VolumeConfig, VolumeState},
 };
 
 use super::Report;
@@ -16,7 +16,7 @@ use crate::{
     cluster_state::desired::DesiredState,
     coding::{ClusterView, drain_obstacle, is_complete, is_short_of},
     convergence::{next_raise, pending_raises},
-    finding::{Verdict, named},
+    finding::{Finding, named, shell_word},
     placement::TargetFinder,
     plan::new_volumes::listed,
 };
@@ -44,7 +44,7 @@ pub(super) fn examine(
             named(ids),
             Vec::from_iter(codes).join(", "),
         );
-        report.notice("CODE_NARROWED", sentence);
+        report.find(FindingCode::CodeNarrowed, sentence);
     }
 }
 
@@ -78,10 +78,10 @@ fn examine_replication(
             "the default replication rose to {placement}, and is pending for {}; {next}",
             named(ids)
         );
-        report.find(Verdict::AtRisk, "REPLICATION_PENDING", sentence);
+        report.find(FindingCode::ReplicationPending, sentence);
     }
     if let Some(sentence) = dissent {
-        report.notice("DEFAULTS_DIFFER", sentence);
+        report.find(FindingCode::DefaultsDiffer, sentence);
     }
 
     let pending: BTreeSet<VolumeId> = pending.iter().map(|config| config.id).collect();
@@ -93,16 +93,19 @@ fn examine_replication(
     let (ids, collections): (Vec<VolumeId>, BTreeSet<&Collection>) =
         below.map(|config| (config.id, &config.collection)).unzip();
     if !ids.is_empty() {
-        let command =
-            |collection| format!("`dulse collection replication '{collection}' {placement}`");
+        let command = |collection: &Collection| {
+            format!("dulse collection replication '{collection}' {placement}")
+        };
         let commands: Vec<String> =
             collections.into_iter().take(MAX_COMMANDS).map(command).collect();
         let sentence = format!(
-            "the replication of {} is below the default {placement}; unless that is intended, run {}",
+            "the replication of {} is below the default {placement}; unless that is intended, run `{}`",
             named(ids),
-            commands.join(" and "),
+            commands.join("` and `"),
         );
-        report.notice("REPLICATION_BELOW_DEFAULT", sentence);
+        report.add(
+            Finding::new(FindingCode::ReplicationBelowDefault, sentence).with_commands(commands),
+        );
     }
 }
 
@@ -134,10 +137,11 @@ fn examine_drains(report: &mut Report, cluster: &Cluster, cluster_view: ClusterV
                  it with `dulse cluster drain --cancel {url}`",
                 named(ids)
             );
-            report.find(Verdict::AtRisk, "DRAIN_BLOCKED", sentence);
+            let cancel = format!("dulse cluster drain --cancel {}", shell_word(url));
+            report.add(Finding::new(FindingCode::DrainBlocked, sentence).with_commands([cancel]));
         } else if !held.is_empty() {
-            report.notice(
-                "DRAINING",
+            report.find(
+                FindingCode::Draining,
                 format!(
                     "{url} is being drained, and still holds data of {}",
                     counted(held.len(), "volume")

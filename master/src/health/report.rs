@@ -1,6 +1,6 @@
 //! The findings of an assessment, and the verdict that follows from them.
 
-use dulse_shared::wire::{Condition, Warning};
+use dulse_shared::wire::{Condition, FindingCode};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -41,44 +41,45 @@ impl Health {
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
-    pub(super) notices: Vec<Warning>,
+    pub(super) notices: Vec<Finding>,
 }
 
 impl Report {
-    pub(super) fn find(
-        &mut self,
-        verdict: Verdict,
-        code: &'static str,
-        sentence: impl Into<String>,
-    ) {
-        self.findings.push(Finding::new(verdict, code, sentence));
+    pub(super) fn add(&mut self, finding: Finding) {
+        match finding.verdict {
+            Verdict::Healthy => self.notices.push(finding),
+            Verdict::AtRisk | Verdict::Unavailable => self.findings.push(finding),
+        }
     }
 
-    pub(super) fn notice(&mut self, code: &str, sentence: impl Into<String>) {
-        self.notices.push(Warning { code: code.to_owned(), sentence: sentence.into() });
+    pub(super) fn find(&mut self, code: FindingCode, sentence: impl Into<String>) {
+        self.add(Finding::new(code, sentence));
+    }
+
+    pub(super) fn extend(&mut self, findings: impl IntoIterator<Item = Finding>) {
+        findings.into_iter().for_each(|finding| self.add(finding));
     }
 }
 
-/// The verdict and the finding code for a volume's status. `None` for those that are part of normal
-/// operation.
-pub(crate) const fn severity(status: VolumeStatus) -> Option<(Verdict, &'static str)> {
+/// The finding for a volume's status. `None` for those that are part of normal operation.
+pub(crate) const fn finding_code(status: VolumeStatus) -> Option<FindingCode> {
     match status {
         VolumeStatus::Writable
         | VolumeStatus::Closed
         | VolumeStatus::Creating
         | VolumeStatus::Stopping => None,
-        VolumeStatus::Behind => Some((Verdict::AtRisk, "VOLUME_BEHIND")),
-        VolumeStatus::MissingCopies => Some((Verdict::AtRisk, "VOLUME_UNDER_REPLICATED")),
+        VolumeStatus::Behind => Some(FindingCode::VolumeBehind),
+        VolumeStatus::MissingCopies => Some(FindingCode::VolumeUnderReplicated),
         VolumeStatus::OnServer(condition) => match condition {
-            Condition::LowSpace | Condition::NoRoom => Some((Verdict::AtRisk, "LOW_SPACE")),
-            Condition::Corrupt => Some((Verdict::AtRisk, "VOLUME_CORRUPT")),
-            Condition::Damaged => Some((Verdict::AtRisk, "VOLUME_DAMAGED")),
-            Condition::Failed => Some((Verdict::AtRisk, "VOLUME_FAILED")),
+            Condition::LowSpace | Condition::NoRoom => Some(FindingCode::LowSpace),
+            Condition::Corrupt => Some(FindingCode::VolumeCorrupt),
+            Condition::Damaged => Some(FindingCode::VolumeDamaged),
+            Condition::Failed => Some(FindingCode::VolumeFailed),
             _ => None,
         },
-        VolumeStatus::Diverged => Some((Verdict::AtRisk, "VOLUME_DIVERGED")),
-        VolumeStatus::OtherKind => Some((Verdict::Unavailable, "VOLUME_OTHER_KIND")),
-        VolumeStatus::NotThere => Some((Verdict::Unavailable, "VOLUME_MISSING")),
-        VolumeStatus::ServerGone => Some((Verdict::Unavailable, "VOLUME_UNAVAILABLE")),
+        VolumeStatus::Diverged => Some(FindingCode::VolumeDiverged),
+        VolumeStatus::OtherKind => Some(FindingCode::VolumeOtherKind),
+        VolumeStatus::NotThere => Some(FindingCode::VolumeMissing),
+        VolumeStatus::ServerGone => Some(FindingCode::VolumeUnavailable),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{Code, Member, Problem},
+    wire::{Code, FindingCode, Member, Problem},
 };
 
 use super::Assessment;
@@ -19,31 +19,31 @@ use crate::{
 const NEW_LEADER_WAIT: Duration = Duration::from_secs(4);
 
 /// The findings that mean less redundancy than the cluster should have, or that its state is unknown.
-const REDUCED_REDUNDANCY: &[&str] = &[
-    "CATALOG_DAMAGED",
-    "CATALOG_TRANSFER_FAILED",
-    "LEADER_UNREACHABLE",
-    "MASTERS_MISSING",
-    "MASTER_BEHIND",
-    "MASTER_DISK_FULL",
-    "MASTER_GONE",
-    "MASTER_JOINING",
-    "MASTER_LAGGING",
-    "NO_LEADER",
-    "SERVER_GONE",
-    "VOLUME_BEHIND",
-    "VOLUME_DEGRADED",
-    "VOLUME_MISSING",
-    "VOLUME_MOVING",
-    "VOLUME_SHARDS_LOST",
-    "VOLUME_UNAVAILABLE",
-    "VOLUME_UNDER_REPLICATED",
+const REDUCED_REDUNDANCY: &[FindingCode] = &[
+    FindingCode::CatalogDamaged,
+    FindingCode::CatalogTransferFailed,
+    FindingCode::LeaderUnreachable,
+    FindingCode::MastersMissing,
+    FindingCode::MasterBehind,
+    FindingCode::MasterDiskFull,
+    FindingCode::MasterGone,
+    FindingCode::MasterJoining,
+    FindingCode::MasterLagging,
+    FindingCode::NoLeader,
+    FindingCode::ServerGone,
+    FindingCode::VolumeBehind,
+    FindingCode::VolumeDegraded,
+    FindingCode::VolumeMissing,
+    FindingCode::VolumeMoving,
+    FindingCode::VolumeShardsLost,
+    FindingCode::VolumeUnavailable,
+    FindingCode::VolumeUnderReplicated,
 ];
 
 /// Why no server should stop now.
 pub(crate) fn obstacle(cluster: &Cluster, assessment: &Assessment) -> Option<String> {
     let mut findings = assessment.health.findings.iter();
-    let finding = findings.find(|finding| REDUCED_REDUNDANCY.contains(&&*finding.code));
+    let finding = findings.find(|finding| REDUCED_REDUNDANCY.iter().any(|code| finding.is(*code)));
     // The remedy after the colon is for a server that does not return.
     let cause = finding.and_then(|finding| finding.sentence.split(": ").next());
     cause.map(str::to_owned).or_else(|| {

@@ -1,12 +1,9 @@
 //! S3's background work and its catalog's state, as gateways last published them in the embedded catalog.
 
 use dulse_catalog::placement::{DATA_LOSS_KEY, FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
-use dulse_shared::wire::{S3Status, bounded_sentence};
+use dulse_shared::wire::{FindingCode, S3Status, bounded_sentence};
 
-use crate::{
-    cluster::Cluster,
-    finding::{Finding, Verdict},
-};
+use crate::{cluster::Cluster, finding::Finding};
 
 /// Gateways publish one finding for each kind of trouble.
 const MAX_FINDINGS: usize = 32;
@@ -20,7 +17,7 @@ pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
     let mut status = serde_json::from_str(&row.value).unwrap_or_else(|error| {
         let message = format!("the status that an S3 gateway published is invalid: {error}");
         S3Status {
-            findings: vec![("S3_STATUS_INVALID".to_owned(), message)],
+            findings: vec![(FindingCode::S3StatusInvalid.as_str().to_owned(), message)],
             ..S3Status::default()
         }
     });
@@ -35,8 +32,7 @@ pub(crate) fn read(cluster: &Cluster) -> Option<S3Status> {
 /// [`Cluster::read`].
 pub(crate) fn findings(cluster: &Cluster, status: Option<&S3Status>) -> Vec<Finding> {
     let published = status.iter().flat_map(|status| &status.findings);
-    let published =
-        published.map(|(code, message)| Finding::new(Verdict::AtRisk, code.clone(), message));
+    let published = published.map(|(code, message)| Finding::reported(code, message));
     published.chain(migration(cluster)).chain(fault(cluster)).chain(data_loss(cluster)).collect()
 }
 
@@ -44,7 +40,7 @@ fn data_loss(cluster: &Cluster) -> Option<Finding> {
     let message = "an S3 volume was given up, so objects may be unreadable: restore the volume from a \
                    backup, or upload again or delete the objects that `dulse s3 check` names; then run it again";
     let row = cluster.log.catalog_row(DATA_LOSS_KEY);
-    row.map(|_| Finding::new(Verdict::AtRisk, "S3_DATA_LOST", message))
+    row.map(|_| Finding::new(FindingCode::S3DataLost, message))
 }
 
 fn migration(cluster: &Cluster) -> Option<Finding> {
@@ -53,18 +49,19 @@ fn migration(cluster: &Cluster) -> Option<Finding> {
     let message = "S3 writes are paused while the catalog is migrated: if `dulse s3 catalog migrate` is not \
                    running, run it again, or cancel it with --abort";
     matches!(back_end.state, State::Frozen | State::Receiving)
-        .then(|| Finding::new(Verdict::AtRisk, "S3_CATALOG_MIGRATING", message))
+        .then(|| Finding::new(FindingCode::S3CatalogMigrating, message))
 }
 
 fn fault(cluster: &Cluster) -> Option<Finding> {
     let row = cluster.log.catalog_row(FAULT_KEY)?;
     let Fault { gateway, refusal, at_ms } = serde_json::from_str(&row.value).ok()?;
     let (code, message) = match refusal {
-        Some(reason) => {
-            ("S3_CATALOG_REFUSED", format!("the S3 gateway {gateway} is refused: {reason}"))
-        }
+        Some(reason) => (
+            FindingCode::S3CatalogRefused,
+            format!("the S3 gateway {gateway} is refused: {reason}"),
+        ),
         None => (
-            "S3_CATALOG_UNAVAILABLE",
+            FindingCode::S3CatalogUnavailable,
             format!(
                 "the S3 gateway {gateway} cannot use the catalog's database: check the database, and the \
                  gateway's log for the cause"
@@ -72,5 +69,5 @@ fn fault(cluster: &Cluster) -> Option<Finding> {
         ),
     };
     (cluster.wall_ms().abs_diff(at_ms) < FAULT_LIFETIME_MS)
-        .then(|| Finding::new(Verdict::AtRisk, code, bounded_sentence(&message)))
+        .then(|| Finding::new(code, bounded_sentence(&message)))
 }

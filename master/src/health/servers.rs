@@ -1,11 +1,15 @@
 //! Findings about volume servers and the space on their disks.
 
-use dulse_shared::{capacity::Work, size::ByteSize, wire::DirReport};
+use dulse_shared::{
+    capacity::Work,
+    size::ByteSize,
+    wire::{DirReport, FindingCode},
+};
 
 use super::Report;
 use crate::{
     coding::ClusterView,
-    finding::Verdict,
+    finding::{Finding, Verdict},
     plan::new_volumes::listed,
     topology::{Topology, usable_bytes},
     volume_layout::Layouts,
@@ -19,7 +23,7 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
     if topology.alive().next().is_none() {
         let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
                         --master HOST:PORT`, using this master's address";
-        report.find(Verdict::Unavailable, "NO_VOLUME_SERVER", sentence);
+        report.find(FindingCode::NoVolumeServer, sentence);
     }
     let gone = topology.servers().filter(|server| {
         let is_gone = !server.is_alive && !server.url.is_empty() && !server.stopping;
@@ -36,7 +40,7 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
                  {url}` if it is permanently lost"
             ),
         };
-        report.find(Verdict::AtRisk, "SERVER_GONE", sentence);
+        report.find(FindingCode::ServerGone, sentence);
     }
     if !layouts.contradictions.is_empty() {
         let first = layouts.contradictions.iter().take(MAX_CONTRADICTIONS);
@@ -45,7 +49,7 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
             "{} volume reports conflict with the cluster state (full list at /ui): {first}",
             layouts.contradictions.len()
         );
-        report.find(Verdict::AtRisk, "CONTRADICTION", sentence);
+        report.find(FindingCode::Contradiction, sentence);
     }
 }
 
@@ -71,19 +75,19 @@ pub(super) fn examine_space(
             "the reserve is used up on {urls}, so deleted files cannot be vacuumed there: remove other \
              programs' files from that disk, or drain the server"
         );
-        report.find(Verdict::AtRisk, "LOW_SPACE", sentence);
+        report.find(FindingCode::LowSpace, sentence);
     } else if let Some(urls) = servers_with(&|dir| dir.is_low) {
         let fact = format!("free space is down to --min-free-space on {urls}");
-        match takes_uploads {
+        report.add(match takes_uploads {
             true => {
-                report.notice("LOW_SPACE", format!("{fact}, so uploads go to the other servers"))
+                let sentence = format!("{fact}, so uploads go to the other servers");
+                Finding::new(FindingCode::LowSpace, sentence).at_most(Verdict::Healthy)
             }
-            false => report.find(
-                Verdict::AtRisk,
-                "LOW_SPACE",
-                format!("{fact}: delete files, or add a volume server"),
-            ),
-        }
+            false => {
+                let sentence = format!("{fact}: delete files, or add a volume server");
+                Finding::new(FindingCode::LowSpace, sentence)
+            }
+        });
     }
 
     let limit_bytes = layouts.volume_size_limit_bytes;
@@ -98,6 +102,6 @@ pub(super) fn examine_space(
             ByteSize(limit_bytes),
             ByteSize(limit_bytes.saturating_mul(2)),
         );
-        report.notice("RESERVE_TOO_SMALL", sentence);
+        report.find(FindingCode::ReserveTooSmall, sentence);
     }
 }

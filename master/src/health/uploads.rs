@@ -2,14 +2,13 @@
 
 use std::collections::HashSet;
 
-use dulse_shared::wire::{DiskType, FeatureLevel, Member};
+use dulse_shared::wire::{DiskType, FeatureLevel, FindingCode, Member};
 
 use super::Report;
 use crate::{
     cluster::Cluster,
     coding::{ClusterView, is_complete},
     convergence::{ServedLayout, plan_space},
-    finding::Verdict,
     placement::{LocationFilter, capacities},
     plan::new_volumes::{Growth, GrowthError},
     volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
@@ -49,17 +48,13 @@ pub(super) fn examine(
     }
     for (error, keys) in &blocked {
         let (code, remedy) = match error {
-            GrowthError::NoServers(_) => ("TOO_FEW_SERVERS", cause(error)),
-            GrowthError::CreationFails { .. } => ("VOLUME_CREATION_FAILED", cause(error)),
+            GrowthError::NoServers(_) => (FindingCode::TooFewServers, cause(error)),
+            GrowthError::CreationFails { .. } => (FindingCode::VolumeCreationFailed, cause(error)),
             GrowthError::NoSpace(_) | GrowthError::NoSlots(_) => {
-                ("FULL", when_full(cluster, cluster_view, keys[0], error))
+                (FindingCode::Full, when_full(cluster, cluster_view, keys[0], error))
             }
         };
-        report.find(
-            Verdict::Unavailable,
-            code,
-            format!("uploads to {} are refused: {remedy}", described(keys)),
-        );
+        report.find(code, format!("uploads to {} are refused: {remedy}", described(keys)));
     }
     if let Some((key, error)) = limited.filter(|_| blocked.is_empty()) {
         let sentence = format!(
@@ -67,7 +62,7 @@ pub(super) fn examine(
             described(&[key]),
             cause(&error)
         );
-        report.notice("CANNOT_GROW", sentence);
+        report.find(FindingCode::CannotGrow, sentence);
     }
     blocked.is_empty()
 }

@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use dulse_shared::{
     id::{ServerId, VolumeId},
     size::ByteSize,
-    wire::{CodingStatus, Condition, VolumeConfig, VolumeState},
+    wire::{CodingStatus, Condition, FindingCode, VolumeConfig, VolumeState},
 };
 
-use super::{Report, severity};
+use super::{Report, finding_code};
 use crate::{
     coding::ClusterView,
     control::replication::is_being_created,
-    finding::{Verdict, named},
+    finding::{Finding, named},
     placement::TargetFinder,
     plan::new_volumes::listed,
     topology::has_healthy_replica,
@@ -162,18 +162,17 @@ fn describe(
     repairs: Repairs,
 ) {
     let subject = format!("{} {}", named(ids.clone()), if ids.len() == 1 { "is" } else { "are" });
-    let (verdict, code, predicate) = match trouble {
+    let (code, predicate) = match trouble {
         Trouble::Unreadable(status) | Trouble::Reported(status) => {
-            let Some((verdict, code)) = severity(status) else { return };
+            let Some(code) = finding_code(status) else { return };
             let mut predicate = status.sentence().trim_start_matches("is ").to_owned();
             if matches!(trouble, Trouble::Unreadable(_)) {
                 predicate += &format!("; last held by {}", last_holders(cluster_view, &ids));
             }
-            (verdict, code, predicate)
+            (code, predicate)
         }
         Trouble::NeedsLeader => (
-            Verdict::Unavailable,
-            "VOLUME_UNAVAILABLE",
+            FindingCode::VolumeUnavailable,
             "unavailable until the masters have a leader or all replicas are back; a running server has a \
              replica of each, so nothing needs to be restored"
                 .to_owned(),
@@ -185,24 +184,27 @@ fn describe(
                           of other volumes, or add a volume server"
                     .to_owned(),
             };
-            (Verdict::AtRisk, "VOLUME_UNDER_REPLICATED", format!("under-replicated and read-only, also for deletes: {remedy}"))
+            (FindingCode::VolumeUnderReplicated, format!("under-replicated and read-only, also for deletes: {remedy}"))
         }
         Trouble::Moving => {
-            (Verdict::AtRisk, "VOLUME_MOVING", format!("read-only while a replica is moved{}", progress(repairs)))
+            (FindingCode::VolumeMoving, format!("read-only while a replica is moved{}", progress(repairs)))
         }
         Trouble::Resuming => (
-            Verdict::AtRisk,
-            "VOLUME_BEHIND",
+            FindingCode::VolumeBehind,
             "read-only until every replica has applied the latest configuration: check the volume servers' logs \
              if this persists"
                 .to_owned(),
         ),
         Trouble::OldFormat => {
             let sentence = format!("{subject} in an older file format, which is readable but takes no deletes");
-            return report.notice("VOLUME_OLD_FORMAT", sentence);
+            return report.find(FindingCode::VolumeOldFormat, sentence);
         }
     };
-    report.find(verdict, code, format!("{subject} {predicate}"));
+    let commands = code.commands().flat_map(|command| {
+        let ids = if command.ends_with(" ID") { &ids[..] } else { &ids[..1] };
+        ids.iter().map(move |id| command.replace("ID", &id.to_string()))
+    });
+    report.add(Finding::new(code, format!("{subject} {predicate}")).with_commands(commands));
 }
 
 /// By address, or by id if the server has sent this master no heartbeat since its start.

@@ -20,9 +20,9 @@ use dulse_shared::{
     },
     wire::{
         CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
-        CopiesChanged, FeatureLevel, FinalizedUpgrade, GatewayOrders, GatewayReport, Heartbeat,
-        HeartbeatAnswer, Masters, Problem, RecoveryOutcome, ServerLevels, StartRecovery, Timeline,
-        Warning, Watch, WatchAnswer, WithLevel, WithPosition, WithSettings,
+        CopiesChanged, FeatureLevel, FinalizedUpgrade, FindingCode, GatewayOrders, GatewayReport,
+        Heartbeat, HeartbeatAnswer, Masters, Problem, RecoveryOutcome, ServerLevels, StartRecovery,
+        Timeline, Watch, WatchAnswer, WithLevel, WithPosition, WithSettings,
     },
 };
 use serde::Deserialize;
@@ -271,8 +271,7 @@ async fn heartbeat(
         let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
                         clients may be rejected or admitted without a token: use the same \
                         settings on all servers";
-        let (code, sentence) = ("OTHER_ACCESS".to_owned(), sentence.to_owned());
-        heartbeat.warnings.push(Warning { code, sentence });
+        heartbeat.warnings.push(FindingCode::OtherAccess.warning(sentence));
     }
     heartbeat::check_cluster(&state.cluster, &heartbeat)?;
     let witness = format!("volume server {}", heartbeat.url);

@@ -8,7 +8,7 @@ use dulse_shared::{
     net::pages::in_words,
     wire::{
         CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
-        S3Status, VolumeConfig, VolumeReport, Warning, mirror::MirrorStatus,
+        S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
     },
 };
 use serde::Serialize;
@@ -17,10 +17,10 @@ use super::{disk_usage::DiskUsage, state::HttpState, status};
 use crate::{
     cluster::boards::{GatewayView, NumberedEvent, Scope},
     cluster_state::ClusterState,
+    finding::{Finding, Verdict},
     health::{
-        Assessment, Health, Tolerance, disks,
+        Assessment, Health, Tolerance, disks, finding_code,
         processes::{self, Process},
-        severity,
     },
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
@@ -79,7 +79,7 @@ pub(super) struct HealthView {
 #[derive(Serialize)]
 pub(super) struct Information {
     pub(super) feature_level: FeatureLevel,
-    pub(super) notices: Vec<Warning>,
+    pub(super) notices: Vec<Finding>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) s3: Option<S3Status>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -377,8 +377,8 @@ pub(super) fn volume_view(
         disk: config.disk.0.clone(),
         state: status.word(),
         reason: reason_in_words(effect, config, topology),
-        shade: match severity(effect) {
-            Some((verdict, _)) => verdict.shade(),
+        shade: match finding_code(effect) {
+            Some(code) => Verdict::from(code.severity()).shade(),
             None if status == VolumeStatus::Writable => "good",
             None => "",
         },

@@ -6,7 +6,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use dulse_shared::clock::{BootTime, Clock};
+use dulse_shared::{
+    clock::{BootTime, Clock},
+    wire::FindingCode,
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -16,9 +19,8 @@ use super::{
     node::Raft,
     type_config::Membership,
 };
-use crate::finding::{Finding, Verdict};
+use crate::finding::Finding;
 
-const CODE: &str = "MASTERS_MISSING";
 /// An empty master introduces itself several times a second, or every two if a peer is silent.
 const REMEMBER_APPLICANT: Duration = Duration::from_secs(5);
 
@@ -74,7 +76,7 @@ pub(super) fn finding(raft: &Raft) -> Option<Finding> {
         return None;
     }
     let message = missing_from_list(raft).or_else(|| unlisted_applicant(raft))?;
-    Some(Finding::new(Verdict::AtRisk, CODE, message))
+    Some(Finding::new(FindingCode::MastersMissing, message))
 }
 
 fn missing_from_list(raft: &Raft) -> Option<String> {

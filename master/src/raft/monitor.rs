@@ -4,7 +4,10 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use dulse_shared::net::{address::ServerAddress, peer::PeerError};
+use dulse_shared::{
+    net::{address::ServerAddress, peer::PeerError},
+    wire::FindingCode,
+};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +111,7 @@ impl Raft {
             self.catalog.damage().map(|reason| damaged(verdict, &self.status.address, &reason));
         // Without a leader, it is reported as the reason for that.
         let full = self.status.leader().and_then(|_| full_disks(self));
-        let full = full.map(|message| Finding::new(Verdict::AtRisk, "MASTER_DISK_FULL", message));
+        let full = full.map(|message| Finding::new(FindingCode::MasterDiskFull, message));
         let all = own.into_iter().chain(full).chain(joining::finding(self));
         all.chain(follower_findings(self)).collect()
     }
@@ -145,7 +148,7 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
                 .extend(report.damage.iter().map(|why| damaged(Verdict::AtRisk, &address, why)));
             findings.extend(report.transfer_failure.iter().map(|failure| {
                 let message = format!("master {address} cannot resynchronize: {failure}");
-                Finding::new(Verdict::AtRisk, "CATALOG_TRANSFER_FAILED", message)
+                Finding::new(FindingCode::CatalogTransferFailed, message)
             }));
         }
         if status.replicated(node) < overdue {
@@ -153,7 +156,7 @@ fn follower_findings(raft: &Raft) -> Vec<Finding> {
                 "master {address} responds, but has not caught up with the Raft log: do not stop \
                  another master until it has, and check its log if this persists"
             );
-            findings.push(Finding::new(Verdict::AtRisk, "MASTER_LAGGING", message));
+            findings.push(Finding::new(FindingCode::MasterLagging, message));
         }
     }
     findings
@@ -164,5 +167,5 @@ fn damaged(verdict: Verdict, master: &ServerAddress, reason: &str) -> Finding {
         "the S3 catalog of master {master} is damaged ({reason}): it is repaired from another master \
          if one is healthy, otherwise run `dulse s3 rebuild`"
     );
-    Finding::new(verdict, "CATALOG_DAMAGED", message)
+    Finding::new(FindingCode::CatalogDamaged, message).at_most(verdict)
 }

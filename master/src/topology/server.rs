@@ -13,8 +13,8 @@ use dulse_shared::{
     net::public_url::{HOST_PLACEHOLDER, host_of},
     traffic::Traffic,
     wire::{
-        Condition, DirReport, DiskType, ForeignVolume, Heartbeat, Incarnation, MAX_UNSERVED,
-        UnservedVolume, VolumeReport, Warning, bounded_sentence,
+        Condition, DirReport, DiskType, FindingCode, ForeignVolume, Heartbeat, Incarnation,
+        MAX_UNSERVED, UnservedVolume, VolumeReport, Warning, bounded_sentence,
     },
 };
 
@@ -288,7 +288,7 @@ impl VolumeServer {
 
     /// Whether its disk does not respond, although it has not been given up.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.warnings.iter().any(|warning| warning.code == "DISK_STALLED")
+        self.warnings.iter().any(|warning| warning.code == FindingCode::DiskStalled.as_str())
     }
 
     /// Whether the two are known to have a file system in common.

@@ -93,8 +93,8 @@ impl VolumeStatus {
             }
             Self::NotThere => {
                 "is missing from a running server: restart the server with all its data \
-                 directories, or run `dulse volume restore ID --from DIR` if the disk is lost \
-                 (see docs/backup.md)"
+                 directories; if the disk is lost, run `dulse volume restore ID --from DIR` (see \
+                 docs/backup.md), or give the data up with `dulse volume delete ID`"
             }
             Self::ServerGone => {
                 "is unavailable because no server with a replica is reachable: restart the \

@@ -6,7 +6,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use dulse_catalog::FeatureLevel;
-use dulse_shared::clock::BootTime;
+use dulse_shared::{clock::BootTime, wire::FindingCode};
 
 use crate::{
     data::storage::Storage,
@@ -211,12 +211,12 @@ pub(crate) async fn findings(store: &Store) -> Result<Vec<(String, String)>> {
     if statuses.iter().any(|it| it.state != KeyState::Inactive && !it.missing_on.is_empty()) {
         let message = "a gateway lacks a master key that data may be encrypted with: see `dulse s3 \
                        master-keys`, and give every gateway the complete key file";
-        findings.push(("S3_MASTER_KEY_MISSING".to_owned(), message.to_owned()));
+        findings.push((FindingCode::S3MasterKeyMissing.as_str().to_owned(), message.to_owned()));
     }
     if gateways.iter().any(|gateway| gateway.has_invalid_file) {
         let message = "a gateway can no longer read its key file: see the gateways' logs, and \
                        restore the file before that gateway restarts";
-        findings.push(("S3_KEY_FILE_INVALID".to_owned(), message.to_owned()));
+        findings.push((FindingCode::S3KeyFileInvalid.as_str().to_owned(), message.to_owned()));
     }
     Ok(findings)
 }

@@ -1,6 +1,6 @@
 //! Measures the garbage backlog, the quarantine and the clock, and publishes them for the masters to show.
 
-use dulse_shared::wire::{EventTargetStatus, S3Status};
+use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
 use serde::{Deserialize, Serialize};
 
 use super::{events, master_keys};
@@ -99,20 +99,26 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
     let mut findings = Vec::new();
     let S3Status { gc_backlog, gc_backlog_age_secs, .. } = *status;
     if restore::is_unfinished(&mut store.begin()).await? {
-        findings.push(("S3_RESTORE_UNFINISHED".to_owned(), restore::UNFINISHED.to_owned()));
+        findings.push((
+            FindingCode::S3RestoreUnfinished.as_str().to_owned(),
+            restore::UNFINISHED.to_owned(),
+        ));
     } else if let Some(marker) = outdated::marker(store.catalog()).await? {
         // After a recovery, operators wait for a healthy cluster before they rebuild its empty catalog.
         if marker.value.is_urgent
             || store.walk(Table::Buckets.prefix()).page_size(1).peek().await?.is_some()
         {
-            findings.push(("S3_CATALOG_OUTDATED".to_owned(), outdated::MESSAGE.to_owned()));
+            findings.push((
+                FindingCode::S3CatalogOutdated.as_str().to_owned(),
+                outdated::MESSAGE.to_owned(),
+            ));
         }
     } else if gc_backlog_age_secs > STALLED_GRACE_PERIODS * store.gc_grace.as_secs() {
         let message = format!(
             "S3 garbage collection has a backlog of {gc_backlog} entries, the oldest due for \
              {gc_backlog_age_secs} s: look for unavailable or read-only volumes, and at the gateways' logs"
         );
-        findings.push(("S3_GC_BACKLOG".to_owned(), message));
+        findings.push((FindingCode::S3GcBacklog.as_str().to_owned(), message));
     }
     let now = store.now().await?;
     let gap_ms = now.latest_ms() - now.earliest_ms();
@@ -122,7 +128,7 @@ async fn findings(store: &Store, status: &S3Status) -> Result<Vec<(String, Strin
              the end of retention: correct the clock, or run `dulse s3 confirm-clock` if it is right",
             (gap_ms + 30_000) / 60_000
         );
-        findings.push(("S3_CLOCK_UNCONFIRMED".to_owned(), message));
+        findings.push((FindingCode::S3ClockUnconfirmed.as_str().to_owned(), message));
     }
     findings.extend(master_keys::findings(store).await?);
     Ok(findings)

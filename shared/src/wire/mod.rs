@@ -12,6 +12,7 @@ mod condition;
 mod event;
 mod event_status;
 mod feature_level;
+mod finding;
 mod gateway_report;
 mod heartbeat;
 mod job;
@@ -57,6 +58,7 @@ pub use condition::Condition;
 pub use event::{ClusterEvent, EventKind, EventList};
 pub use event_status::EventTargetStatus;
 pub use feature_level::{FeatureLevel, FinalizedUpgrade, ServerLevels, WithLevel};
+pub use finding::{FindingCode, Severity};
 pub use gateway_report::{GatewayOrders, GatewayReport, SignatureCheck};
 pub use heartbeat::{
     DirReport, ForeignVolume, Heartbeat, HeartbeatAnswer, LEASE, MAX_UNSERVED, RefusedVolume,

@@ -11,7 +11,7 @@ pub(super) fn names() -> Names {
     let root = env::var_os("DULSE_INTERFACE_SOURCE");
     let root = root.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
     let mut names = error_codes(&root.join("shared/src/wire/problem.rs"));
-    for dir in ["master/src", "volume/src", "s3/src"].map(|dir| root.join(dir)) {
+    for dir in ["master/src", "volume/src", "s3/src", "shared/src/wire"].map(|dir| root.join(dir)) {
         add_finding_codes(&dir, &mut names);
     }
     names

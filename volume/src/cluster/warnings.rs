@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dulse_shared::wire::Warning;
+use dulse_shared::wire::{FindingCode, Warning};
 
 use crate::store::Store;
 
@@ -16,28 +16,27 @@ const FEW_FILES: u64 = 1_000;
 
 pub(crate) fn warnings(store: &Store) -> Vec<Warning> {
     let mut warnings = Vec::new();
-    let mut warn =
-        |code: &str, sentence| warnings.push(Warning { code: code.to_owned(), sentence });
+    let mut warn = |code: FindingCode, sentence: String| warnings.push(code.warning(sentence));
     let clocks = store.shared().clock_trust.differences();
     if let Some((master, ahead)) = clocks.iter().find(|(_, ahead)| ahead.abs() > MAX_APART_SECS) {
         let sentence = format!(
             "the clock differs by {:.0} s from that of master {master}: synchronize both with NTP",
             ahead.abs()
         );
-        warn("CLOCKS_APART", sentence);
+        warn(FindingCode::ClocksApart, sentence);
     }
     for dir in store.data_dirs().iter().filter(|dir| dir.failure().is_none()) {
         let (path, took, left) = (dir.path().display(), dir.mean_sync(), dir.free_files());
         if took > SLOW_SYNC {
             let ms = took.as_millis();
             warn(
-                "SLOW_SYNCS",
+                FindingCode::SlowSyncs,
                 format!("sync latency in {path} is {ms} ms: the disk is overloaded or failing"),
             );
         }
         if left < FEW_FILES {
             warn(
-                "FEW_INODES",
+                FindingCode::FewInodes,
                 format!(
                     "the file system of {path} has only {left} free inodes: delete unrelated \
                      files from it"

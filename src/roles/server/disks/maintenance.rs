@@ -9,7 +9,7 @@ use dulse_client::{Client, ClientError};
 use dulse_shared::{
     id::ServerId,
     net::tasks::Tasks,
-    wire::{ChangeCopies, Code, FeatureLevel, Warning},
+    wire::{ChangeCopies, Code, FeatureLevel, FindingCode, Warning},
 };
 
 use super::{
@@ -58,7 +58,7 @@ pub(super) fn spawn(machine: &Arc<Machine>, client: Client, tasks: &Tasks) {
 /// One volume server reports the failed disks in its heartbeats, which reach the masters of every machine.
 /// The server of a stalled disk reports the stall itself, and then gets no uploads.
 fn report_failures(machine: &Machine) {
-    let warning = |sentence| Warning { code: "DISK_FAILED".to_owned(), sentence };
+    let warning = |sentence| FindingCode::DiskFailed.warning(sentence);
     let mut failures: Vec<_> = machine.failures().into_iter().map(warning).collect();
     for (disk, dir) in machine.dirs.iter().enumerate() {
         let Some(live) = machine.live.volume(disk) else { continue };
@@ -77,7 +77,7 @@ fn stall_warning(dir: &Path) -> Warning {
          replace the disk if this recurs",
         dir.display()
     );
-    Warning { code: "DISK_STALLED".to_owned(), sentence }
+    FindingCode::DiskStalled.warning(sentence)
 }
 
 /// A server that had one directory has one master at first. The leader adds the others by itself, but not

@@ -1,0 +1,253 @@
+//! Every code that the cluster's status can show, with its severity and its remedy.
+//!
+//! `docs/troubleshooting.md` has a row for each, and a test compares the two.
+
+use super::Warning;
+
+/// The worst that a finding makes of the cluster's health.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum Severity {
+    /// The cluster stays healthy.
+    Notice,
+    /// All data is readable, but something needs attention.
+    AtRisk,
+    /// Something cannot be read or written.
+    Unavailable,
+}
+
+macro_rules! finding_codes {
+    ($($variant:ident = $code:literal, $severity:ident, $remedy:literal;)*) => {
+        /// A kind of finding or notice.
+        #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+        #[non_exhaustive]
+        pub enum FindingCode {
+            $(#[doc = concat!("`", $code, "`")] $variant,)*
+        }
+
+        impl FindingCode {
+            /// All codes of this version.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// The identifier in JSON and in metrics.
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $code,)*
+                }
+            }
+
+            /// Its severity in the worst case.
+            pub const fn severity(self) -> Severity {
+                match self {
+                    $(Self::$variant => Severity::$severity,)*
+                }
+            }
+
+            /// What to do in general. Commands are in backticks, with their placeholders in capitals.
+            pub const fn remedy(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $remedy,)*
+                }
+            }
+        }
+    };
+}
+
+impl FindingCode {
+    /// `None` for a code of a later version.
+    pub fn parse(code: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|known| known.as_str() == code)
+    }
+
+    /// The form in which a volume server reports it.
+    pub fn warning(self, sentence: impl Into<String>) -> Warning {
+        Warning { code: self.as_str().to_owned(), sentence: sentence.into() }
+    }
+
+    /// The commands that its remedy names, placeholders included.
+    pub fn commands(self) -> impl Iterator<Item = &'static str> {
+        self.remedy().split('`').skip(1).step_by(2).filter(|text| text.starts_with("dulse "))
+    }
+}
+
+finding_codes! {
+    // Masters
+    NoLeader = "NO_LEADER", Unavailable,
+        "Start a majority of the masters, or recover them. Start or forget the servers that a \
+         recovery waits for";
+    StatusIncomplete = "STATUS_INCOMPLETE", Notice,
+        "Start a majority of the masters";
+    LeaderUnreachable = "LEADER_UNREACHABLE", AtRisk,
+        "Check the network between the masters";
+    MastersLost = "MASTERS_LOST", Unavailable,
+        "Start the masters on their previous directories, or recover them with `dulse cluster \
+         recover --from SERVERS`";
+    MasterStray = "MASTER_STRAY", Unavailable,
+        "Stop it, move aside the path that the message names, and start it with `--peers`";
+    MasterGone = "MASTER_GONE", AtRisk,
+        "Start it, or replace it";
+    MastersMissing = "MASTERS_MISSING", AtRisk,
+        "Meet the condition that the message names";
+    MasterDiskFull = "MASTER_DISK_FULL", AtRisk,
+        "Free space on its disk. It resumes by itself";
+    MasterJoining = "MASTER_JOINING", AtRisk,
+        "Wait. If it persists, check that master's network and log";
+    MasterLagging = "MASTER_LAGGING", AtRisk,
+        "Wait. If it persists, check that master's network and log";
+    MasterBehind = "MASTER_BEHIND", AtRisk,
+        "Wait. If it persists, check that master's network and log";
+    CatalogTransferFailed = "CATALOG_TRANSFER_FAILED", AtRisk,
+        "Wait. If it persists, check that master's network and log";
+    CatalogDamaged = "CATALOG_DAMAGED", Unavailable,
+        "Wait while it repairs itself from another master. If none is healthy, rebuild the \
+         catalog";
+    DefaultsDiffer = "DEFAULTS_DIFFER", Notice,
+        "Give all masters the same `--peers` and `--default-replication`";
+    CertificateExpiring = "CERTIFICATE_EXPIRING", Notice,
+        "Renew it";
+    CertificateExpired = "CERTIFICATE_EXPIRED", AtRisk,
+        "Renew it";
+    UpgradeNotFinalized = "UPGRADE_NOT_FINALIZED", Notice,
+        "Once all servers run this version, run `dulse cluster finalize-upgrade`";
+    // Volume servers
+    NoVolumeServer = "NO_VOLUME_SERVER", Unavailable,
+        "Start one, and check its `--master`";
+    ServerGone = "SERVER_GONE", AtRisk,
+        "Start it with its disks. If it is lost, run `dulse cluster forget HOST:PORT`";
+    ServerUnreachable = "SERVER_UNREACHABLE", AtRisk,
+        "Correct its `--ip` or `--advertise`, or open its ports to the masters";
+    ServerCopy = "SERVER_COPY", AtRisk,
+        "Stop it, and move its directory aside. If the original is lost, run `dulse cluster \
+         accept-copy HOST:PORT`";
+    ServerOtherCluster = "SERVER_OTHER_CLUSTER", AtRisk,
+        "Correct its `--master`, or stop it";
+    Full = "FULL", Unavailable,
+        "Add a server, delete files, or raise `--max-volumes`";
+    TooFewServers = "TOO_FEW_SERVERS", Unavailable,
+        "Start or add servers, or lower the replication";
+    VolumeCreationFailed = "VOLUME_CREATION_FAILED", Unavailable,
+        "Read the volume servers' logs";
+    CannotGrow = "CANNOT_GROW", Notice,
+        "Start or add servers, delete files, or raise `--max-volumes`";
+    LowSpace = "LOW_SPACE", AtRisk,
+        "Add a server or delete files. If the reserve is used up, remove other programs' files";
+    ReserveTooSmall = "RESERVE_TOO_SMALL", Notice,
+        "Raise `--min-free-space` to twice `--volume-size-limit`";
+    Draining = "DRAINING", Notice,
+        "Wait";
+    DrainBlocked = "DRAIN_BLOCKED", AtRisk,
+        "Add a server, delete files, or run `dulse cluster drain --cancel HOST:PORT`";
+    DirectoryFailed = "DIRECTORY_FAILED", Unavailable,
+        "Fix the disk and restart the server";
+    DiskFailed = "DISK_FAILED", AtRisk,
+        "Mount the disk again, or replace it";
+    DiskStalled = "DISK_STALLED", AtRisk,
+        "See the kernel log";
+    SlowSyncs = "SLOW_SYNCS", AtRisk,
+        "Reduce the load, or replace the disk";
+    FewInodes = "FEW_INODES", AtRisk,
+        "Delete other programs' files on that file system";
+    ClocksApart = "CLOCKS_APART", AtRisk,
+        "Run NTP on both";
+    OtherAccess = "OTHER_ACCESS", AtRisk,
+        "Use the same settings on all servers";
+    Contradiction = "CONTRADICTION", AtRisk,
+        "If the masters are outdated, recover them. Otherwise move aside the files that were \
+         copied by hand";
+    // Volumes
+    VolumeUnderReplicated = "VOLUME_UNDER_REPLICATED", AtRisk,
+        "Wait for the repair. If no server can take a replica, add one";
+    VolumeMoving = "VOLUME_MOVING", AtRisk,
+        "Wait";
+    ReplicasShareMachine = "REPLICAS_SHARE_MACHINE", AtRisk,
+        "Wait while replicas are moved, or run the commands in the message";
+    ReplicationPending = "REPLICATION_PENDING", AtRisk,
+        "Wait while they are copied. If their replicas do not fit, add a server";
+    ReplicationBelowDefault = "REPLICATION_BELOW_DEFAULT", Notice,
+        "Unless that is intended, run `dulse collection replication NAME XYZ`";
+    CodeNarrowed = "CODE_NARROWED", Notice,
+        "Add servers or free space. `dulse volume encode ID` or `dulse volume decode ID` \
+         accepts the present form";
+    VolumeOldFormat = "VOLUME_OLD_FORMAT", Notice,
+        "Upload its files again if they must be deletable";
+    VolumeDegraded = "VOLUME_DEGRADED", AtRisk,
+        "Start their servers, or wait for the rebuild. It needs a failure domain without a \
+         shard of the volume";
+    VolumeShardsLost = "VOLUME_SHARDS_LOST", Unavailable,
+        "Start their servers, or restore the volume";
+    ErasureCodingFailed = "ERASURE_CODING_FAILED", Notice,
+        "Remove the cause that the message gives";
+    ShardsUnknown = "SHARDS_UNKNOWN", Notice,
+        "Recover it from a server with its stub, or export it";
+    ErasureCodingWaits = "ERASURE_CODING_WAITS", Notice,
+        "Once all servers run this version, run `dulse cluster finalize-upgrade`";
+    VolumeBehind = "VOLUME_BEHIND", AtRisk,
+        "Wait a few seconds. If it persists, read its server's log";
+    VolumeUnavailable = "VOLUME_UNAVAILABLE", Unavailable,
+        "Start the masters and the server that had it, or restore it";
+    VolumeMissing = "VOLUME_MISSING", Unavailable,
+        "Put back its files and restart the server, restore it, or give it up with `dulse \
+         volume delete ID`";
+    VolumeCorrupt = "VOLUME_CORRUPT", AtRisk,
+        "Run `dulse volume scrub`, upload lost files again, and replace the disk";
+    VolumeDamaged = "VOLUME_DAMAGED", AtRisk,
+        "Wait for its repair from a replica, or restore it from a backup";
+    VolumeFailed = "VOLUME_FAILED", AtRisk,
+        "Fix the disk and restart the server";
+    VolumeNotServed = "VOLUME_NOT_SERVED", Unavailable,
+        "Put back its files and restart the server. If it has other replicas or a backup, move \
+         its files aside";
+    VolumeOtherKind = "VOLUME_OTHER_KIND", Unavailable,
+        "Stop the server, move them aside, and put back the right files or restore the volume";
+    VolumeDiverged = "VOLUME_DIVERGED", AtRisk,
+        "Choose one with `dulse volume repair ID`";
+    MirrorLate = "MIRROR_LATE", Notice,
+        "See its log. Remove a retired one with `dulse cluster forget-mirror NAME`";
+    MirrorFailing = "MIRROR_FAILING", Notice,
+        "See its log";
+    // S3
+    S3StatusStale = "S3_STATUS_STALE", Notice,
+        "Start a gateway, or see its log";
+    S3ReplicationLate = "S3_REPLICATION_LATE", Notice,
+        "See the last error in `dulse s3 target list`";
+    S3ReplicationPaused = "S3_REPLICATION_PAUSED", Notice,
+        "Run `dulse s3 target resume NAME`";
+    S3ReplicationUnused = "S3_REPLICATION_UNUSED", Notice,
+        "Enable a rule, or remove the target";
+    S3ReplicationDropped = "S3_REPLICATION_DROPPED", Notice,
+        "See the keys in `dulse s3 replication check BUCKET`, then run `dulse s3 target resume \
+         NAME`";
+    S3EventsLate = "S3_EVENTS_LATE", Notice,
+        "See the last error in `dulse s3 target list`";
+    S3EventsBacklog = "S3_EVENTS_BACKLOG", Notice,
+        "See the last error in `dulse s3 target list`";
+    S3EventsRefusing = "S3_EVENTS_REFUSING", AtRisk,
+        "See the last error in `dulse s3 target list`, and repair the target";
+    S3EventsPaused = "S3_EVENTS_PAUSED", Notice,
+        "Run `dulse s3 target resume NAME`";
+    S3EventsDropped = "S3_EVENTS_DROPPED", Notice,
+        "Let its consumer list the buckets, then run `dulse s3 target resume NAME`";
+    S3GcBacklog = "S3_GC_BACKLOG", AtRisk,
+        "Fix the volumes that other findings name";
+    S3CatalogOutdated = "S3_CATALOG_OUTDATED", AtRisk,
+        "Rebuild it with `dulse s3 rebuild --replace`";
+    S3CatalogUnavailable = "S3_CATALOG_UNAVAILABLE", AtRisk,
+        "See the gateway's log for the cause";
+    S3CatalogRefused = "S3_CATALOG_REFUSED", AtRisk,
+        "Correct its `--catalog-url`. If the database has diverged, take it back";
+    S3CatalogMigrating = "S3_CATALOG_MIGRATING", AtRisk,
+        "Wait, run it again, or abort it";
+    S3ClockUnconfirmed = "S3_CLOCK_UNCONFIRMED", AtRisk,
+        "Correct the clock, or confirm it";
+    S3DataLost = "S3_DATA_LOST", AtRisk,
+        "Restore the volume, or upload again or delete the objects that `dulse s3 check` names";
+    S3KeyFileInvalid = "S3_KEY_FILE_INVALID", AtRisk,
+        "Restore the file before that gateway restarts";
+    S3MasterKeyMissing = "S3_MASTER_KEY_MISSING", AtRisk,
+        "Copy the complete key file to the gateways that `dulse s3 master-keys` names, or \
+         replace a lost key";
+    S3RestoreUnfinished = "S3_RESTORE_UNFINISHED", AtRisk,
+        "Wait, or run it again";
+    S3StatusInvalid = "S3_STATUS_INVALID", AtRisk,
+        "Run the same version everywhere";
+}
