@@ -115,7 +115,7 @@ pub struct HealthyServer {
     pub data_center: String,
     /// Its rack.
     pub rack: String,
-    /// `alive`, `stopping`, `stopped` or `gone`.
+    /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
     pub state: String,
     /// What an operator began with it, in words.
     #[serde(default)]

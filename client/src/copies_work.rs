@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use dulse_shared::{
     id::{NeedleKey, VolumeId},
     net::peer::PeerError,
-    wire::{ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles},
+    wire::{ChangeCluster, ChangeCopies, Code, Condition, CopiesChanged, CopyNeedles},
 };
 
 use crate::{client::Client, error::ClientError};
@@ -42,6 +42,14 @@ impl Client {
     /// Has the masters change what an operator wants changed.
     pub async fn change_copies(&self, change: &ChangeCopies) -> Result<CopiesChanged, ClientError> {
         self.post_to_the_leader("/admin/copies", change, CHANGE_LIMIT).await
+    }
+
+    /// Has the masters change the cluster's servers or its replication.
+    pub async fn change_cluster(
+        &self,
+        change: &ChangeCluster,
+    ) -> Result<CopiesChanged, ClientError> {
+        self.post_to_the_leader(ChangeCluster::ROUTE, change, CHANGE_LIMIT).await
     }
 
     /// Compares the copies of a volume on all servers that are there. What was written between two lists

@@ -142,6 +142,11 @@ pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// The command that gets a path out of the way without destroying it. It fails rather than replace anything.
+pub(crate) fn move_aside(path: &str) -> String {
+    format!("mv {} {}", shell_word(path), shell_word(&format!("{path}.aside")))
+}
+
 pub(crate) fn named(mut ids: Vec<VolumeId>) -> String {
     ids.sort_unstable();
     let listed: Vec<String> = ids.iter().take(MAX_NAMED).map(ToString::to_string).collect();

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     backup::commands::copy_of,
-    harness::{Server, eventually},
+    harness::{Server, dulse, eventually, run},
     http::send,
     s3_client::Caller,
     s3_garbage::await_deleted,
@@ -78,7 +78,13 @@ fn volumes_on_a_snapshot_are_detected_although_the_masters_are_current() {
     server.kill9();
     put_back(&server.dir().join("master"), &snapshot.path().join("master"));
     put_back(snapshot.path(), server.dir());
-    server.restart();
+    let (master, volume) = (server.master_address(), server.volume_url().replace("http://", ""));
+    server.spawn();
+    eventually("the snapshot is accepted", LIMIT, || {
+        let accept = ["cluster", "accept-copy", &volume, "--yes", "--master", &master];
+        run(dulse().args(accept)).status.success().then_some(())
+    });
+    server.await_ready();
     await_finding(&server, OUTDATED, true);
     assert!(s3(&server, NO_URL, "purge --yes", 1).contains("rebuild"));
 }

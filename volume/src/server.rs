@@ -31,6 +31,7 @@ use crate::{
         admin::cluster_routes,
         heartbeat::{Introduction, ReportContext, report_to_all},
         masters::Masters,
+        tokens::TokenKeeper,
     },
     coding::{self, CodingService},
     config::{VolumeServerConfig, offset_width},
@@ -231,6 +232,7 @@ impl VolumeServer {
             seq: Arc::default(),
             masters: self.masters.clone(),
             traffic: self.traffic.clone(),
+            tokens: TokenKeeper::new(self.store.clone()),
         };
         tasks.spawn("masters", report_to_all(reports));
     }

@@ -4,7 +4,7 @@ use std::{fmt::Write, time::Duration};
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{ChangeCopies, Condition, CopiesChanged},
+    wire::{ChangeCluster, ChangeCopies, Condition, CopiesChanged},
 };
 
 use super::{Outcome, say, table::add_table};
@@ -15,9 +15,24 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Has the masters change copies, volumes or servers, and prints what became of that.
 pub async fn change_copies(client: &Client, change: &ChangeCopies) -> Result<Outcome, ClientError> {
+    follow(|| client.change_copies(change)).await
+}
+
+/// The same for the cluster's servers or its replication.
+pub async fn change_cluster(
+    client: &Client,
+    change: &ChangeCluster,
+) -> Result<Outcome, ClientError> {
+    follow(|| client.change_cluster(change)).await
+}
+
+/// Repeats a request until its work is done, and prints the progress.
+async fn follow<F: Future<Output = Result<CopiesChanged, ClientError>>>(
+    request: impl Fn() -> F,
+) -> Result<Outcome, ClientError> {
     let mut told = String::new();
     loop {
-        let CopiesChanged { done, left, is_asked } = client.change_copies(change).await?;
+        let CopiesChanged { done, left, is_asked } = request().await?;
         if is_asked {
             say::data(&done)?;
             eprintln!("nothing was changed: pass --yes to confirm");

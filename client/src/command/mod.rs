@@ -40,7 +40,7 @@ pub use cluster_status::cluster_status;
 pub use cluster_wait::{Wanted, cluster_wait};
 pub use coding::{change_coding, shards};
 pub use collections::list_collections;
-pub use copies::{change_copies, repair};
+pub use copies::{change_cluster, change_copies, repair};
 pub use delete::delete;
 pub use finalize_upgrade::finalize_upgrade;
 pub use get::{GetRequest, get};

@@ -1,12 +1,12 @@
-//! Routes each operator request of `/admin/copies` to the file that handles it.
+//! Routes each operator request of `/admin/copies` and `/admin/cluster` to the file that handles it.
 
 use dulse_shared::{
     net::peer::PeerClient,
-    wire::{ChangeCopies, CopiesChanged, Problem, VolumeConfig},
+    wire::{ChangeCluster, ChangeCopies, Code, CopiesChanged, FeatureLevel, Problem, VolumeConfig},
 };
 
 use super::{
-    maintenance::set_maintenance, moves, removal, repair::keep_replica,
+    copies::accept_copy, maintenance::set_maintenance, moves, removal, repair::keep_replica,
     replication::raise_replication, response::completed,
 };
 use crate::cluster::Cluster;
@@ -49,4 +49,22 @@ pub(crate) async fn change(
         }
     };
     summary.map(completed)
+}
+
+/// The same for the requests that need feature level 4.
+pub(crate) async fn change_cluster(
+    cluster: &Cluster,
+    peers: &PeerClient,
+    request: &ChangeCluster,
+) -> Result<CopiesChanged, Problem> {
+    if cluster.feature_level() < FeatureLevel::ROSTER {
+        let message = "this command needs feature level 4: run `dulse cluster finalize-upgrade`";
+        return Err(Problem::new(Code::Conflict, message));
+    }
+    match request {
+        ChangeCluster::AcceptCopy { server, is_sure } => {
+            accept_copy(cluster, server, *is_sure).await
+        }
+        _ => Err(Problem::new(Code::BadRequest, "unknown cluster change: upgrade the masters")),
+    }
 }

@@ -8,6 +8,7 @@ pub(crate) mod actions;
 pub(crate) mod addresses;
 pub(crate) mod coding;
 pub(crate) mod colocation;
+mod copies;
 pub(crate) mod dispatch;
 mod maintenance;
 mod moves;

@@ -19,7 +19,7 @@ use self::obstacle::obstacles;
 use super::{
     addresses::{find_server, servers_at},
     colocation::{Departure, departure},
-    response::completed,
+    response::{completed, unconfirmed},
 };
 use crate::{
     cluster::Cluster,
@@ -316,7 +316,7 @@ pub(crate) async fn forget(
     }
     let ForgetPlan { server, run, lost, warning } = plan_forget(cluster, address)?;
     if let Some(warning) = warning.filter(|_| !is_sure) {
-        return Ok(CopiesChanged { is_asked: true, ..completed(warning) });
+        return Ok(unconfirmed(warning));
     }
     let given_up = match lost.volumes.len() {
         0 => "no volumes were lost".to_owned(),
@@ -404,7 +404,7 @@ pub(crate) async fn delete(
     let files = if deletions.needles == 1 { "file" } else { "files" };
     let holds = format!("{what} has {} {files} in {}", deletions.needles, deletions.names());
     if !is_sure {
-        return Ok(CopiesChanged { is_asked: true, ..completed(holds) });
+        return Ok(unconfirmed(holds));
     }
     // A volume whose epoch changes meanwhile is skipped, so look again.
     let mut left = deletions;

@@ -107,6 +107,7 @@ impl Cluster {
             budget: Mutex::default(),
             tenure: rollback::LatestTenure::default(),
         };
+        cluster.follow_desired(&mut cluster.topology.lock());
         cluster.rebuild(&cluster.topology.lock());
         cluster.observe_leader();
         cluster
@@ -180,6 +181,7 @@ impl Cluster {
     pub(crate) fn tick(&self) {
         self.observe_leader();
         let mut topology = self.topology.lock();
+        self.follow_desired(&mut topology);
         let dead = topology.expire(self.clock.boot());
         let is_stale = self.is_stale.load(Ordering::Relaxed);
         if !dead.is_empty() {
@@ -192,10 +194,17 @@ impl Cluster {
     /// Rebuilds the layouts after a change of the replicated state. If the budget is spent, a later
     /// tick does.
     pub(crate) fn refresh(&self) {
-        let topology = self.topology.lock();
+        let mut topology = self.topology.lock();
+        self.follow_desired(&mut topology);
         if !self.are_layouts_current() {
             self.rebuild_within_budget(&topology);
         }
+    }
+
+    /// Copies what is read inside [`Cluster::read`], where the desired state is out of reach.
+    fn follow_desired(&self, topology: &mut Topology) {
+        let desired = self.log.desired();
+        topology.follow_roster(&desired.roster, self.clock.boot());
     }
 
     /// Subscribes to the applied Raft index from which the layouts were built.
@@ -242,7 +251,7 @@ impl Cluster {
             Some(config) => {
                 let mut members = config.members.iter();
                 let is_about_to_report = |member: &Member| match topology.server(member.server) {
-                    Some(server) if !server.is_alive => false,
+                    Some(server) if !server.is_alive => is_follower && server.seq == 0,
                     // A member serves an admitted replica before its next heartbeat reports that.
                     Some(server) if server.foreign.iter().any(|file| file.id == id) => true,
                     // A follower may hear of a new volume before its server has reported it here.

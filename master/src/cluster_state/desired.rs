@@ -13,7 +13,7 @@ use std::{
 };
 
 use dulse_shared::{
-    id::{ReplicaPlacement, VolumeId},
+    id::{ReplicaPlacement, ServerId, VolumeId},
     wire::{ErasureCode, Timeline, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     ClusterState, Command, Outcome, Recovery,
     continuation::{self, Continuation},
+    roster::{Roster, RosterEntry},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -42,6 +43,8 @@ pub(crate) struct DesiredState {
     pub(crate) timeline: Timeline,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) continuation: Option<Continuation>,
+    #[serde(skip_serializing_if = "Roster::is_empty")]
+    pub(crate) roster: Arc<Roster>,
 }
 
 /// The replication of an upload that names none.
@@ -83,6 +86,13 @@ pub(crate) enum DesiredChange {
         volumes: Vec<Arc<VolumeConfig>>,
     },
     FinishContinuation,
+    /// Adds a server to the roster, or replaces its entry if that has the generation `replaces`. This change and
+    /// the following ones need feature level 4.
+    EnrollServer {
+        server: ServerId,
+        entry: RosterEntry,
+        replaces: Option<u64>,
+    },
 }
 
 impl DesiredState {
@@ -150,6 +160,9 @@ impl DesiredState {
             DesiredChange::FinishContinuation => {
                 self.continuation.iter_mut().for_each(|it| it.is_pending = false);
             }
+            DesiredChange::EnrollServer { server, entry, replaces } => {
+                Arc::make_mut(&mut self.roster).enroll(*server, entry, *replaces);
+            }
         }
         Outcome::Changed { ids }
     }
@@ -184,10 +197,26 @@ pub(crate) enum Proposal {
 impl ReplicatedState {
     pub(crate) fn apply(&mut self, proposal: &Proposal) -> Outcome {
         match proposal {
-            Proposal::Cluster(command) => self.cluster.apply(command),
+            Proposal::Cluster(command) => {
+                self.follow(command);
+                self.cluster.apply(command)
+            }
             Proposal::Desired(change) => {
                 Arc::make_mut(&mut self.desired).apply(&mut self.cluster, change)
             }
+        }
+    }
+
+    /// What a command that is about to be applied means for the desired state.
+    fn follow(&mut self, command: &Command) {
+        match command {
+            Command::ForgetServer { server, .. }
+                if self.desired.roster.entry(*server).is_some() =>
+            {
+                let desired = Arc::make_mut(&mut self.desired);
+                Arc::make_mut(&mut desired.roster).servers.remove(server);
+            }
+            _ => {}
         }
     }
 }

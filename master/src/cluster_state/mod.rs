@@ -12,6 +12,7 @@ mod recoding;
 mod recovery;
 mod refusal;
 mod restore;
+pub(crate) mod roster;
 mod state;
 mod volume_change;
 

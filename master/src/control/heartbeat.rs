@@ -11,18 +11,19 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::address::ServerAddress,
     wire::{
-        Code, Condition, Epoch, ForeignVolume, Heartbeat, HeartbeatAnswer, Problem, RefusedVolume,
-        VolumeConfig, VolumeReport, VolumeState,
+        Code, Condition, Epoch, ForeignVolume, Heartbeat, HeartbeatAnswer, Member, Problem,
+        RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
     },
 };
 use futures_util::future::join_all;
 
+use super::enrollment;
 use crate::{
     cluster::{Cluster, key_range::MAX_JUMP},
-    cluster_state::{ClusterState, Command, Outcome},
+    cluster_state::{ClusterState, Command, Outcome, roster::Claim},
     plan::admission::{Admission, plan_admission},
     topology::{
-        Change, Received, Rejection, Topology, VolumeServer,
+        Change, Received, Topology, Unreachable, VolumeServer,
         contradiction::{is_same_kind, may_be_former_replica},
         has_healthy_replica,
     },
@@ -36,21 +37,36 @@ const MAX_DELETED: usize = 64;
 /// Contradictions in one response, for the server's status page.
 const MAX_CONTRADICTIONS: usize = 64;
 
+/// What is known about the sender of a heartbeat, beside its report.
+#[derive(Default)]
+pub(crate) struct Sender {
+    pub(crate) claim: Claim,
+    /// The outcome of a call to it, if one was just made.
+    pub(crate) probed: Option<Option<Unreachable>>,
+}
+
 /// Records a heartbeat, commits what it calls for if this master leads, and returns the response.
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
+    Sender { claim, probed }: Sender,
 ) -> Result<HeartbeatAnswer, Problem> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
     let server = heartbeat.server;
-    let received = cluster
-        .update_topology(|topology, now| match topology.receive(heartbeat, now) {
-            Ok(received) => (Ok(received), received.change),
-            Err(rejection) => (Err(rejection), Change::None),
-        })
-        .map_err(rejected)?;
+    let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
+    let (received, enrollment) = cluster.update_topology(|topology, now| {
+        let admitted = enrollment::admit(cluster, topology, heartbeat, &claim, now);
+        let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
+        if probed.is_some() {
+            change = change.max(topology.note_reachability(probed));
+        }
+        (admitted, change)
+    })?;
     let is_leader = cluster.log.leadership().is_leader;
     if is_leader {
+        if let Some(enrollment) = enrollment {
+            enrollment.commit(cluster).await?;
+        }
         renew_epochs(cluster, server).await;
     }
     let foreign = match cluster.admissions.try_read() {
@@ -312,14 +328,6 @@ fn surplus_replicas(
         server.volumes.values().filter(is_surplus).map(|report| (report.id, report.epoch));
     let lost = server.foreign.iter().filter(is_lost).map(|foreign| (foreign.id, Epoch::default()));
     surplus.chain(lost).take(MAX_DELETED).collect()
-}
-
-fn rejected(rejection: Rejection) -> Problem {
-    let code = match rejection {
-        Rejection::Twin { .. } => Code::Conflict,
-        Rejection::TooMany => Code::Overloaded,
-    };
-    Problem::new(code, rejection.to_string())
 }
 
 #[cfg(test)]

@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use crate::{
         cluster_state::{Command, Deletion},
-        control::heartbeat::receive,
+        control::heartbeat::{Sender, receive},
         testing::{LIMIT, LoneLog, heartbeat, plain_layout, report, server, volume},
     };
     use dulse_shared::{clock::Clock, wire::Epoch};
@@ -218,7 +218,7 @@ mod tests {
         commit(&watches, create(2)).await;
         let mut beat = heartbeat(1, vec![report(1)]);
         beat.cluster_url = "127.0.0.1:9".to_owned();
-        receive(&watches.cluster, beat).await.unwrap();
+        receive(&watches.cluster, beat, Sender::default()).await.unwrap();
         assert!(!is_held(&watches, None), "at first");
         let since = Some(*watches.cluster.watch_layouts_index().borrow());
         assert!(is_held(&watches, since));
@@ -250,7 +250,7 @@ mod tests {
         let mut beat = heartbeat(1, Vec::new());
         beat.cluster_url = nobody.local_addr().unwrap().to_string();
         drop(nobody);
-        receive(&watches.cluster, beat).await.unwrap();
+        receive(&watches.cluster, beat, Sender::default()).await.unwrap();
         let is_alive =
             || watches.cluster.read(|_, topology| topology.server(server(1)).unwrap().is_alive);
         assert!(is_alive());

@@ -1,6 +1,8 @@
 //! The control loops: what a master does about volume servers and their replicas without being asked.
 //!
 //! - `heartbeat`: records a server's report, and responds with configurations and a lease.
+//! - `enrollment`: keeps the roster, and refuses copies of a directory.
+//! - `reachability`: calls each server at its advertised addresses.
 //! - `liveness`: detects within milliseconds that a server's process has died.
 //! - `replication`: fails volumes over, and repairs and moves their replicas.
 //! - `growth`: creates volumes, and deletes expired ones.
@@ -8,8 +10,10 @@
 //! Every master receives heartbeats and detects failures. Only the leader acts, and it commits each decision
 //! through Raft before it tells a server.
 
+pub(crate) mod enrollment;
 pub(crate) mod growth;
 pub(crate) mod heartbeat;
 pub(crate) mod liveness;
 pub(crate) mod master_probes;
+pub(crate) mod reachability;
 pub(crate) mod replication;

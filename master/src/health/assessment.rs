@@ -62,6 +62,7 @@ pub(crate) enum Vantage<'a> {
 
 pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     // A server that just died must not look healthy for a moment.
+    cluster.refresh();
     cluster.rebuild_if_stale();
     let (layouts, masters, desired) =
         (cluster.layouts(), cluster.log.masters(), cluster.log.desired());

@@ -3,15 +3,16 @@
 use dulse_shared::{
     capacity::Work,
     size::ByteSize,
-    wire::{DirReport, FindingCode},
+    wire::{DirReport, FindingCode, bounded_sentence},
 };
 
 use super::Report;
 use crate::{
     coding::ClusterView,
-    finding::{Finding, Verdict},
+    finding::{Finding, Verdict, move_aside, shell_word},
+    placement::has_left,
     plan::new_volumes::listed,
-    topology::{Topology, usable_bytes},
+    topology::{RefusedCopy, Topology, VolumeServer, host_of, usable_bytes},
     volume_layout::Layouts,
 };
 
@@ -26,22 +27,11 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
         report.find(FindingCode::NoVolumeServer, sentence);
     }
     let gone = topology.servers().filter(|server| {
-        let is_gone = !server.is_alive && !server.url.is_empty() && !server.stopping;
-        is_gone && !state.has_forgotten(server.id, server.incarnation)
+        !server.is_alive && !server.url.is_empty() && !has_left(state, topology, server)
     });
-    for url in gone.map(|server| &server.url) {
-        let sentence = match topology.alive().any(|other| other.url == *url) {
-            true => format!(
-                "a new volume server has replaced the one at {url}: remove the old one with \
-                 `dulse cluster forget {url}`"
-            ),
-            false => format!(
-                "volume server {url} is unreachable: restart it, or run `dulse cluster forget \
-                 {url}` if it is permanently lost"
-            ),
-        };
-        report.find(FindingCode::ServerGone, sentence);
-    }
+    report.extend(gone.map(|server| gone_finding(topology, server)));
+    report.extend(topology.alive().filter_map(unreachable_finding));
+    report.extend(topology.copies.iter().map(|copy| copy_finding(topology, copy)));
     if !layouts.contradictions.is_empty() {
         let first = layouts.contradictions.iter().take(MAX_CONTRADICTIONS);
         let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
@@ -51,6 +41,60 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
         );
         report.find(FindingCode::Contradiction, sentence);
     }
+}
+
+fn gone_finding(topology: &Topology, server: &VolumeServer) -> Finding {
+    let url = &server.url;
+    let forget = format!("dulse cluster forget {}", shell_word(url));
+    let state = if server.stopping { "stopped" } else { "unreachable" };
+    let sentence = if topology.copies.iter().any(|copy| copy.server == server.id) {
+        // Forgetting it would also give up what the copy has.
+        let sentence = format!(
+            "volume server {url} is {state}, and only a copy of its directory runs: restart it on \
+             its own directory"
+        );
+        return Finding::new(FindingCode::ServerGone, sentence);
+    } else if topology.alive().any(|other| other.url == *url) {
+        format!(
+            "a new volume server has replaced the one at {url}: remove the old one with `{forget}`"
+        )
+    } else {
+        format!(
+            "volume server {url} is {state}: restart it, or run `{forget}` if it is permanently lost"
+        )
+    };
+    Finding::new(FindingCode::ServerGone, sentence).with_commands([forget])
+}
+
+fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
+    let sentence = format!(
+        "volume server {} sends heartbeats, but cannot be reached ({}): correct its --ip or \
+         --advertise, or open its ports to the masters",
+        server.url,
+        bounded_sentence(&server.unreachable.as_ref()?.reason)
+    );
+    Some(Finding::new(FindingCode::ServerUnreachable, sentence))
+}
+
+fn copy_finding(topology: &Topology, copy: &RefusedCopy) -> Finding {
+    let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
+    let fact =
+        format!("volume server {url} is refused, because it runs on a copy of the directory");
+    if topology.server(copy.server).is_some_and(|server| server.is_alive) {
+        let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
+        let sentence = format!(
+            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there",
+            commands.join("` and `")
+        );
+        let finding = Finding::new(FindingCode::ServerCopy, sentence);
+        return finding.with_commands(commands).on_host(host_of(url));
+    }
+    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
+    let sentence = format!(
+        "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
+         permanently lost"
+    );
+    Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])
 }
 
 /// A full disk is ordinary while others take the uploads. It is a risk once its reserve is gone too.

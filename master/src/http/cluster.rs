@@ -8,27 +8,20 @@ use axum::{
         DefaultBodyLimit, Query, State,
         rejection::{JsonRejection, QueryRejection},
     },
-    http::HeaderMap,
     routing::{any, get, post},
 };
 use dulse_shared::{
-    net::{
-        address::ServerAddress,
-        feature_level::caller_level,
-        gateway::gateway_routes,
-        public_url::{HOST_PLACEHOLDER, with_host},
-    },
+    net::{address::ServerAddress, gateway::gateway_routes},
     wire::{
-        CatalogPosition, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
-        CopiesChanged, FeatureLevel, FinalizedUpgrade, FindingCode, GatewayOrders, GatewayReport,
-        Heartbeat, HeartbeatAnswer, Masters, Problem, RecoveryOutcome, ServerLevels, StartRecovery,
-        Timeline, Watch, WatchAnswer, WithLevel, WithPosition, WithSettings,
+        ChangeCluster, ChangeCoding, ChangeCopies, ChangeMasters, Code, CodingStatus,
+        CopiesChanged, FeatureLevel, FinalizedUpgrade, GatewayOrders, GatewayReport, Masters,
+        Problem, RecoveryOutcome, ServerLevels, StartRecovery, Watch, WatchAnswer,
     },
 };
-use serde::Deserialize;
 
 use super::{
     actions::{self, MAX_ACTION_BYTES},
+    heartbeat::heartbeat,
     lookup,
     state::{HttpState, Serving},
 };
@@ -44,14 +37,13 @@ use crate::{
     },
     cluster::{
         boards::{Colocations, ProcessInfo},
-        rollback, upgrade,
+        upgrade,
     },
     cluster_state::desired::DefaultReplication,
-    control::{heartbeat, master_probes::PROCESS_ROUTE},
+    control::master_probes::PROCESS_ROUTE,
     convergence::DEFAULT_REPLICATION_ROUTE,
     health::{ASSESSMENT_ROUTE, Assessment},
     recovery::{continuation, takeover},
-    topology::ServerDetails,
 };
 
 /// A full report of 100,000 volumes, the most that a server can have, takes about 40 MB.
@@ -72,6 +64,7 @@ pub(crate) fn cluster_routes(state: HttpState) -> Router {
         .route("/admin/recover", post(recover))
         .route("/admin/masters", get(masters).post(change_masters))
         .route("/admin/copies", post(change_replicas))
+        .route(ChangeCluster::ROUTE, post(change_cluster))
         .route(ChangeCoding::ROUTE, post(change_coding))
         .route(ServerLevels::ROUTE, get(levels))
         .route(FinalizedUpgrade::ROUTE, post(finalize_upgrade))
@@ -192,6 +185,15 @@ async fn change_replicas(
     dispatch::change(&state.cluster, &state.peers, &request).await.map(Json)
 }
 
+async fn change_cluster(
+    State(state): State<HttpState>,
+    body: Result<Json<ChangeCluster>, JsonRejection>,
+) -> Result<Json<CopiesChanged>, Problem> {
+    let request = parsed(body, "cluster change")?;
+    state.cluster.log.require_leadership()?;
+    dispatch::change_cluster(&state.cluster, &state.peers, &request).await.map(Json)
+}
+
 async fn change_coding(
     State(state): State<HttpState>,
     body: Result<Json<Option<ChangeCoding>>, JsonRejection>,
@@ -211,93 +213,6 @@ async fn recover(
     let request = parsed(body, "recovery")?;
     let Serving { cluster, assigner, peers, .. } = &*state;
     takeover::recover(cluster, assigner, peers, &request).await.map(Json)
-}
-
-/// The device numbers of a volume server's directories, separated by commas. Earlier releases send none.
-#[derive(Deserialize)]
-struct FileSystems {
-    file_systems: String,
-}
-
-impl FileSystems {
-    fn devices(&self) -> Option<Vec<u64>> {
-        self.file_systems.split(',').map(|device| device.parse().ok()).collect()
-    }
-}
-
-/// The timeline that a volume server has stored. Earlier releases send none.
-#[derive(Deserialize)]
-struct StoredTimeline {
-    #[serde(default)]
-    timeline: Timeline,
-}
-
-/// [`ServerDetails`] as a query, with commas in its list.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct DetailsQuery {
-    free_bytes: String,
-    trash_bytes: u64,
-    certificate_expires_at_secs: Option<u64>,
-    follows_request_host: bool,
-}
-
-impl From<DetailsQuery> for ServerDetails {
-    fn from(query: DetailsQuery) -> Self {
-        Self {
-            free_bytes: query.free_bytes.split(',').map_while(|bytes| bytes.parse().ok()).collect(),
-            trash_bytes: query.trash_bytes,
-            certificate_expires_at_secs: query.certificate_expires_at_secs,
-        }
-    }
-}
-
-type HeartbeatResponse = WithSettings<WithPosition<WithLevel<HeartbeatAnswer>>>;
-
-async fn heartbeat(
-    State(state): State<HttpState>,
-    headers: HeaderMap,
-    seen: Result<Query<CatalogPosition>, QueryRejection>,
-    file_systems: Result<Query<FileSystems>, QueryRejection>,
-    Query(stored): Query<StoredTimeline>,
-    Query(details): Query<DetailsQuery>,
-    body: Result<Json<Heartbeat>, JsonRejection>,
-) -> Result<Json<HeartbeatResponse>, Problem> {
-    let mut heartbeat: Heartbeat = parsed(body, "heartbeat")?;
-    if details.follows_request_host {
-        heartbeat.public_url = with_host(&heartbeat.public_url, HOST_PLACEHOLDER);
-    }
-    if !heartbeat.access.is_empty() && heartbeat.access != state.access {
-        let sentence = "the --jwt-*, --tls-* or --s3-only settings differ from this master's, so \
-                        clients may be rejected or admitted without a token: use the same \
-                        settings on all servers";
-        heartbeat.warnings.push(FindingCode::OtherAccess.warning(sentence));
-    }
-    heartbeat::check_cluster(&state.cluster, &heartbeat)?;
-    let witness = format!("volume server {}", heartbeat.url);
-    if let Some(reason) = state.cluster.log.check_timeline(&witness, stored.timeline) {
-        return Err(Problem::new(Code::Conflict, reason));
-    }
-    let level = state.cluster.feature_level();
-    level.admit(&witness, caller_level(&headers))?;
-    // Before its volumes can be picked, so that no assignment reuses a key that they hold.
-    state.assigner.keys.keep_above(heartbeat.max_key);
-    let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
-    let tenure = rollback::examine(&state.cluster, seen).await;
-    let message = heartbeat::receive(&state.cluster, heartbeat).await?;
-    let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
-    state.cluster.update_topology(|topology, _| {
-        topology.note_details(server, details.into());
-        ((), topology.note_file_systems(server, devices))
-    });
-    let (feature_level, codes_by_default) =
-        state.cluster.log.read(|state| (state.feature_level, state.codes_by_default));
-    let codes_by_default = (feature_level >= FeatureLevel::CONVERGENCE).then_some(codes_by_default);
-    let message = WithLevel { message, feature_level };
-    let catalog_position =
-        tenure.and_then(|tenure| rollback::position_for(&state.cluster, tenure, server, seen));
-    let response = WithSettings::new(WithPosition { message, catalog_position }, codes_by_default);
-    Ok(Json(response.on(state.cluster.log.desired().timeline)))
 }
 
 async fn watch(

@@ -17,6 +17,7 @@ mod disk_usage;
 mod events;
 mod grow;
 mod health;
+mod heartbeat;
 mod location_filter;
 mod lookup;
 mod params;

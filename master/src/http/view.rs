@@ -22,6 +22,7 @@ use crate::{
         Assessment, Health, Tolerance, disks, finding_code,
         processes::{self, Process},
     },
+    placement::{has_left, is_forgotten},
     plan::admission::{Admission, plan_admission},
     raft::Leadership,
     topology::{Topology, VolumeServer},
@@ -126,7 +127,7 @@ pub(super) struct ServerView {
     pub(super) is_alive: bool,
     /// Deprecated in favour of `state`.
     is_stopping: bool,
-    /// `alive`, `stopping`, `stopped` or `gone`.
+    /// `alive`, `unreachable`, `stopping`, `stopped` or `gone`.
     pub(super) state: &'static str,
     /// Its drain or maintenance, in words.
     pub(super) plan: String,
@@ -313,6 +314,7 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         is_alive: server.is_alive,
         is_stopping: server.stopping,
         state: match (server.is_alive, server.stopping) {
+            (true, false) if server.is_avoided => "unreachable",
             (true, false) => "alive",
             (true, true) => "stopping",
             (false, true) => "stopped",
@@ -329,7 +331,9 @@ fn server_views(replicated: &ClusterState, topology: &Topology, clock: &Clock) -
         dirs: server.dirs.clone(),
     };
     let servers = topology.by_place(|server| {
-        let is_over = !server.is_alive && replicated.has_forgotten(server.id, server.incarnation);
+        // A drained server is listed until a master that never knew it takes over, or it is forgotten.
+        let is_over = is_forgotten(replicated, topology, server.id)
+            || (server.seq == 0 && has_left(replicated, topology, server));
         !server.url.is_empty() && !is_over
     });
     servers.into_iter().map(view).collect()

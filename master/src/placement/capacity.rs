@@ -81,25 +81,40 @@ pub(crate) fn takes_volumes(state: &ClusterState, server: &VolumeServer) -> bool
 /// Whether an operator has given up a server that is not running.
 pub(crate) fn is_forgotten(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
     match topology.server(server) {
+        // It has returned since.
+        _ if topology.roster().entry(server).is_some() => false,
         Some(known) => !known.is_alive && state.has_forgotten(server, known.incarnation),
         None => state.forgotten.contains_key(&server),
     }
+}
+
+/// Whether the cluster does not wait for a server: it was forgotten, or has stopped after a complete drain.
+pub(crate) fn has_left(state: &ClusterState, topology: &Topology, server: &VolumeServer) -> bool {
+    let is_drained = || {
+        state.leaving.contains(&server.id)
+            && !state.configs().any(|it| it.has_member(server.id) || it.has_shard_on(server.id))
+    };
+    !server.is_alive && (is_forgotten(state, topology, server.id) || is_drained())
+}
+
+/// Whether a server is part of the cluster's shape, running or not: it was neither drained nor forgotten.
+pub(crate) fn is_staying(state: &ClusterState, topology: &Topology, server: ServerId) -> bool {
+    !state.leaving.contains(&server) && !is_forgotten(state, topology, server)
 }
 
 /// The disk type for requests that name none: `hdd`, unless the cluster has no such disk. Then it is the type
 /// that most servers have. A server that is merely down counts, so an outage moves no uploads to another type.
 /// Nor do the first `hdd` servers, while they are too few for the replicas that the volumes have.
 pub(crate) fn default_disk(topology: &Topology, state: &ClusterState) -> DiskType {
-    let has_left = |id| state.leaving.contains(&id) || is_forgotten(state, topology, id);
     let mut servers: BTreeMap<&DiskType, usize> = BTreeMap::new();
-    for server in topology.servers().filter(|server| !has_left(server.id)) {
+    for server in topology.servers().filter(|server| is_staying(state, topology, server.id)) {
         for disk in server.dirs.iter().map(|dir| &dir.disk).collect::<BTreeSet<_>>() {
             *servers.entry(disk).or_default() += 1;
         }
     }
     let hdd = DiskType::default();
     // After a master's restart, only its volumes tell of a server that has not reported yet.
-    let is_awaited = |id| topology.server(id).is_none() && !has_left(id);
+    let is_awaited = |id| !topology.has_reported(id) && is_staying(state, topology, id);
     let on_hdd = || state.configs().filter(|it| it.disk == hdd);
     let needed = match on_hdd().next() {
         Some(_) => 1,
@@ -161,9 +176,7 @@ fn machines_by_rack<'a>(
 ) -> HashMap<(&'a str, &'a str), BTreeSet<&'a str>> {
     let mut machines: HashMap<_, BTreeSet<_>> = HashMap::new();
     for server in topology.servers() {
-        let has_left =
-            state.leaving.contains(&server.id) || is_forgotten(state, topology, server.id);
-        if !has_left && server.dirs.iter().any(|dir| dir.disk == *disk) {
+        if is_staying(state, topology, server.id) && topology.has_disk(server, disk) {
             let rack = (&*server.data_center, &*server.rack);
             machines.entry(rack).or_default().insert(host_of(&server.url));
         }

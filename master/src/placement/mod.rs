@@ -12,7 +12,8 @@ mod pending;
 mod targets;
 
 pub(crate) use capacity::{
-    MIN_VOLUME_SPACE_BYTES, ServerCapacity, capacities, default_disk, is_forgotten, takes_volumes,
+    MIN_VOLUME_SPACE_BYTES, ServerCapacity, capacities, default_disk, has_left, is_forgotten,
+    is_staying, takes_volumes,
 };
 pub use choice::check_copies;
 pub(crate) use choice::{can_place, choose_server, place_replica, place_volumes};

@@ -51,7 +51,7 @@ impl ClusterTraffic {
     }
 
     fn add_up(&mut self, topology: &Topology) -> Traffic {
-        for server in topology.servers() {
+        for server in topology.servers().filter(|server| server.seq > 0) {
             // Traffic from before this master first saw the server is not new.
             if let Some(before) = self.seen.insert(server.id, server.traffic) {
                 self.total = self.total.and(&server.traffic.since(&before));

@@ -35,7 +35,8 @@ use crate::{
     coding::{self, Coordinator},
     config::{MasterConfig, MasterOptions},
     control::{
-        growth::Provisioner, liveness::Watches, master_probes, replication::ReplicationController,
+        growth::Provisioner, liveness::Watches, master_probes, reachability,
+        replication::ReplicationController,
     },
     convergence,
     health::Assessor,
@@ -300,6 +301,10 @@ fn spawn_loops(http: &HttpState, tasks: &Tasks) {
     tasks.spawn(
         "master probes",
         master_probes::run(http.cluster.clone(), http.peers.clone(), tasks.clone()),
+    );
+    tasks.spawn(
+        "server probes",
+        reachability::run(http.cluster.clone(), http.peers.clone(), tasks.clone()),
     );
     let (assigner, inner) = (http.assigner.clone(), tasks.clone());
     tasks.spawn("unfinished volumes", async move {

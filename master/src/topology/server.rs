@@ -18,6 +18,8 @@ use dulse_shared::{
     },
 };
 
+use crate::cluster_state::roster::{Claim, RosterEntry};
+
 const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
 const DEFAULT_RACK: &str = "DefaultRack";
 
@@ -52,7 +54,15 @@ pub(crate) struct ServerDetails {
     pub(crate) certificate_expires_at_secs: Option<u64>,
 }
 
-/// A volume server that has reported at least once.
+/// Why this master cannot call a server whose heartbeats arrive.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Unreachable {
+    pub(crate) reason: String,
+    /// Otherwise only its public port is affected.
+    pub(crate) is_cluster_port: bool,
+}
+
+/// A volume server that has reported, or is in the roster.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct VolumeServer {
     /// Its identity, which does not change with its address.
@@ -94,6 +104,9 @@ pub(crate) struct VolumeServer {
     pub(crate) is_alive: bool,
     /// Why it was declared dead.
     pub(crate) loss: Option<Loss>,
+    pub(crate) unreachable: Option<Unreachable>,
+    /// It is unreachable while others are not, so the fault is its own and it gets no uploads.
+    pub(crate) is_avoided: bool,
     /// Volumes whose creation it has confirmed, and that no heartbeat has listed yet.
     unmentioned: BTreeMap<VolumeId, BootTime>,
     /// Volumes that this run once reported, and no longer has.
@@ -102,10 +115,10 @@ pub(crate) struct VolumeServer {
 
 impl VolumeServer {
     /// An empty entry, to which the first report is then applied.
-    pub(super) fn new(heartbeat: &Heartbeat, now: BootTime) -> Self {
+    pub(super) fn new(id: ServerId, incarnation: Incarnation, now: BootTime) -> Self {
         Self {
-            id: heartbeat.server,
-            incarnation: heartbeat.incarnation,
+            id,
+            incarnation,
             version: String::new(),
             url: String::new(),
             public_url: String::new(),
@@ -126,8 +139,22 @@ impl VolumeServer {
             last_seen: now,
             is_alive: false,
             loss: None,
+            unreachable: None,
+            is_avoided: false,
             unmentioned: BTreeMap::new(),
             withdrawn: BTreeSet::new(),
+        }
+    }
+
+    /// A server of the roster that has not reported to this master.
+    pub(super) fn absent(id: ServerId, entry: &RosterEntry, now: BootTime) -> Self {
+        Self {
+            url: entry.url.clone(),
+            public_url: entry.url.clone(),
+            cluster_url: entry.cluster_url.clone(),
+            data_center: entry.data_center.clone(),
+            rack: entry.rack.clone(),
+            ..Self::new(id, entry.run, now)
         }
     }
 
@@ -283,7 +310,7 @@ impl VolumeServer {
 
     /// Whether new volumes and writes may be sent there.
     pub(crate) fn takes_writes(&self) -> bool {
-        self.is_alive && !self.stopping && !self.is_stalled()
+        self.is_alive && !self.stopping && !self.is_stalled() && !self.is_avoided
     }
 
     /// Whether its disk does not respond, although it has not been given up.
@@ -331,6 +358,20 @@ impl VolumeServer {
         disk: Option<&'a DiskType>,
     ) -> impl Iterator<Item = &'a DirReport> {
         self.dirs.iter().filter(move |dir| !dir.is_low && disk.is_none_or(|disk| dir.disk == *disk))
+    }
+}
+
+/// The roster's entry for the sender of a heartbeat.
+pub(crate) fn entry_of(heartbeat: &Heartbeat, claim: &Claim) -> RosterEntry {
+    RosterEntry {
+        url: heartbeat.url.clone(),
+        cluster_url: heartbeat.cluster_url.clone(),
+        data_center: or_default(&heartbeat.data_center, DEFAULT_DATA_CENTER),
+        rack: or_default(&heartbeat.rack, DEFAULT_RACK),
+        disks: heartbeat.dirs.iter().map(|dir| dir.disk.clone()).collect(),
+        run: heartbeat.incarnation,
+        token: claim.tokens.last().copied(),
+        generation: claim.generation,
     }
 }
 

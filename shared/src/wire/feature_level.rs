@@ -24,8 +24,10 @@ impl FeatureLevel {
     pub const CONVERGENCE: Self = Self(3);
     /// Large needles carry checksums of their blocks.
     pub const BLOCK_CHECKSUMS: Self = Self(3);
+    /// The masters keep a roster of volume servers, and replication can be lowered.
+    pub const ROSTER: Self = Self(4);
     /// The highest level that this build supports.
-    pub const HIGHEST: Self = Self::CONVERGENCE;
+    pub const HIGHEST: Self = Self::ROSTER;
 
     /// Whether this is the level that stored formats omit.
     pub fn is_initial(&self) -> bool {

@@ -5,6 +5,7 @@ mod backup;
 mod catalog;
 mod catalog_position;
 mod cluster;
+mod cluster_change;
 mod coding;
 mod coding_status;
 mod coding_work;
@@ -25,6 +26,7 @@ mod problem;
 mod recovery;
 mod replica;
 mod restart;
+mod roster;
 mod s3_status;
 mod scrub;
 mod timeline;
@@ -43,6 +45,7 @@ pub use catalog_position::{CatalogPosition, OUTDATED_KEY, WithPosition};
 pub use cluster::{
     DiskType, Epoch, Incarnation, LastWritable, Member, ReadOnlyReason, VolumeConfig, VolumeState,
 };
+pub use cluster_change::ChangeCluster;
 pub use coding::{
     Coding, CodingStage, Conversion, ErasureCode, ErasurePolicy, Generation, GenerationId,
     ParseCodeError,
@@ -78,6 +81,7 @@ pub use replica::{
     LogReport, LogTip, Neighbour,
 };
 pub use restart::{PREPARE_STOP_ROUTE, SYNCING_VOLUMES_ROUTE};
+pub use roster::{HEARTBEAT_REFUSED, RunToken};
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
 pub use timeline::Timeline;

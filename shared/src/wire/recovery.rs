@@ -2,8 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Timeline;
-use super::VolumeConfig;
+use super::{RunToken, Timeline, VolumeConfig};
 use crate::id::{ClusterId, ServerId};
 
 /// `GET /admin/volumes` on a volume server's cluster port: what lies in its directories, by the
@@ -41,12 +40,24 @@ pub struct WithSettings<T> {
     /// The timeline that the sender has stored.
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub timeline: Timeline,
+    /// The recipient's token in the roster, from feature level 4 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run_token: Option<RunToken>,
+    /// Why the sender cannot call the recipient, although it can call other servers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreachable: Option<String>,
 }
 
 impl<T> WithSettings<T> {
     /// `message` with these settings.
     pub fn new(message: T, codes_by_default: Option<bool>) -> Self {
-        Self { message, codes_by_default, timeline: Timeline::default() }
+        Self {
+            message,
+            codes_by_default,
+            timeline: Timeline::default(),
+            run_token: None,
+            unreachable: None,
+        }
     }
 
     /// The same on `timeline`.

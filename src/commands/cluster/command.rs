@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use dulse_client::command;
 use dulse_shared::{
     net::address::{ServerAddress, master_address},
-    wire::{ChangeCopies, ChangeMasters, StartRecovery},
+    wire::{ChangeCluster, ChangeCopies, ChangeMasters, StartRecovery},
 };
 
 use super::{
@@ -130,6 +130,18 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
+    /// Let an old copy of a volume server's directory replace the original, which is permanently lost.
+    ///
+    /// Start the server on the copy first: it is refused until then. Without --yes, this only prints which
+    /// volumes would lose their later writes.
+    #[command(before_help = "Example:\n  dulse cluster accept-copy 10.0.0.2:8080 --yes")]
+    AcceptCopy {
+        /// The volume server that runs on the copy.
+        #[arg(value_name = "HOST:PORT")]
+        server: String,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
     Backup(BackupArgs),
     Mirror(MirrorArgs),
     ForgetMirror(ForgetMirrorArgs),
@@ -217,6 +229,10 @@ impl ClusterCommand {
             Self::Forget { server, confirm } => {
                 let change = ChangeCopies::Forget { server, is_sure: confirm.yes };
                 command::change_copies(&confirm.admin.connect()?, &change).await
+            }
+            Self::AcceptCopy { server, confirm } => {
+                let change = ChangeCluster::AcceptCopy { server, is_sure: confirm.yes };
+                command::change_cluster(&confirm.admin.connect()?, &change).await
             }
             Self::Backup(args) => Ok(args.run().await?),
             Self::Mirror(args) => Ok(args.run().await?),

@@ -9,7 +9,6 @@
 
 use std::{
     collections::HashMap,
-    io,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -28,16 +27,18 @@ use dulse_shared::{
     },
     traffic::TrafficCounter,
     wire::{
-        CatalogPosition, Code, FeatureLevel, Heartbeat, HeartbeatAnswer, Incarnation, Timeline,
-        VolumeReport, Watch, WithLevel, WithPosition, WithSettings,
+        CatalogPosition, Code, FeatureLevel, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
+        Incarnation, Timeline, VolumeReport, Watch, WithLevel, WithPosition, WithSettings,
     },
 };
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    heartbeat_error::{BeatError, log_failure},
     heartbeat_path::heartbeat_path,
     masters::{Masters, Outcome},
+    tokens::TokenKeeper,
     warnings::warnings,
     watch::Watcher,
 };
@@ -55,6 +56,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const WITNESS_WAIT: Duration = Duration::from_millis(100);
 /// The retry interval while a master is unreachable.
 const RETRY: Duration = Duration::from_millis(100);
+/// The retry interval while this server is refused.
+const REFUSED_RETRY: Duration = Duration::from_secs(1);
 /// The retry interval for a master of another cluster.
 const OTHER_CLUSTER_RETRY: Duration = Duration::from_secs(5);
 
@@ -87,7 +90,7 @@ pub(crate) struct ReportContext {
     pub(crate) peers: PeerClient,
     pub(crate) tls: Option<PublicTls>,
     pub(crate) tasks: Tasks,
-    /// Set once a leading master has acknowledged a report.
+    /// Set once a leading master has acknowledged a report, and can call this server.
     pub(crate) acknowledged: watch::Sender<bool>,
     /// The number of the last report to any master.
     pub(crate) seq: Arc<AtomicU64>,
@@ -95,11 +98,14 @@ pub(crate) struct ReportContext {
     pub(crate) traffic: Arc<TrafficCounter>,
     /// Tracks the outcome of reports.
     pub(crate) masters: Arc<Masters>,
+    pub(crate) tokens: Arc<TokenKeeper>,
 }
 
 /// Reports to every master until the process stops.
 pub(crate) async fn report_to_all(reports: ReportContext) {
     let tasks = reports.tasks.clone();
+    reports.tokens.start().await;
+    tasks.spawn("run tokens", reports.tokens.clone().run(tasks.clone()));
     let mut changes = reports.masters.subscribe();
     let mut running: HashMap<ServerAddress, CancellationToken> = HashMap::new();
     while !tasks.is_stopping() {
@@ -187,6 +193,7 @@ impl Reporter {
         if self.dropped.is_cancelled() {
             self.context.store.shared().clock_trust.forget(&self.master.to_string());
         } else if self.base.is_some() {
+            self.context.tokens.draw_now().await;
             // Best effort: otherwise the masters detect the stop themselves.
             drop(self.beat(true).await);
         }
@@ -214,6 +221,10 @@ impl Reporter {
             Err(error @ BeatError::Superseded) => {
                 tracing::error!("ignoring master {}: {error}", self.master);
                 (Outcome::Failed, OTHER_CLUSTER_RETRY)
+            }
+            Err(BeatError::Refused(reason)) => {
+                tracing::error!("master {} refuses this server: {reason}", self.master);
+                (Outcome::Refused(reason), REFUSED_RETRY)
             }
             Err(BeatError::Master(error)) => {
                 log_failure(&self.master, &error);
@@ -244,9 +255,10 @@ impl Reporter {
             &self.context.store,
             self.context.tls.as_ref(),
             &self.context.introduction.public_url,
+            self.context.tokens.current(),
         );
         let response = self.context.peers.post(&cluster_port, &path, &heartbeat, TIMEOUT).await;
-        let WithSettings { message, codes_by_default, timeline, .. } =
+        let WithSettings { message, codes_by_default, timeline, run_token, unreachable, .. } =
             response.map_err(|error| self.failure(error))?;
         if timeline < self.context.store.level().timeline() {
             return Err(BeatError::Superseded);
@@ -272,7 +284,20 @@ impl Reporter {
         self.adopt_coding_default(codes_by_default).await?;
         self.adopt_timeline(timeline).await?;
         self.context.masters.acknowledged_by(&self.master, &response);
-        self.apply(response).await;
+        if let Some(token) = run_token {
+            self.context.tokens.confirm(token);
+        }
+        if let Some(reason) = &unreachable {
+            tracing::warn!(
+                "master {} cannot reach this server ({reason}): correct --ip or --advertise, or open \
+                 its ports",
+                self.master
+            );
+        }
+        let is_ready = response.is_leader && unreachable.is_none();
+        if self.apply(response).await && is_ready {
+            self.context.acknowledged.send_replace(true);
+        }
         if let Some(position) = catalog_position {
             self.record_position(position).await;
         }
@@ -294,6 +319,9 @@ impl Reporter {
             PeerError::Refused { code: Some(Code::OtherCluster), message, .. } => {
                 let dir = self.first_dir();
                 BeatError::OtherCluster(format!("cannot use data directory {dir}: {message}"))
+            }
+            PeerError::Refused { code: Some(HEARTBEAT_REFUSED), message, .. } => {
+                BeatError::Refused(message)
             }
             PeerError::Refused { mut url, status, code, message } => {
                 // The query changes all the time, and the log suppresses only identical messages.
@@ -342,10 +370,9 @@ impl Reporter {
         }
     }
 
-    /// Applies the configurations, deletions and refusals in a response.
-    async fn apply(&self, response: HeartbeatAnswer) {
-        let HeartbeatAnswer { cluster, is_leader, configs, deleted, surplus, refused, .. } =
-            response;
+    /// Applies the configurations, deletions and refusals in a response. Returns whether that succeeded.
+    async fn apply(&self, response: HeartbeatAnswer) -> bool {
+        let HeartbeatAnswer { cluster, configs, deleted, surplus, refused, .. } = response;
         let store = self.context.store.clone();
         let has_work =
             !(configs.is_empty() && deleted.is_empty() && surplus.is_empty() && refused.is_empty());
@@ -363,10 +390,7 @@ impl Reporter {
             }
             Ok(())
         };
-        let is_applied = !has_work || on_blocking_pool(apply).await.is_ok();
-        if is_applied && is_leader {
-            self.context.acknowledged.send_replace(true);
-        }
+        !has_work || on_blocking_pool(apply).await.is_ok()
     }
 
     /// Joins the master's cluster, and adopts its volume size limit.
@@ -449,38 +473,6 @@ impl Reporter {
     fn first_dir(&self) -> String {
         self.context.store.dirs().into_iter().next().map_or_else(String::new, |dir| dir.dir)
     }
-}
-
-fn log_failure(master: &ServerAddress, error: &PeerError) {
-    let advice = match error {
-        PeerError::Unreachable { .. } => {
-            "; start the master, or specify its cluster port with --master HOST:PORT.CLUSTERPORT \
-             (without --cluster-secret-file, that port listens on loopback only)"
-        }
-        // These errors already include their remedy.
-        PeerError::Distrust { .. } | PeerError::Refused { code: Some(Code::Forbidden), .. } => "",
-        _ => "; see the master's log",
-    };
-    tracing::warn!("heartbeat to master {master} failed: {error}{advice}");
-}
-
-/// Why a heartbeat failed.
-#[derive(Debug, thiserror::Error)]
-enum BeatError {
-    /// The volumes' status is unknown, which must not be reported as having no volumes.
-    #[error("internal error while collecting volume status ({0}): see the preceding log messages")]
-    Unmeasured(#[source] io::Error),
-    /// The request failed or was refused.
-    #[error(transparent)]
-    Master(PeerError),
-    /// The master belongs to another cluster.
-    #[error("{0}")]
-    OtherCluster(String),
-    #[error("the cluster was recovered without it: restart it with an empty directory")]
-    Superseded,
-    /// The process has been told to stop, with the reason.
-    #[error("the server is shutting down")]
-    Stopping,
 }
 
 /// The delta against `base`: its number, the changed volumes, and the removed ones. Without a base,

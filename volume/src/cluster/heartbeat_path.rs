@@ -5,9 +5,17 @@ use dulse_shared::{
     wire::CatalogPosition,
 };
 
-use crate::store::{Store, Witness};
+use crate::{
+    disk::token_file::Tokens,
+    store::{Store, Witness},
+};
 
-pub(super) fn heartbeat_path(store: &Store, tls: Option<&PublicTls>, public_url: &str) -> String {
+pub(super) fn heartbeat_path(
+    store: &Store,
+    tls: Option<&PublicTls>,
+    public_url: &str,
+    tokens: Tokens,
+) -> String {
     let dirs = || store.data_dirs().iter();
     let trash_bytes: u64 = dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum();
     let mut query = vec![
@@ -15,6 +23,8 @@ pub(super) fn heartbeat_path(store: &Store, tls: Option<&PublicTls>, public_url:
         format!("timeline={}", store.level().timeline()),
         format!("free_bytes={}", list(dirs().map(|dir| dir.free_bytes()))),
         format!("trash_bytes={trash_bytes}"),
+        format!("generation={}", tokens.generation),
+        format!("tokens={}", list(tokens.values.into_iter())),
     ];
     if public_url.contains(HOST_PLACEHOLDER) {
         query.push("follows_request_host=true".to_owned());

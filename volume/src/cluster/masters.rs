@@ -7,6 +7,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -14,7 +15,7 @@ use dulse_shared::{
     clock::BootTime,
     id::VolumeId,
     net::address::ServerAddress,
-    wire::{HeartbeatAnswer, MasterReport, Warning},
+    wire::{Code, HeartbeatAnswer, MasterReport, Problem, Warning},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -30,6 +31,8 @@ pub struct Masters {
     list: Mutex<List>,
     /// Those to report to.
     wanted: watch::Sender<HashSet<ServerAddress>>,
+    /// Whether the list has a refusal. Every request reads it.
+    is_refused: AtomicBool,
     /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
@@ -41,6 +44,8 @@ pub(crate) enum Outcome {
     Acknowledged,
     /// A master of another cluster refused it, with this message.
     OtherCluster(String),
+    /// A master of its own cluster said why its data must not be served.
+    Refused(String),
     Failed,
 }
 
@@ -60,8 +65,10 @@ struct List {
     /// The masters of the cluster, by node.
     known: BTreeMap<String, ServerAddress>,
     outcomes: HashMap<ServerAddress, Outcome>,
-    /// Whether a master of this server's cluster has acknowledged a report of this run.
+    /// Whether a master of this server's cluster has acknowledged or refused a report of this run.
     has_found_own: bool,
+    /// Why this server is refused. Only an acknowledgement ends that.
+    refusal: Option<String>,
     /// When a master of another cluster first responded.
     first_other_cluster_at: Option<BootTime>,
 }
@@ -71,14 +78,19 @@ impl Masters {
     pub fn new(configured: Vec<ServerAddress>) -> Self {
         let list = List { configured, ..List::default() };
         let wanted = watch::Sender::new(list.wanted());
-        Self { wanted, list: Mutex::new(list), process_warnings: Mutex::default() }
+        Self {
+            wanted,
+            list: Mutex::new(list),
+            is_refused: false.into(),
+            process_warnings: Mutex::default(),
+        }
     }
 
     /// Records that `master` acknowledged a report, and learns the masters that it lists.
     pub(crate) fn acknowledged_by(&self, master: &ServerAddress, response: &HeartbeatAnswer) {
         let mut list = self.list.lock();
         list.outcomes.insert(master.clone(), Outcome::Acknowledged);
-        list.has_found_own = true;
+        (list.has_found_own, list.refusal) = (true, None);
         if response.is_leader {
             let refused = response.refused.iter().map(|refused| Contradiction {
                 volume: refused.id,
@@ -102,9 +114,32 @@ impl Masters {
         if matches!(outcome, Outcome::OtherCluster(_)) {
             list.first_other_cluster_at.get_or_insert(now);
         }
-        list.outcomes.insert(master.clone(), outcome);
+        list.outcomes.insert(master.clone(), outcome.clone());
+        // One master may lag behind those that have accepted this server.
+        if let Outcome::Refused(reason) = outcome
+            && !list.wanted().iter().any(|at| list.is_reachable(at))
+        {
+            (list.has_found_own, list.refusal) = (true, Some(reason));
+        }
         self.publish(&list);
         list.must_stop(now)
+    }
+
+    /// Whether a master of this server's cluster has responded since the start.
+    pub(crate) fn has_found_own(&self) -> bool {
+        self.list.lock().has_found_own
+    }
+
+    /// Fails while the masters refuse this server: it would deny files that the cluster has.
+    pub(crate) fn require_accepted(&self) -> Result<(), Problem> {
+        if !self.is_refused.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let reason = self.list.lock().refusal.clone().unwrap_or_default();
+        Err(Problem::new(
+            Code::NotReady,
+            format!("the masters refuse this volume server: {reason}"),
+        ))
     }
 
     /// The volumes that `store` serves and the leader rejects.
@@ -131,6 +166,7 @@ impl Masters {
     }
 
     fn publish(&self, list: &List) {
+        self.is_refused.store(list.refusal.is_some(), Ordering::Relaxed);
         let wanted = list.wanted();
         self.wanted.send_if_modified(|known| {
             let is_news = *known != wanted;

@@ -7,7 +7,9 @@
 
 pub mod admin;
 pub mod heartbeat;
+mod heartbeat_error;
 mod heartbeat_path;
 pub mod masters;
+pub(crate) mod tokens;
 mod warnings;
 mod watch;

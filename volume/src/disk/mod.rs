@@ -24,6 +24,7 @@ mod space;
 pub(crate) mod stub;
 #[cfg(test)]
 mod test_dir;
+pub(crate) mod token_file;
 mod trash;
 
 pub(crate) use capacity::FileSystems;

@@ -58,7 +58,8 @@ fn ready(state: &PublicPort) -> Result<Response, Problem> {
     if state.settings.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the volume server is not ready: it is stopping"));
     }
-    if state.settings.store.cluster().is_none() {
+    state.settings.masters.require_accepted()?;
+    if !state.settings.masters.has_found_own() {
         let text = "the volume server is not connected to a master yet: check --master and that \
                     the master is running";
         return Err(Problem::new(Code::NotReady, text));

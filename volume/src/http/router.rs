@@ -81,7 +81,7 @@ async fn route(state: &PublicPort, request: &Parts, body: Body) -> Result<Respon
             refuse_master_route(state, request).and_then(|()| check_token(state, request))
         }
     };
-    let mut response = match permitted {
+    let mut response = match permitted.and_then(|()| state.settings.masters.require_accepted()) {
         Ok(()) => serve(state, request, body).await,
         Err(problem) => refuse(request, body, problem).await,
     };

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 
 use super::plan::{Adoption, Plan, plan};
 use crate::{
-    admin::response::completed,
+    admin::response::{completed, unconfirmed},
     catalog::mark_outdated,
     cluster::Cluster,
     cluster_state::{Command, desired::DesiredChange},
@@ -161,7 +161,7 @@ pub(crate) async fn forget(
             "{named} may have writes that no other server has, which are lost if the recovery goes on \
              without it"
         );
-        return Ok(CopiesChanged { is_asked: true, ..completed(summary) });
+        return Ok(unconfirmed(summary));
     }
     cluster.log.propose(Command::ForgetServer { server, run }).await?;
     Ok(completed(format!(

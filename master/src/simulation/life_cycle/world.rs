@@ -199,7 +199,10 @@ impl World {
     pub(super) fn exchange_heartbeats(&mut self) {
         for at in self.fleet.running() {
             let heartbeat = self.fleet[at].heartbeat();
-            let response = receive(self.cluster(), heartbeat).now_or_never().unwrap().unwrap();
+            let response = receive(self.cluster(), heartbeat, Default::default())
+                .now_or_never()
+                .unwrap()
+                .unwrap();
             response.configs.iter().for_each(|config| self.fleet.accept(at, config));
             for volume in
                 response.deleted.into_iter().chain(response.surplus.into_iter().map(|(id, _)| id))

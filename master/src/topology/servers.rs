@@ -1,19 +1,23 @@
-//! All volume servers that have reported, and which of them are alive.
+//! All volume servers that have reported or are in the roster, and which of them are alive.
 //!
 //! A heartbeat is a full report, or a delta on the previous one. A replayed heartbeat changes
 //! nothing, and a delta on any other base makes the master ask for a full report. A server is dead
-//! after [`SILENCE_LIMIT`] without a heartbeat. Its entry stays for a day, so that status pages can
-//! name it.
+//! after [`SILENCE_LIMIT`] without a heartbeat. One that is not in the roster stays for a day, so that
+//! status pages can name it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
-    wire::{Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
+    wire::{DiskType, Heartbeat, Incarnation, Member, VolumeConfig, VolumeReport},
 };
 
-use super::server::{Change, Loss, ServerDetails, VolumeServer};
+use super::{
+    copies::RefusedCopies,
+    server::{Change, Loss, ServerDetails, Unreachable, VolumeServer},
+};
+use crate::cluster_state::roster::Roster;
 
 /// The heartbeat timeout: four heartbeat intervals.
 pub(crate) const SILENCE_LIMIT: Duration = Duration::from_secs(2);
@@ -25,6 +29,9 @@ const MAX_SERVERS: usize = 10_000;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Topology {
     servers: BTreeMap<ServerId, VolumeServer>,
+    /// As last applied.
+    roster: Arc<Roster>,
+    pub(crate) copies: RefusedCopies,
 }
 
 /// The result of recording a heartbeat.
@@ -41,7 +48,7 @@ pub(crate) enum Rejection {
     /// Another run of the same server is alive.
     #[error(
         "server {server} is already running at {url}: two servers must not share a data \
-         directory or a copy of one; stop one of them, or give it an empty directory"
+         directory or a copy of one; stop the copy, and move its directory aside"
     )]
     Twin {
         server: ServerId,
@@ -67,11 +74,13 @@ impl Topology {
             if self.servers.len() >= MAX_SERVERS {
                 return Err(Rejection::TooMany);
             }
-            let server = VolumeServer::new(&heartbeat, now);
+            let server = VolumeServer::new(heartbeat.server, heartbeat.incarnation, now);
+            self.copies.clear(&heartbeat.url);
             let server = self.servers.entry(heartbeat.server).or_insert(server);
             return Ok(take_report(server, heartbeat, now));
         };
         let restarted = begin_incarnation(server, &heartbeat, now)?;
+        self.copies.clear(&heartbeat.url);
         if server.seq != 0 && heartbeat.seq <= server.seq {
             let acknowledged = server.seq;
             let change = restarted;
@@ -84,6 +93,54 @@ impl Topology {
         let mut received = take_report(server, heartbeat, now);
         received.change = received.change.max(restarted);
         Ok(received)
+    }
+
+    /// Takes over the applied roster. Its servers are listed from now on, whether or not they report.
+    pub(crate) fn follow_roster(&mut self, roster: &Arc<Roster>, now: BootTime) {
+        if Arc::ptr_eq(&self.roster, roster) {
+            return;
+        }
+        for (id, entry) in &roster.servers {
+            if !self.has_reported(*id) {
+                self.servers.insert(*id, VolumeServer::absent(*id, entry, now));
+            }
+        }
+        self.roster = roster.clone();
+    }
+
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    /// Whether a server has disks of this type, or had them when it last ran.
+    pub(crate) fn has_disk(&self, server: &VolumeServer, disk: &DiskType) -> bool {
+        match self.roster.entry(server.id).filter(|_| server.seq == 0) {
+            Some(entry) => entry.disks.contains(disk),
+            None => server.dirs.iter().any(|dir| dir.disk == *disk),
+        }
+    }
+
+    /// Records the outcomes of calls to these runs.
+    pub(crate) fn note_reachability(
+        &mut self,
+        outcomes: impl IntoIterator<Item = (Member, Option<Unreachable>)>,
+    ) -> Change {
+        for (member, unreachable) in outcomes {
+            let server = self.servers.get_mut(&member.server);
+            if let Some(server) = server.filter(|server| server.incarnation == member.run) {
+                server.unreachable = unreachable;
+            }
+        }
+        // If none can be reached, the fault is probably this master's, and avoiding all would help nobody.
+        let reaches_one = self.alive().any(|server| server.unreachable.is_none());
+        let mut change = Change::None;
+        for server in self.servers.values_mut() {
+            let is_avoided = reaches_one && server.unreachable.is_some();
+            if std::mem::replace(&mut server.is_avoided, is_avoided) != is_avoided {
+                change = Change::Layout;
+            }
+        }
+        change
     }
 
     /// Records the response to a creation, unless the server has restarted since.
@@ -99,11 +156,15 @@ impl Topology {
         }
     }
 
-    /// Declares silent servers dead, and returns them. Drops the entries of those that have been
-    /// dead for a day.
+    /// Declares silent servers dead, and returns them. Drops those that have been dead for a day,
+    /// unless they are in the roster.
     pub(crate) fn expire(&mut self, now: BootTime) -> Vec<ServerId> {
-        self.servers
-            .retain(|_, server| server.is_alive || now.since(server.last_seen) < REMEMBER_DEAD);
+        self.copies.expire(now);
+        self.servers.retain(|id, server| {
+            server.is_alive
+                || now.since(server.last_seen) < REMEMBER_DEAD
+                || self.roster.entry(*id).is_some()
+        });
         let silent = self
             .servers
             .values_mut()
@@ -237,7 +298,7 @@ fn begin_incarnation(
     if is_doubtful && is_present_alive {
         return Err(Rejection::Twin { server: server.id, url: server.url.clone() });
     }
-    *server = VolumeServer::new(heartbeat, now);
+    *server = VolumeServer::new(heartbeat.server, heartbeat.incarnation, now);
     Ok(Change::Layout)
 }
 

@@ -1,0 +1,137 @@
+//! Keeps the roster: the leader records each server's address and latest token, and every master refuses a
+//! directory that lacks the token.
+//!
+//! Such a directory is an old copy, so it would deny files that were acknowledged since. If it has replaced the
+//! original at the same address, and other servers have all its volumes, it is accepted and repaired from them.
+
+use dulse_shared::{
+    clock::BootTime,
+    id::{ServerId, VolumeId},
+    wire::{
+        Code, FeatureLevel, HEARTBEAT_REFUSED, Heartbeat, Member, Problem, RunToken, VolumeConfig,
+    },
+};
+
+use crate::{
+    cluster::Cluster,
+    cluster_state::{
+        ClusterState,
+        desired::DesiredChange,
+        roster::{Claim, RosterEntry},
+    },
+    topology::{Received, RefusedCopy, Rejection, Topology, entry_of, has_healthy_replica},
+};
+
+/// A change of the roster that a heartbeat calls for.
+pub(crate) struct Enrollment {
+    server: ServerId,
+    entry: RosterEntry,
+    /// The generation of the present entry.
+    replaces: Option<u64>,
+    is_new_run: bool,
+}
+
+/// Records a heartbeat in the topology, unless it is from a copy of a directory.
+pub(super) fn admit(
+    cluster: &Cluster,
+    topology: &mut Topology,
+    heartbeat: Heartbeat,
+    claim: &Claim,
+    now: BootTime,
+) -> Result<(Received, Option<Enrollment>), Problem> {
+    let (server, entry) = (heartbeat.server, entry_of(&heartbeat, claim));
+    let known = cluster.log.desired().roster.servers.get(&server).cloned();
+    let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
+    let copy = RefusedCopy::of(&heartbeat, claim, now);
+    let is_due = match &known {
+        None => true,
+        Some(known) if known.is_met_by(claim) => {
+            RosterEntry { generation: known.generation, ..entry.clone() } != **known
+        }
+        // A later heartbeat of the same run has overtaken this one.
+        Some(_) if !is_new_run => false,
+        Some(known) => {
+            let is_repairable = known.url == entry.url
+                && cluster.log.read(|state| irreplaceable(state, topology, server).is_empty());
+            if !is_repairable {
+                topology.copies.note(copy);
+                return Err(outdated(&entry.url, &known.url));
+            }
+            true
+        }
+    };
+    let received = topology.receive(heartbeat, now).map_err(|rejection| match rejection {
+        Rejection::Twin { .. } => {
+            topology.copies.note(copy);
+            Problem::new(HEARTBEAT_REFUSED, rejection.to_string())
+        }
+        Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()),
+    })?;
+    let replaces = known.map(|known| known.generation);
+    Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
+}
+
+fn outdated(url: &str, original: &str) -> Problem {
+    let message = format!(
+        "the data directory of {url} is an outdated copy: the server has run at {original} since it was \
+         made. Stop this server, and use the original. If that is lost, run `dulse cluster accept-copy \
+         {url}`"
+    );
+    Problem::new(HEARTBEAT_REFUSED, message)
+}
+
+/// The volumes of a server whose latest writes no other running server is known to have.
+pub(crate) fn irreplaceable(
+    state: &ClusterState,
+    topology: &Topology,
+    server: ServerId,
+) -> Vec<VolumeId> {
+    let is_current = |member: &Member, config: &VolumeConfig| {
+        topology.server(member.server).is_some_and(|other| {
+            other.is_alive
+                && other.incarnation == member.run
+                && has_healthy_replica(other, config.id)
+        })
+    };
+    let is_irreplaceable = |config: &&VolumeConfig| {
+        let mut others = config.members.iter().filter(|member| member.server != server);
+        config.holders().any(|holder| holder.server == server)
+            && !others.any(|member| is_current(member, config))
+    };
+    state.configs().filter(is_irreplaceable).map(|config| config.id).collect()
+}
+
+impl Enrollment {
+    pub(crate) fn of_copy(copy: &RefusedCopy, replaces: Option<u64>) -> Self {
+        Self { server: copy.server, entry: copy.entry.clone(), replaces, is_new_run: true }
+    }
+
+    /// On the leader. It fails unless the run is in the roster afterwards: only then may it get an epoch or a lease.
+    pub(crate) async fn commit(self, cluster: &Cluster) -> Result<(), Problem> {
+        if cluster.feature_level() < FeatureLevel::ROSTER {
+            return Ok(());
+        }
+        let Self { server, entry, replaces, is_new_run } = self;
+        let run = entry.run;
+        let change = DesiredChange::EnrollServer { server, entry, replaces };
+        match cluster.log.propose_desired(change).await {
+            Ok(_) => cluster.refresh(),
+            Err(error) if is_new_run => return Err(error.into()),
+            Err(error) => {
+                tracing::warn!("cannot record the token of server {server}, will retry: {error}");
+            }
+        }
+        match cluster.log.desired().roster.entry(server) {
+            Some(entry) if entry.run == run => Ok(()),
+            _ => Err(Problem::new(Code::NotReady, "the roster has changed meanwhile: try again")),
+        }
+    }
+}
+
+/// The token that a server is told of.
+pub(crate) fn token_of(topology: &Topology, server: ServerId) -> Option<RunToken> {
+    let entry = topology.roster().entry(server)?;
+    let value = entry.token?;
+    let is_contested = topology.copies.iter().any(|copy| copy.claim.tokens.contains(&value));
+    Some(RunToken::new(value, entry.generation, is_contested))
+}

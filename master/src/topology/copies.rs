@@ -1,0 +1,61 @@
+//! The servers that are refused because they run on a copy of another server's directory.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use dulse_shared::{clock::BootTime, id::ServerId, wire::Heartbeat};
+
+use super::server::entry_of;
+use crate::cluster_state::roster::{Claim, RosterEntry};
+
+/// A refused server tries again every second.
+const SILENCE_LIMIT: Duration = Duration::from_secs(4);
+/// Further ones are refused too, but not listed.
+const MAX_COPIES: usize = 64;
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct RefusedCopy {
+    pub(crate) server: ServerId,
+    /// What the roster would have if it were accepted.
+    pub(crate) entry: RosterEntry,
+    pub(crate) claim: Claim,
+    /// The paths of its data directories.
+    pub(crate) dirs: Vec<String>,
+    last_seen: BootTime,
+}
+
+/// By address.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct RefusedCopies(BTreeMap<String, RefusedCopy>);
+
+impl RefusedCopy {
+    pub(crate) fn of(heartbeat: &Heartbeat, claim: &Claim, now: BootTime) -> Self {
+        Self {
+            server: heartbeat.server,
+            entry: entry_of(heartbeat, claim),
+            claim: claim.clone(),
+            dirs: heartbeat.dirs.iter().map(|dir| dir.dir.clone()).collect(),
+            last_seen: now,
+        }
+    }
+}
+
+impl RefusedCopies {
+    pub(crate) fn note(&mut self, copy: RefusedCopy) {
+        if self.0.len() < MAX_COPIES || self.0.contains_key(&copy.entry.url) {
+            self.0.insert(copy.entry.url.clone(), copy);
+        }
+    }
+
+    /// The server at this address was accepted.
+    pub(super) fn clear(&mut self, url: &str) {
+        self.0.remove(url);
+    }
+
+    pub(super) fn expire(&mut self, now: BootTime) {
+        self.0.retain(|_, copy| now.since(copy.last_seen) < SILENCE_LIMIT);
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &RefusedCopy> {
+        self.0.values()
+    }
+}

@@ -1,0 +1,155 @@
+//! Draws the tokens by which the masters recognize this server's directories: at each start, at a stop, and
+//! periodically while its volumes change. A copy that was made before the latest draw is then refused.
+//!
+//! A token is in every working directory before a heartbeat presents it. If it cannot be stored, the previous
+//! one stays in force.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use dulse_shared::{
+    clock::BootTime,
+    net::tasks::Tasks,
+    wire::{FeatureLevel, RunToken},
+};
+use parking_lot::Mutex;
+
+use crate::{
+    disk::{DataDir, token_file::Tokens},
+    io::blocking::on_blocking_pool,
+    store::Store,
+};
+
+const TICK: Duration = Duration::from_millis(500);
+/// Between two draws while the volumes change. Each costs two syncs here, and an entry in the masters' log.
+const INTERVAL: Duration = Duration::from_secs(30);
+/// A slow disk delays the first and the last heartbeat by at most this.
+const WAIT_LIMIT: Duration = Duration::from_secs(1);
+/// Each start without a leader adds a token.
+const MAX_TOKENS: usize = 32;
+
+#[derive(Debug)]
+pub(crate) struct TokenKeeper {
+    store: Store,
+    /// What heartbeats present. `None` until the directories were read.
+    tokens: Mutex<Option<Tokens>>,
+    is_contested: AtomicBool,
+    /// The time of this run's last draw, and the digest of the volumes then. Held during a draw.
+    last_draw: Mutex<Option<(BootTime, u64)>>,
+}
+
+impl TokenKeeper {
+    pub(crate) fn new(store: Store) -> Arc<Self> {
+        let (tokens, is_contested, last_draw) = Default::default();
+        Arc::new(Self { store, tokens, is_contested, last_draw })
+    }
+
+    pub(super) fn current(&self) -> Tokens {
+        self.tokens.lock().clone().unwrap_or_default()
+    }
+
+    /// Drops the tokens from before the one that the masters have. The next draw stores that.
+    pub(super) fn confirm(&self, token: RunToken) {
+        let mut tokens = self.tokens.lock();
+        let Some(tokens) = tokens.as_mut() else { return };
+        let Some(index) = tokens.values.iter().position(|value| *value == token.value) else {
+            return;
+        };
+        tokens.values.drain(..index);
+        tokens.generation = tokens.generation.max(token.generation);
+        if token.is_contested && tokens.values.len() == 1 {
+            self.is_contested.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Reads the stored tokens, and draws this run's first. Call it before the first heartbeat.
+    pub(super) async fn start(self: &Arc<Self>) {
+        let keeper = self.clone();
+        match on_blocking_pool(move || Ok(keeper.read())).await {
+            Ok(tokens) => *self.tokens.lock() = Some(tokens),
+            Err(error) => tracing::error!("cannot read the run tokens: {error}"),
+        }
+        self.draw_now().await;
+    }
+
+    /// Draws a token, unless nothing has changed since the last one.
+    pub(super) async fn draw_now(self: &Arc<Self>) {
+        // It finishes in the background.
+        drop(tokio::time::timeout(WAIT_LIMIT, self.clone().draw_after(Duration::ZERO)).await);
+    }
+
+    pub(super) async fn run(self: Arc<Self>, tasks: Tasks) {
+        while tasks.pause(TICK).await {
+            tokio::select! {
+                () = self.clone().draw_after(INTERVAL) => {}
+                () = tasks.stopped() => {}
+            }
+        }
+    }
+
+    async fn draw_after(self: Arc<Self>, interval: Duration) {
+        if self.store.level().active() >= FeatureLevel::ROSTER
+            && let Err(error) = on_blocking_pool(move || self.draw_if_due(interval)).await
+        {
+            tracing::warn!("cannot store a new run token, so the previous one stays: {error}");
+        }
+    }
+
+    fn draw_if_due(&self, interval: Duration) -> io::Result<()> {
+        let (mut last_draw, now) = (self.last_draw.lock(), self.store.shared().clock.boot());
+        let last = last_draw.filter(|_| !self.is_contested.swap(false, Ordering::Relaxed));
+        if last.is_some_and(|(at, _)| now.since(at) < interval) {
+            return Ok(());
+        }
+        let digest = self.digest();
+        if last.is_some_and(|(_, before)| before == digest) {
+            return Ok(());
+        }
+        *last_draw = Some((now, digest));
+        let (mut next, value) = (self.current(), rand::random());
+        add(&mut next, value);
+        self.dirs().try_for_each(|dir| next.write(dir))?;
+        self.tokens.lock().iter_mut().for_each(|tokens| add(tokens, value));
+        Ok(())
+    }
+
+    /// Changes with every write.
+    fn digest(&self) -> u64 {
+        let of_each = self.store.reports().into_iter().map(|report| {
+            let mut hasher = DefaultHasher::new();
+            (report.id, report.log_end).hash(&mut hasher);
+            hasher.finish()
+        });
+        of_each.fold(0, u64::wrapping_add)
+    }
+
+    fn dirs(&self) -> impl Iterator<Item = &Arc<DataDir>> {
+        self.store.data_dirs().iter().filter(|dir| dir.failure().is_none())
+    }
+
+    /// The newest of all directories: one that was added, or was out of service, has missed draws.
+    fn read(&self) -> Tokens {
+        let read = |dir: &Arc<DataDir>| {
+            let path = dir.path().display();
+            let log = |error: &_| tracing::error!("cannot read the run tokens in {path}: {error}");
+            Tokens::read(dir).inspect_err(log).ok()
+        };
+        let all = self.dirs().filter_map(read);
+        all.max_by_key(|tokens| (tokens.generation, tokens.values.len())).unwrap_or_default()
+    }
+}
+
+/// The masters have one of the oldest tokens, or else one of the newest.
+fn add(tokens: &mut Tokens, value: u64) {
+    if tokens.values.len() >= MAX_TOKENS {
+        tokens.values.remove(MAX_TOKENS / 2);
+    }
+    tokens.values.push(value);
+}
