@@ -4,12 +4,12 @@ use clap::Subcommand;
 use dulse_client::command;
 use dulse_shared::{
     id::{Collection, ReplicaPlacement},
-    wire::ChangeCopies,
+    wire::{ChangeCluster, ChangeCopies},
 };
 
 use super::runtime::to_exit;
 use crate::{
-    flags::{AdminArgs, ClientArgs, ConfirmArgs, OutputArgs},
+    flags::{ClientArgs, ConfirmArgs, OutputArgs},
     process::Exit,
 };
 
@@ -25,6 +25,8 @@ pub(crate) enum CollectionCommand {
         master: ClientArgs,
     },
     /// Set the replication of a collection, including its existing volumes.
+    ///
+    /// Lowering it needs --yes.
     #[command(before_help = "Examples:\n  \
         dulse collection replication pictures 001\n  \
         dulse collection replication '' 001")]
@@ -36,7 +38,7 @@ pub(crate) enum CollectionCommand {
         #[arg(value_name = "XYZ")]
         placement: ReplicaPlacement,
         #[command(flatten)]
-        admin: AdminArgs,
+        confirm: ConfirmArgs,
     },
     /// Delete a collection: all its volumes and the files in them.
     ///
@@ -59,8 +61,14 @@ impl CollectionCommand {
                     command::list_collections(&master.connect(None)?, output.json).await,
                 );
             }
-            Self::Replication { collection, placement, admin } => {
-                (ChangeCopies::Replicate { collection, placement }, admin)
+            Self::Replication { collection, placement, confirm } if confirm.yes => {
+                let (collection, keep) = (Some(collection), None);
+                let change =
+                    ChangeCluster::SetReplication { collection, placement, keep, is_sure: true };
+                return to_exit(command::change_cluster(&confirm.admin.connect()?, &change).await);
+            }
+            Self::Replication { collection, placement, confirm } => {
+                (ChangeCopies::Replicate { collection, placement }, confirm.admin)
             }
             Self::Delete { collection, confirm } => {
                 (ChangeCopies::DeleteCollection { collection, is_sure: confirm.yes }, confirm.admin)

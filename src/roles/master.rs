@@ -48,14 +48,14 @@ async fn start(
     listening: &Listening,
     tasks: &Tasks,
 ) -> Result<Master, Exit> {
-    let (dir, replication) = (config.dir.clone(), config.default_replication);
+    let dir = config.dir.clone();
     let master = start_master(config, options, &Metrics::default(), tasks).await?;
     master.ready().await;
     let url = listening::url(listening, master.public_address());
     let mut ready = ReadyText::default();
     ready.listener("master", &url, master.cluster_address());
     ready.state(&dir);
-    ready.replicas(replication);
+    ready.replicas(master.default_replication());
     ready.suggest(&format!("curl {url}/cluster/status"));
     ready.print();
     Ok(master)

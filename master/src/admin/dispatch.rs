@@ -6,8 +6,13 @@ use dulse_shared::{
 };
 
 use super::{
-    copies::accept_copy, maintenance::set_maintenance, moves, removal, repair::keep_replica,
-    replication::raise_replication, response::completed,
+    copies::accept_copy,
+    lowering::{Request, set_replication},
+    maintenance::set_maintenance,
+    moves, removal,
+    repair::keep_replica,
+    replication::raise_replication,
+    response::completed,
 };
 use crate::cluster::Cluster;
 
@@ -64,6 +69,11 @@ pub(crate) async fn change_cluster(
     match request {
         ChangeCluster::AcceptCopy { server, is_sure } => {
             accept_copy(cluster, server, *is_sure).await
+        }
+        ChangeCluster::SetReplication { collection, placement, keep, is_sure } => {
+            let (collection, keep) = (collection.as_ref(), keep.as_deref());
+            let request = Request { collection, placement: *placement, keep, is_sure: *is_sure };
+            set_replication(cluster, peers, request).await
         }
         _ => Err(Problem::new(Code::BadRequest, "unknown cluster change: upgrade the masters")),
     }

@@ -10,6 +10,7 @@ pub(crate) mod coding;
 pub(crate) mod colocation;
 mod copies;
 pub(crate) mod dispatch;
+mod lowering;
 mod maintenance;
 mod moves;
 pub(crate) mod removal;

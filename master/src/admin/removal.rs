@@ -171,7 +171,7 @@ fn check_others(
     }
     let mut message = format!(
         "cannot drain {address}: {replicas} replicas need {replicas} volume servers, but only {others} \
-         would remain; add one first"
+         would remain; add one first, or lower the replication with `dulse cluster set-replication`"
     );
     let unused = topology.servers().filter(|other| other.id != server && !is_other(other));
     match unused.filter(|other| !is_forgotten(state, topology, other.id)).min_by_key(|s| s.is_alive)

@@ -15,7 +15,7 @@ use std::{
 
 use dulse_shared::{
     clock::{BootTime, Clock},
-    id::{ClusterId, VolumeId},
+    id::{ClusterId, Collection, ReplicaPlacement, VolumeId},
     wire::{Code, FeatureLevel, Member, Problem, VolumeReport},
 };
 use parking_lot::Mutex;
@@ -133,6 +133,12 @@ impl Cluster {
         })
     }
 
+    /// The replica placement of a collection's new volumes, unless a request names one.
+    pub(crate) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
+        let placement = self.layouts.borrow().placements.get(collection).copied();
+        placement.unwrap_or_else(|| self.convergence.default_replication())
+    }
+
     pub(crate) fn feature_level(&self) -> FeatureLevel {
         self.log.read(|state| state.feature_level)
     }
@@ -205,6 +211,7 @@ impl Cluster {
     fn follow_desired(&self, topology: &mut Topology) {
         let desired = self.log.desired();
         topology.follow_roster(&desired.roster, self.clock.boot());
+        *self.convergence.recorded.lock() = desired.default_replication;
     }
 
     /// Subscribes to the applied Raft index from which the layouts were built.

@@ -13,7 +13,7 @@ use std::{
 };
 
 use dulse_shared::{
-    id::{ReplicaPlacement, ServerId, VolumeId},
+    id::{Collection, ReplicaPlacement, ServerId, VolumeId},
     wire::{ErasureCode, Timeline, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
@@ -21,13 +21,14 @@ use serde::{Deserialize, Serialize};
 use super::{
     ClusterState, Command, Outcome, Recovery,
     continuation::{self, Continuation},
+    lowering::{Lowering, lower},
     roster::{Roster, RosterEntry},
 };
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct DesiredState {
-    /// The default on which all voters last agreed.
+    /// The default by which every master assigns: the last on which all voters agreed, or that an operator set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) default_replication: Option<DefaultReplication>,
     /// Volumes that were created under a lower implicit default. It may list deleted ones.
@@ -45,13 +46,16 @@ pub(crate) struct DesiredState {
     pub(crate) continuation: Option<Continuation>,
     #[serde(skip_serializing_if = "Roster::is_empty")]
     pub(crate) roster: Arc<Roster>,
+    /// An operator has set the default by a command, so the masters' implicit one does not replace it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_default_pinned: bool,
 }
 
 /// The replication of an upload that names none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct DefaultReplication {
     pub(crate) placement: ReplicaPlacement,
-    /// It follows from the cluster's shape, and not from `--default-replication`.
+    /// It does not come from `--default-replication`, so its volumes follow when it rises.
     pub(crate) is_implicit: bool,
 }
 
@@ -93,6 +97,12 @@ pub(crate) enum DesiredChange {
         entry: RosterEntry,
         replaces: Option<u64>,
     },
+    /// Sets the replication of a collection's new volumes, or else the default, and lowers that of `volumes`.
+    SetReplication {
+        collection: Option<Collection>,
+        placement: ReplicaPlacement,
+        volumes: Vec<Lowering>,
+    },
 }
 
 impl DesiredState {
@@ -102,6 +112,18 @@ impl DesiredState {
 
     pub(crate) fn is_recovering(&self) -> bool {
         self.continuation.is_some_and(|continuation| continuation.is_pending)
+    }
+
+    /// The default that results if all masters have these flags. An implicit one only ever raises the record, so
+    /// that a dropped flag costs no replica.
+    pub(crate) fn default_under(&self, flags: DefaultReplication) -> DefaultReplication {
+        let prevails = |recorded: &DefaultReplication| {
+            let is_raise = flags.placement.copies() > recorded.placement.copies();
+            flags.is_implicit
+                && flags.placement != recorded.placement
+                && (self.is_default_pinned || !is_raise)
+        };
+        self.default_replication.filter(prevails).unwrap_or(flags)
     }
 
     /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
@@ -131,10 +153,7 @@ impl DesiredState {
     pub(crate) fn apply(&mut self, state: &mut ClusterState, change: &DesiredChange) -> Outcome {
         let mut ids = Vec::new();
         match change {
-            DesiredChange::RecordReplication { default } => {
-                self.outgrown = self.outgrown(state, *default).map(|config| config.id).collect();
-                self.default_replication = Some(*default);
-            }
+            DesiredChange::RecordReplication { default } => self.record(state, *default, false),
             DesiredChange::RaiseReplication { volume } => ids.extend(self.raise(state, *volume)),
             DesiredChange::WantCode { volume, code } => {
                 match code {
@@ -163,8 +182,21 @@ impl DesiredState {
             DesiredChange::EnrollServer { server, entry, replaces } => {
                 Arc::make_mut(&mut self.roster).enroll(*server, entry, *replaces);
             }
+            DesiredChange::SetReplication { collection, placement, volumes } => {
+                let default = DefaultReplication { placement: *placement, is_implicit: true };
+                match collection {
+                    Some(collection) => drop(state.place_collection(collection, *placement)),
+                    None => self.record(state, default, true),
+                }
+                ids = lower(state, *placement, volumes);
+            }
         }
         Outcome::Changed { ids }
+    }
+
+    fn record(&mut self, state: &ClusterState, default: DefaultReplication, is_pinned: bool) {
+        self.outgrown = self.outgrown(state, default).map(|config| config.id).collect();
+        (self.default_replication, self.is_default_pinned) = (Some(default), is_pinned);
     }
 
     /// The epoch stays: the next one brings the new replicas.
@@ -304,6 +336,27 @@ mod tests {
             record(&mut state, default("001", true));
             assert_eq!(raise_all(&mut state), [1]);
         }
+    }
+
+    #[test]
+    fn flags_lower_the_default_only_if_they_are_explicit() {
+        let mut state = ReplicatedState::default();
+        record(&mut state, default("010", false));
+        for dropped in [default("000", true), default("001", true)] {
+            assert_eq!(state.desired.default_under(dropped), default("010", false));
+        }
+        assert_eq!(state.desired.default_under(default("000", false)), default("000", false));
+    }
+
+    #[test]
+    fn a_default_that_an_operator_lowered_stays_until_the_flags_agree_with_it() {
+        let (mut state, with_peers) = (ReplicatedState::default(), default("001", true));
+        let placement = ReplicaPlacement::default();
+        let change = DesiredChange::SetReplication { collection: None, placement, volumes: vec![] };
+        state.apply(&change.into());
+        assert_eq!(state.desired.default_under(with_peers), default("000", true));
+        record(&mut state, default("000", true));
+        assert_eq!(state.desired.default_under(with_peers), with_peers);
     }
 
     #[test]

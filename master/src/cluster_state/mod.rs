@@ -8,6 +8,7 @@ mod command;
 pub(crate) mod continuation;
 mod deleted_ids;
 pub(crate) mod desired;
+pub(crate) mod lowering;
 mod recoding;
 mod recovery;
 mod refusal;

@@ -276,7 +276,7 @@ impl ClusterState {
     }
 
     /// The epochs stay as they are. The repair that adds the replicas begins the next one.
-    fn place_collection(
+    pub(super) fn place_collection(
         &mut self,
         collection: &Collection,
         placement: ReplicaPlacement,

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use dulse_shared::net::{peer::PeerClient, tasks::Tasks};
 
 use super::{
-    defaults::record_default,
+    defaults::{is_due, record_default},
     planner::{ConvergencePlanner, Step},
     space::Movable,
 };
@@ -23,10 +23,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, peers: PeerClient, tasks: Tasks) 
     let mut planner = ConvergencePlanner::default();
     let rounds = async {
         for round in (0..ROUNDS_PER_COMPARISON).cycle() {
-            let recorded =
-                cluster.log.desired().default_replication.map(|default| default.placement);
-            let own = cluster.convergence.settings().default_replication.placement;
-            if round == 0 || recorded != Some(own) {
+            if round == 0 || is_due(&cluster, cluster.convergence.settings().default_replication) {
                 record_default(&cluster, &peers).await;
             }
             if let Some(step) = planner.plan(&cluster)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dulse_shared::{
     net::{address::ServerAddress, peer::PeerClient},
-    wire::{FeatureLevel, MasterRole},
+    wire::{FeatureLevel, FindingCode, MasterRole},
 };
 use futures_util::future::join_all;
 
@@ -23,31 +23,54 @@ pub(crate) async fn record_default(cluster: &Cluster, peers: &PeerClient) {
     if !cluster.log.leads() || cluster.feature_level() < FeatureLevel::CONVERGENCE {
         return;
     }
-    let masters = cluster.log.masters().into_iter();
-    let voters = masters.filter(|master| !master.is_this_one && master.role != MasterRole::Learner);
-    let responses = join_all(voters.map(async |master| {
-        let theirs = fetch_default(peers, &master.address).await;
-        (master.address, theirs)
-    }));
-
-    let mut default = cluster.convergence.settings().default_replication;
+    let mut flags = cluster.convergence.settings().default_replication;
     let (mut dissenters, mut have_all_responded) = (Vec::new(), true);
-    for (address, theirs) in responses.await {
+    for (address, theirs) in flags_of_others(cluster, peers).await {
         match theirs {
             None => have_all_responded = false,
-            Some(theirs) if theirs.placement != default.placement => dissenters.push(address),
-            Some(theirs) => default.is_implicit &= theirs.is_implicit,
+            Some(theirs) if theirs.placement != flags.placement => dissenters.push(address),
+            Some(theirs) => flags.is_implicit &= theirs.is_implicit,
         }
     }
     let is_agreed = have_all_responded && dissenters.is_empty();
     *cluster.convergence.dissenters.lock() = dissenters;
-    if is_agreed
-        && cluster.log.desired().default_replication != Some(default)
-        && let Err(error) =
-            cluster.log.propose_desired(DesiredChange::RecordReplication { default }).await
-    {
-        tracing::warn!("cannot record the default replication, will retry: {error}");
+    if is_agreed && is_due(cluster, flags) {
+        match cluster.log.propose_desired(DesiredChange::RecordReplication { default: flags }).await
+        {
+            Ok(_) => cluster.refresh(),
+            Err(error) => {
+                tracing::warn!("cannot record the default replication, will retry: {error}")
+            }
+        }
     }
+}
+
+/// Whether the record would change if all masters had these flags.
+///
+/// A raise waits until the listed masters vote. Their machines are missing until then, and the new replicas would
+/// all go to the first.
+pub(super) fn is_due(cluster: &Cluster, flags: DefaultReplication) -> bool {
+    let desired = cluster.log.desired();
+    let Some(recorded) = desired.default_replication else { return true };
+    let awaits_masters =
+        || cluster.log.findings().iter().any(|it| it.is(FindingCode::MastersMissing));
+    desired.default_under(flags) == flags
+        && (recorded != flags || desired.is_default_pinned)
+        && !(flags.placement.copies() > recorded.placement.copies() && awaits_masters())
+}
+
+/// The default that each other voter's flags give, if it responds.
+pub(crate) async fn flags_of_others(
+    cluster: &Cluster,
+    peers: &PeerClient,
+) -> Vec<(String, Option<DefaultReplication>)> {
+    let masters = cluster.log.masters().into_iter();
+    let voters = masters.filter(|master| !master.is_this_one && master.role != MasterRole::Learner);
+    let responses = voters.map(async |master| {
+        let theirs = fetch_default(peers, &master.address).await;
+        (master.address, theirs)
+    });
+    join_all(responses).await
 }
 
 async fn fetch_default(peers: &PeerClient, master: &str) -> Option<DefaultReplication> {

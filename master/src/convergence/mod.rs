@@ -15,7 +15,7 @@ mod served;
 mod space;
 
 pub(crate) use controller::run;
-pub(crate) use defaults::{DEFAULT_REPLICATION_ROUTE, record_default};
+pub(crate) use defaults::{DEFAULT_REPLICATION_ROUTE, flags_of_others, record_default};
 #[cfg(test)]
 pub(crate) use planner::{ConvergencePlanner, Step};
 pub(crate) use raise::{next_raise, pending_raises};

@@ -7,10 +7,7 @@ use dulse_shared::{
     wire::S3Status,
 };
 
-use crate::{
-    cluster::{Cluster, boards::Settings},
-    volume_layout::LayoutKey,
-};
+use crate::{cluster::Cluster, volume_layout::LayoutKey};
 
 /// A layout is in use for this long after an assignment was requested in it.
 const IN_USE_FOR: Duration = Duration::from_secs(600);
@@ -24,17 +21,13 @@ pub(crate) struct ServedLayout {
 
 /// The default layout, S3's if there is a gateway, and those in use. Do not call it inside [`Cluster::read`].
 pub(crate) fn served_layouts(cluster: &Cluster) -> Vec<ServedLayout> {
-    let Settings { default_replication, s3_only } = cluster.convergence.settings();
+    let s3_only = cluster.convergence.settings().s3_only;
     let (layouts, now) = (cluster.layouts(), cluster.clock.boot());
     let has_gateway = s3_only || cluster.log.catalog_row(S3Status::KEY).is_some();
     let defaults =
         [(!s3_only).then(Collection::default), "s3".parse().ok().filter(|_| has_gateway)];
     let defaults = defaults.into_iter().flatten().map(|collection| LayoutKey {
-        placement: layouts
-            .placements
-            .get(&collection)
-            .copied()
-            .unwrap_or(default_replication.placement),
+        placement: cluster.placement_of(&collection),
         collection,
         ttl: Ttl::NONE,
         disk: layouts.default_disk.clone(),

@@ -54,14 +54,15 @@ fn examine_replication(
     cluster_view: ClusterView<'_>,
     desired: &DesiredState,
 ) {
-    let default = cluster.convergence.settings().default_replication;
+    let default = desired.default_under(cluster.convergence.settings().default_replication);
     let placement = default.placement;
     let dissenters = cluster.convergence.dissenters.lock().clone();
     let dissent = (!dissenters.is_empty()).then(|| {
         format!(
-            "the default replication of {} is not the leader's {placement}: give all masters the same \
-             --default-replication",
-            listed(dissenters)
+            "the flags of {} give another default replication than the leader's, and {} stays in force: give all \
+             masters the same --peers and --default-replication",
+            listed(dissenters),
+            cluster.convergence.default_replication()
         )
     });
     let pending = pending_raises(cluster_view, desired, default);

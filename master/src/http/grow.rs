@@ -25,8 +25,8 @@ pub(super) async fn grow(
 ) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let params = Params::read(head.uri.query(), &head.headers, body).await?;
-    let key =
-        params.layout_key(|collection| state.placement_of(collection), state.default_disk())?;
+    let key = params
+        .layout_key(|collection| state.cluster.placement_of(collection), state.default_disk())?;
     let location = params.location_filter();
     let volumes = volume_count(&params)?;
     require_known_location(&state, &location)?;

@@ -136,8 +136,10 @@ impl Params {
         let data_bytes = self.parsed("dataSize")?.unwrap_or(0);
         Ok(AssignRequest {
             count: self.count()?,
-            key: self
-                .layout_key(|collection| state.placement_of(collection), state.default_disk())?,
+            key: self.layout_key(
+                |collection| state.cluster.placement_of(collection),
+                state.default_disk(),
+            )?,
             location: self.location_filter(),
             data_bytes: state.max_needle_bytes.min(data_bytes),
             volumes_to_grow,

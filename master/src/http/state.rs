@@ -8,7 +8,7 @@ use std::{
 
 use dulse_shared::{
     history::History,
-    id::{Collection, NeedleKey, ReplicaPlacement, VolumeId},
+    id::{NeedleKey, ReplicaPlacement, VolumeId},
     net::{
         admin_key::AdminKey,
         gateway::{Caller, PLAIN_KEY_BIT, fid_api_closed},
@@ -76,12 +76,6 @@ impl Serving {
         if self.s3_only && caller == Caller::Public { Err(fid_api_closed()) } else { Ok(()) }
     }
 
-    /// The replica placement of a collection's new volumes, unless a request names one.
-    pub(super) fn placement_of(&self, collection: &Collection) -> ReplicaPlacement {
-        let placement = self.cluster.layouts().placements.get(collection).copied();
-        placement.unwrap_or_else(|| self.default_replication())
-    }
-
     /// The disk type of an assign that names none.
     pub(super) fn default_disk(&self) -> DiskType {
         self.cluster.layouts().default_disk.clone()
@@ -89,7 +83,7 @@ impl Serving {
 
     /// The replica placement of an assign that names none.
     pub(super) fn default_replication(&self) -> ReplicaPlacement {
-        self.cluster.convergence.settings().default_replication.placement
+        self.cluster.convergence.default_replication()
     }
 
     /// The coded volumes as this master sees them, with the totals of the assessment.

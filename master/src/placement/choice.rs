@@ -151,6 +151,13 @@ pub(crate) fn choose_server<'a>(
     capacities.max_by_key(|capacity| (is_alone(capacity), capacity.free_bytes))
 }
 
+/// Whether replicas on these servers are in racks and data centers that the placement allows.
+pub(crate) fn allows(placement: ReplicaPlacement, servers: &[&VolumeServer]) -> bool {
+    let racks: Vec<RackName<'_>> =
+        servers.iter().map(|server| (&*server.data_center, &*server.rack)).collect();
+    racks.iter().any(|main| is_allowed(placement, *main, &racks))
+}
+
 /// Whether replicas in these racks satisfy the placement, with `main` as the rack of the primary.
 fn is_allowed(placement: ReplicaPlacement, main: RackName<'_>, racks: &[RackName<'_>]) -> bool {
     let there = racks.iter().filter(|rack| **rack == main).count();

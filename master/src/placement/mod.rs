@@ -16,7 +16,7 @@ pub(crate) use capacity::{
     is_staying, takes_volumes,
 };
 pub use choice::check_copies;
-pub(crate) use choice::{can_place, choose_server, place_replica, place_volumes};
+pub(crate) use choice::{allows, can_place, choose_server, place_replica, place_volumes};
 pub(crate) use error::PlacementError;
 pub(crate) use location::LocationFilter;
 pub(crate) use pending::is_to_be_created;

@@ -15,6 +15,7 @@ use axum::{
 use dulse_shared::{
     clock::Clock,
     history::{History, Look},
+    id::ReplicaPlacement,
     net::{
         address::ServerAddress,
         gateway::Caller,
@@ -173,6 +174,11 @@ impl Master {
         convergence::record_default(&self.http.cluster, &self.http.peers).await;
     }
 
+    /// The replica placement of an assignment that names none.
+    pub fn default_replication(&self) -> ReplicaPlacement {
+        self.http.cluster.convergence.default_replication()
+    }
+
     /// Tells the file browser on which port this process serves S3.
     pub fn note_s3(&self, port: u16) {
         let _ = self.http.s3_port.set(port);
@@ -188,6 +194,10 @@ impl Master {
     pub async fn ready(&self) {
         while !self.is_ready() {
             tokio::time::sleep(READY_PAUSE).await;
+        }
+        // A single master's changed flag is then in force for the first upload.
+        if self.raft.status.leads_nobody() {
+            convergence::record_default(&self.http.cluster, &self.http.peers).await;
         }
     }
 

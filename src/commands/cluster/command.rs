@@ -5,6 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Subcommand};
 use dulse_client::command;
 use dulse_shared::{
+    id::ReplicaPlacement,
     net::address::{ServerAddress, master_address},
     wire::{ChangeCluster, ChangeCopies, ChangeMasters, StartRecovery},
 };
@@ -142,6 +143,23 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         confirm: ConfirmArgs,
     },
+    /// Set the default replication, and lower that of the volumes which have more replicas.
+    ///
+    /// Collections with a replication of their own keep it. A volume gives up one replica at a time. Without
+    /// --yes, a lower replication is only described.
+    #[command(
+        before_help = "Example:\n  dulse cluster set-replication 000 --keep 10.0.0.1:8080 --yes"
+    )]
+    SetReplication {
+        /// Replication, as in --default-replication: 000 is a single replica.
+        #[arg(value_name = "XYZ")]
+        placement: ReplicaPlacement,
+        /// The volume server whose replicas stay, where there is a choice.
+        #[arg(long, value_name = "HOST:PORT")]
+        keep: Option<String>,
+        #[command(flatten)]
+        confirm: ConfirmArgs,
+    },
     Backup(BackupArgs),
     Mirror(MirrorArgs),
     ForgetMirror(ForgetMirrorArgs),
@@ -232,6 +250,12 @@ impl ClusterCommand {
             }
             Self::AcceptCopy { server, confirm } => {
                 let change = ChangeCluster::AcceptCopy { server, is_sure: confirm.yes };
+                command::change_cluster(&confirm.admin.connect()?, &change).await
+            }
+            Self::SetReplication { placement, keep, confirm } => {
+                let is_sure = confirm.yes;
+                let change =
+                    ChangeCluster::SetReplication { collection: None, placement, keep, is_sure };
                 command::change_cluster(&confirm.admin.connect()?, &change).await
             }
             Self::Backup(args) => Ok(args.run().await?),

@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use dulse_shared::clock::BootTime;
+use dulse_shared::{clock::BootTime, id::ReplicaPlacement};
 use parking_lot::Mutex;
 
 use crate::{cluster_state::desired::DefaultReplication, volume_layout::LayoutKey};
@@ -22,6 +22,8 @@ pub(crate) struct Settings {
 #[derive(Debug, Default)]
 pub(crate) struct ConvergenceBoard {
     settings: OnceLock<Settings>,
+    /// The default replication as last applied.
+    pub(in crate::cluster) recorded: Mutex<Option<DefaultReplication>>,
     /// Only layouts that have volumes, so that made-up requests neither fill it nor affect the verdict.
     pub(crate) requested_at: Mutex<HashMap<LayoutKey, BootTime>>,
     refused_assigns: AtomicU64,
@@ -36,6 +38,16 @@ impl ConvergenceBoard {
 
     pub(crate) fn settings(&self) -> Settings {
         self.settings.get().copied().unwrap_or_default()
+    }
+
+    /// The replication of an assignment that names none: the recorded one, unless this master's
+    /// `--default-replication` asks for more replicas.
+    pub(crate) fn default_replication(&self) -> ReplicaPlacement {
+        let own = self.settings().default_replication;
+        let prevails = |recorded: &DefaultReplication| {
+            own.is_implicit || own.placement.copies() <= recorded.placement.copies()
+        };
+        self.recorded.lock().filter(prevails).unwrap_or(own).placement
     }
 
     /// Notes an assignment that was requested in a layout with volumes.
