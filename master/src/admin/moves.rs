@@ -13,7 +13,7 @@ use dulse_shared::{
 use super::{addresses::find_server, response::completed};
 use crate::{
     cluster::Cluster,
-    cluster_state::{ClusterState, Command, Move},
+    cluster_state::{ClusterState, Command, Move, desired::DesiredChange},
     coding::{ClusterView, moves_under_way, plan_shard_moves},
     control::replication::is_move_complete,
     placement::{ReplicaTarget, TargetFinder},
@@ -116,6 +116,9 @@ fn choose(
 
 /// Starts the moves that balance the servers. Repeating the request reports their progress.
 pub(crate) async fn balance(cluster: &Cluster, is_dry_run: bool) -> Result<CopiesChanged, Problem> {
+    if !is_dry_run && cluster.log.desired().last_inherited.is_some() {
+        cluster.log.propose_desired(DesiredChange::ReleaseInherited).await?;
+    }
     let survey = cluster.coding.survey();
     let (under_way, planned) = cluster.read(|state, topology| {
         // A move whose source is no longer a member only waits for that server to delete its

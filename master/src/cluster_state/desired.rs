@@ -14,7 +14,7 @@ use std::{
 
 use dulse_shared::{
     id::{Collection, ReplicaPlacement, ServerId, VolumeId},
-    wire::{ErasureCode, Timeline, VolumeConfig},
+    wire::{ErasureCode, FeatureLevel, Timeline, VolumeConfig},
 };
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,10 @@ pub(crate) struct DesiredState {
     /// An operator has set the default by a command, so the masters' implicit one does not replace it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_default_pinned: bool,
+    /// The highest volume id from before feature level 4. An upgrade moves nothing, so the replicas of these
+    /// volumes are separated only once an operator asks for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) last_inherited: Option<VolumeId>,
 }
 
 /// The replication of an upload that names none.
@@ -103,6 +107,8 @@ pub(crate) enum DesiredChange {
         placement: ReplicaPlacement,
         volumes: Vec<Lowering>,
     },
+    /// Lets the volumes from before feature level 4 move like the others.
+    ReleaseInherited,
 }
 
 impl DesiredState {
@@ -190,6 +196,7 @@ impl DesiredState {
                 }
                 ids = lower(state, *placement, volumes);
             }
+            DesiredChange::ReleaseInherited => self.last_inherited = None,
         }
         Outcome::Changed { ids }
     }
@@ -247,6 +254,13 @@ impl ReplicatedState {
             {
                 let desired = Arc::make_mut(&mut self.desired);
                 Arc::make_mut(&mut desired.roster).servers.remove(server);
+            }
+            Command::RaiseFeatureLevel { level }
+                if self.cluster.feature_level < FeatureLevel::ROSTER
+                    && *level >= FeatureLevel::ROSTER =>
+            {
+                Arc::make_mut(&mut self.desired).last_inherited =
+                    self.cluster.volumes.keys().last().copied();
             }
             _ => {}
         }

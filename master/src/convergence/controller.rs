@@ -51,7 +51,7 @@ async fn commit(cluster: &Cluster, step: Step) -> Result<(), ProposeError> {
             let (from, to) = cluster
                 .read(|_, topology| (topology.name_of(moved.from), topology.name_of(moved.to)));
             tracing::info!(
-                "moving data of volume {} from {from} to {to}, because {from} lacks capacity",
+                "moving data of volume {} from {from} to {to}, to free capacity or separate its replicas",
                 item.volume()
             );
             match item {

@@ -3,6 +3,7 @@
 //! - `served`: which layouts are in use.
 //! - `defaults`: records the default replication on which all voters agree.
 //! - `raise`: gives the volumes of a lower default their replicas.
+//! - `separation`: moves replicas that share a machine apart.
 //! - `space`: moves replicas and shards when that lets a layout grow.
 //! - `planner`: which of these is due, or the move of a stub that cannot be decoded.
 //! - `controller`: the loop.
@@ -11,6 +12,7 @@ mod controller;
 mod defaults;
 mod planner;
 mod raise;
+mod separation;
 mod served;
 mod space;
 
@@ -19,6 +21,7 @@ pub(crate) use defaults::{DEFAULT_REPLICATION_ROUTE, flags_of_others, record_def
 #[cfg(test)]
 pub(crate) use planner::{ConvergencePlanner, Step};
 pub(crate) use raise::{next_raise, pending_raises};
+pub(crate) use separation::{crowded_volumes, machine_count};
 pub(crate) use served::{ServedLayout, served_layouts};
 #[cfg(test)]
 pub(crate) use space::Movable;

@@ -12,12 +12,13 @@ use dulse_shared::{
 
 use super::{
     raise::{next_raise, pending_raises},
+    separation::crowded_volumes,
     served::{ServedLayout, served_layouts},
     space::{Movable, plan_space},
 };
 use crate::{
     cluster::{Cluster, boards::Survey},
-    cluster_state::Move,
+    cluster_state::{Move, desired::DesiredState},
     coding::{ClusterView, StalledDecoding, has_shard_work, is_complete},
     control::replication::is_being_created,
     placement::{TargetFinder, can_place, capacities},
@@ -81,6 +82,7 @@ impl ConvergencePlanner {
             };
             raise
                 .map(Step::Raise)
+                .or_else(|| separate_replicas(cluster_view, &desired, &layouts))
                 .or_else(next_move)
                 .or_else(|| move_for_decoding(cluster_view, &survey))
         });
@@ -128,6 +130,22 @@ fn is_copying(cluster_view: ClusterView<'_>, layouts: &Layouts) -> bool {
     };
     state.moves.iter().any(|(id, moved)| state.has_member(*id, moved.from))
         || state.configs().filter(is_doubtful).any(is_repairable)
+}
+
+fn separate_replicas(
+    cluster_view: ClusterView<'_>,
+    desired: &DesiredState,
+    layouts: &Layouts,
+) -> Option<Step> {
+    let state = cluster_view.state;
+    let may_move = |id: VolumeId| {
+        state.feature_level >= FeatureLevel::ROSTER
+            && Some(id) > desired.last_inherited
+            && !state.moves.contains_key(&id)
+            && layouts.volumes.get(&id).is_some_and(|volume| volume.is_in_sync)
+    };
+    let mut crowded = crowded_volumes(cluster_view).filter(|it| may_move(it.config.id));
+    crowded.find_map(|it| Some(Step::Move(Movable::Replica(it.config.id), it.relief?)))
 }
 
 /// A stub leaves a server on which it cannot become a full replica.

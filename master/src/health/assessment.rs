@@ -9,8 +9,8 @@ use dulse_shared::wire::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Health, Report, disks, event_targets, masters, mirrors, processes, progress, restart,
-    s3_status, servers, tolerance::Tolerance, uploads, volumes,
+    Health, Report, disks, event_targets, machines, masters, mirrors, processes, progress,
+    report::Redundancy, restart, s3_status, servers, tolerance::Tolerance, uploads, volumes,
 };
 use crate::{
     cluster::{Cluster, upgrade},
@@ -91,6 +91,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
                 uploads::examine(&mut report, cluster, cluster_view, &served, failing);
             servers::examine_space(&mut report, topology, &layouts, takes_uploads);
             progress::examine(&mut report, cluster, cluster_view, &desired);
+            machines::examine(&mut report, cluster_view, &desired, &survey);
         }
         report.extend(upgrade::notice(state));
         (counts, Tolerance::of(cluster_view, &survey, &masters, tolerated_masters))
@@ -109,7 +110,12 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     erasure_coding.tolerated_master_failures = tolerated_masters;
     // This master may lack the latest changes to the volumes.
     erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
-    let health = Health::of(report.findings, counts.with_one_replica > 0);
+    let redundancy = match tolerance.machines {
+        _ if counts.with_one_replica > 0 => Redundancy::None,
+        Some(0) => Redundancy::WithinMachine,
+        _ => Redundancy::AcrossMachines,
+    };
+    let health = Health::of(report.findings, redundancy);
     Assessment {
         health,
         notices: report.notices,
@@ -135,7 +141,7 @@ impl Assessment {
         let new: Vec<Finding> = findings.into_iter().filter(is_new).collect();
         if !new.is_empty() {
             let all = [std::mem::take(&mut self.health.findings), new].concat();
-            self.health = Health::of(all, false);
+            self.health = Health::of(all, Redundancy::None);
         }
     }
 

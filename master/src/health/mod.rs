@@ -4,7 +4,7 @@
 //! for. Each check calls the function that serves the request or plans the work, and each finding
 //! names a cause and a remedy.
 //!
-//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `tolerance`,
+//! - `masters`, `servers`, `disks`, `s3_status`, `volumes`, `uploads`, `progress`, `machines`, `tolerance`,
 //!   `processes`: the checks.
 //! - `report`: their findings. `assessment`: runs them all. `assessor`: how any master obtains the
 //!   result.
@@ -13,6 +13,7 @@ mod assessment;
 mod assessor;
 pub(crate) mod disks;
 mod event_targets;
+mod machines;
 mod masters;
 pub(crate) mod mirrors;
 pub(crate) mod processes;

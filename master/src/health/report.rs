@@ -19,13 +19,24 @@ pub(crate) struct Health {
     pub(crate) findings: Vec<Finding>,
 }
 
+/// What the least protected volume has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Redundancy {
+    None,
+    WithinMachine,
+    AcrossMachines,
+}
+
 impl Health {
-    pub(super) fn of(mut findings: Vec<Finding>, has_single_replicas: bool) -> Self {
+    pub(super) fn of(mut findings: Vec<Finding>, redundancy: Redundancy) -> Self {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));
         let verdict = findings.first().map_or(Verdict::Healthy, |finding| finding.verdict);
         let summary = match verdict {
-            Verdict::Healthy if has_single_replicas => {
+            Verdict::Healthy if redundancy == Redundancy::None => {
                 "Uploads, reads and deletes work. Some volumes have a single replica, and would be lost with their disk."
+            }
+            Verdict::Healthy if redundancy == Redundancy::WithinMachine => {
+                "Uploads, reads and deletes work, and every volume has all its replicas. Some volumes would be lost with their machine."
             }
             Verdict::Healthy => {
                 "Uploads, reads and deletes work, and every volume has all its replicas."
