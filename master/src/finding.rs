@@ -142,7 +142,7 @@ pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
     }
 }
 
-/// The command that gets a path out of the way without destroying it. It fails rather than replace anything.
+/// The command that gets a directory out of the way without destroying it.
 pub(crate) fn move_aside(path: &str) -> String {
     format!("mv {} {}", shell_word(path), shell_word(&format!("{path}.aside")))
 }

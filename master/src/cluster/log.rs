@@ -107,12 +107,17 @@ pub(crate) trait ClusterLog: Send + Sync {
         None
     }
 
+    /// Why this master must serve nothing, if it is a stray.
+    fn stray(&self) -> Option<&Finding> {
+        None
+    }
+
     /// The health findings about the masters' replication and catalogs.
     fn findings(&self) -> Vec<Finding> {
         Vec::new()
     }
 
-    /// Notes that a volume server of `cluster` reported while this master has no cluster id.
+    /// Notes that a volume server of `cluster` has reported, and that is not this master's.
     fn hear_cluster(&self, _server: &str, _cluster: ClusterId) {}
 }
 
@@ -199,6 +204,10 @@ impl ClusterLog for Raft {
 
     fn findings(&self) -> Vec<Finding> {
         Self::findings(self)
+    }
+
+    fn stray(&self) -> Option<&Finding> {
+        self.status.stray.get()
     }
 
     fn catalog_row(&self, key: &str) -> Option<Row> {

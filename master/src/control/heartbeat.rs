@@ -11,8 +11,8 @@ use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
     net::address::ServerAddress,
     wire::{
-        Code, Condition, Epoch, ForeignVolume, Heartbeat, HeartbeatAnswer, Member, Problem,
-        RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
+        Code, Condition, Epoch, ForeignVolume, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
+        Member, Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
     },
 };
 use futures_util::future::join_all;
@@ -82,6 +82,12 @@ pub(crate) fn check_cluster(
     cluster: &Cluster,
     heartbeat: &Heartbeat,
 ) -> Result<ClusterId, Problem> {
+    let ours = cluster.log.read(|state| state.cluster);
+    if let Some(stray) =
+        cluster.log.stray().filter(|_| ours.is_some() && heartbeat.cluster.or(ours) == ours)
+    {
+        return Err(Problem::new(HEARTBEAT_REFUSED, stray.sentence.clone()));
+    }
     let cluster_id = cluster.cluster_id().inspect_err(|_| {
         if let Some(theirs) = heartbeat.cluster {
             cluster.log.hear_cluster(&address_of(heartbeat), theirs);
@@ -89,8 +95,16 @@ pub(crate) fn check_cluster(
     })?;
     match heartbeat.cluster {
         Some(other) if other != cluster_id => {
-            let is_empty = cluster.read(|state, _| state.volumes.is_empty());
-            Err(other_cluster(heartbeat, other, cluster_id, is_empty))
+            cluster.log.hear_cluster(&address_of(heartbeat), other);
+            let (is_empty, has_servers) = cluster.read(|state, topology| {
+                (state.volumes.is_empty(), topology.servers().next().is_some())
+            });
+            let problem = other_cluster(heartbeat, other, cluster_id, is_empty);
+            // A server that is told `OtherCluster` at its start exits, and a recovery needs it running.
+            Err(Problem {
+                code: if is_empty && !has_servers { Code::NotReady } else { problem.code },
+                ..problem
+            })
         }
         _ => Ok(cluster_id),
     }

@@ -115,6 +115,10 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
         Some(0) => Redundancy::WithinMachine,
         _ => Redundancy::AcrossMachines,
     };
+    if let Some(stray) = cluster.log.stray() {
+        // The others are about a cluster that should not exist.
+        report = Report { findings: vec![stray.clone()], notices: Vec::new() };
+    }
     let health = Health::of(report.findings, redundancy);
     Assessment {
         health,

@@ -28,6 +28,9 @@ pub(super) async fn readyz(State(state): State<HttpState>, uri: Uri) -> Result<R
     if state.tasks.is_stopping() {
         return Err(Problem::new(Code::NotReady, "the master is not ready: it is shutting down"));
     }
+    if let Some(stray) = state.cluster.log.stray() {
+        return Err(Problem::new(Code::NotReady, stray.sentence.clone()));
+    }
     let leadership = state.cluster.log.leadership();
     if leadership.leader.is_none() && !leadership.is_leader {
         let message = "the cluster has no leader: check that a majority of the masters is running";

@@ -41,7 +41,7 @@ pub(crate) fn plan_recovery(
     if let Some(ours) = state.cluster.filter(|ours| *ours != cluster && !state.is_unused()) {
         let message = format!(
             "cannot recover cluster {cluster}: these masters belong to cluster {ours}, which has \
-             volumes; nothing was changed: set --master to masters with empty data directories"
+             volumes; nothing was changed: set --master to masters that have no volumes"
         );
         return Err(Problem::new(Code::OtherCluster, message));
     }

@@ -229,17 +229,17 @@ impl fmt::Display for Obstacle {
             ),
             Self::OtherCluster(master) => write!(
                 f,
-                "{master} has the state of another cluster, and clusters cannot be merged: restart \
-                 it with an empty directory, {OR_UNLIST}"
+                "{master} has the state of another cluster, and clusters cannot be merged: stop \
+                 the server whose data is not needed and move its directory aside, {OR_UNLIST}"
             ),
             Self::FormerMember(master) => write!(
                 f,
-                "{master} has state from an earlier membership in this cluster: restart it with \
-                 an empty master directory, {OR_UNLIST}"
+                "{master} has state from an earlier membership in this cluster: stop it, move its \
+                 master directory aside and start it again, {OR_UNLIST}"
             ),
             Self::Removed(master) => write!(
                 f,
-                "{master} was removed from the cluster: start it with an empty master directory \
+                "{master} was removed from the cluster: move its master directory aside, start it \
                  and run `dulse cluster masters add {master}`, or stop it, remove it from --peers \
                  on every master and restart them one at a time"
             ),

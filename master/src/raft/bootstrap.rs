@@ -83,6 +83,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         full_disk: storage.full_disk.clone(),
         refused_leader: Mutex::default(),
         is_leaving: false.into(),
+        stray: Default::default(),
     });
     let sole_voter = SoleVoterGuard::new(given.iter().any(|peer| *peer != status.address));
     let peers = Arc::new(Peers { given, client, core: core.clone(), status: status.clone() });
@@ -94,6 +95,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         catalog,
         naming,
         joining: Default::default(),
+        strays: Default::default(),
         sole_voter,
         peers,
         core,

@@ -17,7 +17,7 @@ use super::{
     hello::{Introduction, JOIN, JoinRequest, Joined, MasterState},
     joining,
     node::Raft,
-    sole_voter, timeline,
+    sole_voter, stray, timeline,
 };
 
 /// Joining may include the transfer of a snapshot.
@@ -53,13 +53,14 @@ impl Discovery {
             if let Some(at) = same_node(&me, &responses) {
                 return format!(
                     "the master at {at} has the same node ID as this one ({}) because one data \
-                     directory is a copy of the other: restart one of them with an empty directory",
+                     directory is a copy of the other: stop the copy, and move its master directory aside",
                     me.node
                 );
             }
             for other in responses.values().flatten() {
                 timeline::check_introduction(&self.raft, &me, other);
             }
+            stray::check_responses(&self.raft, &me, &responses);
             sole_voter::check_responses(&self.raft, &responses).await;
             let pause = match &me.state {
                 MasterState::New => self.step(&me, &responses).await,
@@ -105,8 +106,8 @@ impl Discovery {
 
     async fn ask_as_member(&mut self, me: &Introduction, responses: &Responses) -> Duration {
         let expelled = is_expelled(me, responses).then(|| {
-            "this master was removed from its cluster: stop it; to add it again, start it with an \
-             empty directory and run `dulse cluster masters add`"
+            "this master was removed from its cluster: stop it; to add it again, move its master \
+             directory aside, start it and run `dulse cluster masters add`"
                 .to_owned()
         });
         if let Some(why) = &expelled {

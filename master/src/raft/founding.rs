@@ -87,8 +87,8 @@ fn obstacle_to_founding(
     if let Some((one, other)) = same_master(me, introduction) {
         return Some(Step::NeedsOperator(format!(
             "cannot initialize the cluster: {one} and {other} in --peers are the same master; \
-             list each master once, and empty any data directory that was copied from another \
-             master"
+             list each master once, and move aside any master directory that was copied from \
+             another master"
         )));
     }
     let lowest = me.peers.first()?;
@@ -190,6 +190,7 @@ mod tests {
             membership_index: None,
             is_learner: false,
             timeline: Default::default(),
+            stray: None,
         }
     }
 

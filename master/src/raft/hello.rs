@@ -16,6 +16,7 @@ use super::{
     format::Version,
     type_config::{NodeId, Peer},
 };
+use crate::finding::Finding;
 
 /// `POST` an [`Introduction`]. Returns the receiver's.
 pub(super) const HELLO: &str = "/raft/hello";
@@ -43,6 +44,9 @@ pub(super) struct Introduction {
     pub(super) is_learner: bool,
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub(super) timeline: Timeline,
+    /// Its finding, if it knows itself to be a stray.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stray: Option<Finding>,
 }
 
 /// Whether a master is in a cluster.

@@ -299,8 +299,8 @@ impl Members {
                     || is_voter() =>
             {
                 let message = format!(
-                    "cannot add master {address}: it already has cluster state; restart it with \
-                     an empty directory"
+                    "cannot add master {address}: it already has cluster state; stop it, move \
+                     its master directory aside, and start it again"
                 );
                 Err(Problem::new(Code::Conflict, message))
             }

@@ -33,6 +33,7 @@ mod sole_voter;
 mod state_machine;
 mod status;
 mod storage_thread;
+mod stray;
 mod survivor;
 mod ticker;
 mod timeline;

@@ -11,7 +11,7 @@ use dulse_shared::{
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::{joining, node::Raft, rpc, type_config::NodeId};
+use super::{joining, naming, node::Raft, rpc, stray, type_config::NodeId};
 use crate::finding::{Finding, Verdict};
 
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
@@ -112,8 +112,15 @@ impl Raft {
         // Without a leader, it is reported as the reason for that.
         let full = self.status.leader().and_then(|_| full_disks(self));
         let full = full.map(|message| Finding::new(FindingCode::MasterDiskFull, message));
+        if let Some(stray) = self.status.stray.get() {
+            // Its other findings would ask for changes to the real cluster.
+            return vec![stray.clone()];
+        }
         let all = own.into_iter().chain(full).chain(joining::finding(self));
-        all.chain(follower_findings(self)).collect()
+        all.chain(stray::findings(self))
+            .chain(naming::finding(self))
+            .chain(follower_findings(self))
+            .collect()
     }
 }
 

@@ -34,6 +34,7 @@ use super::{
     state_machine::Applied,
     status::Status,
     storage_thread::Storage,
+    stray::Strays,
     ticker,
     timing::LEASE,
     type_config::Core,
@@ -81,6 +82,7 @@ pub(crate) struct Node {
     /// Decides when a new cluster gets its id.
     pub(crate) naming: Naming,
     pub(super) joining: Joining,
+    pub(super) strays: Strays,
     pub(super) sole_voter: SoleVoterGuard,
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
@@ -268,6 +270,9 @@ impl Raft {
     /// What prevents this master from taking part, or the masters from founding their cluster, if
     /// this one knows.
     pub(crate) fn obstacle(&self) -> Option<String> {
+        if self.status.stray.get().is_some() {
+            return Some("this master is a stray: `dulse status` prints the remedy".to_owned());
+        }
         if self.status.leader().is_none()
             && let Some(full) = monitor::full_disks(self)
         {

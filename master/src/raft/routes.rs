@@ -35,7 +35,7 @@ use super::{
     node::Raft,
     resync,
     rpc::{self, Addressed, SnapshotRequest},
-    sole_voter, timeline,
+    sole_voter, stray, timeline,
     type_config::{NodeId, TypeConfig, Vote},
 };
 use crate::cluster_state::desired::ReplicatedState;
@@ -222,6 +222,7 @@ async fn hello(State(raft): State<Raft>, body: Bytes) -> Result<Json<Introductio
     if !timeline::is_superseded(&other, &me) {
         raft.peers.learn(&other);
         joining::hear(&raft, &other);
+        stray::hear(&raft, &me, &other);
         sole_voter::check_introduction(&raft, &other).await;
     }
     Ok(Json(me))

@@ -186,7 +186,7 @@ impl StateMachine {
                 if log_bytes > MAX_HELD_BYTES && self.catalog.damage().is_some() {
                     return Err(io::Error::other(
                         "the Raft log exceeded its size limit before the damaged catalog was \
-                         repaired: start this master with an empty directory",
+                         repaired: move the master directory aside, and start this master again",
                     ));
                 }
                 if self.catalog.is_crowded() {

@@ -9,7 +9,10 @@
 
 use std::{
     collections::BTreeSet,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -27,7 +30,7 @@ use super::{
     timing::{MIN_ELECTION_TIMEOUT, Timing},
     type_config::{LeaderId, Membership, Metrics, NodeId, Peer, TypeConfig},
 };
-use crate::storage::full_disk::FullDisk;
+use crate::{finding::Finding, storage::full_disk::FullDisk};
 
 /// Who leads, as far as this master knows.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,6 +67,8 @@ pub(crate) struct Status {
     pub(super) refused_leader: Mutex<Option<LeaderId>>,
     /// Set before this master closes its ports.
     pub(super) is_leaving: AtomicBool,
+    /// Set once this master has turned out to be a stray.
+    pub(crate) stray: OnceLock<Finding>,
 }
 
 impl Status {
@@ -193,7 +198,7 @@ impl Status {
         if metrics.state != ServerState::Leader || metrics.running_state.is_err() {
             return false;
         }
-        if self.full_disk.is_full() {
+        if self.full_disk.is_full() || self.stray.get().is_some() {
             return false;
         }
         let applied_term = metrics.last_applied.map(|log_id| *log_id.leader_id);

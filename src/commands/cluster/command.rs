@@ -170,8 +170,8 @@ pub(crate) enum ClusterCommand {
     /// If one master's directory is left, stop that master and name it with --survivor. It becomes the only
     /// master and keeps its S3 catalog; empty masters then join it through --peers.
     ///
-    /// If none is left, start the volume servers with their data and the masters with empty directories, then
-    /// use --from. All volumes are registered again, and new ids start far above the old ones. Masters that
+    /// If none is left, move aside what remains of the masters' directories (DIR/master with `dulse server`),
+    /// start all servers, and use --from. All volumes are registered again, and new ids start far above the old ones. Masters that
     /// have volumes of their own refuse. Repeat it to add volume servers that were offline.
     #[command(before_help = "Examples:\n  \
         dulse cluster recover --survivor /var/lib/dulse --yes\n  \

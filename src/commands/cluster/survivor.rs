@@ -73,7 +73,10 @@ pub(crate) async fn continue_alone(
     }
     let copy = survivor.continue_alone().await.map_err(|error| Exit::Failed(error.to_string()))?;
     eprintln!("it is now the only master; its previous files are in {}", copy.display());
-    eprintln!("start it with all volume servers, and the other masters with empty directories");
+    eprintln!(
+        "start it with all volume servers, and the other masters after moving their master directories \
+         aside; with `dulse server` that is DIR/master, and DIR keeps the volumes"
+    );
     Ok(())
 }
 

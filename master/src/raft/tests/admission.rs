@@ -54,6 +54,7 @@ impl Round {
             membership_index: None,
             is_learner: learners.contains(name),
             timeline: Default::default(),
+            stray: None,
         };
         let current = Current {
             cluster: Some(ClusterId::from(7)),

@@ -1,0 +1,136 @@
+//! Recognizes that this master has founded a cluster of its own where another cluster expects it, as after a start
+//! on an empty directory without `--peers`.
+//!
+//! A stray neither leads nor accepts volume servers until it is restarted: it would deny the files of the real
+//! cluster, and keep uploads where that cluster never finds them. It tells the other masters its remedy.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
+
+use dulse_shared::{id::ClusterId, wire::FindingCode};
+use parking_lot::Mutex;
+use serde::Deserialize;
+
+use super::{
+    founding::Responses,
+    hello::{Introduction, MasterState},
+    node::Raft,
+};
+use crate::finding::{Finding, Verdict, move_aside, shell_word};
+
+/// Masters of other clusters that are remembered.
+const MAX_FOREIGN: usize = 32;
+
+#[derive(Default)]
+pub(super) struct Strays {
+    /// The latest introduction of each master that belongs to another cluster, by its address.
+    foreign: Mutex<BTreeMap<String, Introduction>>,
+    /// What the masters of the last round said about themselves.
+    reported: Mutex<Vec<Finding>>,
+}
+
+/// Takes in one round of responses.
+pub(super) fn check_responses(raft: &Raft, me: &Introduction, responses: &Responses) {
+    responses.values().flatten().for_each(|other| hear(raft, me, other));
+    let reported = responses.values().flatten().filter_map(|other| other.stray.clone());
+    *raft.strays.reported.lock() = reported.map(|it| it.at_most(Verdict::AtRisk)).collect();
+}
+
+/// Takes in another master's introduction, and declares this master a stray if that settles it.
+pub(super) fn hear(raft: &Raft, me: &Introduction, other: &Introduction) {
+    let (mut foreign, address) = (raft.strays.foreign.lock(), other.address.address.to_string());
+    foreign.remove(&address);
+    let Some(theirs) = foreign_cluster(me, other) else { return };
+    if foreign.len() < MAX_FOREIGN {
+        foreign.insert(address, other.clone());
+    }
+    let of_theirs = foreign.values().filter(|it| foreign_cluster(me, it) == Some(theirs));
+    let witnesses: Vec<&Introduction> = of_theirs.collect();
+    if raft.status.stray.get().is_none() && is_outnumbered(me, &witnesses) {
+        let finding = raft.status.stray.get_or_init(|| own_finding(raft, &witnesses));
+        tracing::error!("{}", finding.sentence);
+    }
+}
+
+/// The other masters that say they are strays.
+pub(super) fn findings(raft: &Raft) -> Vec<Finding> {
+    raft.strays.reported.lock().clone()
+}
+
+/// The cluster of `other`, if the two have separate histories. A master that is joining has no cluster id yet
+/// either, but is never the only member.
+fn foreign_cluster(me: &Introduction, other: &Introduction) -> Option<ClusterId> {
+    let MasterState::Member { cluster: ours, members: own_members, .. } = &me.state else {
+        return None;
+    };
+    let MasterState::Member { cluster: Some(theirs), members, .. } = &other.state else {
+        return None;
+    };
+    let is_separate = match ours {
+        Some(ours) => ours != theirs,
+        None => own_members.keys().eq([&me.node]),
+    };
+    (is_separate && !members.contains_key(&me.node)).then_some(*theirs)
+}
+
+/// Whether the masters of one other cluster are most of `--peers`, or are a quorum that has a member at this
+/// address.
+fn is_outnumbered(me: &Introduction, witnesses: &[&Introduction]) -> bool {
+    let listed = witnesses.iter().filter(|other| me.peers.contains(&other.address)).count();
+    let expecting = witnesses.iter().filter_map(|other| match &other.state {
+        MasterState::Member { members, .. } if members.values().any(|it| *it == me.address) => {
+            Some(members.len())
+        }
+        _ => None,
+    });
+    let sizes: Vec<usize> = expecting.collect();
+    listed > me.peers.len() / 2 || sizes.iter().max().is_some_and(|size| sizes.len() > size / 2)
+}
+
+fn own_finding(raft: &Raft, witnesses: &[&Introduction]) -> Finding {
+    let here = &raft.status.address;
+    let others: Vec<String> = witnesses.iter().map(|it| it.address.address.to_string()).collect();
+    let (cluster, volumes) = raft.applied.read(|state| (state.cluster, state.volumes.len()));
+    let command = command_for(&stray_dir(raft.naming.dir(), cluster));
+    let mut sentence = format!(
+        "master {here} is a stray, because it has the state of another cluster than {}, and clusters \
+         cannot be merged: stop it, run `{command}` there (with several disks, for each data directory), \
+         and start it with the same --peers as the others",
+        others.join(" and ")
+    );
+    if volumes > 0 {
+        sentence +=
+            "; what it stored on its own stays in that directory, and `dulse export` reads it";
+    }
+    sentence += "; if it is meant to be a separate cluster, give it another address";
+    Finding::new(FindingCode::MasterStray, sentence).with_commands([command]).on_host(&here.host)
+}
+
+/// The master's directory, or that of the whole server if its volumes belong to the stray cluster too.
+fn stray_dir(master_dir: &Path, cluster: Option<ClusterId>) -> PathBuf {
+    #[derive(Deserialize)]
+    struct Identity {
+        cluster: ClusterId,
+    }
+    let dir = std::path::absolute(master_dir).unwrap_or_else(|_| master_dir.to_owned());
+    let is_stray_too = |parent: &&Path| {
+        let identity = fs::read(parent.join("dulse.json")).ok();
+        let identity = identity.and_then(|bytes| serde_json::from_slice::<Identity>(&bytes).ok());
+        identity.is_some_and(|identity| Some(identity.cluster) == cluster)
+    };
+    dir.parent().filter(is_stray_too).unwrap_or(&dir).to_owned()
+}
+
+/// A mount point cannot be renamed, so its contents are moved.
+fn command_for(dir: &Path) -> String {
+    let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev()).ok();
+    let path = dir.display().to_string();
+    if dir.parent().and_then(device) == device(dir) {
+        return move_aside(&path);
+    }
+    format!("cd {} && mkdir .aside && mv -- * .aside", shell_word(&path))
+}
