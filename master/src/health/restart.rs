@@ -9,7 +9,7 @@ use dulse_shared::{
     wire::{Code, FindingCode, Member, Problem},
 };
 
-use super::Assessment;
+use super::{Assessment, uploads};
 use crate::{
     cluster::{Cluster, boards::StopTurn},
     topology::{Topology, VolumeServer, has_healthy_replica, host_of},
@@ -87,10 +87,14 @@ pub(super) fn turn_holder(cluster: &Cluster) -> Option<String> {
 }
 
 /// Whether service outlasts the stop of any machine. One process can run several volume servers and masters.
-pub(crate) fn is_redundant(Assessment { tolerance, masters, .. }: &Assessment) -> bool {
+pub(crate) fn is_redundant(
+    cluster: &Cluster,
+    Assessment { tolerance, masters, .. }: &Assessment,
+) -> bool {
     let hosts = || masters.iter().map(|master| host_of(&master.address));
     tolerance.machines != Some(0)
         && hosts().all(|host| hosts().filter(|other| *other == host).count() <= tolerance.masters)
+        && uploads::outlast_any_machine(cluster)
 }
 
 /// A server with several disks has its address only as their public one.

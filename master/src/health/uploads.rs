@@ -2,15 +2,19 @@
 
 use std::collections::HashSet;
 
-use dulse_shared::wire::{DiskType, FeatureLevel, FindingCode, Member};
+use dulse_shared::{
+    id::VolumeId,
+    wire::{DiskType, FeatureLevel, FindingCode, Member},
+};
 
 use super::Report;
 use crate::{
     cluster::Cluster,
     coding::{ClusterView, is_complete},
-    convergence::{ServedLayout, plan_space},
-    placement::{LocationFilter, capacities},
+    convergence::{ServedLayout, plan_space, served_layouts},
+    placement::{LocationFilter, can_place, capacities},
     plan::new_volumes::{Growth, GrowthError},
+    topology::host_of,
     volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
 };
 
@@ -65,6 +69,31 @@ pub(super) fn examine(
         report.find(FindingCode::CannotGrow, sentence);
     }
     blocked.is_empty()
+}
+
+/// Whether every layout that takes uploads, or is expected to, would go on without any one machine.
+pub(super) fn outlast_any_machine(cluster: &Cluster) -> bool {
+    let (served, layouts) = (served_layouts(cluster), cluster.layouts());
+    let writable = layouts.layouts.iter().filter(|(_, layout)| !layout.writable.ids().is_empty());
+    let keys: HashSet<&LayoutKey> =
+        writable.map(|(key, _)| key).chain(served.iter().map(|layout| &layout.key)).collect();
+    cluster.read(|state, topology| {
+        let machines: HashSet<&str> = topology.alive().map(|server| host_of(&server.url)).collect();
+        let is_on = |id: VolumeId, machine: &str| {
+            let mut members = state.volume(id).into_iter().flat_map(|it| topology.reports_of(it));
+            members.any(|(server, _)| host_of(&server.url) == machine)
+        };
+        let outlasts = |key: &LayoutKey, machine: &str| {
+            let mut ids = layouts.layouts.get(key).into_iter().flat_map(|it| it.writable.volumes());
+            ids.any(|volume| !is_on(volume.id, machine)) || {
+                let mut others = capacities(topology, state, &key.disk).unwrap_or_default();
+                others.retain(|capacity| capacity.host() != machine);
+                can_place(key.placement, &others)
+            }
+        };
+        !machines.is_empty()
+            && keys.iter().all(|key| machines.iter().all(|machine| outlasts(key, machine)))
+    })
 }
 
 /// Whether an assignment finds a volume now, or as soon as the servers have created it.

@@ -28,7 +28,7 @@ pub(super) async fn safe_to_stop(State(state): State<HttpState>) -> Result<Json<
     if let Some(reason) = restart::obstacle(&state.cluster, &assessment).or(turn) {
         return Err(Problem::new(Code::NotReady, format!("do not stop a server yet: {reason}")));
     }
-    let is_redundant = restart::is_redundant(&assessment);
+    let is_redundant = restart::is_redundant(&state.cluster, &assessment);
     Ok(Json(json!({ "status": if is_redundant { "safe" } else { "not_redundant" } })))
 }
 
