@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 
 use super::{commit_queue::CommitQueue, offer_deadlines::OfferDeadlines};
 use crate::{
-    cluster::{Cluster, rollback},
+    cluster::{Cluster, volume_ids},
     raft::Raft,
 };
 
@@ -300,7 +300,7 @@ impl VolumeServers for LiveServers<'_> {
         Box::pin(async move {
             if is_masters
                 && !self.has_skipped_ids.swap(true, Ordering::Relaxed)
-                && let Err(error) = rollback::skip_lost_volume_ids(&self.keeper.cluster).await
+                && let Err(error) = volume_ids::skip_lost_volume_ids(&self.keeper.cluster).await
             {
                 tracing::warn!("cannot skip the volume ids that a rollback has lost: {error}");
             }

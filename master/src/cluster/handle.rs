@@ -76,6 +76,8 @@ pub(crate) struct Cluster {
     budget: Mutex<RebuildBudget>,
     pub(super) started: BootTime,
     pub(super) tenure: rollback::LatestTenure,
+    /// Whether this master has skipped volume ids since its start.
+    pub(super) has_skipped_ids: AtomicBool,
 }
 
 impl Cluster {
@@ -106,6 +108,7 @@ impl Cluster {
             is_stale: AtomicBool::new(false),
             budget: Mutex::default(),
             tenure: rollback::LatestTenure::default(),
+            has_skipped_ids: AtomicBool::new(false),
         };
         cluster.follow_desired(&mut cluster.topology.lock());
         cluster.rebuild(&cluster.topology.lock());

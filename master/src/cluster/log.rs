@@ -107,6 +107,11 @@ pub(crate) trait ClusterLog: Send + Sync {
         None
     }
 
+    /// A number that differs for every copy of this master's database file. `None` unless it is the only voter.
+    fn sole_database(&self) -> Option<u64> {
+        None
+    }
+
     /// Why this master must serve nothing, if it is a stray.
     fn stray(&self) -> Option<&Finding> {
         None
@@ -204,6 +209,10 @@ impl ClusterLog for Raft {
 
     fn findings(&self) -> Vec<Finding> {
         Self::findings(self)
+    }
+
+    fn sole_database(&self) -> Option<u64> {
+        Self::sole_database(self)
     }
 
     fn stray(&self) -> Option<&Finding> {

@@ -6,6 +6,7 @@
 //! - `leases`, `key_range`: what the leader grants from memory.
 //! - `boards`, `events`, `activity`: what the loops publish.
 //! - `upgrade`, `rollback`: raising the feature level, and detecting masters that lost history.
+//! - `volume_ids`: skips the ids that a lost history may have used.
 
 pub(crate) mod activity;
 pub(crate) mod boards;
@@ -19,6 +20,7 @@ mod log;
 mod rebuild_budget;
 pub(crate) mod rollback;
 pub(crate) mod upgrade;
+pub(crate) mod volume_ids;
 
 pub(crate) use handle::Cluster;
 pub(crate) use log::ClusterLog;

@@ -13,12 +13,8 @@ use dulse_shared::{
 };
 use parking_lot::Mutex;
 
-use super::Cluster;
-use crate::{
-    catalog::mark_outdated,
-    cluster_state::{ClusterState, Command, Recovery, ids_above},
-    topology::Topology,
-};
+use super::{Cluster, volume_ids::skip_lost_volume_ids};
+use crate::{catalog::mark_outdated, cluster_state::ClusterState, topology::Topology};
 
 /// Two heartbeats.
 const WITNESS_LIMIT: Duration = Duration::from_secs(1);
@@ -81,11 +77,6 @@ async fn record_rollback(cluster: &Cluster) -> Result<(), Problem> {
     Ok(())
 }
 
-/// After a rollback of the masters, whose lost history may have created volumes.
-pub(crate) async fn skip_lost_volume_ids(cluster: &Cluster) -> Result<(), Problem> {
-    skip_volume_ids(cluster, cluster.log.read(|state| state.next_volume_id)).await
-}
-
 /// The new position for a server that was examined in `tenure`, if it has S3 volumes. A drained server
 /// gets one too, or it would report the same rollback forever.
 pub(crate) fn position_for(
@@ -138,22 +129,4 @@ pub(crate) fn require_verified(cluster: &Cluster) -> Result<(), Problem> {
 pub(crate) fn unknown_volumes(state: &ClusterState, topology: &Topology) -> BTreeSet<VolumeId> {
     let reported = topology.alive().flat_map(|server| server.volumes.keys().copied());
     reported.filter(|id| state.volume(*id).is_none() && !state.deleted.contains(*id)).collect()
-}
-
-/// Keeps new volumes from taking the id of one that a server reports.
-pub(crate) async fn avoid_reported_ids(cluster: &Cluster) -> Result<(), Problem> {
-    let taken = cluster.read(|state, topology| {
-        let highest = topology.servers().filter_map(|server| server.volumes.keys().max()).max()?;
-        (1..=highest.as_u32()).contains(&state.next_volume_id).then_some(highest.as_u32())
-    });
-    match taken {
-        Some(highest) => skip_volume_ids(cluster, highest).await,
-        None => Ok(()),
-    }
-}
-
-async fn skip_volume_ids(cluster: &Cluster, highest: u32) -> Result<(), Problem> {
-    let recovery = Recovery { next_key: 1, ..ids_above(cluster.cluster_id()?, 0, highest) };
-    cluster.log.propose(Command::RecoverCluster(recovery)).await?;
-    Ok(())
 }

@@ -53,6 +53,9 @@ pub(crate) struct DesiredState {
     /// volumes are separated only once an operator asks for it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_inherited: Option<VolumeId>,
+    /// Identifies the database file of the only voter, so that a restored copy of it is noticed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sole_database: Option<u64>,
 }
 
 /// The replication of an upload that names none.
@@ -109,6 +112,9 @@ pub(crate) enum DesiredChange {
     },
     /// Lets the volumes from before feature level 4 move like the others.
     ReleaseInherited,
+    RecordDatabase {
+        identity: Option<u64>,
+    },
 }
 
 impl DesiredState {
@@ -196,6 +202,7 @@ impl DesiredState {
                 }
                 ids = lower(state, *placement, volumes);
             }
+            DesiredChange::RecordDatabase { identity } => self.sole_database = *identity,
             DesiredChange::ReleaseInherited => self.last_inherited = None,
         }
         Outcome::Changed { ids }

@@ -13,7 +13,7 @@ use dulse_shared::{
 };
 
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, volume_ids},
     cluster_state::{
         ClusterState,
         desired::DesiredChange,
@@ -113,6 +113,10 @@ impl Enrollment {
         }
         let Self { server, entry, replaces, is_new_run } = self;
         let run = entry.run;
+        if is_new_run {
+            // So that every copy of the masters' state that has a server can be recognized as one.
+            volume_ids::check_database(cluster).await?;
+        }
         let change = DesiredChange::EnrollServer { server, entry, replaces };
         match cluster.log.propose_desired(change).await {
             Ok(_) => cluster.refresh(),

@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use super::replication::neighbours;
 use crate::{
-    cluster::{Cluster, rollback},
+    cluster::{Cluster, volume_ids},
     cluster_state::{Command, Outcome},
     placement::LocationFilter,
     plan::{
@@ -281,7 +281,7 @@ impl Provisioner {
     }
 
     async fn commit_creation(&self, command: Command) -> Result<Vec<VolumeConfig>, Problem> {
-        rollback::avoid_reported_ids(&self.cluster).await?;
+        volume_ids::avoid_lost_ids(&self.cluster).await?;
         match self.cluster.log.propose(command).await? {
             Outcome::Volumes { configs } => Ok(configs),
             Outcome::Refused { refusal } => {

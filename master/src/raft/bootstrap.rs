@@ -99,6 +99,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         sole_voter,
         peers,
         core,
+        file_identity: file_identity(&path),
         path,
         storage,
         runtime,
@@ -111,6 +112,15 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         stopping: CancellationToken::new(),
     };
     Ok(Raft(Arc::new(node)))
+}
+
+/// A copy of a file has a creation time of its own. Where that is not kept, it usually has another inode.
+fn file_identity(path: &std::path::Path) -> Option<u64> {
+    let metadata = std::fs::metadata(path).ok()?;
+    let created =
+        metadata.created().ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+    let created_ns = created.and_then(|since| u64::try_from(since.as_nanos()).ok());
+    Some(created_ns.unwrap_or_else(|| std::os::unix::fs::MetadataExt::ino(&metadata)))
 }
 
 /// A node that runs on the runtime on which it was started.

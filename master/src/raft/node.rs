@@ -87,6 +87,8 @@ pub(crate) struct Node {
     pub(super) peers: Arc<Peers>,
     pub(super) core: Core,
     pub(super) path: PathBuf,
+    /// Differs for every copy of the file at `path`.
+    pub(super) file_identity: Option<u64>,
     pub(super) storage: Storage,
     pub(super) runtime: RaftRuntime,
     pub(super) retention: Retention,
@@ -147,6 +149,10 @@ impl Raft {
     /// Every member and listed master, and whether it responds now.
     pub(crate) async fn reachable_masters(&self) -> Vec<(String, bool)> {
         self.peers.probe_all().await
+    }
+
+    pub(crate) fn sole_database(&self) -> Option<u64> {
+        self.file_identity.filter(|_| self.status.is_sole_voter())
     }
 
     /// Raft's threads, which should also serve the cluster port.
