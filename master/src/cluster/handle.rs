@@ -74,7 +74,7 @@ pub(crate) struct Cluster {
     /// The topology has changed, or a rebuild was deferred, since the layouts were built.
     is_stale: AtomicBool,
     budget: Mutex<RebuildBudget>,
-    pub(super) started: BootTime,
+    pub(crate) started: BootTime,
     pub(super) tenure: rollback::LatestTenure,
     /// Whether this master has skipped volume ids since its start.
     pub(super) has_skipped_ids: AtomicBool,

@@ -1,7 +1,12 @@
 //! S3's background work and its catalog's state, as gateways last published them in the embedded catalog.
 
+use std::time::Duration;
+
 use dulse_catalog::placement::{DATA_LOSS_KEY, FAULT_KEY, Fault, PLACEMENT_KEY, Placement, State};
-use dulse_shared::wire::{FindingCode, S3Status, bounded_sentence};
+use dulse_shared::{
+    net::pages::in_words,
+    wire::{FindingCode, S3Status, bounded_sentence},
+};
 
 use crate::{cluster::Cluster, finding::Finding};
 
@@ -9,6 +14,23 @@ use crate::{cluster::Cluster, finding::Finding};
 const MAX_FINDINGS: usize = 32;
 /// A fault that was not renewed for this long is that of a gateway that has stopped.
 const FAULT_LIFETIME_MS: u64 = 30_000;
+
+/// A gateway measures the status every 15 seconds, and takes over from a dead one within a minute.
+const STALE_AFTER: Duration = Duration::from_secs(120);
+
+/// That the published status is too old to be shown as the present one.
+pub(super) fn staleness(cluster: &Cluster) -> Option<Finding> {
+    let now = cluster.clock.boot();
+    let age = cluster.gateways.status_age(now).unwrap_or_else(|| now.since(cluster.started));
+    (age >= STALE_AFTER && cluster.log.catalog_row(S3Status::KEY).is_some()).then(|| {
+        let sentence = format!(
+            "no S3 gateway has measured garbage collection, events and replication for at least {}, so \
+             their state is unknown: start a gateway of this version, or see its log",
+            in_words(age.as_secs())
+        );
+        Finding::new(FindingCode::S3StatusStale, sentence)
+    })
+}
 
 /// From this master's own copy of the catalog; `None` until a gateway has published one. Do not call it
 /// inside [`Cluster::read`].

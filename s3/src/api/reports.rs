@@ -112,6 +112,9 @@ impl Reporter {
         report.certificate_expires_at_secs = self.tls.as_ref().and_then(PublicTls::expires_at_secs);
         report.traffic = self.observer.traffic.total();
         report.client_errors = self.observer.client_errors.get();
+        let store = &self.gateway.storage.store;
+        let measured_at = *store.progress.status_measured_at.lock();
+        report.status_age_secs = measured_at.map(|at| store.clock.since(at).as_secs());
         report
     }
 

@@ -1,5 +1,7 @@
 //! Counts the rows that work over the whole catalog has visited, so that it can show its progress.
 
+use dulse_shared::clock::BootTime;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 
 #[derive(Default)]
@@ -8,4 +10,6 @@ pub(crate) struct Progress {
     pub(crate) lifecycle_rows: Counter,
     /// Rows that a check, a rebuild or a purge has examined.
     pub(crate) maintenance_rows: Counter,
+    /// When this gateway began the last measurement of the status that it published.
+    pub(crate) status_measured_at: Mutex<Option<BootTime>>,
 }

@@ -42,7 +42,7 @@ pub(crate) async fn read(store: &Store) -> Result<Published> {
 }
 
 pub(crate) async fn publish(store: &Store) -> Result<()> {
-    let mut status = S3Status::default();
+    let (mut status, began) = (S3Status::default(), store.clock.boot());
     measure_backlog(store, &mut status).await?;
     let mut quarantine = store.walk(Table::Quarantine.prefix()).heads_only().page_size(usize::MAX);
     while status.quarantined_needles < MAX_COUNTED
@@ -66,6 +66,7 @@ pub(crate) async fn publish(store: &Store) -> Result<()> {
         txn.writes.put(Table::Status.prefix(), &status)?;
         txn.commit().await?;
     }
+    *store.progress.status_measured_at.lock() = Some(began);
     Ok(())
 }
 

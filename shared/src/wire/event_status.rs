@@ -13,7 +13,8 @@ pub struct EventTargetStatus {
     /// what cannot be copied.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_replication: bool,
-    /// `active`, `failing`, `paused`, or `scanning` until a replicated bucket's versions are all queued.
+    /// `active`, `failing`, `paused`, or `scanning` until a replicated bucket's versions are all queued. The masters
+    /// show `unknown` once no gateway measures it.
     pub state: String,
     /// Events that await delivery.
     pub backlog: u64,

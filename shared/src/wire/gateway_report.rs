@@ -23,6 +23,8 @@ pub struct GatewayReport {
     pub traffic: Traffic,
     /// Those of them that were refused through the client's fault.
     pub client_errors: u64,
+    /// How long ago it measured and published the status of S3's background work, if it ever did.
+    pub status_age_secs: Option<u64>,
     /// This is its last report.
     pub is_stopping: bool,
     /// By [`SignatureCheck::id`], whether an administrator made the signature.

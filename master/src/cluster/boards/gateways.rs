@@ -50,6 +50,8 @@ pub(crate) struct GatewayBoard {
     /// The last report of each run, and when it arrived.
     reports: Mutex<BTreeMap<u64, (GatewayReport, BootTime)>>,
     traffic: Mutex<Traffic>,
+    /// When the latest measurement of the status was reported, and its age then.
+    status_measured_at: Mutex<Option<(BootTime, Duration)>>,
     checks: Mutex<BTreeMap<u64, PendingCheck>>,
 }
 
@@ -57,6 +59,11 @@ impl GatewayBoard {
     /// Records a report, and returns the signatures that its gateway has yet to check.
     pub(crate) fn receive(&self, mut report: GatewayReport, now: BootTime) -> Vec<SignatureCheck> {
         let checks = self.apply_verdicts(&report);
+        if let Some(age) = report.status_age_secs.map(Duration::from_secs)
+            && self.status_age(now).is_none_or(|known| age < known)
+        {
+            *self.status_measured_at.lock() = Some((now, age));
+        }
         let mut reports = self.reports.lock();
         // Traffic from before this master first saw the gateway is not new.
         let before = reports.remove(&report.run).map_or(report.traffic, |(last, _)| last.traffic);
@@ -121,6 +128,12 @@ impl GatewayBoard {
         let reports = self.reports.lock();
         let live = reports.values().filter(|(_, heard)| now.since(*heard) < SILENCE_LIMIT);
         live.map(|(report, _)| report.run).collect()
+    }
+
+    /// How long ago any gateway measured the status of S3's background work.
+    pub(crate) fn status_age(&self, now: BootTime) -> Option<Duration> {
+        let measured_at = *self.status_measured_at.lock();
+        measured_at.map(|(heard, age)| now.since(heard).saturating_add(age))
     }
 
     /// The S3 requests of all gateways since this master started.
