@@ -4,7 +4,7 @@
 //! only when the key range is exhausted, when the layout has no writable volume and must grow, or for
 //! a volume's first fid.
 
-use std::{sync::Arc, time::Duration};
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 use dulse_shared::{
     clock::BootTime,
@@ -45,6 +45,10 @@ pub(crate) struct AssignRequest {
     /// The number of fids, from 1 to [`MAX_GRANT`].
     pub(crate) count: u64,
     pub(crate) key: LayoutKey,
+    /// The client named no replication, so the leader chooses it: a follower that has just started may not have
+    /// applied the recorded default yet.
+    #[serde(default)]
+    pub(crate) follows_default: bool,
     /// Where the primary must be.
     #[serde(rename = "wish")]
     pub(crate) location: LocationFilter,
@@ -90,6 +94,15 @@ impl Assigner {
         }
     }
 
+    fn with_current_default<'a>(&self, request: &'a AssignRequest) -> Cow<'a, AssignRequest> {
+        let (mut request, collection) = (Cow::Borrowed(request), &request.key.collection);
+        let placement = self.cluster.placement_of(collection);
+        if request.follows_default && request.key.placement != placement {
+            request.to_mut().key.placement = placement;
+        }
+        request
+    }
+
     /// Assigns fids in a volume other than those in `avoid`, which have just refused a write.
     pub(crate) async fn assign(
         &self,
@@ -104,6 +117,7 @@ impl Assigner {
             );
             return Err(Problem::new(Code::BadRequest, message));
         }
+        let request = &*self.with_current_default(request);
         if self.cluster.layouts().layouts.contains_key(&request.key) {
             self.cluster.convergence.note_request(&request.key, self.cluster.clock.boot());
         }

@@ -140,6 +140,7 @@ impl Params {
                 |collection| state.cluster.placement_of(collection),
                 state.default_disk(),
             )?,
+            follows_default: self.value("replication").is_none(),
             location: self.location_filter(),
             data_bytes: state.max_needle_bytes.min(data_bytes),
             volumes_to_grow,
