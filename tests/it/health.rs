@@ -1,6 +1,11 @@
 //! Every master, page, command and metric gives the same account, and it matches real requests.
 
+mod directories;
+mod machines;
+mod masters;
 mod remedies;
+mod replication;
+mod servers;
 
 use std::time::Duration;
 

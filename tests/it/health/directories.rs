@@ -1,0 +1,114 @@
+//! Copied and restored directories never hide an acknowledged file.
+
+use std::collections::BTreeSet;
+
+use super::{
+    LIMIT,
+    machines::{Machines, copy_dir, roll_back},
+};
+use crate::{harness::eventually, http::get};
+
+#[test]
+fn a_copy_of_a_directory_never_takes_the_place_of_its_original() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut original = machines.volume_server(1, 1).start();
+    let mut files = machines.upload(0, 3);
+    assert!(original.terminate().success());
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    original.restart();
+    let mut copy = machines.volume_server(2, 2).spawn();
+    files.extend(machines.upload(0, 3));
+
+    // The copy has the address to itself meanwhile.
+    original.kill9();
+    machines.await_finding(0, "SERVER_COPY", "accept-copy");
+    let at_copy = |path: &str| machines.status(&format!("http://{}/{path}", machines.volume(2)));
+    eventually("the copy knows", LIMIT, || (at_copy(&files[5].0) == Some(503)).then_some(()));
+    assert_eq!(at_copy("readyz"), Some(503));
+    original.restart();
+    machines.await_readable(&files);
+
+    let finding = machines.await_finding(0, "SERVER_COPY", "mv ");
+    assert!(finding["sentence"].to_string().contains(&machines.volume(1)), "{finding}");
+    copy.kill9();
+    machines.apply_remedy(&finding);
+    copy.restart();
+    machines.await_healthy(2);
+}
+
+#[test]
+fn a_rolled_back_directory_serves_only_once_its_loss_is_accepted() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut server = machines.volume_server(1, 1).start();
+    let kept = machines.upload(0, 3);
+    // While it runs, so that only its stop tells the two apart.
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    machines.upload(0, 3);
+    assert!(server.terminate().success());
+    copy_dir(&machines.dir(1), &machines.dir(3));
+    roll_back(&machines.dir(1), &machines.dir(2));
+    server.spawn();
+
+    machines.await_finding(0, "SERVER_COPY", "accept-copy");
+    let accept = ["cluster", "accept-copy", &machines.volume(1)];
+    let (is_accepted, loss) = machines.command(&accept);
+    let volume = kept[0].0.split(',').next().unwrap();
+    assert!(!is_accepted && loss.contains("is lost") && loss.contains(volume), "{loss}");
+    machines.succeed(&[&accept[..], &["--yes"]].concat());
+    server.await_ready();
+    machines.await_readable(&kept);
+
+    assert!(server.terminate().success());
+    let _given_up = machines.volume_server(3, 3).spawn();
+    machines.await_finding(0, "SERVER_COPY", &machines.volume(3));
+}
+
+#[test]
+fn a_rolled_back_replica_is_repaired_without_an_operator() {
+    let machines = Machines::new();
+    let _first = machines.alone(0).flag("--default-replication=001").start();
+    let mut second = machines.volume_server(1, 1).start();
+    let mut files = machines.upload(0, 3);
+    assert!(second.terminate().success());
+    copy_dir(&machines.dir(1), &machines.dir(2));
+    second.restart();
+    machines.await_healthy(2);
+    files.extend(machines.upload(0, 3));
+    assert!(second.terminate().success());
+    roll_back(&machines.dir(1), &machines.dir(2));
+    second.restart();
+    machines.await_healthy(2);
+    for file in &files {
+        assert!(machines.places_of(file).is_superset(&[0, 1].into()), "{file:?}");
+    }
+}
+
+/// The volumes that the master knows, after it has created one more.
+fn grow(machines: &Machines) -> BTreeSet<u64> {
+    eventually("a new volume", LIMIT, || {
+        (get(&format!("{}/vol/grow?count=1", machines.url(0))).status == 200).then_some(())
+    });
+    let status = get(&format!("{}/ui/status.json", machines.url(0))).json();
+    status["volumes"].as_array().unwrap().iter().map(|it| it["id"].as_u64().unwrap()).collect()
+}
+
+#[test]
+fn a_restored_server_reuses_no_volume_id_of_a_server_that_joined_later() {
+    let machines = Machines::new();
+    let mut first = machines.alone(0).start();
+    let copied = grow(&machines);
+    assert!(first.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(2));
+    first.restart();
+    let mut second = machines.volume_server(1, 0).start();
+    let forgotten = &grow(&machines) - &copied;
+    assert_eq!(forgotten, [2].into(), "a restart skips no ids");
+    second.kill9();
+    first.kill9();
+
+    roll_back(&machines.dir(0), &machines.dir(2));
+    first.restart();
+    assert!(grow(&machines).is_disjoint(&forgotten));
+}

@@ -1,0 +1,67 @@
+//! A master that lost its directory says so, and its remedy keeps the cluster's data.
+
+use std::fs;
+
+use super::{
+    LIMIT,
+    machines::{Machines, sentence},
+};
+use crate::{harness::eventually, masters::try_submit};
+
+#[test]
+fn a_reinstalled_machine_that_founded_a_cluster_names_itself_as_the_stray() {
+    let machines = Machines::new();
+    let mut servers = machines.cluster();
+    let files = machines.upload(0, 5);
+    // The others would tell it at once.
+    servers.iter_mut().for_each(|server| server.kill9());
+    fs::remove_dir_all(machines.dir(2)).unwrap();
+    assert!(machines.alone(2).start().terminate().success());
+    servers.iter_mut().for_each(|server| server.spawn());
+
+    let finding = machines.await_finding(2, "MASTER_STRAY", &machines.master(2));
+    assert_eq!(machines.health(2).unwrap()["findings"].as_array().unwrap().len(), 1);
+    assert_eq!(machines.status(&format!("{}/readyz", machines.url(2))), Some(503));
+    let relayed = machines.await_finding(0, "MASTER_STRAY", &machines.master(2));
+    assert_eq!(sentence(&relayed), sentence(&finding));
+
+    servers[2].kill9();
+    machines.apply_remedy(&finding);
+    servers[2].restart();
+    machines.apply_remedy(&machines.await_finding(0, "SERVER_GONE", "has replaced"));
+    machines.await_healthy(3);
+    machines.await_readable(&files);
+    assert!(machines.dir(2).with_extension("aside").join("master").exists());
+}
+
+#[test]
+fn an_emptied_master_without_peers_learns_that_a_cluster_expects_it() {
+    let machines = Machines::new();
+    let [_first, _second, mut third] = machines.cluster();
+    third.kill9();
+    fs::remove_dir_all(machines.dir(2)).unwrap();
+    let _third = machines.alone(2).spawn();
+    machines.await_finding(2, "MASTER_STRAY", &machines.master(2));
+    assert!(try_submit(&machines.url(2), "lost").is_err());
+}
+
+#[test]
+fn an_emptied_only_master_names_the_servers_to_recover_from() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let mut server = machines.volume_server(1, 1).start();
+    let files = machines.upload(0, 5);
+    master.kill9();
+    fs::remove_dir_all(machines.dir(0)).unwrap();
+    master.restart();
+    machines.await_finding(0, "MASTERS_LOST", "dulse cluster recover --from");
+
+    // A server that starts now waits for the recovery too.
+    server.kill9();
+    server.spawn();
+    let finding = machines.await_finding(0, "MASTERS_LOST", &machines.volume(1));
+    eventually("its refusal", LIMIT, || server.stderr().contains("cluster recover").then_some(()));
+    machines.apply_remedy(&finding);
+    machines.await_healthy(1);
+    machines.await_readable(&files);
+}
