@@ -1,6 +1,6 @@
 //! Which volume next gets the replicas of a raised default.
 //!
-//! Raising cannot be undone, and an under-replicated volume may refuse deletes. So it begins only if all the new
+//! Nothing undoes a raise by itself, and an under-replicated volume may refuse deletes. So it begins only if all the new
 //! replicas fit, and takes one volume at a time.
 
 use dulse_shared::{
