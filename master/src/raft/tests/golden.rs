@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
-    wire::{Commit, Epoch, Incarnation, Member, VolumeConfig},
+    wire::{Commit, Epoch, FeatureLevel, Incarnation, Member, VolumeConfig},
 };
 use openraft::{
     EntryPayload,
@@ -440,4 +440,39 @@ fn a_recovery_from_a_survivor_keeps_its_format() {
     let desired: crate::cluster_state::desired::DesiredState = serde_json::from_str(text).unwrap();
     assert!(desired.is_recovering() && !desired.timeline.is_initial());
     assert_eq!(serde_json::to_string(&desired).unwrap(), text);
+}
+
+#[test]
+fn the_desired_state_of_level_4_keeps_its_format() {
+    use crate::cluster_state::desired::{DesiredState, ReplicatedState};
+
+    let mut state = ReplicatedState::from(snapshot().1);
+    state.apply(&Command::RaiseFeatureLevel { level: FeatureLevel::ROSTER }.into());
+    let entry = [
+        r#"{"url":"a:8080","cluster_url":"a:18080","data_center":"dc","rack":"r","disks":["ssd"],"#,
+        r#""run":5,"token":18446744073709551615,"generation":7}"#,
+    ]
+    .concat();
+    let server = crate::testing::server(1);
+    let lowering =
+        format!(r#"{{"id":99,"epoch":1,"spare":{{"from":"{server}","to":"{server}"}}}}"#);
+    let apply = |state: &mut ReplicatedState, change: &str| {
+        let proposal = serde_json::from_str(change).unwrap();
+        state.apply(&proposal);
+        golden_entry(EntryPayload::Normal(proposal), &format!(r#"{{"desired":{change}}}"#));
+    };
+    for change in [
+        format!(r#"{{"do":"enroll_server","server":"{server}","entry":{entry},"replaces":null}}"#),
+        format!(
+            r#"{{"do":"set_replication","collection":null,"placement":"000","volumes":[{lowering}]}}"#
+        ),
+        r#"{"do":"record_database","identity":77}"#.to_owned(),
+    ] {
+        apply(&mut state, &change);
+    }
+    let stored = include_str!("../../../../tests/fixtures/desired-state-4.json").trim_end();
+    assert_eq!(serde_json::to_string(&state.desired).unwrap(), stored);
+    assert_eq!(serde_json::from_str::<DesiredState>(stored).unwrap(), *state.desired);
+    apply(&mut state, r#"{"do":"release_inherited"}"#);
+    assert_eq!(state.desired.last_inherited, None);
 }
