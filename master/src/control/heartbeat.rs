@@ -12,7 +12,7 @@ use dulse_shared::{
     net::address::ServerAddress,
     wire::{
         Code, Condition, Epoch, ForeignVolume, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
-        Member, Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
+        MASTER_IS_EMPTY, Member, Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
     },
 };
 use futures_util::future::join_all;
@@ -100,11 +100,8 @@ pub(crate) fn check_cluster(
                 (state.volumes.is_empty(), topology.servers().next().is_some())
             });
             let problem = other_cluster(heartbeat, other, cluster_id, is_empty);
-            // A server that is told `OtherCluster` at its start exits, and a recovery needs it running.
-            Err(Problem {
-                code: if is_empty && !has_servers { Code::NotReady } else { problem.code },
-                ..problem
-            })
+            let code = if is_empty && !has_servers { MASTER_IS_EMPTY } else { problem.code };
+            Err(Problem { code, ..problem })
         }
         _ => Ok(cluster_id),
     }

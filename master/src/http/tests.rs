@@ -20,8 +20,8 @@ use dulse_shared::{
     net::{metrics::Metrics, peer::PeerClient, tasks::Tasks, token::TokenKeys},
     wire::{
         AssignResponse, Code, CreateVolume, Heartbeat, HeartbeatAnswer, Incarnation, JobPhase,
-        Problem, StartVacuum, SubmitResponse, UploadResponse, VacuumReport, VolumeJob,
-        VolumeReport, VolumeVacuum,
+        MASTER_IS_EMPTY, Problem, ServerIdentity, StartVacuum, SubmitResponse, UploadResponse,
+        VacuumReport, VolumeJob, VolumeReport, VolumeVacuum,
     },
 };
 use http_body_util::BodyExt;
@@ -55,6 +55,8 @@ struct Arrived {
 /// A volume server that creates volumes and accepts uploads.
 #[derive(Default)]
 struct FakeVolumeServer {
+    /// That of the last heartbeat.
+    identity: Mutex<Option<ServerIdentity>>,
     created: Mutex<Vec<VolumeReport>>,
     arrived: Mutex<Vec<Arrived>>,
     /// So many uploads are refused as read-only first.
@@ -169,7 +171,10 @@ impl Rig {
 
     async fn with_leadership(is_leader: bool) -> Self {
         let fake = Arc::new(FakeVolumeServer::default());
+        let identity =
+            async |State(fake): State<Arc<FakeVolumeServer>>| Json(*fake.identity.lock());
         let routes = Router::new()
+            .route("/admin/identity", any(identity))
             .route("/admin/volume/create", post(create))
             .route("/admin/vacuum", post(start_vacuum).get(vacuum_report))
             .route("/{fid}", any(upload))
@@ -235,6 +240,8 @@ impl Rig {
     }
 
     async fn beat(&self, heartbeat: &Heartbeat) -> Result<HeartbeatAnswer, Problem> {
+        let (server, incarnation) = (heartbeat.server, heartbeat.incarnation);
+        *self.fake.identity.lock() = Some(ServerIdentity { server, incarnation });
         let request = Request::post("/heartbeat")
             .header("content-type", "application/json")
             .body(Body::from(serde_json::to_vec(heartbeat).unwrap()));
@@ -849,7 +856,7 @@ async fn a_volume_server_of_another_cluster_is_refused_with_both_names() {
         ..rig.heartbeat(1, 8)
     };
     let problem = rig.beat(&stranger).await.unwrap_err();
-    assert_eq!(problem.code, Code::OtherCluster);
+    assert_eq!(problem.code, MASTER_IS_EMPTY);
     for part in [cluster().to_string(), "0abc".to_owned(), "--master".to_owned()] {
         assert!(problem.message.contains(&part), "{part} in {problem}");
     }
@@ -857,6 +864,7 @@ async fn a_volume_server_of_another_cluster_is_refused_with_both_names() {
     let response = rig.beat(&ours).await.unwrap();
     assert_eq!((response.cluster, response.acknowledged), (cluster(), 1));
     assert_eq!(response.volume_size_limit_bytes, LIMIT);
+    assert_eq!(rig.beat(&stranger).await.unwrap_err().code, Code::OtherCluster);
 }
 
 #[tokio::test]

@@ -81,7 +81,7 @@ pub use replica::{
     LogReport, LogTip, Neighbour,
 };
 pub use restart::{PREPARE_STOP_ROUTE, SYNCING_VOLUMES_ROUTE};
-pub use roster::{HEARTBEAT_REFUSED, RunToken};
+pub use roster::{HEARTBEAT_REFUSED, MASTER_IS_EMPTY, RunToken};
 pub use s3_status::S3Status;
 pub use scrub::{ScrubFinding, ScrubReport, StartScrub, VolumeScrub};
 pub use timeline::Timeline;

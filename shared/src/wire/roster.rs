@@ -8,6 +8,10 @@ use super::Code;
 /// copy of a directory, or beside a stray master.
 pub const HEARTBEAT_REFUSED: Code = Code::VolumeUnavailable;
 
+/// Replaces [`Code::OtherCluster`] if the master has neither volumes nor servers. It may have lost its directory,
+/// so the volume server must keep running for a recovery.
+pub const MASTER_IS_EMPTY: Code = Code::VolumeNotFound;
+
 /// The token that the roster has for a server. Only a directory that has stored it is that server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -28,7 +28,8 @@ use dulse_shared::{
     traffic::TrafficCounter,
     wire::{
         CatalogPosition, Code, FeatureLevel, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
-        Incarnation, Timeline, VolumeReport, Watch, WithLevel, WithPosition, WithSettings,
+        Incarnation, MASTER_IS_EMPTY, Timeline, VolumeReport, Watch, WithLevel, WithPosition,
+        WithSettings,
     },
 };
 use tokio::sync::{Notify, watch};
@@ -210,13 +211,18 @@ impl Reporter {
                 tracing::error!("cannot send a heartbeat to master {}: {error}", self.master);
                 return INTERVAL;
             }
-            Err(BeatError::OtherCluster(message)) => {
+            Err(error @ (BeatError::OtherCluster(_) | BeatError::EmptyMaster(_))) => {
                 tracing::error!(
-                    "ignoring master {}, which belongs to a different cluster: {message}; if the \
+                    "ignoring master {}, which belongs to a different cluster: {error}; if the \
                      master lost its data directory, restore it from a backup",
                     self.master
                 );
-                (Outcome::OtherCluster(message), OTHER_CLUSTER_RETRY)
+                match error {
+                    BeatError::OtherCluster(message) => {
+                        (Outcome::OtherCluster(message), OTHER_CLUSTER_RETRY)
+                    }
+                    _ => (Outcome::Failed, OTHER_CLUSTER_RETRY),
+                }
             }
             Err(error @ BeatError::Superseded) => {
                 tracing::error!("ignoring master {}: {error}", self.master);
@@ -322,6 +328,9 @@ impl Reporter {
             }
             PeerError::Refused { code: Some(HEARTBEAT_REFUSED), message, .. } => {
                 BeatError::Refused(message)
+            }
+            PeerError::Refused { code: Some(MASTER_IS_EMPTY), message, .. } => {
+                BeatError::EmptyMaster(message)
             }
             PeerError::Refused { mut url, status, code, message } => {
                 // The query changes all the time, and the log suppresses only identical messages.

@@ -32,6 +32,9 @@ pub(super) enum BeatError {
     /// The master belongs to another cluster.
     #[error("{0}")]
     OtherCluster(String),
+    /// The same, but it is empty, and may be about to recover this server's cluster.
+    #[error("{0}")]
+    EmptyMaster(String),
     /// The master says that this server's data must not be served.
     #[error("{0}")]
     Refused(String),
