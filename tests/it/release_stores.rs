@@ -1,0 +1,304 @@
+//! Runs a store that `tests/fixtures/write_clusters.py` packed, and compares it with the responses of the
+//! release that wrote it.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::Path,
+    process::{Command, Output},
+    thread::sleep,
+    time::Duration,
+};
+
+use reqwest::Method;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::{
+    harness::{Role, Server, ServerBuilder, dulse, eventually, run},
+    http::{Answer, attempt, get, send},
+    masters::{ready, submit},
+    s3_client::{Caller, xml_content},
+    s3_postgres::{NO_URL, URL},
+    test_database::{new_schema, sql},
+};
+
+pub const LIMIT: Duration = Duration::from_secs(90);
+/// The planners run many times meanwhile. `scripts/check s3-upgrade` watches for longer.
+pub const WATCH: Duration = Duration::from_secs(3);
+/// On a busy machine, a server that starts late must not count as lost.
+const REPAIR_DELAY: &str = "--repair-delay=10m";
+
+#[derive(Deserialize)]
+pub struct Expected {
+    /// The arguments of each process, with paths relative to the archive's root.
+    pub commands: Vec<Vec<String>>,
+    /// The content of each fid, or none if it was deleted.
+    pub files: BTreeMap<String, Option<String>>,
+    /// By user.
+    pub keys: BTreeMap<String, Value>,
+    /// The lines of `dulse s3 users --json`.
+    users: Vec<Value>,
+    exchanges: Vec<Exchange>,
+    pub volumes: BTreeMap<u64, Placement>,
+}
+
+/// An S3 request without a body, and its response.
+#[derive(Deserialize)]
+struct Exchange {
+    /// None for an anonymous request.
+    user: Option<String>,
+    method: String,
+    target: String,
+    request_headers: BTreeMap<String, String>,
+    status: u16,
+    headers: BTreeMap<String, String>,
+    /// None for an error.
+    body: Option<String>,
+}
+
+/// Servers are named by their ids.
+#[derive(Deserialize, PartialEq, Debug)]
+pub struct Placement {
+    pub replication: String,
+    pub code: Option<String>,
+    pub replicas: Vec<String>,
+    shards: Vec<String>,
+}
+
+/// A copy of a store. It must outlive its servers.
+pub struct Unpacked {
+    dir: TempDir,
+    catalog_url: String,
+    /// The masters have stored their addresses, so only one copy of a store can run on a machine.
+    _lock: fs::File,
+}
+
+impl Unpacked {
+    pub fn new(release: &str, name: &str) -> Self {
+        let lock = std::env::temp_dir().join(format!("dulse-fixture-{release}-{name}.lock"));
+        let lock = fs::File::open(&lock).or_else(|_| fs::File::create(&lock)).unwrap();
+        lock.lock().unwrap();
+
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+        let archive = fixtures.join(format!("{release}/{name}.tar.gz"));
+        let dir = tempfile::tempdir().unwrap();
+        let unpacked = run(Command::new("tar").arg("-xzf").arg(archive).current_dir(&dir));
+        assert!(unpacked.status.success(), "{unpacked:?}");
+        let dirs = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
+        dirs.filter(|dir| dir.join("disks.json").exists()).for_each(|dir| relocate_roster(&dir));
+
+        let mut catalog_url = NO_URL.to_owned();
+        let dump = dir.path().join("catalog.sql");
+        if dump.exists() {
+            catalog_url = new_schema();
+            sql(&catalog_url, &format!("\\include '{}'", dump.display()));
+        }
+        Self { dir, catalog_url, _lock: lock }
+    }
+
+    pub fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub fn expected<T: DeserializeOwned>(&self) -> T {
+        serde_json::from_slice(&fs::read(self.path().join("expected.json")).unwrap()).unwrap()
+    }
+
+    /// Starts the store's processes with the arguments that they had under the release.
+    pub fn start(&self, commands: &[Vec<String>]) -> Vec<Server> {
+        let spawn =
+            |arguments: &Vec<String>| self.builder(arguments).env(URL, &self.catalog_url).spawn();
+        ready(commands.iter().map(spawn).collect())
+    }
+
+    /// A process whose paths are relative to the archive's root.
+    pub fn builder(&self, arguments: &[String]) -> ServerBuilder {
+        let server = match arguments[0].as_str() {
+            "server" => Server::builder().flag(REPAIR_DELAY),
+            _ => Server::builder().role(Role::Volume),
+        };
+        let in_root = ["env", "-C", self.path().to_str().unwrap()];
+        let server = server.no_dir().default_ports().run_by(&in_root);
+        arguments[1..].iter().fold(server, ServerBuilder::flag)
+    }
+
+    /// Runs a command in the archive's root.
+    pub fn admin(&self, master: &str, words: &[&str]) -> Output {
+        run(dulse()
+            .args(words)
+            .current_dir(self.path())
+            .env("DULSE_MASTER", master)
+            .env("DULSE_CLUSTER_SECRET_FILE", "cluster.secret")
+            .env("DULSE_S3_KEY_FILE", "master.keys")
+            .env(URL, &self.catalog_url))
+    }
+
+    /// The output of a command that has to succeed.
+    #[track_caller]
+    pub fn json_lines(&self, master: &str, words: &[&str]) -> Vec<Value> {
+        let output = self.admin(master, words);
+        assert!(output.status.success(), "{words:?}: {output:?}");
+        let text = String::from_utf8(output.stdout).unwrap();
+        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+}
+
+/// An upgrade leaves the disks where they were, so `disks.json` must name their present paths.
+fn relocate_roster(dir: &Path) {
+    let path = dir.join("disks.json");
+    let text = fs::read_to_string(&path).unwrap();
+    let roster: Value = serde_json::from_str(&text).unwrap();
+    let stored = roster["disks"].as_object().unwrap().keys().next().unwrap();
+    let parent = |dir: &Path| dir.parent().unwrap().display().to_string();
+    fs::write(path, text.replace(&parent(Path::new(stored)), &parent(dir))).unwrap();
+}
+
+/// Kills all servers at once, and starts them again.
+pub fn crash(mut servers: Vec<Server>) -> Vec<Server> {
+    servers.iter_mut().for_each(|server| server.kill9());
+    servers.iter_mut().for_each(|server| server.spawn());
+    ready(servers)
+}
+
+pub fn ask(server: &Server, path: &str) -> Value {
+    get(&format!("{}{path}", server.master_url())).json()
+}
+
+pub fn feature_level(server: &Server) -> u64 {
+    ask(server, "/cluster/health")["feature_level"].as_u64().unwrap()
+}
+
+/// Sends a request to a volume server that has the fid, until the response is definite.
+pub fn send_to_fid(server: &Server, method: &Method, fid: &str) -> Answer {
+    eventually(&format!("{method} {fid}"), LIMIT, || {
+        let lookup = get(&format!("{}/{fid}", server.master_url()));
+        if lookup.status == 404 {
+            return Some(lookup);
+        }
+        let url = lookup.header("location")?;
+        attempt(method.clone(), &url, &[], Vec::new()).ok().filter(|answer| answer.status < 500)
+    })
+}
+
+/// The placement of every volume, once the cluster is healthy.
+pub fn placements(server: &Server) -> BTreeMap<u64, Placement> {
+    let view = eventually("the cluster is healthy", LIMIT, || {
+        sleep(Duration::from_millis(50));
+        Some(ask(server, "/ui/status.json")).filter(|view| view["health"]["verdict"] == "healthy")
+    });
+    let coding = ask(server, "/cluster/erasure-coding");
+    let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let find = |among: &Value, field: &str, value: &Value| {
+        list(among).into_iter().find(|entry| entry[field] == *value).unwrap_or_default()
+    };
+    let server_ids = |holders: &Value, field: &str| -> Vec<String> {
+        let id = |holder: &Value| text(&find(&view["servers"], "url", &holder[field])["id"]);
+        list(holders).iter().map(id).collect()
+    };
+    let placement = |volume: &Value| {
+        let lookup = ask(server, &format!("/dir/lookup?volumeId={}", volume["id"]));
+        let mut replicas = server_ids(&lookup["locations"], "url");
+        replicas.sort();
+        let coded = find(&coding["volumes"], "id", &volume["id"]);
+        let placement = Placement {
+            replication: text(&volume["replication"]),
+            code: coded["code"].as_str().map(str::to_owned),
+            replicas,
+            shards: server_ids(&coded["shards"], "server"),
+        };
+        (volume["id"].as_u64().unwrap(), placement)
+    };
+    list(&view["volumes"]).iter().map(placement).collect()
+}
+
+impl Expected {
+    pub fn verify(&self, server: &Server) {
+        let found = placements(server);
+        for (id, placement) in &self.volumes {
+            // The masters delete a coded volume without live files.
+            if placement.code.is_none() || !self.is_emptied(*id) {
+                assert_eq!(found.get(id), Some(placement), "volume {id}");
+            }
+        }
+        self.verify_data(server);
+    }
+
+    pub fn verify_data(&self, server: &Server) {
+        for (fid, content) in &self.files {
+            let answer = send_to_fid(server, &Method::GET, fid);
+            assert_eq!(&(answer.status != 404).then(|| answer.text()), content, "{fid}");
+        }
+        self.exchanges.iter().for_each(|exchange| exchange.verify(server, &self.keys));
+    }
+
+    /// Whether the volume had files by fid, and all of them are deleted.
+    fn is_emptied(&self, volume: u64) -> bool {
+        let prefix = format!("{volume},");
+        let mut files = self.files.iter().filter(|(fid, _)| fid.starts_with(&prefix)).peekable();
+        files.peek().is_some() && files.all(|(_, content)| content.is_none())
+    }
+
+    /// Stores a file and an object called `name`, and deletes a file of a coded volume.
+    pub fn write(&mut self, server: &Server, name: &str) {
+        let caller = Caller::new(server, &self.keys["root"]);
+        caller.put(&format!("/encrypted/{name}"), name.into());
+        let fid = submit(&server.master_url(), name);
+        assert_eq!(self.files.insert(fid, Some(name.to_owned())), None, "a fid is reused");
+
+        let is_coded = |fid: &str| {
+            let volume = self.volumes.get(&fid.split_once(',').unwrap().0.parse().unwrap());
+            volume.is_some_and(|volume| volume.code.is_some())
+        };
+        let mut files = self.files.iter_mut();
+        let (fid, content) =
+            files.find(|(fid, content)| content.is_some() && is_coded(fid)).unwrap();
+        assert_eq!(send_to_fid(server, &Method::DELETE, fid).status, 202);
+        *content = None;
+    }
+
+    /// Reads the objects that [`Self::write`] stored.
+    pub fn verify_writes(&self, server: &Server, names: &[&str]) {
+        let caller = Caller::new(server, &self.keys["root"]);
+        for name in names {
+            let object = caller.get(&format!("/encrypted/{name}"));
+            assert_eq!(object.text(), *name);
+            assert_eq!(object.header("x-amz-server-side-encryption").as_deref(), Some("AES256"));
+        }
+    }
+
+    /// The users are unchanged, and every object has its data.
+    pub fn verify_catalog(&self, unpacked: &Unpacked, master: &str) {
+        assert_eq!(unpacked.json_lines(master, &["s3", "users", "--json"]), self.users);
+        let checked = unpacked.admin(master, &["s3", "check"]);
+        assert!(checked.status.success(), "{checked:?}");
+    }
+}
+
+impl Exchange {
+    fn verify(&self, server: &Server, keys: &BTreeMap<String, Value>) {
+        let Self { user, method, target, .. } = self;
+        let what = format!("{method} {target} by {user:?}");
+        let method: Method = method.parse().unwrap();
+        let headers: Vec<(&str, &str)> =
+            self.request_headers.iter().map(|(name, value)| (&**name, &**value)).collect();
+        let answer = eventually(&what, LIMIT, || {
+            let answer = match user {
+                Some(user) => {
+                    Caller::new(server, &keys[user]).send(method.clone(), target, &headers, vec![])
+                }
+                None => send(method.clone(), &(server.s3_url() + target), &headers, vec![]),
+            };
+            (answer.status != 503).then_some(answer)
+        });
+        assert_eq!(answer.status, self.status, "{what}: {}", answer.text());
+        for (name, value) in &self.headers {
+            assert_eq!(answer.header(name).as_ref(), Some(value), "{name} of {what}");
+        }
+        if let Some(body) = &self.body {
+            assert_eq!(xml_content(&answer.text()), xml_content(body), "{what}");
+        }
+    }
+}
