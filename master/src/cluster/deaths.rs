@@ -42,6 +42,17 @@ pub(crate) async fn member_dies(cluster: &Cluster, volume: VolumeId, server: Ser
     }
 }
 
+/// Resolves once `server` is dead. Call it right after the leader has chosen it.
+pub(crate) async fn server_dies(cluster: &Cluster, server: ServerId) {
+    let chosen_at = cluster.clock.boot();
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if cluster.read(|_, topology| has_died(topology, server, chosen_at)) {
+            return;
+        }
+    }
+}
+
 fn has_died(topology: &Topology, server: ServerId, chosen_at: BootTime) -> bool {
     topology.server(server).is_some_and(|server| {
         server.loss.is_some() && chosen_at < server.last_seen.plus(OWN_LINK_SILENCE)

@@ -17,7 +17,7 @@ use dulse_shared::{
     clock::BootTime,
     id::{ClusterId, VolumeId},
     net::{
-        peer::{PeerClient, PeerError},
+        peer::{CallError, PeerClient, PeerError},
         tasks::Tasks,
     },
     wire::{Code, CreateVolume, Member, Problem, VolumeConfig, VolumeReport},
@@ -28,7 +28,7 @@ use tokio::sync::watch;
 
 use super::replication::neighbours;
 use crate::{
-    cluster::{Cluster, volume_ids},
+    cluster::{Cluster, deaths::server_dies, volume_ids},
     cluster_state::{Command, Outcome},
     placement::LocationFilter,
     plan::{
@@ -339,7 +339,13 @@ impl Provisioner {
             return Ok(());
         }
         let _guard = CreationGuard { work: &self.work, what };
-        let result = self.ask_to_create(cluster, creation).await;
+        let result = tokio::select! {
+            result = self.ask_to_create(cluster, creation) => result,
+            () = server_dies(&self.cluster, creation.member.server) => {
+                let source = CallError::Broken("the server was declared dead".to_owned());
+                Err(PeerError::Unreachable { url: creation.cluster_url.clone(), source })
+            }
+        };
         let is_full =
             matches!(result, Err(PeerError::Refused { code: Some(Code::VolumeFull), .. }));
         if is_full && self.abandon(creation).await {

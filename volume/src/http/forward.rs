@@ -48,6 +48,10 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for a write's response after its last byte was sent. It grows with the body's length.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+/// It begins again this often while the server responds to health checks: the write may be in a queue.
+const MAX_WRITE_TIMEOUTS: u32 = 8;
+/// How often a forwarded write without a response asks the masters whether its server is alive.
+const LIVENESS_INTERVAL: Duration = Duration::from_millis(400);
 const SLOWEST_BYTES_A_SECOND: u64 = 16 << 20;
 
 /// How many servers are asked at once for a volume that no master can locate.
@@ -131,11 +135,39 @@ pub(super) async fn forward_write(
     let response = send(state, server, forwarded(request, body));
     let deadline = async {
         drop(is_sent.await);
-        sleep(limit).await;
+        // A server that runs ends the write itself once its volume makes no progress.
+        for _ in 0..MAX_WRITE_TIMEOUTS {
+            sleep(limit).await;
+            if !matches!(
+                timeout(READ_TIMEOUT, state.http.download(url, "/healthz")).await,
+                Ok(Ok(_))
+            ) {
+                return;
+            }
+        }
     };
     tokio::select! {
         response = response => response.map_err(|error| problem(url, &error)),
         () = deadline => Err(unknown(&format!("the request to {url} timed out"))),
+        () = await_death(state, request, server) => Err(unknown(&format!("{url} became unreachable"))),
+    }
+}
+
+/// Resolves once two lookups in a row no longer list `server` for the request's volume. One could come from a
+/// master that has just started.
+async fn await_death(state: &PublicPort, request: &Parts, server: &ServerPorts) {
+    let mut misses = 0;
+    while misses < 2 {
+        sleep(LIVENESS_INTERVAL).await;
+        let Some(fid) = fid_of(request) else { continue };
+        let is_missing = match find(state, request, fid.volume).await {
+            Ok(holders) => {
+                !holders.is_empty() && holders.iter().all(|it| it.public.url != server.public)
+            }
+            Err(LookupError::Unavailable(_)) => true,
+            Err(LookupError::NoMaster(_)) => false,
+        };
+        misses = if is_missing { misses + 1 } else { 0 };
     }
 }
 
