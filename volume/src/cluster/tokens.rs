@@ -104,6 +104,7 @@ impl TokenKeeper {
 
     fn draw_if_due(&self, interval: Duration) -> io::Result<()> {
         let (mut last_draw, now) = (self.last_draw.lock(), self.store.shared().clock.boot());
+        self.restore_files();
         let last = last_draw.filter(|_| !self.is_contested.swap(false, Ordering::Relaxed));
         if last.is_some_and(|(at, _)| now.since(at) < interval) {
             return Ok(());
@@ -118,6 +119,22 @@ impl TokenKeeper {
         self.dirs().try_for_each(|dir| next.write(dir))?;
         self.tokens.lock().iter_mut().for_each(|tokens| add(tokens, value));
         Ok(())
+    }
+
+    /// Puts back a file that was removed or replaced, or the next start would be taken for a copy.
+    fn restore_files(&self) {
+        let tokens = self.current();
+        let Some(latest) = tokens.values.last() else { return };
+        for dir in self.store.data_dirs().iter().filter(|dir| dir.is_in_place()) {
+            if !Tokens::read(dir).is_ok_and(|stored| stored.values.contains(latest))
+                && let Err(error) = tokens.write(dir)
+            {
+                tracing::warn!(
+                    "cannot restore the run tokens in {}: {error}",
+                    dir.path().display()
+                );
+            }
+        }
     }
 
     /// Changes with every write.

@@ -10,7 +10,7 @@ use super::{DataDir, IDENTITY_FILE, lock_dir, read_identity, write_identity};
 
 impl DataDir {
     /// Whether the path names the locked directory.
-    fn is_in_place(&self) -> bool {
+    pub(crate) fn is_in_place(&self) -> bool {
         let is_locked = self.lock.lock().is_some();
         is_locked && matches!(self.files.stamp(&self.path), Ok(Some(_)))
     }
