@@ -191,7 +191,8 @@ finding_codes! {
     VolumeCorrupt = "VOLUME_CORRUPT", AtRisk,
         "Run `dulse volume scrub`, upload lost files again, and replace the disk";
     VolumeDamaged = "VOLUME_DAMAGED", AtRisk,
-        "Wait for its repair from a replica, or restore it from a backup";
+        "Keep the server running while it is repaired. Without a replica or an open file, restore \
+         it from a backup";
     VolumeFailed = "VOLUME_FAILED", AtRisk,
         "Fix the disk and restart the server";
     VolumeNotServed = "VOLUME_NOT_SERVED", Unavailable,
