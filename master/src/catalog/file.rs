@@ -10,7 +10,10 @@
 use std::{io, ops::Bound, path::Path, sync::Arc};
 
 use dulse_catalog::checksum::{Digest, row_checksum};
-use dulse_shared::wire::{FeatureLevel, Row};
+use dulse_shared::{
+    memory::Pool,
+    wire::{FeatureLevel, Row},
+};
 use redb::{
     Database, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTableMetadata,
     TableDefinition, TableError,
@@ -23,8 +26,6 @@ use super::{
 };
 use crate::storage::full_disk::Retries;
 
-/// Pages that are kept in memory; the kernel keeps more.
-const CACHE_BYTES: usize = 64 << 20;
 /// A shadow reads each page once.
 const SHADOW_CACHE_BYTES: usize = 1 << 20;
 
@@ -112,7 +113,7 @@ pub(super) struct CatalogFile {
 impl CatalogFile {
     /// Opens or creates the file.
     pub(super) fn open(path: &Path) -> io::Result<Self> {
-        Self::open_with_cache(path, CACHE_BYTES)
+        Self::open_with_cache(path, Pool::CatalogCache.bytes() as usize)
     }
 
     /// Opens an existing file after reading all of it. A commit on damaged bookkeeping pages panics

@@ -9,8 +9,11 @@ use std::{
     sync::Arc,
 };
 
-use dulse_shared::disk::{PinnedPath, parent};
-use dulse_shared::wire::{Commit, FeatureLevel, Item, Page, Row, Scan, behind_all};
+use dulse_shared::{
+    disk::{PinnedPath, parent},
+    memory::Pool,
+    wire::{Commit, FeatureLevel, Item, Page, Row, Scan, behind_all},
+};
 use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use tokio::sync::{Notify, Semaphore};
 
@@ -25,10 +28,6 @@ use super::{
 
 /// The file's name in the master's directory.
 pub(crate) const CATALOG_FILE: &str = "catalog.redb";
-/// Unflushed bytes at which a flush is due.
-const DUE_BYTES: usize = 16 << 20;
-/// Unflushed bytes at which commits wait for the flush.
-const MAX_CHANGED_BYTES: usize = 64 << 20;
 /// Unflushed rows that a scan copies at a time, under the lock.
 const WINDOW: usize = if cfg!(test) { 5 } else { 128 };
 /// Exports and transfers at a time. Each keeps one state of the file from being reused.
@@ -114,13 +113,13 @@ impl Catalog {
 
     /// Whether a flush is due.
     pub(crate) fn is_due(&self) -> bool {
-        self.0.state.read().changed_bytes > DUE_BYTES
+        self.0.state.read().changed_bytes as u64 > Pool::CatalogChanges.bytes() / 4
     }
 
     /// Whether commits have to wait for a flush.
     pub(crate) fn is_crowded(&self) -> bool {
         let state = self.0.state.read();
-        state.changed_bytes > MAX_CHANGED_BYTES && state.damage.is_none()
+        state.changed_bytes as u64 > Pool::CatalogChanges.bytes() && state.damage.is_none()
     }
 
     /// The rows with these keys, all from one state.

@@ -27,7 +27,10 @@ use tokio::time::timeout;
 use self::connector::Connector;
 pub use super::cluster_trust::Distrust;
 use super::{cluster_identity::ClusterIdentity, cluster_trust::causes, public_tls::Authorities};
-use crate::wire::{Code, FeatureLevel, ProblemBody, bounded_sentence};
+use crate::{
+    memory::Pool,
+    wire::{Code, FeatureLevel, ProblemBody, bounded_sentence},
+};
 
 /// The request header with the highest feature level that the caller supports.
 pub(super) const LEVEL_HEADER: &str = "dulse-feature-level";
@@ -40,6 +43,11 @@ const HEAD_LIMIT: Duration = Duration::from_secs(60);
 
 /// An answer larger than this is no answer of ours.
 const MAX_ANSWER_BYTES: usize = 64 << 20;
+
+/// What a connection buffers in each direction: 128 KiB under a small memory limit, and at most 320 KiB.
+fn buffer_bytes() -> usize {
+    (Pool::Responses.bytes() as usize / 128).max(128 << 10)
+}
 
 /// A client for the ports of other servers. Cheap to clone; connections are kept and shared.
 #[derive(Clone, Debug)]
@@ -147,6 +155,7 @@ impl PeerClient {
         let http = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_LIMIT)
+            .http1_max_buf_size(buffer_bytes())
             .build(connector);
         Self { http, scheme: if is_secure { "https" } else { "http" } }
     }

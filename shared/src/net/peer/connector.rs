@@ -29,6 +29,7 @@ use crate::net::{
     cluster_trust::{Distrust, causes},
     own_ports,
     public_tls::{Authorities, explain, name_of},
+    socket_memory::BudgetedStream,
 };
 
 /// Name, connection and handshake take no longer than this; the call's own limit covers the rest.
@@ -110,7 +111,7 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let opening = async {
                 let stream = connecting.await.map_err(|error| no_connection(&address, &error))?;
-                let stream = stream.into_inner();
+                let stream = BudgetedStream::new(stream.into_inner());
                 let secure = match expected {
                     Expected::Any => return Ok(Box::new(stream) as Box<dyn PeerStream>),
                     Expected::Member(tls, name) => {
