@@ -112,6 +112,7 @@ pub(super) async fn heartbeat(
     level.admit(&witness, caller_level(&headers))?;
     // Before its volumes can be picked, so that no assignment reuses a key that they hold.
     state.assigner.keys.keep_above(heartbeat.max_key);
+    state.relay.spools.respect_reserves(&heartbeat.dirs);
     let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
     let tenure = rollback::examine(&state.cluster, seen).await;
     let probed = reachability::probe_newcomer(&state.cluster, &state.peers, &heartbeat).await;

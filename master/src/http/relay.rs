@@ -40,7 +40,7 @@ pub(crate) struct Relay {
     pub(super) http: PeerClient,
     /// One permit for each byte that buffered bodies may take. Further bodies are streamed.
     memory: Semaphore,
-    spools: Arc<SpoolDir>,
+    pub(super) spools: Arc<SpoolDir>,
     stall_limit: Duration,
 }
 

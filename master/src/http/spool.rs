@@ -15,11 +15,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use dulse_shared::capacity::default_reserve;
+use dulse_shared::{capacity::default_reserve, wire::DirReport};
 use futures_util::{Stream, stream};
 
-/// All claims together take at most the free space above the default reserve, divided by this.
+/// All claims together take at most the free space above the reserve and the margin, divided by this.
 const FREE_SPACE_DIVISOR: u64 = 4;
+/// A volume on the same disk needs twice an upload's size. Within this margin, a copy could cost it the space.
+const MARGIN_BYTES: u64 = 1 << 30;
 /// A body of unknown length claims its space in steps of this size.
 const CLAIM_STEP_BYTES: u64 = 4 << 20;
 /// The size of one read, which is that of a connection's buffer.
@@ -29,6 +31,10 @@ const READ_BYTES: u64 = 128 << 10;
 pub(super) struct SpoolDir {
     path: PathBuf,
     claimed_bytes: AtomicU64,
+    /// The size of its file system.
+    total_bytes: u64,
+    /// The default, or the highest that a volume server on that file system has reported.
+    reserve_bytes: AtomicU64,
 }
 
 /// An append-only file. Dropping it frees its space and its claim.
@@ -48,7 +54,17 @@ struct ClaimedFile {
 
 impl SpoolDir {
     pub(super) fn new(path: PathBuf) -> Arc<Self> {
-        Arc::new(Self { path, claimed_bytes: AtomicU64::new(0) })
+        let total_bytes =
+            rustix::fs::statvfs(&path).map_or(0, |it| it.f_blocks.saturating_mul(it.f_frsize));
+        let reserve_bytes = default_reserve(total_bytes).into();
+        Arc::new(Self { path, claimed_bytes: AtomicU64::new(0), total_bytes, reserve_bytes })
+    }
+
+    /// Takes a data directory on a file system of the same size for one on this. A mistake only keeps more free.
+    pub(super) fn respect_reserves(&self, dirs: &[DirReport]) {
+        for dir in dirs.iter().filter(|dir| dir.total_bytes == self.total_bytes) {
+            self.reserve_bytes.fetch_max(dir.min_free_bytes, Ordering::Relaxed);
+        }
     }
 
     /// An empty spool with a claim of `expected_bytes`.
@@ -106,9 +122,9 @@ impl Spool {
 impl ClaimedFile {
     fn claim_up_to(&self, bytes: u64) -> io::Result<()> {
         let space = rustix::fs::fstatvfs(&self.file)?;
-        let [free_bytes, total_bytes] =
-            [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
-        let limit = free_bytes.saturating_sub(default_reserve(total_bytes)) / FREE_SPACE_DIVISOR;
+        let spared = self.dir.reserve_bytes.load(Ordering::Relaxed).saturating_add(MARGIN_BYTES);
+        let limit = space.f_bavail.saturating_mul(space.f_frsize).saturating_sub(spared)
+            / FREE_SPACE_DIVISOR;
         let more = bytes.saturating_sub(self.claimed_bytes.load(Ordering::Relaxed));
         let grown = |all: u64| all.checked_add(more).filter(|all| *all <= limit);
         if self.dir.claimed_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grown).is_err()
@@ -172,7 +188,7 @@ mod tests {
         let dir = SpoolDir::new(scratch.path().into());
         let space = rustix::fs::statvfs(scratch.path()).unwrap();
         let reserve = default_reserve(space.f_blocks * space.f_frsize);
-        let sixth = (space.f_bavail * space.f_frsize - reserve) / 6;
+        let sixth = (space.f_bavail * space.f_frsize - reserve - MARGIN_BYTES) / 6;
         let first = dir.create(sixth).await.unwrap();
         assert_eq!(dir.create(sixth).await.err().unwrap().kind(), io::ErrorKind::StorageFull);
         drop(first);
@@ -180,5 +196,13 @@ mod tests {
             tokio::task::yield_now().await;
         }
         dir.create(sixth).await.unwrap();
+
+        let (total_bytes, min_free_bytes) = (dir.total_bytes, dir.total_bytes);
+        dir.respect_reserves(&[DirReport {
+            total_bytes,
+            min_free_bytes,
+            ..crate::testing::dir(1, 0)
+        }]);
+        assert_eq!(dir.create(1).await.err().unwrap().kind(), io::ErrorKind::StorageFull);
     }
 }
