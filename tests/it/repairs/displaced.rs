@@ -183,7 +183,7 @@ fn a_server_that_is_stopped_at_once_restores_removed_files_first() {
 }
 
 #[test]
-fn a_directory_that_is_emptied_removed_or_swapped_for_a_copy_gets_its_data_back() {
+fn a_directory_that_is_emptied_or_removed_gets_its_data_back() {
     let mut single = Single::start();
     let dir = single.server.dir().to_owned();
     let identity = dir.join("dulse.json");
@@ -197,7 +197,25 @@ fn a_directory_that_is_emptied_removed_or_swapped_for_a_copy_gets_its_data_back(
     await_finding(&single.master, "DIRECTORY_FAILED");
     single.await_on_disk("the removed directory has the volume");
     single.assert_survives_a_crash();
+}
 
+#[test]
+fn a_directory_that_failed_is_still_the_original_when_it_is_back() {
+    let mut single = Single::start();
+    let dir = single.server.dir().to_owned();
+    single.put();
+    fs::rename(&dir, dir.with_extension("away")).unwrap();
+    await_finding(&single.master, "DIRECTORY_FAILED");
+    single.server.terminate();
+    fs::rename(dir.with_extension("away"), &dir).unwrap();
+    single.server.restart();
+    single.needles.assert_kept(&single.master);
+}
+
+#[test]
+fn a_copy_that_is_swapped_in_is_left_alone_and_refused_at_the_next_start() {
+    let mut single = Single::start();
+    let dir = single.server.dir().to_owned();
     let copy = dir.with_extension("copy");
     fs::create_dir(&copy).unwrap();
     for path in files_in(&dir) {
@@ -208,6 +226,15 @@ fn a_directory_that_is_emptied_removed_or_swapped_for_a_copy_gets_its_data_back(
     fs::rename(&dir, dir.with_extension("original")).unwrap();
     fs::rename(&copy, &dir).unwrap();
     await_finding(&single.master, "DIRECTORY_FAILED");
-    single.await_on_disk("the copy has the later needle");
-    single.assert_survives_a_crash();
+    let volume_files = || {
+        let paths = files_in(&dir)
+            .into_iter()
+            .filter(|path| path.extension().is_some_and(|it| it == "dat"));
+        paths.map(|path| fs::read(path).unwrap()).collect::<Vec<_>>()
+    };
+    let before = volume_files();
+    single.server.terminate();
+    assert!(!before.is_empty() && volume_files() == before);
+    single.server.spawn();
+    await_finding(&single.master, "SERVER_COPY");
 }

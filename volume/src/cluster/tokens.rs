@@ -1,7 +1,7 @@
 //! Draws the tokens by which the masters recognize this server's directories: at each start, at a stop, and
 //! periodically while its volumes change. A copy that was made before the latest draw is then refused.
 //!
-//! A token is in every working directory before a heartbeat presents it. If it cannot be stored, the previous
+//! A token is in every directory before a heartbeat presents it. If it cannot be stored, the previous
 //! one stays in force.
 
 use std::{
@@ -105,6 +105,13 @@ impl TokenKeeper {
     fn draw_if_due(&self, interval: Duration) -> io::Result<()> {
         let (mut last_draw, now) = (self.last_draw.lock(), self.store.shared().clock.boot());
         self.restore_files();
+        let failed: Vec<_> =
+            self.store.data_dirs().iter().filter(|dir| dir.failure().is_some()).collect();
+        // A failed disk would lack the new token when it is back. A copy that took a directory's place should.
+        if !failed.iter().all(|dir| is_swapped(dir)) {
+            return Ok(());
+        }
+        let interval = if failed.is_empty() { interval } else { Duration::ZERO };
         let last = last_draw.filter(|_| !self.is_contested.swap(false, Ordering::Relaxed));
         if last.is_some_and(|(at, _)| now.since(at) < interval) {
             return Ok(());
@@ -161,6 +168,10 @@ impl TokenKeeper {
         let all = self.dirs().filter_map(read);
         all.max_by_key(|tokens| (tokens.generation, tokens.values.len())).unwrap_or_default()
     }
+}
+
+fn is_swapped(dir: &DataDir) -> bool {
+    !dir.is_in_place() && Tokens::read(dir).is_ok_and(|tokens| !tokens.values.is_empty())
 }
 
 /// The masters have one of the oldest tokens, or else one of the newest.

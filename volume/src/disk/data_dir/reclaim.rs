@@ -1,8 +1,9 @@
-//! Takes a data directory back that was emptied, removed or swapped for a copy while it was in use.
+//! Takes a data directory back that was emptied or removed while it was in use.
 //!
 //! The open files are the only current ones then, and the next start must find them at this path.
-//! An unmounted or moved directory still has its files, so a path is taken over only if the
-//! directory is gone for good or a copy of it is in its place, and never on another file system.
+//! An unmounted or moved directory still has its files, and a copy in its place may be a deliberate
+//! restore. So a path is taken over only if the directory is gone for good, and never on another
+//! file system.
 
 use std::io;
 
@@ -42,13 +43,13 @@ impl DataDir {
     fn relock(&self) -> io::Result<()> {
         let mut lock = self.lock.lock();
         let Some(is_removed) = lock.as_ref().map(|lock| lock.is_removed()) else { return Ok(()) };
-        if self.files.stamp(&self.path).is_ok() {
+        if !is_removed || self.files.stamp(&self.path).is_ok() {
             return Ok(());
         }
         let capacity = self.path.ancestors().find_map(|path| self.files.room(path).ok());
         let is_ours = match read_identity(&*self.files, &self.path) {
             Ok(Some(found)) => found.identity.server == self.identity().server,
-            Ok(None) => is_removed,
+            Ok(None) => true,
             Err(_) => false,
         };
         if !is_ours || capacity.is_none_or(|capacity| capacity.device != self.device()) {
