@@ -12,7 +12,7 @@ use crate::{
     finding::{Finding, Verdict, move_aside, shell_word},
     placement::has_left,
     plan::new_volumes::listed,
-    topology::{RefusedCopy, Topology, VolumeServer, host_of, usable_bytes},
+    topology::{RefusedCopy, Topology, Unreachable, VolumeServer, host_of, usable_bytes},
     volume_layout::Layouts,
 };
 
@@ -67,11 +67,13 @@ fn gone_finding(topology: &Topology, server: &VolumeServer) -> Finding {
 }
 
 fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
+    let Unreachable { reason, is_cluster_port } = server.unreachable.as_ref()?;
     let sentence = format!(
         "volume server {} sends heartbeats, but cannot be reached ({}): correct its --ip or \
-         --advertise, or open its ports to the masters",
+         --advertise, or open its ports to the masters{}",
         server.url,
-        bounded_sentence(&server.unreachable.as_ref()?.reason)
+        bounded_sentence(reason),
+        if *is_cluster_port { "" } else { "; if only S3 is used, give all servers --s3-only" }
     );
     Some(Finding::new(FindingCode::ServerUnreachable, sentence))
 }

@@ -14,7 +14,7 @@ use crate::{
     convergence::{ServedLayout, plan_space, served_layouts},
     placement::{LocationFilter, can_place, capacities},
     plan::new_volumes::{Growth, GrowthError},
-    topology::host_of,
+    topology::{VolumeServer, host_of},
     volume_layout::{LayoutKey, Layouts, Turn, VolumeStatus, Wanted},
 };
 
@@ -79,15 +79,20 @@ pub(super) fn outlast_any_machine(cluster: &Cluster) -> bool {
         writable.map(|(key, _)| key).chain(served.iter().map(|layout| &layout.key)).collect();
     cluster.read(|state, topology| {
         let machines: HashSet<&str> = topology.alive().map(|server| host_of(&server.url)).collect();
+        let is_lost = |server: &VolumeServer, machine: &str| {
+            host_of(&server.url) == machine || server.unreachable.is_some()
+        };
         let is_on = |id: VolumeId, machine: &str| {
             let mut members = state.volume(id).into_iter().flat_map(|it| topology.reports_of(it));
-            members.any(|(server, _)| host_of(&server.url) == machine)
+            members.any(|(server, _)| is_lost(server, machine))
         };
         let outlasts = |key: &LayoutKey, machine: &str| {
             let mut ids = layouts.layouts.get(key).into_iter().flat_map(|it| it.writable.volumes());
             ids.any(|volume| !is_on(volume.id, machine)) || {
                 let mut others = capacities(topology, state, &key.disk).unwrap_or_default();
-                others.retain(|capacity| capacity.host() != machine);
+                others.retain(|capacity| {
+                    topology.server(capacity.server).is_some_and(|it| !is_lost(it, machine))
+                });
                 can_place(key.placement, &others)
             }
         };

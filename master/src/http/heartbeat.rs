@@ -135,8 +135,7 @@ pub(super) async fn heartbeat(
         response.run_token = enrollment::token_of(topology, server);
         let avoided = topology.server(server).filter(|server| server.is_avoided);
         let unreachable = avoided.and_then(|server| server.unreachable.as_ref());
-        response.unreachable =
-            unreachable.filter(|it| it.is_cluster_port).map(|it| it.reason.clone());
+        response.unreachable = unreachable.map(|it| it.reason.clone());
     });
     Ok(Json(response.on(state.cluster.log.desired().timeline)))
 }

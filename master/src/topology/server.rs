@@ -105,7 +105,7 @@ pub(crate) struct VolumeServer {
     /// Why it was declared dead.
     pub(crate) loss: Option<Loss>,
     pub(crate) unreachable: Option<Unreachable>,
-    /// It is unreachable while others are not, so the fault is its own and it gets no uploads.
+    /// Its cluster port is unreachable while others' are not, so the fault is its own and it gets no uploads.
     pub(crate) is_avoided: bool,
     /// Volumes whose creation it has confirmed, and that no heartbeat has listed yet.
     unmentioned: BTreeMap<VolumeId, BootTime>,

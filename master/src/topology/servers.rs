@@ -131,11 +131,15 @@ impl Topology {
                 server.unreachable = unreachable;
             }
         }
-        // If none can be reached, the fault is probably this master's, and avoiding all would help nobody.
-        let reaches_one = self.alive().any(|server| server.unreachable.is_none());
+        // S3 and replication need only the cluster port, and a firewall may close the other on purpose.
+        let is_cut_off = |server: &VolumeServer| {
+            server.unreachable.as_ref().is_some_and(|it| it.is_cluster_port)
+        };
+        // If all are, the fault is probably this master's, and avoiding them would help nobody.
+        let reaches_one = !self.alive().all(is_cut_off);
         let mut change = Change::None;
         for server in self.servers.values_mut() {
-            let is_avoided = reaches_one && server.unreachable.is_some();
+            let is_avoided = reaches_one && is_cut_off(server);
             if std::mem::replace(&mut server.is_avoided, is_avoided) != is_avoided {
                 change = Change::Layout;
             }

@@ -213,3 +213,20 @@ fn a_run_that_was_found_dead_is_dead_until_it_is_heard_again() {
     assert_eq!((known.is_alive, known.loss), (true, None));
     assert_eq!(topology.declare_dead(server(1), run), Change::None, "an older run");
 }
+
+#[test]
+fn a_server_is_avoided_only_if_its_cluster_port_fails_and_another_one_works() {
+    let mut topology = Topology::default();
+    for n in [1, 2] {
+        topology.receive(heartbeat(n, Vec::new()), at(0)).unwrap();
+    }
+    let mut fail = |n, is_cluster_port| {
+        let unreachable = Unreachable { reason: String::new(), is_cluster_port };
+        let member = Member { server: server(n), run: Incarnation(1) };
+        topology.note_reachability([(member, Some(unreachable))]);
+        topology.servers().map(VolumeServer::takes_writes).collect::<Vec<_>>()
+    };
+    assert_eq!(fail(1, false), [true, true]);
+    assert_eq!(fail(1, true), [false, true]);
+    assert_eq!(fail(2, true), [true, true]);
+}
