@@ -7,7 +7,10 @@
 use std::{
     io,
     net::SocketAddr,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use dulse_shared::{
@@ -301,6 +304,12 @@ impl VolumeServer {
             // The heartbeats have ended: a server that was refused is not ready.
             std::future::pending::<()>().await;
         }
+    }
+
+    /// Whether the masters refuse this server, or cannot call it. It is not ready until an operator acts.
+    pub fn is_rejected(&self) -> bool {
+        self.masters.require_accepted().is_err()
+            || self.masters.is_unreachable.load(Ordering::Relaxed)
     }
 
     /// Commits the queued writes and closes every volume. Call it after the tasks have drained.

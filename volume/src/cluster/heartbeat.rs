@@ -293,14 +293,10 @@ impl Reporter {
         if let Some(token) = run_token {
             self.context.tokens.confirm(token);
         }
-        if let Some(reason) = &unreachable {
-            tracing::warn!(
-                "master {} cannot reach this server ({reason}): correct --ip or --advertise, or open \
-                 its ports",
-                self.master
-            );
-        }
         let is_ready = response.is_leader && unreachable.is_none();
+        if response.is_leader {
+            self.context.masters.note_reachability(unreachable);
+        }
         if self.apply(response).await && is_ready {
             self.context.acknowledged.send_replace(true);
         }

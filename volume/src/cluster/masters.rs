@@ -33,6 +33,8 @@ pub struct Masters {
     wanted: watch::Sender<HashSet<ServerAddress>>,
     /// Whether the list has a refusal. Every request reads it.
     is_refused: AtomicBool,
+    /// Whether the leader last said that it cannot call this server.
+    pub(crate) is_unreachable: AtomicBool,
     /// Warnings that heartbeats carry on behalf of the process that runs this server.
     pub(crate) process_warnings: Mutex<Vec<Warning>>,
 }
@@ -82,6 +84,7 @@ impl Masters {
             wanted,
             list: Mutex::new(list),
             is_refused: false.into(),
+            is_unreachable: false.into(),
             process_warnings: Mutex::default(),
         }
     }
@@ -123,6 +126,17 @@ impl Masters {
         }
         self.publish(&list);
         list.must_stop(now)
+    }
+
+    /// Records why the leader cannot call this server, or that it can.
+    pub(crate) fn note_reachability(&self, unreachable: Option<String>) {
+        self.is_unreachable.store(unreachable.is_some(), Ordering::Relaxed);
+        if let Some(reason) = unreachable {
+            tracing::warn!(
+                "the leading master cannot reach this server ({reason}): correct --ip or --advertise, or \
+                 open its ports"
+            );
+        }
     }
 
     /// Whether a master of this server's cluster has responded since the start.

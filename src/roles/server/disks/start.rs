@@ -214,7 +214,11 @@ async fn await_roles(machine: &Machine) -> Result<(), Exit> {
             )));
         }
         let is_ready = |disk| machine.live.volume(disk).is_some_and(|live| live.is_ready);
-        if is_examined && expected.into_iter().all(is_ready) {
+        // The others can serve without it, as without a disk that has failed.
+        let is_rejected =
+            |disk| machine.live.volume(disk).is_some_and(|live| live.server.is_rejected());
+        let is_settled = |disk: &usize| is_ready(*disk) || is_rejected(*disk);
+        if is_examined && expected.iter().all(is_settled) && expected.into_iter().any(is_ready) {
             break;
         }
         sleep(TICK).await;
