@@ -26,7 +26,7 @@ use crate::{
     cluster_state::{ClusterState, Command, Deletion},
     coding::{coding_status, needs_narrower_code},
     finding::named,
-    placement::{is_forgotten, takes_volumes},
+    placement::{has_left, is_forgotten, takes_volumes},
     topology::{Topology, VolumeServer},
 };
 
@@ -204,7 +204,9 @@ fn find_gone(
         return Ok((server, Incarnation::default()));
     }
     // Another server may have taken over its address.
-    let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| s.last_seen);
+    let gone = servers_at(topology, named).filter(|s| !s.is_alive).max_by_key(|s| {
+        (!has_left(state, topology, s), !is_forgotten(state, topology, s.id), s.last_seen)
+    });
     let by_id = || topology.server(named.parse().ok()?);
     let server = gone.or_else(by_id).map_or_else(|| find_server(topology, named), Ok)?;
     if server.is_alive {
