@@ -4,6 +4,8 @@
 //! Such a directory is an old copy, so it would deny files that were acknowledged since. If it has replaced the
 //! original at the same address, and other servers have all its volumes, it is accepted and repaired from them.
 
+use std::time::Duration;
+
 use dulse_shared::{
     clock::BootTime,
     id::{ServerId, VolumeId},
@@ -11,6 +13,7 @@ use dulse_shared::{
         Code, FeatureLevel, HEARTBEAT_REFUSED, Heartbeat, Member, Problem, RunToken, VolumeConfig,
     },
 };
+use tokio::time::timeout;
 
 use crate::{
     cluster::{Cluster, volume_ids},
@@ -21,6 +24,9 @@ use crate::{
     },
     topology::{Received, RefusedCopy, Rejection, Topology, entry_of, has_healthy_replica},
 };
+
+/// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
+const TOKEN_WAIT: Duration = Duration::from_millis(300);
 
 /// A change of the roster that a heartbeat calls for.
 pub(crate) struct Enrollment {
@@ -113,18 +119,17 @@ impl Enrollment {
         }
         let Self { server, entry, replaces, is_new_run } = self;
         let run = entry.run;
+        let change = DesiredChange::EnrollServer { server, entry, replaces };
         if is_new_run {
             // So that every copy of the masters' state that has a server can be recognized as one.
             volume_ids::check_database(cluster).await?;
+            cluster.log.propose_desired(change).await?;
+        } else if let Ok(Err(error)) =
+            timeout(TOKEN_WAIT, cluster.log.propose_desired(change)).await
+        {
+            tracing::warn!("cannot record the token of server {server}, will retry: {error}");
         }
-        let change = DesiredChange::EnrollServer { server, entry, replaces };
-        match cluster.log.propose_desired(change).await {
-            Ok(_) => cluster.refresh(),
-            Err(error) if is_new_run => return Err(error.into()),
-            Err(error) => {
-                tracing::warn!("cannot record the token of server {server}, will retry: {error}");
-            }
-        }
+        cluster.refresh();
         match cluster.log.desired().roster.entry(server) {
             Some(entry) if entry.run == run => Ok(()),
             _ => Err(Problem::new(Code::NotReady, "the roster has changed meanwhile: try again")),
