@@ -23,7 +23,7 @@ use crate::{
     cluster_state::{ClusterState, Move, Outcome, desired::DesiredChange, lowering::Lowering},
     convergence::flags_of_others,
     finding::named,
-    placement::{allows, is_forgotten},
+    placement::{allows, has_left, is_forgotten},
     topology::{Topology, VolumeServer, host_of},
     volume_layout::{Layouts, VolumeStatus},
 };
@@ -120,6 +120,14 @@ fn plan(cluster: &Cluster, request: &Request<'_>) -> Result<Vec<Lowering>, Probl
     cluster.rebuild_if_stale();
     let layouts = cluster.layouts();
     cluster.read(|state, topology| {
+        // Its old replicas could no longer be told from other volumes with the same ids.
+        let mut missing =
+            topology.servers().filter(|it| !it.is_alive && !has_left(state, topology, it));
+        if let Some(server) = missing.next().filter(|_| request.placement.copies() == 1) {
+            let message =
+                format!("nothing was changed, because {} is down: start or forget it", server.url);
+            return Err(Problem::new(Code::Conflict, message));
+        }
         let keep = request.keep.map(|address| find_server(topology, address)).transpose()?;
         let keep = keep.map(|server| server.id);
         let planner =
