@@ -76,7 +76,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     let tolerated_masters = masters::examine(&mut report, &masters, &with_full_disks, vantage);
     let (counts, tolerance) = cluster.read(|state, topology| {
         let cluster_view = ClusterView { state, topology };
-        servers::examine(&mut report, cluster_view, &layouts);
+        servers::examine(&mut report, cluster_view, &layouts, &masters);
         let counts =
             volumes::examine(&mut report, cluster_view, &layouts, &erasure_coding, has_leader);
         let is_read =

@@ -3,7 +3,7 @@
 use dulse_shared::{
     capacity::Work,
     size::ByteSize,
-    wire::{DirReport, FindingCode, bounded_sentence},
+    wire::{DirReport, FindingCode, MasterReport, bounded_sentence},
 };
 
 use super::Report;
@@ -19,7 +19,12 @@ use crate::{
 /// Contradictions quoted in their finding; the status page lists the rest.
 const MAX_CONTRADICTIONS: usize = 3;
 
-pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layouts: &Layouts) {
+pub(super) fn examine(
+    report: &mut Report,
+    cluster_view: ClusterView<'_>,
+    layouts: &Layouts,
+    masters: &[MasterReport],
+) {
     let ClusterView { state, topology } = cluster_view;
     if topology.alive().next().is_none() {
         let sentence = "no volume server is connected: start one with `dulse volume --dir DIR \
@@ -31,7 +36,7 @@ pub(super) fn examine(report: &mut Report, cluster_view: ClusterView<'_>, layout
     });
     report.extend(gone.map(|server| gone_finding(topology, server)));
     report.extend(topology.alive().filter_map(unreachable_finding));
-    report.extend(topology.copies.iter().map(|copy| copy_finding(topology, copy)));
+    report.extend(topology.copies.iter().map(|copy| copy_finding(topology, copy, masters)));
     if !layouts.contradictions.is_empty() {
         let first = layouts.contradictions.iter().take(MAX_CONTRADICTIONS);
         let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
@@ -78,20 +83,30 @@ fn unreachable_finding(server: &VolumeServer) -> Option<Finding> {
     Some(Finding::new(FindingCode::ServerUnreachable, sentence))
 }
 
-fn copy_finding(topology: &Topology, copy: &RefusedCopy) -> Finding {
+fn copy_finding(topology: &Topology, copy: &RefusedCopy, masters: &[MasterReport]) -> Finding {
     let (url, original) = (&copy.entry.url, topology.name_of(copy.server));
     let fact =
         format!("volume server {url} is refused, because it runs on a copy of the directory");
+    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
     if topology.server(copy.server).is_some_and(|server| server.is_alive) {
+        let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
+        // `dulse server` keeps its master in the same directory.
+        if masters.iter().any(|master| host_of(&master.address) == host_of(url)) {
+            let sentence = format!(
+                "{fact} of {original}: stop {url}, and move the files of {} aside, except for a \
+                 directory named master; {reversed}",
+                copy.dirs.join(" and ")
+            );
+            return Finding::new(FindingCode::ServerCopy, sentence);
+        }
         let commands: Vec<String> = copy.dirs.iter().map(|dir| move_aside(dir)).collect();
         let sentence = format!(
-            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there",
+            "{fact} of {original}: stop {url}; to add it as a new server, first run `{}` there; {reversed}",
             commands.join("` and `")
         );
         let finding = Finding::new(FindingCode::ServerCopy, sentence);
         return finding.with_commands(commands).on_host(host_of(url));
     }
-    let accept = format!("dulse cluster accept-copy {}", shell_word(url));
     let sentence = format!(
         "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
          permanently lost"
