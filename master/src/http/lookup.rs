@@ -17,8 +17,8 @@ use dulse_shared::{
         token::{TokenKeys, bearer},
     },
     wire::{
-        Code, Epoch, FeatureLevel, Location, LookupResponse, Neighbour, PeerLocation, PeerLookup,
-        Problem,
+        Code, Epoch, FeatureLevel, FindingCode, Location, LookupResponse, Neighbour, PeerLocation,
+        PeerLookup, Problem,
     },
 };
 use rand::seq::{IndexedRandom, SliceRandom};
@@ -203,6 +203,10 @@ fn available<'a>(
             );
             return Err(Problem::new(Code::NotReady, message));
         }
+        if let Some(doubt) = may_be_lost(cluster, id) {
+            let message = format!("the masters have no record of volume {id}, but {doubt}");
+            return Err(Problem::new(Code::VolumeUnavailable, message));
+        }
         let message = format!("volume {id} does not exist in this cluster");
         return Err(Problem::new(Code::VolumeNotFound, message));
     };
@@ -214,11 +218,23 @@ fn available<'a>(
 
 /// Whether a follower lacks a volume that a server has. A client would take a 404 for a completed delete.
 fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
-    !cluster.log.leads()
-        && cluster.read(|state, topology| {
-            !state.deleted.contains(id)
-                && topology.alive().any(|server| server.volumes.contains_key(&id))
-        })
+    !cluster.log.leads() && is_reported(cluster, id)
+}
+
+/// Why a volume may exist although the masters do not know it: they were restored or emptied.
+fn may_be_lost(cluster: &Cluster, id: VolumeId) -> Option<String> {
+    if is_reported(cluster, id) {
+        return Some("a volume server reports it: see `dulse status`".to_owned());
+    }
+    let lost = || cluster.log.findings().into_iter().find(|it| it.is(FindingCode::MastersLost));
+    cluster.log.stray().cloned().or_else(lost).map(|finding| finding.sentence)
+}
+
+fn is_reported(cluster: &Cluster, id: VolumeId) -> bool {
+    cluster.read(|state, topology| {
+        !state.deleted.contains(id)
+            && topology.alive().any(|server| server.volumes.contains_key(&id))
+    })
 }
 
 fn unavailable(cluster: &Cluster, id: VolumeId) -> Problem {

@@ -55,6 +55,7 @@ fn an_emptied_only_master_names_the_servers_to_recover_from() {
     fs::remove_dir_all(machines.dir(0)).unwrap();
     master.restart();
     machines.await_finding(0, "MASTERS_LOST", "dulse cluster recover --from");
+    assert_eq!(machines.status(&format!("{}/{}", machines.url(0), files[0].0)), Some(503));
 
     // A server that starts now waits for the recovery too.
     server.kill9();
