@@ -5,7 +5,7 @@ use std::fmt::Write;
 use dulse_shared::{
     plural::counted,
     size::ByteSize,
-    wire::{S3Status, mirror::MirrorStatus},
+    wire::{FindingCode, S3Status, mirror::MirrorStatus},
 };
 
 use super::{
@@ -57,7 +57,8 @@ fn render(status: &HealthReport) -> String {
         }
         None => text.extend(erasure_coding.as_ref().map(coding::summary)),
     }
-    text.extend(s3.as_ref().map(s3_line));
+    let is_stale = notices.iter().any(|notice| notice.code == FindingCode::S3StatusStale.as_str());
+    text.extend(s3.as_ref().filter(|_| !is_stale).map(s3_line));
     text.extend(
         meaning.iter().filter(|_| health.is_healthy()).map(|meaning| format!("{meaning}\n")),
     );

@@ -66,7 +66,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     cluster.rebuild_if_stale();
     let (layouts, masters, desired) =
         (cluster.layouts(), cluster.log.masters(), cluster.log.desired());
-    let (mut s3, served, survey) =
+    let (s3, served, survey) =
         (s3_status::read(cluster), served_layouts(cluster), cluster.coding.survey());
     let mut erasure_coding = coding::coding_status(cluster);
     let has_leader = !matches!(vantage, Vantage::Leaderless { .. });
@@ -103,11 +103,10 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     report.extend(coding::notices(cluster, &erasure_coding));
     let mut event_targets = event_targets::read(cluster);
     report.extend(event_targets.iter().flat_map(event_targets::findings));
-    // What was last found stands until a gateway finds otherwise, but the figures are no longer shown.
+    // What was last found stands until a gateway finds otherwise, but its figures count as unknown.
     if let Some(stale) = s3_status::staleness(cluster) {
         report.add(stale);
         event_targets.iter_mut().for_each(|target| "unknown".clone_into(&mut target.state));
-        s3 = None;
     }
     let mirrors = mirrors::read(cluster);
     report.extend(mirrors.iter().flat_map(mirrors::notices));

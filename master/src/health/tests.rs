@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use dulse_shared::{
     clock::Clock,
     id::VolumeId,
-    wire::{Condition, DirReport, Incarnation, Member, VolumeReport},
+    wire::{Condition, DirReport, GatewayReport, Incarnation, Member, VolumeReport},
 };
 
 use super::*;
@@ -135,4 +135,24 @@ fn many_volumes_are_named_up_to_a_limit() {
     assert_eq!(named(ids(1)), "volume 1");
     assert_eq!(named(ids(3)), "volumes 1, 2, 3");
     assert_eq!(named(ids(12)), "volumes 1, 2, 3, 4, 5, 6, 7, 8, 9, 10 and 2 more");
+}
+
+#[test]
+fn the_status_of_s3_ages_until_a_gateway_measures_it_again() {
+    let cluster = cluster("000", 1, &[dir(8, 1)], report(1));
+    let age = || cluster.gateways.status_age(cluster.clock.boot()).map(|age| age.as_secs());
+    let hear = |status_age_secs| {
+        let mut report = GatewayReport::default();
+        report.status_age_secs = status_age_secs;
+        cluster.gateways.receive(report, cluster.clock.boot());
+    };
+    hear(None);
+    assert_eq!(age(), None);
+    hear(Some(5));
+    cluster.clock.advance(Duration::from_secs(200));
+    // This gateway runs, but has lost the lease long ago.
+    hear(Some(900));
+    assert_eq!(age(), Some(205));
+    hear(Some(1));
+    assert_eq!(age(), Some(1));
 }

@@ -7,8 +7,8 @@ use dulse_shared::{
     id::{ClusterId, ServerId},
     net::pages::in_words,
     wire::{
-        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, MasterReport,
-        S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
+        CodingStatus, Condition, DirReport, EventTargetStatus, FeatureLevel, FindingCode,
+        MasterReport, S3Status, VolumeConfig, VolumeReport, mirror::MirrorStatus,
     },
 };
 use serde::Serialize;
@@ -238,6 +238,10 @@ pub(super) async fn health_view(state: &HttpState) -> HealthView {
 }
 
 impl Information {
+    pub(super) fn is_s3_stale(&self) -> bool {
+        self.notices.iter().any(|notice| notice.is(FindingCode::S3StatusStale))
+    }
+
     fn of(state: &HttpState, assessment: &Assessment) -> Self {
         Self {
             feature_level: state.cluster.feature_level(),
