@@ -96,11 +96,10 @@ pub(crate) fn check_cluster(
     match heartbeat.cluster {
         Some(other) if other != cluster_id => {
             cluster.log.hear_cluster(&address_of(heartbeat), other);
-            let (is_empty, has_servers) = cluster.read(|state, topology| {
-                (state.volumes.is_empty(), topology.servers().next().is_some())
-            });
+            let is_empty = cluster.read(|state, _| state.volumes.is_empty());
+            let has_volumes = heartbeat.since != 0 || !heartbeat.volumes.is_empty();
             let problem = other_cluster(heartbeat, other, cluster_id, is_empty);
-            let code = if is_empty && !has_servers { MASTER_IS_EMPTY } else { problem.code };
+            let code = if is_empty && has_volumes { MASTER_IS_EMPTY } else { problem.code };
             Err(Problem { code, ..problem })
         }
         _ => Ok(cluster_id),

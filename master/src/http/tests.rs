@@ -856,7 +856,7 @@ async fn a_volume_server_of_another_cluster_is_refused_with_both_names() {
         ..rig.heartbeat(1, 8)
     };
     let problem = rig.beat(&stranger).await.unwrap_err();
-    assert_eq!(problem.code, MASTER_IS_EMPTY);
+    assert_eq!(problem.code, Code::OtherCluster);
     for part in [cluster().to_string(), "0abc".to_owned(), "--master".to_owned()] {
         assert!(problem.message.contains(&part), "{part} in {problem}");
     }
@@ -864,7 +864,8 @@ async fn a_volume_server_of_another_cluster_is_refused_with_both_names() {
     let response = rig.beat(&ours).await.unwrap();
     assert_eq!((response.cluster, response.acknowledged), (cluster(), 1));
     assert_eq!(response.volume_size_limit_bytes, LIMIT);
-    assert_eq!(rig.beat(&stranger).await.unwrap_err().code, Code::OtherCluster);
+    let with_data = Heartbeat { volumes: vec![report(1)], ..stranger };
+    assert_eq!(rig.beat(&with_data).await.unwrap_err().code, MASTER_IS_EMPTY);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use super::Code;
 /// copy of a directory, or beside a stray master.
 pub const HEARTBEAT_REFUSED: Code = Code::VolumeUnavailable;
 
-/// Replaces [`Code::OtherCluster`] if the master has neither volumes nor servers. It may have lost its directory,
+/// Replaces [`Code::OtherCluster`] if the server has volumes and the master has none. It may have lost its directory,
 /// so the volume server must keep running for a recovery.
 pub const MASTER_IS_EMPTY: Code = Code::VolumeNotFound;
 
