@@ -553,6 +553,8 @@ async fn nobody_waits_when_all_volumes_become_nearly_full_at_once() {
         if asked() > 7 {
             return;
         }
+        // The first growth may still have been running, and the first assignment have joined it.
+        assert!(rig.assign("").await.unwrap().fid.volume.as_u32() <= 7);
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     panic!("the layout did not grow ahead of need");
@@ -1054,8 +1056,11 @@ async fn the_page_escapes_what_servers_say_and_loads_nothing_from_elsewhere() {
     let rig = Rig::new().await;
     rig.join(20).await;
     rig.assign("").await.unwrap();
-    let nasty =
-        Heartbeat { data_center: "<script>alert(1)</script>".to_owned(), ..heartbeat(9, vec![]) };
+    let nasty = Heartbeat {
+        data_center: "<script>alert(1)</script>".to_owned(),
+        server: server(9),
+        ..rig.heartbeat(1, 8)
+    };
     rig.beat(&nasty).await.unwrap();
     for path in ["/", "/ui", "/ui/index.html", "/ui/events"] {
         let request = Request::get(path).body(Body::empty()).unwrap();

@@ -32,6 +32,7 @@ const SAMPLES: &[&str] = &[
     "http://127.0.0.1:7",
     "postgres",
     "bash",
+    "700MiB",
 ];
 /// Flags that are accepted only together, and are too many to search for.
 const COMPANIONS: [&[&str]; 2] =

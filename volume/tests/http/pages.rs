@@ -40,7 +40,9 @@ async fn the_page_is_plain_html_with_a_style_of_its_own() {
 async fn health_readiness_and_metrics() {
     let server = Server::start().await;
     assert_eq!(server.get("/healthz").await.status, StatusCode::OK);
-    assert_eq!(server.get("/readyz").await.status, StatusCode::OK);
+    let unaccepted = server.get("/readyz").await;
+    assert_eq!(unaccepted.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert!(unaccepted.text().contains("not connected to a master"), "{}", unaccepted.text());
     let metrics = server.get("/metrics").await;
     assert!(metrics.text().contains("dulse_volume_request_seconds"), "{}", metrics.text());
     let answer = server.send(server.request(Method::POST, "/status")).await;
