@@ -83,12 +83,8 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
             |id| layouts.volumes.get(&id).is_some_and(|volume| !volume.holders.is_empty());
         report.extend(disks::findings(topology, is_read));
         if has_leader {
-            let failing = match vantage {
-                Vantage::Leader { failing } => *failing,
-                _ => &HashSet::new(),
-            };
             let takes_uploads =
-                uploads::examine(&mut report, cluster, cluster_view, &served, failing);
+                uploads::examine(&mut report, cluster, cluster_view, &served, vantage);
             servers::examine_space(&mut report, topology, &layouts, takes_uploads);
             progress::examine(&mut report, cluster, cluster_view, &desired);
             machines::examine(&mut report, cluster_view, &desired, &survey);
@@ -101,13 +97,7 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     report.extend(s3_status::findings(cluster, s3.as_ref()));
     report.extend(coding::findings(&erasure_coding));
     report.extend(coding::notices(cluster, &erasure_coding));
-    let mut event_targets = event_targets::read(cluster);
-    report.extend(event_targets.iter().flat_map(event_targets::findings));
-    // What was last found stands until a gateway finds otherwise, but its figures count as unknown.
-    if let Some(stale) = s3_status::staleness(cluster) {
-        report.add(stale);
-        event_targets.iter_mut().for_each(|target| "unknown".clone_into(&mut target.state));
-    }
+    let event_targets = event_targets::examine(&mut report, cluster);
     let mirrors = mirrors::read(cluster);
     report.extend(mirrors.iter().flat_map(mirrors::notices));
 
@@ -115,18 +105,13 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     erasure_coding.tolerated_master_failures = tolerated_masters;
     // This master may lack the latest changes to the volumes.
     erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
-    let redundancy = match tolerance.machines {
-        _ if counts.with_one_replica > 0 => Redundancy::None,
-        Some(0) => Redundancy::WithinMachine,
-        _ => Redundancy::AcrossMachines,
-    };
     if let Some(stray) = cluster.log.stray() {
         // The others are about a cluster that should not exist.
         report = Report { findings: vec![stray.clone()], notices: Vec::new() };
     }
-    let health = Health::of(report.findings, redundancy);
+    let redundancy = Redundancy::of(counts.with_one_replica, tolerance.machines);
     Assessment {
-        health,
+        health: Health::of(report.findings, redundancy),
         notices: report.notices,
         tolerance: if has_leader { tolerance } else { tolerance.unknown() },
         erasure_coding,

@@ -6,6 +6,7 @@
 use dulse_shared::wire::{EventTargetStatus, FindingCode, S3Status};
 use serde::Deserialize;
 
+use super::{Report, s3_status};
 use crate::{
     cluster::Cluster,
     finding::{Finding, shell_word},
@@ -20,14 +21,26 @@ struct Published {
     event_targets: Vec<EventTargetStatus>,
 }
 
-/// Do not call it inside [`Cluster::read`]. `s3_status` reports an invalid row.
-pub(super) fn read(cluster: &Cluster) -> Vec<EventTargetStatus> {
+/// Returns the targets to show. Do not call it inside [`Cluster::read`].
+pub(super) fn examine(report: &mut Report, cluster: &Cluster) -> Vec<EventTargetStatus> {
+    let mut targets = read(cluster);
+    report.extend(targets.iter().flat_map(findings));
+    // What was last found stands until a gateway finds otherwise, but its figures count as unknown.
+    if let Some(stale) = s3_status::staleness(cluster) {
+        report.add(stale);
+        targets.iter_mut().for_each(|target| "unknown".clone_into(&mut target.state));
+    }
+    targets
+}
+
+/// `s3_status` reports an invalid row.
+fn read(cluster: &Cluster) -> Vec<EventTargetStatus> {
     let row = cluster.log.catalog_row(S3Status::KEY);
     let published = row.and_then(|row| serde_json::from_str::<Published>(&row.value).ok());
     published.map(|published| published.event_targets).unwrap_or_default()
 }
 
-pub(super) fn findings(target: &EventTargetStatus) -> Vec<Finding> {
+fn findings(target: &EventTargetStatus) -> Vec<Finding> {
     if target.is_replication { replication_findings(target) } else { event_findings(target) }
 }
 

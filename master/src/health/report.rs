@@ -27,6 +27,16 @@ pub(super) enum Redundancy {
     AcrossMachines,
 }
 
+impl Redundancy {
+    pub(super) fn of(single_replicas: usize, tolerated_machines: Option<usize>) -> Self {
+        match tolerated_machines {
+            _ if single_replicas > 0 => Self::None,
+            Some(0) => Self::WithinMachine,
+            _ => Self::AcrossMachines,
+        }
+    }
+}
+
 impl Health {
     pub(super) fn of(mut findings: Vec<Finding>, redundancy: Redundancy) -> Self {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.verdict));

@@ -7,7 +7,7 @@ use dulse_shared::{
     wire::{DiskType, FeatureLevel, FindingCode, Member},
 };
 
-use super::Report;
+use super::{Report, assessment::Vantage};
 use crate::{
     cluster::Cluster,
     coding::{ClusterView, is_complete},
@@ -27,8 +27,12 @@ pub(super) fn examine(
     cluster: &Cluster,
     cluster_view: ClusterView<'_>,
     served: &[ServedLayout],
-    failing: &HashSet<Member>,
+    vantage: &Vantage<'_>,
 ) -> bool {
+    let failing = match vantage {
+        Vantage::Leader { failing } => *failing,
+        _ => &HashSet::new(),
+    };
     if cluster_view.topology.alive().next().is_none() {
         return false;
     }
