@@ -187,5 +187,5 @@ fn a_full_queue_shows_that_it_refuses_and_the_drops_of_a_pause_outlast_it() {
     eventually("the notice", LIMIT, || {
         administer(server, "status").contains("S3_EVENTS_REFUSING").then_some(())
     });
-    assert!(administer(server, "status").contains("refuses some S3 writes"));
+    assert!(administer(server, "status").contains("subscribes to fail"));
 }

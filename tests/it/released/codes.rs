@@ -7,6 +7,9 @@ use std::{
 
 use super::snapshot::Names;
 
+/// Words that a finding replaces in the commands that it suggests.
+const PLACEHOLDERS: [&str; 2] = ["BUCKET", "NAME"];
+
 pub(super) fn names() -> Names {
     let root = env::var_os("DULSE_INTERFACE_SOURCE");
     let root = root.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
@@ -51,7 +54,8 @@ fn add_finding_codes(path: &Path, names: &mut Names) {
         let is_code = |text: &&str| {
             text.len() > 3 && text.bytes().all(|c| matches!(c, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
         };
-        let literals = code.split('"').filter(is_code).filter(|text| !text.starts_with("CARGO_"));
+        let is_other = |text: &str| text.starts_with("CARGO_") || PLACEHOLDERS.contains(&text);
+        let literals = code.split('"').filter(is_code).filter(|text| !is_other(text));
         names.extend(literals.map(|code| format!("finding {code}")));
     }
 }

@@ -216,6 +216,7 @@ fn a_directory_that_failed_is_still_the_original_when_it_is_back() {
 fn a_copy_that_is_swapped_in_is_left_alone_and_refused_at_the_next_start() {
     let mut single = Single::start();
     let dir = single.server.dir().to_owned();
+    eventually("the first run token", LIMIT, || dir.join("run.json").exists().then_some(()));
     let copy = dir.with_extension("copy");
     fs::create_dir(&copy).unwrap();
     for path in files_in(&dir) {
