@@ -5,7 +5,7 @@
 
 use std::sync::atomic::Ordering;
 
-use dulse_shared::wire::{FeatureLevel, Problem};
+use dulse_shared::wire::{Code, FeatureLevel, FindingCode, Problem};
 
 use super::Cluster;
 use crate::{
@@ -18,6 +18,7 @@ const MAX_JITTER: u32 = 100_000;
 
 /// Call it before volumes are created.
 pub(crate) async fn avoid_lost_ids(cluster: &Cluster) -> Result<(), Problem> {
+    refuse_beside_lost_cluster(cluster)?;
     check_database(cluster).await?;
     let (taken, is_one_unreported) = cluster.read(|state, topology| {
         let reported = topology.servers().filter_map(|server| server.volumes.keys().max());
@@ -35,6 +36,17 @@ pub(crate) async fn avoid_lost_ids(cluster: &Cluster) -> Result<(), Problem> {
         skip_lost_volume_ids(cluster).await?;
     }
     Ok(())
+}
+
+/// Only masters without volumes can recover a cluster, so one upload would rule the recovery out.
+fn refuse_beside_lost_cluster(cluster: &Cluster) -> Result<(), Problem> {
+    let lost = cluster.log.findings().into_iter().find(|it| it.is(FindingCode::MastersLost));
+    lost.map_or(Ok(()), |lost| {
+        Err(Problem::new(
+            Code::NoWritableVolume,
+            format!("cannot create a volume: {}", lost.sentence),
+        ))
+    })
 }
 
 /// Skips ids if the only voter runs on a copy of its database, which may predate servers of the cluster. Then

@@ -95,9 +95,12 @@ pub(crate) fn check_cluster(
     })?;
     match heartbeat.cluster {
         Some(other) if other != cluster_id => {
-            cluster.log.hear_cluster(&address_of(heartbeat), other);
             let is_empty = cluster.read(|state, _| state.volumes.is_empty());
             let has_volumes = heartbeat.since != 0 || !heartbeat.volumes.is_empty();
+            // A server without volumes is no sign that these masters have lost any.
+            if has_volumes || !is_empty {
+                cluster.log.hear_cluster(&address_of(heartbeat), other);
+            }
             let problem = other_cluster(heartbeat, other, cluster_id, is_empty);
             let code = if is_empty && has_volumes { MASTER_IS_EMPTY } else { problem.code };
             Err(Problem { code, ..problem })
@@ -253,7 +256,7 @@ fn other_cluster(
         "; this master has no volumes: if it lost its data directory, run `dulse cluster recover \
          --from HOST:PORT` listing every running volume server (see docs/backup.md)"
     } else {
-        ""
+        "; for the empty volume server of a recovered `dulse server`, see docs/backup.md"
     };
     let message = format!(
         "volume server {url} belongs to cluster {theirs}, but this master belongs to cluster \

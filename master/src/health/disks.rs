@@ -48,7 +48,11 @@ pub(crate) fn reason_of(config: &VolumeConfig, topology: &Topology) -> Option<St
 fn of_dirs(server: &VolumeServer) -> impl Iterator<Item = Finding> {
     let troubled = server.dirs.iter().filter_map(|dir| Some((dir, dir.trouble.as_deref()?)));
     troubled.take(MAX_NAMED).map(|(dir, trouble)| {
-        let sentence = format!("data directory {} on {} failed: {trouble}", dir.dir, server.url);
+        let sentence = format!(
+            "data directory {} on {} failed: {trouble}; put it back or replace its disk, then \
+             restart the server",
+            dir.dir, server.url
+        );
         Finding::new(FindingCode::DirectoryFailed, sentence)
     })
 }
@@ -113,7 +117,11 @@ mod tests {
         let found = findings(&topology, |_| false).into_iter();
         let found: Vec<(String, String)> = found.map(|f| (f.code.into(), f.sentence)).collect();
         let expected = [
-            ("DIRECTORY_FAILED", "data directory /data on 127.0.0.1:8081 failed: it was unmounted"),
+            (
+                "DIRECTORY_FAILED",
+                "data directory /data on 127.0.0.1:8081 failed: it was unmounted; put it back or \
+                 replace its disk, then restart the server",
+            ),
             ("SLOW_SYNCS", "127.0.0.1:8081: they take 1 s"),
             ("VOLUME_FAILED", "volume 3 on 127.0.0.1:8081: a sync failed"),
             ("VOLUME_NOT_SERVED", "volume 4 on 127.0.0.1:8081 is not served: 4.dat is missing"),

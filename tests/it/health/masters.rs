@@ -66,3 +66,18 @@ fn an_emptied_only_master_names_the_servers_to_recover_from() {
     machines.await_healthy(1);
     machines.await_readable(&files);
 }
+
+#[test]
+fn an_upload_does_not_rule_out_the_recovery_of_an_emptied_master() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let _old = machines.volume_server(1, 1).start();
+    machines.upload(0, 1);
+    master.kill9();
+    fs::remove_dir_all(machines.dir(0)).unwrap();
+    master.restart();
+    let _new = machines.volume_server(2, 1).start();
+    machines.await_finding(0, "MASTERS_LOST", "dulse cluster recover --from");
+    assert!(try_submit(&machines.url(0), "first of a second cluster").is_err());
+    machines.await_finding(0, "MASTERS_LOST", "dulse cluster recover --from");
+}
