@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use dulse_shared::wire::FindingCode;
 use tokio::time::Instant;
 
 use super::Outcome;
@@ -57,7 +58,7 @@ fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
     if health.leader.is_empty() {
         missing.push("the cluster has no leader".to_owned());
     }
-    let alive = health.alive();
+    let alive = health.alive().saturating_sub(unreachable(health));
     if alive < wanted.servers {
         missing.push(format!("{alive} of {} volume servers are connected", wanted.servers));
     }
@@ -66,6 +67,15 @@ fn missing(health: &ClusterHealth, wanted: Wanted) -> String {
         missing.push(format!("{}: {}", health.verdict.replace('_', " "), sentences.join("; ")));
     }
     missing.join("; ")
+}
+
+/// The servers that send heartbeats, but to which the masters cannot connect.
+fn unreachable(health: &ClusterHealth) -> usize {
+    let findings =
+        health.findings.iter().filter(|it| it.code == FindingCode::ServerUnreachable.as_str());
+    let is_named =
+        |url: &str| findings.clone().any(|it| it.sentence.split(' ').any(|word| word == url));
+    health.servers.iter().filter(|it| it.state == "alive" && is_named(&it.url)).count()
 }
 
 #[cfg(test)]
@@ -112,5 +122,9 @@ mod tests {
         assert_eq!(missing(&health, wanted(true, 1)), "at risk: b is gone");
         health.verdict = "healthy".to_owned();
         assert_eq!(missing(&health, wanted(true, 1)), "");
+        health.servers[0].url = "a:2".to_owned();
+        health.findings[0].code = "SERVER_UNREACHABLE".to_owned();
+        health.findings[0].sentence = "volume server a:2 cannot be reached".to_owned();
+        assert_eq!(missing(&health, wanted(false, 1)), "0 of 1 volume servers are connected");
     }
 }
