@@ -216,9 +216,14 @@ fn available<'a>(
     Ok(volume)
 }
 
-/// Whether a follower lacks a volume that a server has. A client would take a 404 for a completed delete.
+/// Whether a follower lacks a volume that a server has, or that was created after it last heard from a leader. A
+/// client would take a 404 for a completed delete.
 fn may_be_behind(cluster: &Cluster, id: VolumeId) -> bool {
-    !cluster.log.leads() && is_reported(cluster, id)
+    let may_be_newer = || {
+        cluster.log.leadership().leader.is_none()
+            && cluster.log.read(|state| id.as_u32() >= state.next_volume_id)
+    };
+    !cluster.log.leads() && (is_reported(cluster, id) || may_be_newer())
 }
 
 /// Why a volume may exist although the masters do not know it: they were restored or emptied.

@@ -81,3 +81,15 @@ fn an_upload_does_not_rule_out_the_recovery_of_an_emptied_master() {
     assert!(try_submit(&machines.url(0), "first of a second cluster").is_err());
     machines.await_finding(0, "MASTERS_LOST", "dulse cluster recover --from");
 }
+
+#[test]
+fn a_master_without_a_leader_does_not_deny_a_volume_that_it_may_have_missed() {
+    let machines = Machines::new();
+    let mut servers = machines.cluster();
+    machines.await_healthy(3);
+    let lookup = format!("{}/dir/lookup?volumeId=900", machines.url(0));
+    assert_eq!(machines.status(&lookup), Some(404));
+    servers[1].kill9();
+    servers[2].kill9();
+    eventually("its doubt", LIMIT, || (machines.status(&lookup) == Some(503)).then_some(()));
+}
