@@ -151,6 +151,9 @@ def mishandle_volume_files(turn: Turn) -> bool:
     if target and verb == "move":
         description = f"move volume {volume} back from {target} to {source}"
         site.undos.append(Undo((source, target), description, partial(_move_back, volume, source, target)))
+    if target and not halted:
+        # Files that arrive under a running server are found at its next start.
+        site.undos.append(Undo((target,), f"restart {target}, which was given volume {volume}", lambda: None))
     return True
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 from operator_claims import Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
+from operator_prose import recovery_from_survivor, remedies_in_words
 from operator_site import Site, Undo, Violation
 from operator_stopwatch import Stopwatch
 
@@ -89,9 +90,11 @@ def _actions(site: Site, statuses: dict[Node, Status], findings: list[Finding], 
         yield from _undos(site, site.nodes)
         yield from _commands(site, findings)
         yield from _startup_advice(site)
+        yield from (Action(*remedy) for remedy in remedies_in_words(site, findings))
         yield from _stop_refused_copies(site, statuses, named)
         yield from _new_machines(site, findings)
         yield from _give_up_volumes(site, findings)
+        yield from (Action(*remedy, is_repeatable=False) for remedy in recovery_from_survivor(site, findings))
 
 
 def _names(finding: Finding, node: Node) -> bool:
@@ -147,7 +150,8 @@ def _presumes_false_loss(site: Site, words: list[str], refused: set[str]) -> boo
     match words:
         case ["dulse", "cluster", "forget", *rest]:
             present |= {identity.server for node in site.nodes if (identity := node.identity())}
-            return bool(set(rest) & (present - site.lost_addresses))
+            # A pending undo may bring its volumes back.
+            return bool(site.undos or set(rest) & (present - site.lost_addresses))
         case ["dulse", "cluster", "masters", "remove", *rest]:
             return bool(set(rest) & present)
         case ["dulse", "cluster", "accept-copy", *rest]:
@@ -223,9 +227,10 @@ def _startup_advice(site: Site) -> Iterator[Action]:
         if node.has_given_up:
             text = node.log_tail(1).strip()
             commands = quoted_commands(text)
-            if not commands and re.search(r"empty (master |data )?directory", text):
+            if not commands and re.search(r"empty (master |data )?directory|master directory aside", text):
                 # Of two masters with one id, the operator knows which is the copy.
-                twins = [it for it in site.masters() if "one of them" in text and it.master_address in text]
+                is_twin = "one of them" in text or "stop the copy" in text
+                twins = [it for it in site.masters() if is_twin and it.master_address in text]
                 copy = twins[0] if twins and site.is_real_master(node) else node
                 path = copy.master_directory if "master" in text else copy.directory
                 commands = (f"mv {path} {path}.aside",)

@@ -1,0 +1,74 @@
+"""The remedies that a finding gives in words, because no single command carries them out."""
+
+import re
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+from operator_claims import ADDRESS, Finding
+from operator_nodes import Node
+from operator_site import Site
+
+# A description, and what carries it out.
+Remedy = tuple[str, Callable[[], None]]
+
+KEEP_MASTER = "aside, except for a directory named master"
+UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is assigned to other servers")
+
+
+def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
+    for finding in findings:
+        for node in _to_be_emptied(site, finding):
+            yield f"{finding.code}: move the files of {node} aside", partial(_move_files_aside, site, node)
+        for address, volume in UNASSIGNED.findall(finding.text):
+            for node in _at(site, [address]):
+                description = f"{finding.code}: move volume {volume} away from {node}"
+                yield description, partial(_move_volume_away, site, node, volume)
+
+
+def recovery_from_survivor(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
+    """The finding says to start a majority or to recover, and the operator knows that no majority is left."""
+    survivors = [node for node in site.masters() if site.is_real_master(node)]
+    if site.is_record_lost and survivors and any(finding.code == "NO_LEADER" for finding in findings):
+        yield f"NO_LEADER: recover from the master of {survivors[0]}", partial(_recover, site, survivors[0])
+
+
+def _at(site: Site, addresses: list[str]) -> list[Node]:
+    return [node for node in site.volume_servers() if node.volume_address in addresses]
+
+
+def _to_be_emptied(site: Site, finding: Finding) -> list[Node]:
+    if KEEP_MASTER not in finding.text:
+        return []
+    addresses = ADDRESS.findall(finding.text)
+    if finding.code == "SERVER_COPY":
+        return _at(site, addresses[:1])
+    return [node for node in _at(site, addresses) if not any(node.directory.glob("*.dat"))]
+
+
+def _move_aside(site: Site, node: Node, paths: list[Path]) -> None:
+    aside = site.root / f"{node}.aside.{len(site.journal)}"
+    aside.mkdir(exist_ok=True)
+    for path in paths:
+        path.rename(aside / path.name)
+
+
+def _move_files_aside(site: Site, node: Node) -> None:
+    with site.stopped(node):
+        site.lost_addresses |= node.known_addresses
+        node.is_draining = False
+        _move_aside(site, node, [path for path in node.directory.iterdir() if path.name != "master"])
+
+
+def _move_volume_away(site: Site, node: Node, volume: str) -> None:
+    with site.stopped(node):
+        _move_aside(site, node, list(node.directory.glob(f"{volume}.*")))
+
+
+def _recover(site: Site, survivor: Node) -> None:
+    """As docs/backup.md says."""
+    with site.stopped(*site.masters()):
+        if site.dulse("cluster", "recover", "--survivor", str(survivor.directory), "--yes").code == 0:
+            for node in site.masters():
+                if node is not survivor and node.master_directory.exists():
+                    _move_aside(site, node, [node.master_directory])
