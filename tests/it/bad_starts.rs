@@ -90,6 +90,8 @@ fn a_directory_in_use_is_refused_and_its_server_goes_on() {
 fn a_directory_of_another_cluster_is_refused() {
     let (server, needles) = stopped_server();
     let stranger = Server::builder().start();
+    // Beside a master without volumes, it would wait for a recovery.
+    Needles::default().put(&stranger, b"of another cluster");
     let output = stranger.volume_server().dir(server.dir()).run_to_exit();
     assert_refused(
         &output,

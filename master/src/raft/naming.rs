@@ -118,7 +118,10 @@ pub(super) fn finding(raft: &Raft) -> Option<Finding> {
         "volume servers {servers} belong to cluster {theirs}, which these masters do not know"
     );
     if !is_unused {
-        let sentence = format!("{fact}: correct their --master, or stop them");
+        let sentence = format!(
+            "{fact}: correct their --master, or stop them; to add one that has no volumes to this \
+             cluster, stop it and move its files aside, except for a directory named master"
+        );
         return Some(Finding::new(FindingCode::ServerOtherCluster, sentence));
     }
     let command = format!("dulse cluster recover --from {}", shell_word(&servers));
