@@ -610,7 +610,8 @@ async fn a_follower_that_lags_does_not_call_a_reported_volume_absent() {
     let rig = Rig::with_leadership(false).await;
     rig.beat(&crate::testing::heartbeat(1, vec![crate::testing::report(5)])).await.unwrap();
     assert_eq!(rig.fetch("/5,01637037d6").await.unwrap_err().code, Code::NotReady);
-    assert_eq!(rig.fetch("/6,01637037d6").await.unwrap_err().code, Code::VolumeNotFound);
+    // It knows no leader, which may have created this one.
+    assert_eq!(rig.fetch("/6,01637037d6").await.unwrap_err().code, Code::NotReady);
 }
 
 #[tokio::test]
