@@ -8,7 +8,7 @@ use std::sync::Arc;
 use dulse_shared::{
     id::ClusterId,
     net::address::ServerAddress,
-    wire::{ChangeMasters, Code, MasterReport, Problem, Row, Timeline},
+    wire::{ChangeMasters, Code, FindingCode, MasterReport, Problem, Row, Timeline},
 };
 use futures_util::{FutureExt, future::BoxFuture};
 
@@ -120,6 +120,11 @@ pub(crate) trait ClusterLog: Send + Sync {
     /// The health findings about the masters' replication and catalogs.
     fn findings(&self) -> Vec<Finding> {
         Vec::new()
+    }
+
+    /// The first of those with this code.
+    fn finding(&self, code: FindingCode) -> Option<Finding> {
+        self.findings().into_iter().find(|finding| finding.is(code))
     }
 
     /// Notes that a volume server of `cluster` has reported, and that is not this master's.

@@ -40,13 +40,9 @@ pub(crate) async fn avoid_lost_ids(cluster: &Cluster) -> Result<(), Problem> {
 
 /// Only masters without volumes can recover a cluster, so one upload would rule the recovery out.
 fn refuse_beside_lost_cluster(cluster: &Cluster) -> Result<(), Problem> {
-    let lost = cluster.log.findings().into_iter().find(|it| it.is(FindingCode::MastersLost));
-    lost.map_or(Ok(()), |lost| {
-        Err(Problem::new(
-            Code::NoWritableVolume,
-            format!("cannot create a volume: {}", lost.sentence),
-        ))
-    })
+    let Some(lost) = cluster.log.finding(FindingCode::MastersLost) else { return Ok(()) };
+    let message = format!("cannot create a volume: {}", lost.sentence);
+    Err(Problem::new(Code::NoWritableVolume, message))
 }
 
 /// Skips ids if the only voter runs on a copy of its database, which may predate servers of the cluster. Then

@@ -52,8 +52,7 @@ pub(crate) async fn record_default(cluster: &Cluster, peers: &PeerClient) {
 pub(super) fn is_due(cluster: &Cluster, flags: DefaultReplication) -> bool {
     let desired = cluster.log.desired();
     let Some(recorded) = desired.default_replication else { return true };
-    let awaits_masters =
-        || cluster.log.findings().iter().any(|it| it.is(FindingCode::MastersMissing));
+    let awaits_masters = || cluster.log.finding(FindingCode::MastersMissing).is_some();
     desired.default_under(flags) == flags
         && (recorded != flags || desired.is_default_pinned)
         && !(flags.placement.copies() > recorded.placement.copies() && awaits_masters())

@@ -231,7 +231,7 @@ fn may_be_lost(cluster: &Cluster, id: VolumeId) -> Option<String> {
     if is_reported(cluster, id) {
         return Some("a volume server reports it: see `dulse status`".to_owned());
     }
-    let lost = || cluster.log.findings().into_iter().find(|it| it.is(FindingCode::MastersLost));
+    let lost = || cluster.log.finding(FindingCode::MastersLost);
     cluster.log.stray().cloned().or_else(lost).map(|finding| finding.sentence)
 }
 
