@@ -138,6 +138,11 @@ impl DesiredState {
         self.default_replication.filter(prevails).unwrap_or(flags)
     }
 
+    /// Whether the replicas of a volume are moved to separate machines without an operator.
+    pub(crate) fn may_separate(&self, state: &ClusterState, id: VolumeId) -> bool {
+        state.feature_level >= FeatureLevel::ROSTER && Some(id) > self.last_inherited
+    }
+
     /// The volumes that lack replicas under `default`, and get them without an operator once it is recorded.
     pub(crate) fn outgrown<'a>(
         &'a self,

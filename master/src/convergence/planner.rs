@@ -139,8 +139,7 @@ fn separate_replicas(
 ) -> Option<Step> {
     let state = cluster_view.state;
     let may_move = |id: VolumeId| {
-        state.feature_level >= FeatureLevel::ROSTER
-            && Some(id) > desired.last_inherited
+        desired.may_separate(state, id)
             && !state.moves.contains_key(&id)
             && layouts.volumes.get(&id).is_some_and(|volume| volume.is_in_sync)
     };

@@ -2,7 +2,7 @@
 
 use dulse_shared::{
     id::VolumeId,
-    wire::{CodingStage, FeatureLevel, FindingCode, VolumeConfig},
+    wire::{CodingStage, FindingCode, VolumeConfig},
 };
 
 use super::Report;
@@ -21,14 +21,13 @@ pub(super) fn examine(
     survey: &Survey,
 ) {
     let ClusterView { state, topology } = cluster_view;
-    let is_finalized = state.feature_level >= FeatureLevel::ROSTER;
     let (mut moving, mut blocked, mut inherited) = (Vec::new(), Vec::new(), Vec::new());
     for crowded in crowded_volumes(cluster_view) {
         let id = crowded.config.id;
         match crowded.relief {
             _ if state.moves.contains_key(&id) => moving.push(id),
             None => blocked.push(id),
-            Some(_) if is_finalized && Some(id) > desired.last_inherited => moving.push(id),
+            Some(_) if desired.may_separate(state, id) => moving.push(id),
             Some(relief) => inherited.push((id, relief)),
         }
     }
