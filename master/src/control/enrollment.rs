@@ -22,7 +22,7 @@ use crate::{
         desired::DesiredChange,
         roster::{Claim, RosterEntry},
     },
-    topology::{Received, RefusedCopy, Rejection, Topology, entry_of, has_healthy_replica},
+    topology::{Received, RefusedCopy, Rejection, Topology, has_healthy_replica},
 };
 
 /// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
@@ -45,10 +45,11 @@ pub(super) fn admit(
     claim: &Claim,
     now: BootTime,
 ) -> Result<(Received, Option<Enrollment>), Problem> {
-    let (server, entry) = (heartbeat.server, entry_of(&heartbeat, claim));
+    // What is listed if the sender is refused.
+    let copy = RefusedCopy::of(&heartbeat, claim, now);
+    let (server, entry) = (copy.server, &copy.entry);
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
-    let copy = RefusedCopy::of(&heartbeat, claim, now);
     let is_due = match &known {
         None => true,
         Some(known) if known.is_met_by(claim) => {
@@ -60,20 +61,21 @@ pub(super) fn admit(
             let is_repairable = known.url == entry.url
                 && cluster.log.read(|state| irreplaceable(state, topology, server).is_empty());
             if !is_repairable {
+                let refusal = outdated(&entry.url, &known.url);
                 topology.copies.note(copy);
-                return Err(outdated(&entry.url, &known.url));
+                return Err(refusal);
             }
             true
         }
     };
     let received = topology.receive(heartbeat, now).map_err(|rejection| match rejection {
         Rejection::Twin { .. } => {
-            topology.copies.note(copy);
+            topology.copies.note(copy.clone());
             Problem::new(HEARTBEAT_REFUSED, rejection.to_string())
         }
         Rejection::TooMany => Problem::new(Code::Overloaded, rejection.to_string()),
     })?;
-    let replaces = known.map(|known| known.generation);
+    let (entry, replaces) = (copy.entry, known.map(|known| known.generation));
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
 }
 

@@ -362,7 +362,7 @@ impl VolumeServer {
 }
 
 /// The roster's entry for the sender of a heartbeat.
-pub(crate) fn entry_of(heartbeat: &Heartbeat, claim: &Claim) -> RosterEntry {
+pub(super) fn entry_of(heartbeat: &Heartbeat, claim: &Claim) -> RosterEntry {
     RosterEntry {
         url: heartbeat.url.clone(),
         cluster_url: heartbeat.cluster_url.clone(),
