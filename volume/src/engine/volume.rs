@@ -24,7 +24,7 @@ pub use super::published::{Located, Published};
 use super::{
     base::conversion_of,
     clock_trust::ClockTrust,
-    displaced::{Displacement, is_displaced},
+    displaced::{Displacement, has_ended, is_displaced},
     lease::Lease,
     log::{Log, Outbox, Progress, Queue},
     metrics::EngineMetrics,
@@ -268,12 +268,10 @@ impl Volume {
 
     /// Whether it accepts writes, and if not, why.
     pub fn condition(&self) -> Condition {
-        let obstacle = self.obstacle.condition();
-        if is_displaced(self) && !matches!(obstacle, Some(Condition::Expired | Condition::Deleted))
-        {
+        if is_displaced(self) && !has_ended(self) {
             // Not `Failed`, whose remedy is a restart: that would close the only current files.
             Condition::Damaged
-        } else if let Some(condition) = obstacle {
+        } else if let Some(condition) = self.obstacle.condition() {
             condition
         } else if self.dir.failure().is_some() || self.hangs() {
             Condition::Failed

@@ -8,7 +8,7 @@
 mod probe;
 mod restore;
 
-pub(in crate::engine) use self::probe::Displacement;
+pub(in crate::engine) use self::probe::{Displacement, has_ended};
 pub(crate) use self::{
     probe::{is_displaced, probe_unless_busy},
     restore::{restore_if_due, restore_now},

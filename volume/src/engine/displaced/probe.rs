@@ -106,7 +106,7 @@ pub(super) fn is_dat_displaced(volume: &Volume) -> bool {
 }
 
 /// Whether the volume has expired or was deleted, so that its files no longer matter.
-pub(super) fn has_ended(volume: &Volume) -> bool {
+pub(in crate::engine) fn has_ended(volume: &Volume) -> bool {
     matches!(volume.obstacle.condition(), Some(Condition::Expired | Condition::Deleted))
 }
 
