@@ -15,8 +15,8 @@ use crate::topology::{SILENCE_LIMIT, Topology};
 
 /// Small beside the heartbeat timeout.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The leader uses no server that it has not heard for this long. If it still chose one that this master has
-/// not heard, only the heartbeats to this master are lost.
+/// The leader uses no server that has been unreachable for this long. If it still chose one that is unreachable
+/// for this master, only the heartbeats to this master are lost.
 const OWN_LINK_SILENCE: Duration = SILENCE_LIMIT.saturating_mul(2);
 
 /// Resolves with a server's address once `server` or any member of `volume` is dead. A write needs them all.

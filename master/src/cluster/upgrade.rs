@@ -82,12 +82,12 @@ pub(crate) async fn restore_level(
 pub(crate) fn notice(state: &ClusterState) -> Option<Finding> {
     let (level, highest) = (state.feature_level, FeatureLevel::HIGHEST);
     (state.cluster.is_some() && level < highest).then(|| {
- let sentence = format!(
+        let sentence = format!(
             "the cluster is at feature level {level} of {highest}: once all servers and gateways run \
              this version, run `dulse cluster finalize-upgrade`"
         );
- Finding::new(FindingCode::UpgradeNotFinalized, sentence)
-})
+        Finding::new(FindingCode::UpgradeNotFinalized, sentence)
+    })
 }
 
 /// Volume servers without volumes are known only by their heartbeats.
