@@ -63,7 +63,7 @@ pub(super) fn check_level(cluster: &Cluster) -> Result<(), Problem> {
     Ok(())
 }
 
-pub(super) fn plan(
+pub(crate) fn plan(
     cluster: &Cluster,
     id: VolumeId,
     change: ChangeCoding,

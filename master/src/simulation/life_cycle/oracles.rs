@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use dulse_shared::{
     capacity::Work,
-    id::ServerId,
-    wire::{CodingStage, FeatureLevel, VolumeConfig},
+    id::{ServerId, VolumeId},
+    wire::{ChangeCoding, CodingStage, FeatureLevel, VolumeConfig},
 };
 
 use super::{
@@ -14,7 +14,8 @@ use super::{
     world::World,
 };
 use crate::{
-    cluster_state::Recoding,
+    admin::coding::plan,
+    cluster_state::{Command, Recoding, desired::DesiredChange},
     convergence::served_layouts,
     finding::{Finding, Verdict},
     placement::MIN_VOLUME_SPACE_BYTES,
@@ -285,7 +286,7 @@ pub(super) fn remedies_work(world: &mut World) -> Checked {
     while let Some(finding) = world.assess().health.findings.into_iter().next() {
         let attempts = tried.iter().filter(|known| known.code == finding.code).count();
         world.history.push(format!("remedy for {}", finding.code));
-        if attempts >= MAX_REMEDIES || !apply_remedy(world, &finding.sentence) {
+        if attempts >= MAX_REMEDIES || !apply_remedy(world, &finding) {
             return Oracle::Status.violated(format!("no remedy clears {finding:?}"));
         }
         tried.push(finding);
@@ -295,7 +296,7 @@ pub(super) fn remedies_work(world: &mut World) -> Checked {
 }
 
 /// Whether the message names a remedy.
-fn apply_remedy(world: &mut World, sentence: &str) -> bool {
+fn apply_remedy(world: &mut World, Finding { sentence, commands, .. }: &Finding) -> bool {
     let is_old = world.cluster().feature_level() < FeatureLevel::HIGHEST;
     if sentence.contains("finalize-upgrade") && is_old {
         world.finalize_upgrade();
@@ -304,10 +305,40 @@ fn apply_remedy(world: &mut World, sentence: &str) -> bool {
         .any(|words| sentence.contains(words))
     {
         world.add_ample_server();
+    } else if sentence.contains("dulse cluster balance") {
+        if is_old {
+            world.finalize_upgrade();
+        }
+        world.commit(DesiredChange::ReleaseInherited);
+    } else if let Some(ids) = decoded_by(commands) {
+        return ids.into_iter().all(|id| decode(world, id));
     } else {
         return false;
     }
     true
+}
+
+/// `dulse volume decode`. If it names a server that needs more free space, that server gets it.
+fn decode(world: &mut World, volume: VolumeId) -> bool {
+    match plan(world.cluster(), volume, ChangeCoding::Decode { volume }).unwrap() {
+        Ok(recoding) => {
+            world.commit(DesiredChange::WantCode { volume, code: None });
+            world.commit(Command::RecodeVolume(recoding));
+            true
+        }
+        Err(reason) => {
+            let is_named =
+                |server: &&mut SimServer| reason.starts_with(&format!("{} needs", server.url()));
+            let named = world.fleet.servers.iter_mut().find(is_named);
+            named.map(|server| server.total_bytes += RESERVE_BYTES + 4 * VOLUME_BYTES).is_some()
+        }
+    }
+}
+
+/// The volumes, if all commands decode one.
+fn decoded_by(commands: &[String]) -> Option<Vec<VolumeId>> {
+    let id = |command: &String| command.strip_prefix("dulse volume decode ")?.parse().ok();
+    commands.iter().map(id).collect::<Option<Vec<_>>>().filter(|ids| !ids.is_empty())
 }
 
 /// Only a cluster that refuses uploads may move data after its upgrade, in order to take them again.
