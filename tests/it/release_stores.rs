@@ -184,9 +184,15 @@ pub fn send_to_fid(server: &Server, method: &Method, fid: &str) -> Answer {
 
 /// The placement of every volume, once the cluster is healthy.
 pub fn placements(server: &Server) -> BTreeMap<u64, Placement> {
+    // The verdict is the leader's, but a follower lists only the replicas that were reported to itself.
+    let is_complete = |view: &Value| {
+        let mut volumes = view["volumes"].as_array().into_iter().flatten();
+        volumes.all(|volume| volume["state"] != "server_gone" && volume["state"] != "not_there")
+    };
     let view = eventually("the cluster is healthy", LIMIT, || {
         sleep(Duration::from_millis(50));
-        Some(ask(server, "/ui/status.json")).filter(|view| view["health"]["verdict"] == "healthy")
+        let view = Some(ask(server, "/ui/status.json"));
+        view.filter(|view| view["health"]["verdict"] == "healthy" && is_complete(view))
     });
     let coding = ask(server, "/cluster/erasure-coding");
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
