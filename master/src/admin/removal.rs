@@ -3,6 +3,7 @@
 //! No data is deleted until the operator has been told what it is, and has confirmed. The files of
 //! a deleted volume stay in its servers' trash for a day.
 
+mod last_copy;
 mod obstacle;
 
 use std::{collections::BTreeSet, time::Duration};
@@ -15,7 +16,7 @@ use dulse_shared::{
     wire::{Code, Commit, CopiesChanged, FeatureLevel, Incarnation, Member, Problem, VolumeConfig},
 };
 
-use self::obstacle::obstacles;
+use self::{last_copy::check_no_last_copy, obstacle::obstacles};
 use super::{
     addresses::{find_server, servers_at},
     colocation::{Departure, departure},
@@ -282,6 +283,7 @@ pub(super) fn plan_forget(cluster: &Cluster, address: &str) -> Result<ForgetPlan
             let is_holder = config.holders().any(|holder| holder.server == server);
             (is_holder && config.holders().all(is_gone)) || loses_shards(config)
         };
+        check_no_last_copy(state.configs().filter(is_only), topology)?;
         let lost = Deletions::of(state.configs().filter(is_only), topology);
         let has_shards =
             |config| !loses_shards(config) && cluster.coding.survey().has_enough_shards(config);
@@ -389,7 +391,8 @@ pub(crate) async fn delete(
             (cluster.coding.survey(), |server| is_forgotten(state, topology, server));
         let mut meant =
             state.configs().filter(|config| is_meant(config) && !survey.is_lost(config, is_gone));
-        meant.try_for_each(|config| check_holds_no_objects(config, state, topology))
+        meant.try_for_each(|config| check_holds_no_objects(config, state, topology))?;
+        check_no_last_copy(state.configs().filter(|config| is_meant(config)), topology)
     })?;
     let look = || {
         cluster.read(|state, topology| {

@@ -14,6 +14,7 @@ Remedy = tuple[str, Callable[[], None]]
 
 KEEP_MASTER = "aside, except for a directory named master"
 UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is assigned to other servers")
+LAST_COPY = re.compile(rf"({ADDRESS.pattern}) has an unassigned copy of volume (\d+)")
 
 
 def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
@@ -24,6 +25,15 @@ def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
             for node in _at(site, [address]):
                 description = f"{finding.code}: move volume {volume} away from {node}"
                 yield description, partial(_move_volume_away, site, node, volume)
+
+
+def save_last_copy(site: Site, refusal: str) -> bool:
+    """Returns whether a command was refused because it would have deleted one."""
+    found = [(node, volume) for address, volume in LAST_COPY.findall(refusal) for node in _at(site, [address])]
+    for node, volume in found:
+        site.note(f"    move the last copy of volume {volume} away from {node}")
+        _move_volume_away(site, node, volume)
+    return bool(found)
 
 
 def recovery_from_survivor(site: Site, findings: list[Finding]) -> Iterator[Remedy]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from operator_claims import Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
-from operator_prose import recovery_from_survivor, remedies_in_words
+from operator_prose import recovery_from_survivor, remedies_in_words, save_last_copy
 from operator_site import Site, Undo, Violation
 from operator_stopwatch import Stopwatch
 
@@ -212,6 +212,8 @@ def _run_dulse(site: Site, finding: Finding, words: list[str]) -> bool:
             raise Violation("remedy-cannot-run", f"{outcome.output}\n{finding}")
         if "--yes" in outcome.output and "--yes" not in words:
             words = [*words, "--yes"]
+        elif save_last_copy(site, outcome.output):
+            stopwatch.pause(2)
         elif outcome.code == 1 and len(finding.commands) > 1:
             # The finding may be gone by now, and with it this command.
             stopwatch.pause(2)
