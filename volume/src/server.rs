@@ -78,6 +78,8 @@ pub enum VolumeStartError {
 pub struct VolumeOptions {
     /// Refuses all requests for needles on the public port.
     pub s3_only: bool,
+    /// Whether a master of this process keeps its files in a data directory, which no remedy may then move.
+    pub is_beside_master: bool,
     feed_token: Option<FeedToken>,
 }
 
@@ -236,6 +238,7 @@ impl VolumeServer {
             masters: self.masters.clone(),
             traffic: self.traffic.clone(),
             tokens: TokenKeeper::new(self.store.clone()),
+            is_beside_master: options.is_beside_master,
         };
         tasks.spawn("masters", report_to_all(reports));
     }

@@ -22,7 +22,8 @@ use crate::{
         desired::DesiredChange,
         roster::{Claim, RosterEntry},
     },
-    topology::{Received, RefusedCopy, Rejection, Topology, has_healthy_replica},
+    finding::{named, shell_word},
+    topology::{DirectoryFacts, Received, RefusedCopy, Rejection, Topology, has_healthy_replica},
 };
 
 /// A heartbeat waits this long for a running server's new token. A slow log must not make the server seem dead.
@@ -43,10 +44,11 @@ pub(super) fn admit(
     topology: &mut Topology,
     heartbeat: Heartbeat,
     claim: &Claim,
+    facts: DirectoryFacts,
     now: BootTime,
 ) -> Result<(Received, Option<Enrollment>), Problem> {
     // What is listed if the sender is refused.
-    let copy = RefusedCopy::of(&heartbeat, claim, now);
+    let copy = RefusedCopy::of(&heartbeat, claim, facts, now);
     let (server, entry) = (copy.server, &copy.entry);
     let known = cluster.log.desired().roster.servers.get(&server).cloned();
     let is_new_run = known.as_ref().is_none_or(|known| known.run != entry.run);
@@ -61,7 +63,7 @@ pub(super) fn admit(
             let is_repairable = known.url == entry.url
                 && cluster.log.read(|state| irreplaceable(state, topology, server).is_empty());
             if !is_repairable {
-                let refusal = outdated(&entry.url, &known.url);
+                let refusal = outdated(&copy, &known.url);
                 topology.copies.note(copy);
                 return Err(refusal);
             }
@@ -79,13 +81,30 @@ pub(super) fn admit(
     Ok((received, is_due.then_some(Enrollment { server, entry, replaces, is_new_run })))
 }
 
-fn outdated(url: &str, original: &str) -> Problem {
-    let message = format!(
-        "the data directory of {url} is an outdated copy: the server has run at {original} since it was \
-         made. Stop this server, and use the original. If that is lost, run `dulse cluster accept-copy \
-         {url}`"
-    );
+fn outdated(copy: &RefusedCopy, original: &str) -> Problem {
+    let url = &copy.entry.url;
+    let message = older_files(copy).unwrap_or_else(|| {
+        format!(
+            "the data directory of {url} is an outdated copy: the server has run at {original} since it \
+             was made. Stop this server, and use the original. If that is lost, run `dulse cluster \
+             accept-copy {url}`"
+        )
+    });
     Problem::new(HEARTBEAT_REFUSED, message)
+}
+
+/// Why a server is refused, if only some of its volumes are older copies.
+pub(crate) fn older_files(copy: &RefusedCopy) -> Option<String> {
+    let (url, volumes) = (&copy.entry.url, &copy.facts.outdated_volumes);
+    (!volumes.is_empty()).then(|| {
+        format!(
+            "volume server {url} is refused, because its files of {} are older than those that it had: \
+             stop it and put the newer ones back, or run `dulse cluster accept-copy {}` if they are \
+             permanently lost",
+            named(volumes.clone()),
+            shell_word(url)
+        )
+    })
 }
 
 /// The volumes of a server whose latest writes no other running server is known to have.

@@ -23,7 +23,7 @@ use crate::{
     cluster_state::{ClusterState, Command, Outcome, roster::Claim},
     plan::admission::{Admission, plan_admission},
     topology::{
-        Change, Received, Topology, Unreachable, VolumeServer,
+        Change, DirectoryFacts, Received, Topology, Unreachable, VolumeServer,
         contradiction::{is_same_kind, may_be_former_replica},
         has_healthy_replica,
     },
@@ -41,6 +41,7 @@ const MAX_CONTRADICTIONS: usize = 64;
 #[derive(Default)]
 pub(crate) struct Sender {
     pub(crate) claim: Claim,
+    pub(crate) facts: DirectoryFacts,
     /// The outcome of a call to it, if one was just made.
     pub(crate) probed: Option<Option<Unreachable>>,
 }
@@ -49,13 +50,13 @@ pub(crate) struct Sender {
 pub(crate) async fn receive(
     cluster: &Cluster,
     heartbeat: Heartbeat,
-    Sender { claim, probed }: Sender,
+    Sender { claim, facts, probed }: Sender,
 ) -> Result<HeartbeatAnswer, Problem> {
     let cluster_id = check_cluster(cluster, &heartbeat)?;
     let server = heartbeat.server;
     let probed = probed.map(|outcome| (Member { server, run: heartbeat.incarnation }, outcome));
     let (received, enrollment) = cluster.update_topology(|topology, now| {
-        let admitted = enrollment::admit(cluster, topology, heartbeat, &claim, now);
+        let admitted = enrollment::admit(cluster, topology, heartbeat, &claim, facts, now);
         let mut change = admitted.as_ref().map_or(Change::None, |(received, _)| received.change);
         if probed.is_some() {
             change = change.max(topology.note_reachability(probed));

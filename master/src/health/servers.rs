@@ -9,6 +9,7 @@ use dulse_shared::{
 use super::Report;
 use crate::{
     coding::ClusterView,
+    control::enrollment::older_files,
     finding::{Finding, Verdict, move_aside, shell_word},
     placement::has_left,
     plan::new_volumes::listed,
@@ -56,7 +57,7 @@ fn gone_finding(topology: &Topology, server: &VolumeServer) -> Finding {
         // Forgetting it would also give up what the copy has.
         let sentence = format!(
             "volume server {url} is {state}, and only a copy of its directory runs: restart it on \
-             its own directory"
+             its own files"
         );
         return Finding::new(FindingCode::ServerGone, sentence);
     } else if topology.alive().any(|other| other.url == *url) {
@@ -90,8 +91,9 @@ fn copy_finding(topology: &Topology, copy: &RefusedCopy, masters: &[MasterReport
     let accept = format!("dulse cluster accept-copy {}", shell_word(url));
     if topology.server(copy.server).is_some_and(|server| server.is_alive) {
         let reversed = format!("if {url} is the original, stop {original} instead, and accept it");
-        // `dulse server` keeps its master in the same directory.
-        if masters.iter().any(|master| host_of(&master.address) == host_of(url)) {
+        // An earlier release does not say, and a master of another process may be in there too.
+        let has_master = masters.iter().any(|master| host_of(&master.address) == host_of(url));
+        if copy.facts.is_beside_master || has_master {
             let sentence = format!(
                 "{fact} of {original}: stop {url}, and move the files of {} aside, except for a \
                  directory named master; {reversed}",
@@ -107,10 +109,12 @@ fn copy_finding(topology: &Topology, copy: &RefusedCopy, masters: &[MasterReport
         let finding = Finding::new(FindingCode::ServerCopy, sentence);
         return finding.with_commands(commands).on_host(host_of(url));
     }
-    let sentence = format!(
-        "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
-         permanently lost"
-    );
+    let sentence = older_files(copy).unwrap_or_else(|| {
+        format!(
+            "{fact} that last ran at {original}: start that one instead, or run `{accept}` if it is \
+             permanently lost"
+        )
+    });
     Finding::new(FindingCode::ServerCopy, sentence).with_commands([accept])
 }
 

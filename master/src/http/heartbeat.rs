@@ -30,7 +30,7 @@ use crate::{
         heartbeat::{self, Sender},
         reachability,
     },
-    topology::ServerDetails,
+    topology::{DirectoryFacts, ServerDetails},
 };
 
 /// The device numbers of a volume server's directories, separated by commas. Earlier releases send none.
@@ -53,12 +53,20 @@ pub(super) struct Stored {
     generation: u64,
     /// Separated by commas.
     tokens: String,
+    /// Separated by commas.
+    outdated_volumes: String,
+    is_beside_master: bool,
 }
 
 impl Stored {
     fn claim(&self) -> Claim {
         let tokens = self.tokens.split(',').filter_map(|token| token.parse().ok()).collect();
         Claim { generation: self.generation, tokens }
+    }
+
+    fn facts(&self) -> DirectoryFacts {
+        let ids = self.outdated_volumes.split(',').filter_map(|id| id.parse().ok());
+        DirectoryFacts { is_beside_master: self.is_beside_master, outdated_volumes: ids.collect() }
     }
 }
 
@@ -116,7 +124,7 @@ pub(super) async fn heartbeat(
     let (server, seen) = (heartbeat.server, seen.ok().map(|seen| seen.0));
     let tenure = rollback::examine(&state.cluster, seen).await;
     let probed = reachability::probe_newcomer(&state.cluster, &state.peers, &heartbeat).await;
-    let sender = Sender { claim: stored.claim(), probed };
+    let sender = Sender { claim: stored.claim(), facts: stored.facts(), probed };
     let message = heartbeat::receive(&state.cluster, heartbeat, sender).await?;
     let devices = file_systems.ok().and_then(|query| query.devices()).unwrap_or_default();
     state.cluster.update_topology(|topology, _| {

@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use dulse_shared::{clock::BootTime, id::ServerId, wire::Heartbeat};
+use dulse_shared::{
+    clock::BootTime,
+    id::{ServerId, VolumeId},
+    wire::Heartbeat,
+};
 
 use super::server::entry_of;
 use crate::cluster_state::roster::{Claim, RosterEntry};
@@ -12,6 +16,14 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(4);
 /// Further ones are refused too, but not listed.
 const MAX_COPIES: usize = 64;
 
+/// What a server says about its directories, so that a refusal can name the right remedy.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct DirectoryFacts {
+    pub(crate) is_beside_master: bool,
+    /// If there are any, only their files are older, and not the whole directory.
+    pub(crate) outdated_volumes: Vec<VolumeId>,
+}
+
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RefusedCopy {
     pub(crate) server: ServerId,
@@ -20,6 +32,7 @@ pub(crate) struct RefusedCopy {
     pub(crate) claim: Claim,
     /// The paths of its data directories.
     pub(crate) dirs: Vec<String>,
+    pub(crate) facts: DirectoryFacts,
     last_seen: BootTime,
 }
 
@@ -28,12 +41,18 @@ pub(crate) struct RefusedCopy {
 pub(crate) struct RefusedCopies(BTreeMap<String, RefusedCopy>);
 
 impl RefusedCopy {
-    pub(crate) fn of(heartbeat: &Heartbeat, claim: &Claim, now: BootTime) -> Self {
+    pub(crate) fn of(
+        heartbeat: &Heartbeat,
+        claim: &Claim,
+        facts: DirectoryFacts,
+        now: BootTime,
+    ) -> Self {
         Self {
             server: heartbeat.server,
             entry: entry_of(heartbeat, claim),
             claim: claim.clone(),
             dirs: heartbeat.dirs.iter().map(|dir| dir.dir.clone()).collect(),
+            facts,
             last_seen: now,
         }
     }

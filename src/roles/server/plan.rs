@@ -41,7 +41,8 @@ impl<'a> ServerPlan<'a> {
         };
         let master = address(args.master_port, args.master_cluster_port, "master")?;
         let volume = address(args.volume_port, args.volume_cluster_port, "volume")?;
-        let volume_options = volume_options(args.fid_api, &args.store)?;
+        let mut volume_options = volume_options(args.fid_api, &args.store)?;
+        volume_options.is_beside_master = true;
         Ok(Self { args, listening, master, volume, volume_options })
     }
 

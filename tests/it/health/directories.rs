@@ -1,6 +1,6 @@
 //! Copied and restored directories never hide an acknowledged file.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, fs, path::Path};
 
 use super::{
     LIMIT,
@@ -111,4 +111,67 @@ fn a_restored_server_reuses_no_volume_id_of_a_server_that_joined_later() {
     roll_back(&machines.dir(0), &machines.dir(2));
     first.restart();
     assert!(grow(&machines).is_disjoint(&forgotten));
+}
+
+fn copy_volume(volume: &str, from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for suffix in ["dat", "idx", "vif", "dulse"] {
+        let name = format!("{volume}.{suffix}");
+        fs::copy(from.join(&name), to.join(&name)).unwrap();
+    }
+}
+
+#[test]
+fn older_files_of_a_single_replica_serve_only_once_their_loss_is_accepted() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut server = machines.volume_server(1, 1).start();
+    let kept = machines.upload(0, 1);
+    let volume = kept[0].0.split(',').next().unwrap();
+    let (dir, older, newer) = (machines.dir(1), machines.dir(2), machines.dir(3));
+    copy_volume(volume, &dir, &older);
+    let later = machines.upload(0, 1);
+    assert!(later[0].0.starts_with(&format!("{volume},")));
+    assert!(server.terminate().success());
+    copy_volume(volume, &dir, &newer);
+
+    let message = format!("files of volume {volume} are older");
+    copy_volume(volume, &older, &dir);
+    server.spawn();
+    machines.await_finding(0, "SERVER_COPY", &message);
+    assert!(server.terminate().success());
+    copy_volume(volume, &newer, &dir);
+    server.restart();
+    machines.await_readable(&later);
+
+    assert!(server.terminate().success());
+    copy_volume(volume, &older, &dir);
+    server.spawn();
+    machines.await_finding(0, "SERVER_COPY", &message);
+    let accept = ["cluster", "accept-copy", &machines.volume(1), "--yes"];
+    eventually("the acceptance", LIMIT, || machines.command(&accept).0.then_some(()));
+    server.await_ready();
+    assert!(server.terminate().success());
+    server.restart();
+    machines.await_readable(&kept);
+}
+
+#[test]
+fn a_last_copy_that_was_moved_by_hand_is_not_deleted_with_its_lost_server() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut lost = machines.volume_server(1, 1).start();
+    let files = machines.upload(0, 1);
+    let volume = files[0].0.split(',').next().unwrap();
+    assert!(lost.terminate().success());
+    copy_volume(volume, &machines.dir(1), &machines.dir(2));
+    let _other = machines.volume_server(2, 2).start();
+    machines.await_finding(0, "CONTRADICTION", &machines.volume(2));
+
+    let address = machines.volume(1);
+    for words in [["cluster", "forget", &address, "--yes"], ["volume", "delete", volume, "--yes"]] {
+        let (has_succeeded, text) = machines.command(&words);
+        assert!(!has_succeeded && text.contains(&machines.volume(2)), "{text}");
+    }
+    assert!(machines.places_of(&files[0]).contains(&2));
 }

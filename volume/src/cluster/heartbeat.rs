@@ -100,6 +100,7 @@ pub(crate) struct ReportContext {
     /// Tracks the outcome of reports.
     pub(crate) masters: Arc<Masters>,
     pub(crate) tokens: Arc<TokenKeeper>,
+    pub(crate) is_beside_master: bool,
 }
 
 /// Reports to every master until the process stops.
@@ -257,12 +258,7 @@ impl Reporter {
         let heartbeat = self.compose(seq, &reports, stopping);
         let (cluster_port, sent) =
             (self.master.cluster(), self.context.store.shared().clock.boot());
-        let path = heartbeat_path(
-            &self.context.store,
-            self.context.tls.as_ref(),
-            &self.context.introduction.public_url,
-            self.context.tokens.current(),
-        );
+        let path = heartbeat_path(&self.context);
         let response = self.context.peers.post(&cluster_port, &path, &heartbeat, TIMEOUT).await;
         let WithSettings { message, codes_by_default, timeline, run_token, unreachable, .. } =
             response.map_err(|error| self.failure(error))?;

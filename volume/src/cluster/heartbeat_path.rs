@@ -5,17 +5,12 @@ use dulse_shared::{
     wire::CatalogPosition,
 };
 
-use crate::{
-    disk::token_file::Tokens,
-    store::{Store, Witness},
-};
+use super::heartbeat::ReportContext;
+use crate::store::Witness;
 
-pub(super) fn heartbeat_path(
-    store: &Store,
-    tls: Option<&PublicTls>,
-    public_url: &str,
-    tokens: Tokens,
-) -> String {
+pub(super) fn heartbeat_path(context: &ReportContext) -> String {
+    let ReportContext { store, tls, introduction, .. } = context;
+    let (tokens, outdated) = (context.tokens.current(), context.tokens.outdated_volumes());
     let dirs = || store.data_dirs().iter();
     let trash_bytes: u64 = dirs().map(|dir| dir.space().trash().purgeable_bytes()).sum();
     let mut query = vec![
@@ -26,10 +21,16 @@ pub(super) fn heartbeat_path(
         format!("generation={}", tokens.generation),
         format!("tokens={}", list(tokens.values.into_iter())),
     ];
-    if public_url.contains(HOST_PLACEHOLDER) {
+    if !outdated.is_empty() {
+        query.push(format!("outdated_volumes={}", list(outdated.into_iter())));
+    }
+    if context.is_beside_master {
+        query.push("is_beside_master=true".to_owned());
+    }
+    if introduction.public_url.contains(HOST_PLACEHOLDER) {
         query.push("follows_request_host=true".to_owned());
     }
-    if let Some(secs) = tls.and_then(PublicTls::expires_at_secs) {
+    if let Some(secs) = tls.as_ref().and_then(PublicTls::expires_at_secs) {
         query.push(format!("certificate_expires_at_secs={secs}"));
     }
     if let Some(CatalogPosition { tenure, index }) = Witness::of(store).latest() {
@@ -38,6 +39,6 @@ pub(super) fn heartbeat_path(
     format!("/heartbeat?{}", query.join("&"))
 }
 
-fn list(numbers: impl Iterator<Item = u64>) -> String {
+fn list(numbers: impl Iterator<Item = impl ToString>) -> String {
     numbers.map(|number| number.to_string()).collect::<Vec<_>>().join(",")
 }

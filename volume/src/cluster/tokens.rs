@@ -3,6 +3,9 @@
 //!
 //! A token is in every directory before a heartbeat presents it. If it cannot be stored, the previous
 //! one stays in force.
+//!
+//! Each draw also stores how far the volumes have been written. A server that starts with less presents none
+//! of its stored tokens, so it counts as an older copy too.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -16,13 +19,14 @@ use std::{
 
 use dulse_shared::{
     clock::BootTime,
+    id::VolumeId,
     net::tasks::Tasks,
-    wire::{FeatureLevel, RunToken},
+    wire::{Condition, FeatureLevel, RunToken, VolumeReport},
 };
 use parking_lot::Mutex;
 
 use crate::{
-    disk::{DataDir, token_file::Tokens},
+    disk::{DataDir, log_ends::LogEnds, token_file::Tokens},
     io::blocking::on_blocking_pool,
     store::Store,
 };
@@ -34,6 +38,8 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const WAIT_LIMIT: Duration = Duration::from_secs(1);
 /// Each start without a leader adds a token.
 const MAX_TOKENS: usize = 32;
+/// Further ones are named only in the log.
+const MAX_OUTDATED: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct TokenKeeper {
@@ -41,18 +47,27 @@ pub(crate) struct TokenKeeper {
     /// What heartbeats present. `None` until the directories were read.
     tokens: Mutex<Option<Tokens>>,
     is_contested: AtomicBool,
+    /// The volumes whose files were replaced by older ones. Nothing is stored until the masters accept that, so
+    /// that the newer files can still be put back.
+    outdated: Mutex<Vec<VolumeId>>,
+    /// The log ends of the volumes that this run has not seen. Their files may return.
+    absent: Mutex<LogEnds>,
     /// The time of this run's last draw, and the digest of the volumes then. Held during a draw.
     last_draw: Mutex<Option<(BootTime, u64)>>,
 }
 
 impl TokenKeeper {
     pub(crate) fn new(store: Store) -> Arc<Self> {
-        let (tokens, is_contested, last_draw) = Default::default();
-        Arc::new(Self { store, tokens, is_contested, last_draw })
+        let (tokens, is_contested, outdated, absent, last_draw) = Default::default();
+        Arc::new(Self { store, tokens, is_contested, outdated, absent, last_draw })
     }
 
     pub(super) fn current(&self) -> Tokens {
         self.tokens.lock().clone().unwrap_or_default()
+    }
+
+    pub(super) fn outdated_volumes(&self) -> Vec<VolumeId> {
+        self.outdated.lock().clone()
     }
 
     /// Drops the tokens from before the one that the masters have. The next draw stores that.
@@ -62,6 +77,7 @@ impl TokenKeeper {
         let Some(index) = tokens.values.iter().position(|value| *value == token.value) else {
             return;
         };
+        self.outdated.lock().clear();
         tokens.values.drain(..index);
         tokens.generation = tokens.generation.max(token.generation);
         if token.is_contested && tokens.values.len() == 1 {
@@ -103,6 +119,9 @@ impl TokenKeeper {
     }
 
     fn draw_if_due(&self, interval: Duration) -> io::Result<()> {
+        if !self.outdated.lock().is_empty() {
+            return Ok(());
+        }
         let (mut last_draw, now) = (self.last_draw.lock(), self.store.shared().clock.boot());
         self.restore_files();
         let failed: Vec<_> =
@@ -116,11 +135,13 @@ impl TokenKeeper {
         if last.is_some_and(|(at, _)| now.since(at) < interval) {
             return Ok(());
         }
-        let digest = self.digest();
+        let reports = self.store.reports();
+        let digest = digest(&reports);
         if last.is_some_and(|(_, before)| before == digest) {
             return Ok(());
         }
         *last_draw = Some((now, digest));
+        self.store_log_ends(&reports)?;
         let (mut next, value) = (self.current(), rand::random());
         add(&mut next, value);
         self.dirs().try_for_each(|dir| next.write(dir))?;
@@ -144,14 +165,13 @@ impl TokenKeeper {
         }
     }
 
-    /// Changes with every write.
-    fn digest(&self) -> u64 {
-        let of_each = self.store.reports().into_iter().map(|report| {
-            let mut hasher = DefaultHasher::new();
-            (report.id, report.log_end).hash(&mut hasher);
-            hasher.finish()
-        });
-        of_each.fold(0, u64::wrapping_add)
+    fn store_log_ends(&self, reports: &[VolumeReport]) -> io::Result<()> {
+        let mut absent = self.absent.lock();
+        absent.remove(reports);
+        let ends = absent.with(reports);
+        let mut differing =
+            self.dirs().filter(|dir| !LogEnds::read(dir).is_ok_and(|it| it == ends));
+        differing.try_for_each(|dir| ends.write(dir))
     }
 
     fn dirs(&self) -> impl Iterator<Item = &Arc<DataDir>> {
@@ -163,11 +183,42 @@ impl TokenKeeper {
         let read = |dir: &Arc<DataDir>| {
             let path = dir.path().display();
             let log = |error: &_| tracing::error!("cannot read the run tokens in {path}: {error}");
-            Tokens::read(dir).inspect_err(log).ok()
+            let tokens = Tokens::read(dir).inspect_err(log).ok()?;
+            Some((tokens, LogEnds::read(dir).inspect_err(log).unwrap_or_default()))
         };
         let all = self.dirs().filter_map(read);
-        all.max_by_key(|tokens| (tokens.generation, tokens.values.len())).unwrap_or_default()
+        let newest = all.max_by_key(|(tokens, _)| (tokens.generation, tokens.values.len()));
+        let (tokens, ends) = newest.unwrap_or_default();
+        let mut outdated = outdated_volumes(&ends, &self.store.reports());
+        *self.absent.lock() = ends;
+        if outdated.is_empty() {
+            return tokens;
+        }
+        outdated.truncate(MAX_OUTDATED);
+        *self.outdated.lock() = outdated;
+        Tokens { generation: 0, values: vec![rand::random()] }
     }
+}
+
+/// A damaged volume has a finding of its own, which leaves the others in service.
+fn outdated_volumes(ends: &LogEnds, reports: &[VolumeReport]) -> Vec<VolumeId> {
+    let is_outdated =
+        |report: &&VolumeReport| report.condition != Condition::Damaged && ends.is_ahead_of(report);
+    let ids: Vec<VolumeId> = reports.iter().filter(is_outdated).map(|report| report.id).collect();
+    for id in &ids {
+        tracing::error!(volume = %id, "its files are older than those that this server had");
+    }
+    ids
+}
+
+/// Changes with every write.
+fn digest(reports: &[VolumeReport]) -> u64 {
+    let of_each = reports.iter().map(|report| {
+        let mut hasher = DefaultHasher::new();
+        (report.id, report.log_end).hash(&mut hasher);
+        hasher.finish()
+    });
+    of_each.fold(0, u64::wrapping_add)
 }
 
 fn is_swapped(dir: &DataDir) -> bool {

@@ -12,6 +12,7 @@ mod capacity;
 mod data_dir;
 mod direct_writer;
 mod file;
+pub(crate) mod log_ends;
 mod mount_guard;
 mod names;
 mod open_dirs;
