@@ -255,9 +255,11 @@ fn exhaustive_a_copy_from_before_the_cluster_grew_stops_instead_of_leading() {
     copy_files(&copy, &machines.master_dir(0));
     servers[0].spawn();
     assert!(!servers[0].wait_for_exit().success());
-    assert!(servers[0].stderr().contains("is an outdated copy"), "{}", servers[0].stderr());
+    let log = servers[0].stderr();
+    assert!(log.contains("is an outdated copy"), "{log}");
 
-    fs::remove_dir_all(machines.master_dir(0)).unwrap();
+    let remedy = log.split('`').find(|part| part.starts_with("mv ")).expect(&log);
+    assert!(std::process::Command::new("sh").args(["-c", remedy]).status().unwrap().success());
     servers[0].restart();
     machines.await_voters(0, 3);
 }

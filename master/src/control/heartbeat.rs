@@ -9,7 +9,6 @@
 
 use dulse_shared::{
     id::{ClusterId, ServerId, VolumeId},
-    net::address::ServerAddress,
     wire::{
         Code, Condition, Epoch, ForeignVolume, HEARTBEAT_REFUSED, Heartbeat, HeartbeatAnswer,
         MASTER_IS_EMPTY, Member, Problem, RefusedVolume, VolumeConfig, VolumeReport, VolumeState,
@@ -25,7 +24,7 @@ use crate::{
     topology::{
         Change, DirectoryFacts, Received, Topology, Unreachable, VolumeServer,
         contradiction::{is_same_kind, may_be_former_replica},
-        has_healthy_replica,
+        full_address, has_healthy_replica,
     },
 };
 
@@ -237,11 +236,8 @@ async fn commit_admissions(cluster: &Cluster, commands: Vec<Command>) -> Vec<Vol
     admitted
 }
 
-/// The server's address as operators write it: with its cluster port, unless that is the default.
 fn address_of(heartbeat: &Heartbeat) -> String {
-    let port = heartbeat.cluster_url.rsplit_once(':').map_or("", |(_, port)| port);
-    let address = format!("{}.{port}", heartbeat.url).parse::<ServerAddress>();
-    address.map_or_else(|_| heartbeat.url.clone(), |address| address.to_string())
+    full_address(&heartbeat.url, &heartbeat.cluster_url)
 }
 
 /// The error for a server of another cluster. A master without volumes may have lost its directory

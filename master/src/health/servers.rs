@@ -13,7 +13,11 @@ use crate::{
     finding::{Finding, Verdict, move_aside, shell_word},
     placement::has_left,
     plan::new_volumes::listed,
-    topology::{RefusedCopy, Topology, Unreachable, VolumeServer, host_of, usable_bytes},
+    topology::{
+        RefusedCopy, Topology, Unreachable, VolumeServer,
+        contradiction::{Contradiction, Disagreement},
+        full_address, host_of, usable_bytes,
+    },
     volume_layout::Layouts,
 };
 
@@ -39,14 +43,23 @@ pub(super) fn examine(
     report.extend(topology.alive().filter_map(unreachable_finding));
     report.extend(topology.copies.iter().map(|copy| copy_finding(topology, copy, masters)));
     if !layouts.contradictions.is_empty() {
-        let first = layouts.contradictions.iter().take(MAX_CONTRADICTIONS);
-        let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
-        let sentence = format!(
-            "{} volume reports conflict with the cluster state (full list at /ui): {first}",
-            layouts.contradictions.len()
-        );
-        report.find(FindingCode::Contradiction, sentence);
+        report.add(contradiction_finding(topology, &layouts.contradictions));
     }
+}
+
+fn contradiction_finding(topology: &Topology, all: &[Contradiction]) -> Finding {
+    let first = all.iter().take(MAX_CONTRADICTIONS);
+    let first = first.map(ToString::to_string).collect::<Vec<_>>().join("; ");
+    let sentence = format!(
+        "{} volume reports conflict with the cluster state (full list at /ui): {first}",
+        all.len()
+    );
+    let recovery = all.iter().any(|found| found.what == Disagreement::UnknownVolume).then(|| {
+        let addresses = topology.alive().map(|it| full_address(&it.url, &it.cluster_url));
+        let list = addresses.collect::<Vec<_>>().join(",");
+        format!("dulse cluster recover --from {}", shell_word(&list))
+    });
+    Finding::new(FindingCode::Contradiction, sentence).with_commands(recovery)
 }
 
 fn gone_finding(topology: &Topology, server: &VolumeServer) -> Finding {
@@ -108,6 +121,14 @@ fn copy_finding(topology: &Topology, copy: &RefusedCopy, masters: &[MasterReport
         );
         let finding = Finding::new(FindingCode::ServerCopy, sentence);
         return finding.with_commands(commands).on_host(host_of(url));
+    }
+    if let Some(newer) = topology.copies.newer_than(copy) {
+        let sentence = format!(
+            "{fact} that last ran at {original}, and {} runs on a newer one: stop {url}, unless you \
+             can start it on the original",
+            newer.entry.url
+        );
+        return Finding::new(FindingCode::ServerCopy, sentence);
     }
     let sentence = older_files(copy).unwrap_or_else(|| {
         format!(

@@ -112,10 +112,10 @@ pub(super) async fn check_introduction(raft: &Raft, other: &Introduction) {
     if sole_voter_since(raft).await.is_some_and(|index| Some(index) < other.membership_index) {
         raft.sole_voter.stop(format!(
             "{} is an outdated copy: it records this master as the only one, but {} shows that \
-                 the cluster has grown since. Move this master's directory away and start it with \
-                 --peers listing all masters: it then rejoins them",
+                 the cluster has grown since. {}",
             raft.path.display(),
-            other.address.address
+            other.address.address,
+            raft.how_to_rejoin()
         ));
     }
 }

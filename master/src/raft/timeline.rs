@@ -7,20 +7,28 @@ use super::{
     hello::{Introduction, MasterState},
     node::Raft,
 };
+use crate::finding::move_aside;
 
 impl Raft {
     /// Stops this master if `witness`, a server of its cluster, is on a higher timeline. Returns why.
     pub(crate) fn check_timeline(&self, witness: &str, theirs: Timeline) -> Option<String> {
         (theirs > self.applied.desired().timeline).then(|| {
             let reason = format!(
-                "{} is outdated: {witness} shows that the cluster was recovered without this master. \
-                 Move this master's directory away and start it with --peers listing all masters: it \
-                 then rejoins them",
-                self.path.display()
+                "{} is outdated: {witness} shows that the cluster was recovered without this master. {}",
+                self.path.display(),
+                self.how_to_rejoin()
             );
             self.sole_voter.stop(reason.clone());
             reason
         })
+    }
+
+    /// The remedy for a master that has stopped because its state is outdated.
+    pub(super) fn how_to_rejoin(&self) -> String {
+        format!(
+            "Run `{}`, and start it with --peers listing all masters: it then rejoins them",
+            move_aside(&self.path.parent().unwrap_or(&self.path).to_string_lossy())
+        )
     }
 }
 

@@ -59,8 +59,9 @@ impl fmt::Display for Contradiction {
             ),
             Disagreement::EpochAhead { reported, agreed } => write!(
                 f,
-                "{url} reports volume {volume} at epoch {}, but the masters have epoch {}: check \
-                 whether a master was restored from an outdated backup",
+                "{url} reports volume {volume} at epoch {}, but the masters have epoch {}, so they \
+                 run on an outdated backup: stop them, and continue from one with `dulse cluster \
+                 recover --survivor DIR` (see docs/backup.md)",
                 reported.0, agreed.0
             ),
             Disagreement::OtherKind => write!(

@@ -74,6 +74,14 @@ impl RefusedCopies {
         self.0.retain(|_, copy| now.since(copy.last_seen) < SILENCE_LIMIT);
     }
 
+    /// Another copy of the same directory that has more of its history.
+    pub(crate) fn newer_than(&self, copy: &RefusedCopy) -> Option<&RefusedCopy> {
+        // Outdated volumes hide the generation.
+        let generation =
+            Some(copy.claim.generation).filter(|_| copy.facts.outdated_volumes.is_empty())?;
+        self.iter().find(|other| other.server == copy.server && other.claim.generation > generation)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &RefusedCopy> {
         self.0.values()
     }

@@ -16,7 +16,7 @@ mod servers;
 pub(crate) use copies::{DirectoryFacts, RefusedCopy};
 pub(crate) use dulse_shared::net::public_url::host_of;
 pub(crate) use server::{
-    Change, Loss, ServerDetails, Unreachable, VolumeServer, has_healthy_replica, replica_bytes,
-    usable_bytes, with_index,
+    Change, Loss, ServerDetails, Unreachable, VolumeServer, full_address, has_healthy_replica,
+    replica_bytes, usable_bytes, with_index,
 };
 pub(crate) use servers::{Received, Rejection, SILENCE_LIMIT, Topology};

@@ -10,6 +10,7 @@ use dulse_shared::{
     capacity::Work,
     clock::BootTime,
     id::{ServerId, VolumeId},
+    net::address::ServerAddress,
     net::public_url::{HOST_PLACEHOLDER, host_of},
     traffic::Traffic,
     wire::{
@@ -408,6 +409,13 @@ fn bounded(unserved: Vec<UnservedVolume>) -> Vec<UnservedVolume> {
 
 fn or_default(text: &str, default: &str) -> String {
     if text.is_empty() { default } else { text }.to_owned()
+}
+
+/// A server's address as operators write it: with its cluster port, unless that is the default.
+pub(crate) fn full_address(url: &str, cluster_url: &str) -> String {
+    let port = cluster_url.rsplit_once(':').map_or("", |(_, port)| port);
+    let address = format!("{url}.{port}").parse::<ServerAddress>();
+    address.map_or_else(|_| url.to_owned(), |address| address.to_string())
 }
 
 /// Whether a server last reported a replica that is neither damaged, failed nor deleted. It may

@@ -66,6 +66,42 @@ fn a_rolled_back_directory_serves_only_once_its_loss_is_accepted() {
 }
 
 #[test]
+fn only_the_newest_of_two_copies_is_offered_as_the_replacement() {
+    let machines = Machines::new();
+    let _master = machines.only_master().start();
+    let mut original = machines.volume_server(1, 1).start();
+    for copy in [2, 3] {
+        machines.upload(0, 1);
+        assert!(original.terminate().success());
+        copy_dir(&machines.dir(1), &machines.dir(copy));
+        original.restart();
+    }
+    original.kill9();
+    let _copies = [2, 3].map(|n| machines.volume_server(n, n).spawn());
+
+    let older = machines.await_finding(0, "SERVER_COPY", "runs on a newer one");
+    assert!(!older.to_string().contains(&format!("accept-copy {}", machines.volume(2))), "{older}");
+    machines.await_finding(0, "SERVER_COPY", &format!("accept-copy {}", machines.volume(3)));
+}
+
+#[test]
+fn a_master_from_a_backup_offers_to_take_over_the_volumes_that_it_lacks() {
+    let machines = Machines::new();
+    let mut master = machines.only_master().start();
+    let _server = machines.volume_server(1, 1).start();
+    assert!(master.terminate().success());
+    copy_dir(&machines.dir(0), &machines.dir(2));
+    master.restart();
+    let files = machines.upload(0, 1);
+    assert!(master.terminate().success());
+    roll_back(&machines.dir(0), &machines.dir(2));
+    master.restart();
+
+    machines.apply_remedy(&machines.await_finding(0, "CONTRADICTION", &machines.volume(1)));
+    machines.await_readable(&files);
+}
+
+#[test]
 fn a_rolled_back_replica_is_repaired_without_an_operator() {
     let machines = Machines::new();
     let _first = machines.alone(0).flag("--default-replication=001").start();
