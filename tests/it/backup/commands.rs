@@ -29,7 +29,7 @@ fn exits(code: i32, output: Output) -> String {
     text
 }
 
-fn command(server: &Server, words: &str) -> Command {
+pub fn command(server: &Server, words: &str) -> Command {
     let mut command = dulse();
     command.args(words.split(' ')).env("DULSE_MASTER", server.master_address());
     command

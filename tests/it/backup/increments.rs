@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use crate::{
     backup::commands::{
-        ROUND, administer, assert_intact, back_up, copy_of, fails, published_files, store_cat,
-        succeeds,
+        ROUND, administer, assert_intact, back_up, command, copy_of, fails, published_files,
+        store_cat, succeeds,
     },
     copies::{LIMIT, cluster, copies, lose},
     harness::{Server, eventually, run},
@@ -47,7 +47,7 @@ fn assert_restores(dir: &TempDir, files: &Needles) {
     files.assert_kept(&Server::builder().dir(copy_of(dir.path()).path()).start());
 }
 
-/// Replaces a stopped server's files of volume 1 by those in `from`, if any.
+/// Replaces the files of volume 1 by the older ones in `from`, if any, and restarts the server.
 fn replace_volume(server: &mut Server, from: Option<&Path>) {
     server.terminate();
     for name in ["1.dat", "1.idx", "1.vif", "1.dulse"] {
@@ -56,7 +56,13 @@ fn replace_volume(server: &mut Server, from: Option<&Path>) {
             fs::copy(from.join(name), server.dir().join(name)).unwrap();
         }
     }
-    server.restart();
+    server.spawn();
+    if from.is_some() {
+        let accept = format!("cluster accept-copy {} --yes", server.volume_address());
+        let is_accepted = || run(&mut command(server, &accept)).status.success();
+        eventually("the older files are accepted", LIMIT, || is_accepted().then_some(()));
+    }
+    server.await_ready();
 }
 
 fn snapshot(server: &mut Server) -> TempDir {
