@@ -119,6 +119,7 @@ def _begin_drain(site: Site, node: Node) -> None:
     node.is_draining = True
     if identity := node.identity():
         site.roster.pop(identity.server, None)
+        site.draining.add(identity.server)
 
 
 def _insist(site: Site, *words: str) -> None:

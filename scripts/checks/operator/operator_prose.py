@@ -37,10 +37,12 @@ def save_last_copy(site: Site, refusal: str) -> bool:
 
 
 def recovery_from_survivor(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
-    """The finding says to start a majority or to recover, and the operator knows that no majority is left."""
-    survivors = [node for node in site.masters() if site.is_real_master(node)]
-    if site.is_record_lost and survivors and any(finding.code == "NO_LEADER" for finding in findings):
-        yield f"NO_LEADER: recover from the master of {survivors[0]}", partial(_recover, site, survivors[0])
+    """The finding offers a recovery, and the operator knows that no majority of the masters has its state."""
+    codes = [it.code for it in findings if it.code == "NO_LEADER" or "recover --survivor" in it.text]
+    # A master that was restored from a backup is better than none.
+    for survivor in list(filter(site.is_real_master, site.masters())) or site.masters():
+        if site.is_record_lost and codes:
+            yield f"{codes[0]}: recover from the master of {survivor}", partial(_recover, site, survivor)
 
 
 def _at(site: Site, addresses: list[str]) -> list[Node]:

@@ -133,6 +133,8 @@ def _take_back(site: Site, undo: Undo) -> None:
 
 def _cancel_drain(site: Site, node: Node) -> None:
     node.is_draining = site.dulse("cluster", "drain", "--cancel", node.volume_address).code != 0
+    if not node.is_draining and (identity := node.identity()):
+        site.draining.discard(identity.server)
 
 
 def _commands(site: Site, findings: list[Finding]) -> Iterator[Action]:

@@ -57,6 +57,10 @@ class Site:
         self.cluster: str | None = None
         # The volume servers that have joined and not left: the address of each, by its id.
         self.roster: dict[str, str] = {}
+        # The ids of those that are being drained, and so may leave.
+        self.draining: set[str] = set()
+        # By its id, where a server may have run when its directory was destroyed.
+        self.last_addresses: dict[str, set[str]] = {}
         # The inodes of the masters' directories when the cluster was last healthy.
         self.real_masters: set[int] = set()
         # Half of those are gone. The masters may then know nothing of a server or a file that they cannot see.
@@ -126,7 +130,8 @@ class Site:
         connected = {address for status in statuses.values() for address in status.connected}
         for node in self.volume_servers():
             identity = node.identity()
-            if identity and node.is_awake and node.volume_address in connected and not node.is_draining:
+            is_staying = identity and identity.server not in self.draining and not node.is_draining
+            if identity and is_staying and node.is_awake and node.volume_address in connected:
                 self.roster[identity.server] = node.volume_address
 
     def note_destruction(self) -> None:
@@ -145,6 +150,7 @@ class Site:
             self.lost_addresses |= node.known_addresses
             if identity := node.identity():
                 self.lost_addresses |= {identity.server, self.roster.get(identity.server, identity.server)}
+                self.last_addresses.setdefault(identity.server, set()).update(node.known_addresses)
         if path.exists():
             shutil.rmtree(path)
 
@@ -189,7 +195,10 @@ class Site:
             self.ledger.write_off()
         match words:
             case ("cluster", "forget", *rest):
-                self.roster = {server: at for server, at in self.roster.items() if not {server, at} & set(rest)}
+                names = {it: {it, at, *self.last_addresses.get(it, ())} for it, at in self.roster.items()}
+                self.roster = {server: at for server, at in self.roster.items() if not names[server] & set(rest)}
+            case ("cluster", "accept-copy", address, *_):
+                self._give_up_other_copies(address)
             case ("cluster", "set-replication", "000", *_):
                 self.promised_replicas = 1
                 for file in self.ledger.files:
@@ -197,6 +206,14 @@ class Site:
             case ("cluster", "recover", "--survivor", directory, *_):
                 survivors = [node for node in self.nodes if Path(directory).is_relative_to(node.directory)]
                 self.real_masters &= {node.master_inode() for node in survivors}
+
+    def _give_up_other_copies(self, address: str) -> None:
+        """The command has named the loss of what only they have."""
+        for accepted in [node for node in self.volume_servers() if node.volume_address == address]:
+            others = {node for node in self.nodes if node is not accepted and node.identity() == accepted.identity()}
+            for file, holders in self.ledger.holders(self.nodes).items():
+                file.is_destroyed = holders <= others
+        self.ledger.write_off()
 
     def close(self) -> None:
         for node in self.nodes:
