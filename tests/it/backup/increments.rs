@@ -49,6 +49,8 @@ fn assert_restores(dir: &TempDir, files: &Needles) {
 
 /// Replaces the files of volume 1 by the older ones in `from`, if any, and restarts the server.
 fn replace_volume(server: &mut Server, from: Option<&Path>) {
+    let address = server.volume_url().replace("http://", "");
+    let mut accept = command(server, &format!("cluster accept-copy {address} --yes"));
     server.terminate();
     for name in ["1.dat", "1.idx", "1.vif", "1.dulse"] {
         fs::remove_file(server.dir().join(name)).unwrap();
@@ -58,9 +60,7 @@ fn replace_volume(server: &mut Server, from: Option<&Path>) {
     }
     server.spawn();
     if from.is_some() {
-        let accept = format!("cluster accept-copy {} --yes", server.volume_address());
-        let is_accepted = || run(&mut command(server, &accept)).status.success();
-        eventually("the older files are accepted", LIMIT, || is_accepted().then_some(()));
+        eventually("the acceptance", LIMIT, || run(&mut accept).status.success().then_some(()));
     }
     server.await_ready();
 }
