@@ -117,6 +117,11 @@ pub(crate) trait ClusterLog: Send + Sync {
         None
     }
 
+    /// Why this master's state is outdated for good, if it is no longer a member.
+    fn removal(&self) -> Option<Finding> {
+        None
+    }
+
     /// The health findings about the masters' replication and catalogs.
     fn findings(&self) -> Vec<Finding> {
         Vec::new()
@@ -222,6 +227,10 @@ impl ClusterLog for Raft {
 
     fn stray(&self) -> Option<&Finding> {
         self.status.stray.get()
+    }
+
+    fn removal(&self) -> Option<Finding> {
+        self.status.removal.lock().clone()
     }
 
     fn catalog_row(&self, key: &str) -> Option<Row> {

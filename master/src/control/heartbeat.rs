@@ -88,6 +88,10 @@ pub(crate) fn check_cluster(
     {
         return Err(Problem::new(HEARTBEAT_REFUSED, stray.sentence.clone()));
     }
+    // Its roster would accept a directory that the cluster refuses.
+    if let Some(removal) = cluster.log.removal() {
+        return Err(Problem::new(Code::NoLeader, removal.sentence));
+    }
     let cluster_id = cluster.cluster_id().inspect_err(|_| {
         if let Some(theirs) = heartbeat.cluster {
             cluster.log.hear_cluster(&address_of(heartbeat), theirs);

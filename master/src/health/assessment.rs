@@ -105,9 +105,9 @@ pub(crate) fn assess(cluster: &Cluster, vantage: &Vantage<'_>) -> Assessment {
     erasure_coding.tolerated_master_failures = tolerated_masters;
     // This master may lack the latest changes to the volumes.
     erasure_coding.tolerated_failures = erasure_coding.tolerated_failures.filter(|_| has_leader);
-    if let Some(stray) = cluster.log.stray() {
-        // The others are about a cluster that should not exist.
-        report = Report { findings: vec![stray.clone()], notices: Vec::new() };
+    if let Some(finding) = cluster.log.stray().cloned().or_else(|| cluster.log.removal()) {
+        // The others are about a cluster that should not exist, or that has moved on.
+        report = Report { findings: vec![finding], notices: Vec::new() };
     }
     let redundancy = Redundancy::of(counts.with_one_replica, tolerance.machines);
     Assessment {

@@ -84,6 +84,7 @@ pub(super) async fn open(config: RaftConfig) -> Result<Raft, RaftStartError> {
         refused_leader: Mutex::default(),
         is_leaving: false.into(),
         stray: Default::default(),
+        removal: Default::default(),
     });
     let sole_voter = SoleVoterGuard::new(given.iter().any(|peer| *peer != status.address));
     let peers = Arc::new(Peers { given, client, core: core.clone(), status: status.clone() });

@@ -105,15 +105,12 @@ impl Discovery {
     }
 
     async fn ask_as_member(&mut self, me: &Introduction, responses: &Responses) -> Duration {
-        let expelled = is_expelled(me, responses).then(|| {
-            "this master was removed from its cluster: stop it; to add it again, move its master \
-             directory aside, start it and run `dulse cluster masters add`"
-                .to_owned()
-        });
-        if let Some(why) = &expelled {
-            tracing::warn!("{why}");
+        let removal = is_expelled(me, responses).then(|| stray::removal_finding(&self.raft));
+        if let Some(finding) = &removal {
+            tracing::warn!("{}", finding.sentence);
         }
-        self.raft.note_obstacle(expelled);
+        self.raft.note_obstacle(removal.as_ref().map(|finding| finding.sentence.clone()));
+        *self.raft.status.removal.lock() = removal;
         self.ask_for_vote(me).await;
         if self.raft.status.confirmed_term().is_some() {
             self.update_members(me, responses).await;
@@ -142,9 +139,11 @@ impl Discovery {
     /// On the leader: commits changed addresses, and completes an interrupted membership change.
     async fn update_members(&self, me: &Introduction, responses: &Responses) {
         let membership = self.raft.status.membership();
-        for Introduction { node, address, .. } in responses.values().flatten().chain([me]) {
+        let introductions = || responses.values().flatten().chain([me]);
+        let heard = introductions().map(|introduction| introduction.node).collect();
+        for Introduction { node, address, .. } in introductions() {
             if membership.get_node(node).is_some_and(|known| known != address)
-                && let Err(error) = self.raft.members.move_to(*node, &address.address).await
+                && let Err(error) = self.raft.members.move_to(*node, &address.address, &heard).await
             {
                 tracing::warn!("cannot record the new address of master {node}: {error}");
             }
@@ -178,7 +177,12 @@ fn is_expelled(me: &Introduction, responses: &Responses) -> bool {
         MasterState::Member { cluster: Some(theirs), members, leader: Some(_) } => {
             // A master that is joining too may be replaying a membership from before both of them.
             let is_member = members.contains_key(&introduction.node);
-            is_member && ours.is_none_or(|ours| ours == *theirs) && !members.contains_key(&me.node)
+            let is_older =
+                introduction.membership_index.is_some_and(|it| Some(it) < me.membership_index);
+            is_member
+                && !is_older
+                && ours.is_none_or(|ours| ours == *theirs)
+                && !members.contains_key(&me.node)
         }
         _ => false,
     })

@@ -44,7 +44,7 @@ pub(super) struct Introduction {
     pub(super) is_learner: bool,
     #[serde(default, skip_serializing_if = "Timeline::is_initial")]
     pub(super) timeline: Timeline,
-    /// Its finding, if it knows itself to be a stray.
+    /// Its finding, if it knows itself to be a stray, or to have been removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) stray: Option<Finding>,
 }

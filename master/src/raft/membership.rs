@@ -211,15 +211,21 @@ impl Members {
         Ok(())
     }
 
-    /// Commits a member's new address.
+    /// Commits a member's new address. A member that was there, and is not among those `heard`, gets the old one:
+    /// an empty master can replace it only at an address of its own.
     pub(super) async fn move_to(
         &self,
         node: NodeId,
         address: &ServerAddress,
+        heard: &BTreeSet<NodeId>,
     ) -> Result<(), Problem> {
         let _change = self.begin_change().await?;
-        let peer = Peer { address: address.clone() };
-        self.change(ChangeMembers::SetNodes([(node, peer)].into())).await?;
+        let (membership, peer) = (self.status.membership(), Peer { address: address.clone() });
+        let displaced =
+            membership.nodes().find(|(other, at)| **at == peer && !heard.contains(other));
+        let displaced = displaced.map(|(other, _)| *other).zip(membership.get_node(&node).cloned());
+        self.change(ChangeMembers::SetNodes(displaced.into_iter().chain([(node, peer)]).collect()))
+            .await?;
         tracing::info!("master {node} moved to {address}");
         Ok(())
     }

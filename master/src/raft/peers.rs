@@ -65,7 +65,7 @@ impl Peers {
             membership_index: self.status.applied.membership().log_id().map(|log_id| log_id.index),
             is_learner: self.status.membership().learner_ids().any(|node| node == self.status.id),
             timeline: self.status.applied.desired().timeline,
-            stray: self.status.stray.get().cloned(),
+            stray: self.status.stray.get().cloned().or_else(|| self.status.removal.lock().clone()),
         })
     }
 

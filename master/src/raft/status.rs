@@ -69,6 +69,8 @@ pub(crate) struct Status {
     pub(super) is_leaving: AtomicBool,
     /// Set once this master has turned out to be a stray.
     pub(crate) stray: OnceLock<Finding>,
+    /// Present while the other masters say that it is no member.
+    pub(crate) removal: parking_lot::Mutex<Option<Finding>>,
 }
 
 impl Status {

@@ -36,14 +36,20 @@ pub(super) struct Strays {
 /// Takes in one round of responses.
 pub(super) fn check_responses(raft: &Raft, me: &Introduction, responses: &Responses) {
     responses.values().flatten().for_each(|other| hear(raft, me, other));
-    let reported = responses.values().flatten().filter_map(|other| other.stray.clone());
+    let removed = &raft.applied.desired().removed_masters;
+    let expected = responses
+        .values()
+        .flatten()
+        .filter(|it| !removed.contains(&it.address.address.to_string()));
+    let reported = expected.filter_map(|other| other.stray.clone());
     *raft.strays.reported.lock() = reported.map(|it| it.at_most(Verdict::AtRisk)).collect();
 }
 
 /// Takes in another master's introduction, and declares this master a stray if that settles it.
 pub(super) fn hear(raft: &Raft, me: &Introduction, other: &Introduction) {
     let (mut foreign, address) = (raft.strays.foreign.lock(), other.address.address.to_string());
-    foreign.remove(&address);
+    // A master that has moved is still one witness.
+    foreign.retain(|at, known| *at != address && known.node != other.node);
     let Some(theirs) = foreign_cluster(me, other) else { return };
     if foreign.len() < MAX_FOREIGN {
         foreign.insert(address, other.clone());
@@ -108,6 +114,17 @@ fn own_finding(raft: &Raft, witnesses: &[&Introduction]) -> Finding {
     }
     sentence += "; if it is meant to be a separate cluster, give it another address";
     Finding::new(FindingCode::MasterStray, sentence).with_commands([command]).on_host(&here.host)
+}
+
+/// For a master that its own cluster no longer has as a member.
+pub(super) fn removal_finding(raft: &Raft) -> Finding {
+    let (here, dir) = (&raft.status.address, raft.naming.dir());
+    let command = command_for(&std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()));
+    let sentence = format!(
+        "master {here} was removed from its cluster, or replaced: stop it. To add it again, run `{command}` \
+         there and start it; unless it then joins by itself, run `dulse cluster masters add {here}`"
+    );
+    Finding::new(FindingCode::MasterRemoved, sentence).with_commands([command]).on_host(&here.host)
 }
 
 /// The master's directory, or that of the whole server if its volumes belong to the stray cluster too.

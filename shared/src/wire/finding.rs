@@ -84,6 +84,8 @@ finding_codes! {
          recover --from SERVERS`";
     MasterStray = "MASTER_STRAY", Unavailable,
         "Stop it, move aside the path that the message names, and start it with `--peers`";
+    MasterRemoved = "MASTER_REMOVED", Unavailable,
+        "Stop it. To add it again, move its master directory aside and start it";
     MasterGone = "MASTER_GONE", AtRisk,
         "Start it, or replace it";
     MastersMissing = "MASTERS_MISSING", AtRisk,
@@ -218,6 +220,8 @@ finding_codes! {
     S3ReplicationDropped = "S3_REPLICATION_DROPPED", Notice,
         "See the keys in `dulse s3 replication check BUCKET`, then run `dulse s3 target resume \
          NAME`";
+    S3ReplicationUnverified = "S3_REPLICATION_UNVERIFIED", Notice,
+        "Let the target's access key read the destination, then run `dulse s3 target resume NAME`";
     S3EventsLate = "S3_EVENTS_LATE", Notice,
         "See the last error in `dulse s3 target list`";
     S3EventsBacklog = "S3_EVENTS_BACKLOG", Notice,

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::{
     LIMIT,
-    machines::{Machines, sentence},
+    machines::{Machines, copy_dir, roll_back, sentence},
 };
 use crate::{harness::eventually, masters::try_submit};
 
@@ -92,4 +92,41 @@ fn a_master_without_a_leader_does_not_deny_a_volume_that_it_may_have_missed() {
     servers[1].kill9();
     servers[2].kill9();
     eventually("its doubt", LIMIT, || (machines.status(&lookup) == Some(503)).then_some(()));
+}
+
+#[test]
+fn a_master_that_was_replaced_says_so_and_its_remedy_brings_it_back() {
+    let (machines, old) = (Machines::new(), tempfile::tempdir().unwrap());
+    let (mut servers, master) = (machines.cluster(), machines.dir(2).join("master"));
+    machines.await_healthy(3);
+    servers[2].kill9();
+    copy_dir(&master, &old.path().join("master"));
+    fs::remove_dir_all(&master).unwrap();
+    servers[2].restart();
+    machines.await_healthy(3);
+    servers[2].kill9();
+    roll_back(&master, &old.path().join("master"));
+    servers[2].spawn();
+
+    let finding = machines.await_finding(2, "MASTER_REMOVED", &machines.master(2));
+    assert_eq!(machines.health(2).unwrap()["findings"].as_array().unwrap().len(), 1);
+    machines.await_finding(0, "MASTER_REMOVED", &machines.master(2));
+    servers[2].kill9();
+    machines.apply_remedy(&finding);
+    servers[2].restart();
+    machines.await_healthy(3);
+}
+
+#[test]
+fn a_master_that_moves_onto_a_lost_ones_machine_leaves_its_own_to_a_replacement() {
+    let machines = Machines::new();
+    let mut servers = machines.cluster();
+    machines.await_healthy(3);
+    servers[1].kill9();
+    servers[2].kill9();
+    fs::remove_dir_all(machines.dir(2).join("master")).unwrap();
+    fs::rename(machines.dir(1).join("master"), machines.dir(2).join("master")).unwrap();
+    servers[2].restart();
+    servers[1].spawn();
+    machines.await_healthy(3);
 }

@@ -114,6 +114,8 @@ fn why_not_ours(store: &Store, sidecar: &Sidecar) -> Option<String> {
     }
     let is_named = sidecar.config.names(store.server());
     (!is_named).then(|| {
-        "does not list this server as a replica: it was copied from another server".to_owned()
+        "does not list this server as a replica: it was copied from another server. If no other server has \
+         the volume, stop this one and move that file aside: the volume is imported at the next start"
+            .to_owned()
     })
 }
