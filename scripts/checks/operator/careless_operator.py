@@ -40,6 +40,7 @@ from operator_site import Site, Violation
 
 from isolation import isolate
 from process import ScriptError
+from seeds import parse_seeds
 
 DEFAULT_SEEDS = range(300)
 # One of each starting shape.
@@ -137,16 +138,6 @@ def run_seeds(options: argparse.Namespace) -> Iterator[Result]:
             process.terminate()
         for _, process in running.values():
             process.join()
-
-
-def parse_seeds(text: str) -> list[int]:
-    seeds: set[int] = set()
-    for part in text.split(","):
-        first, dots, end = part.partition("..")
-        if not (listed := range(int(first), int(end) if dots else int(first) + 1)):
-            raise argparse.ArgumentTypeError(f"{part} contains no seed: the end is not included")
-        seeds.update(listed)
-    return sorted(seeds)
 
 
 def parse_steps(text: str) -> set[int]:

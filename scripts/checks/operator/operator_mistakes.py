@@ -148,6 +148,8 @@ def mishandle_volume_files(turn: Turn) -> bool:
                 shutil.copy(path, target.directory)
             if verb != "copy":
                 path.unlink(missing_ok=True)
+    if target:
+        site.hand_copies.add((int(volume), target))
     if target and verb == "move":
         description = f"move volume {volume} back from {target} to {source}"
         site.undos.append(Undo((source, target), description, partial(_move_back, volume, source, target)))

@@ -44,7 +44,7 @@ class Observation:
         self.files = [
             file
             for file, holders in self.holders.items()
-            if not site.is_record_lost or any(node.is_in_order or node.has_given_up for node in holders)
+            if not site.is_record_lost or any(node.is_in_order or site.has_refused_loss(node) for node in holders)
         ]
         # Files of one volume that are on the same disks share their fate.
         self.sample = list({(file.volume, self.holders[file]): file for file in self.files}.values())
@@ -136,6 +136,9 @@ def service_failure(site: Site) -> str | None:
 
 def emptied_masters(site: Site, finding: Finding) -> list[Node]:
     """The masters whose directory a finding tells the operator to empty or to move aside."""
+    if finding.code == "MASTER_REMOVED":
+        # Its state is no longer the cluster's. The operator confirms that before following the advice.
+        return []
     moved = [Path(line.split()[1].strip("'\"")) for line in finding.commands if line.startswith("mv ")]
     advice = re.search(r"with an empty (master )?directory", finding.text) if finding.is_prose else None
     subject = ADDRESS.findall(finding.text[: advice.start()])[-1:] if advice else []

@@ -14,6 +14,8 @@ Remedy = tuple[str, Callable[[], None]]
 
 KEEP_MASTER = "aside, except for a directory named master"
 UNASSIGNED = re.compile(rf"({ADDRESS.pattern}) reports volume (\d+), which is assigned to other servers")
+REMAINS = re.compile(rf"volume (\d+) on ({ADDRESS.pattern}) is not served:.*?its remaining files can be moved away")
+FOREIGN_SIDECAR = re.compile(r"(/\S+\.dulse) does not list this server as a replica.*?move that file aside")
 LAST_COPY = re.compile(rf"({ADDRESS.pattern}) has an unassigned copy of volume (\d+)")
 
 
@@ -21,7 +23,8 @@ def remedies_in_words(site: Site, findings: list[Finding]) -> Iterator[Remedy]:
     for finding in findings:
         for node in _to_be_emptied(site, finding):
             yield f"{finding.code}: move the files of {node} aside", partial(_move_files_aside, site, node)
-        for address, volume in UNASSIGNED.findall(finding.text):
+        remains = [(address, volume) for volume, address in REMAINS.findall(finding.text)]
+        for address, volume in UNASSIGNED.findall(finding.text) + remains:
             for node in _at(site, [address]):
                 description = f"{finding.code}: move volume {volume} away from {node}"
                 yield description, partial(_move_volume_away, site, node, volume)
@@ -34,6 +37,16 @@ def save_last_copy(site: Site, refusal: str) -> bool:
         site.note(f"    move the last copy of volume {volume} away from {node}")
         _move_volume_away(site, node, volume)
     return bool(found)
+
+
+def import_copied_volumes(site: Site, refusal: str) -> None:
+    """A recovery has left out volumes that were copied by hand, and says how to import those that no other has."""
+    for sidecar in map(Path, FOREIGN_SIDECAR.findall(refusal)):
+        holders = [node for node in site.nodes if (node.directory / sidecar.name).exists()]
+        if [node.directory for node in holders] == [sidecar.parent]:
+            site.note(f"    move {sidecar.name} away from {holders[0]}")
+            with site.stopped(holders[0]):
+                _move_aside(site, holders[0], [sidecar])
 
 
 def recovery_from_survivor(site: Site, findings: list[Finding]) -> Iterator[Remedy]:

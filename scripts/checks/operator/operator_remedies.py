@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from operator_claims import Finding, Status, quoted_commands
+from operator_claims import ADDRESS, Finding, Status, quoted_commands
 from operator_nodes import Node, start
 from operator_oracle import are_healthy, audit, emptied_masters, settle
-from operator_prose import recovery_from_survivor, remedies_in_words, save_last_copy
+from operator_prose import import_copied_volumes, recovery_from_survivor, remedies_in_words, save_last_copy
 from operator_site import Site, Undo, Violation
 from operator_stopwatch import Stopwatch
 
@@ -138,8 +138,7 @@ def _cancel_drain(site: Site, node: Node) -> None:
 
 
 def _commands(site: Site, findings: list[Finding]) -> Iterator[Action]:
-    lines = [shlex.split(line) for finding in findings for line in finding.commands]
-    refused = {word for words in lines if "accept-copy" in words for word in words}
+    refused = {ADDRESS.findall(finding.text)[0] for finding in findings if finding.code == "SERVER_COPY"}
     for finding in findings:
         is_premature = any(_presumes_false_loss(site, shlex.split(line), refused) for line in finding.commands)
         if finding.commands and not is_premature:
@@ -167,6 +166,8 @@ def _presumes_false_loss(site: Site, words: list[str], refused: set[str]) -> boo
 def _run_commands(site: Site, finding: Finding) -> None:
     if real := list(filter(site.is_real_master, emptied_masters(site, finding))):
         raise Violation("remedy-empties-master", f"{real[0]} has the cluster's state, and the status says {finding}")
+    if finding.code == "MASTER_REMOVED" and not _leads_without(site, finding):
+        return
     halted: list[Node] = []
     for words in map(shlex.split, finding.commands):
         paths = [Path(word) for word in words if word.startswith("/")]
@@ -181,6 +182,14 @@ def _run_commands(site: Site, finding: Finding) -> None:
         if not (_move_aside(site, finding, words) if words[0] == "mv" else _run_dulse(site, finding, words)):
             break
     start(*halted)
+
+
+def _leads_without(site: Site, removal: Finding) -> bool:
+    """Whether a master that says it was removed can be spared: with it stopped, the others have a leader."""
+    nodes = [node for node in site.masters() if node.master_address == ADDRESS.findall(removal.text)[0]]
+    with site.stopped(*nodes):
+        others = [status for status in settle(site).values() if status.cluster == site.cluster]
+        return any(all(it.code not in ("NO_LEADER", "MASTER_REMOVED") for it in status.findings) for status in others)
 
 
 def _move_aside(site: Site, finding: Finding, words: list[str]) -> bool:
@@ -222,6 +231,7 @@ def _run_dulse(site: Site, finding: Finding, words: list[str]) -> bool:
         else:
             break
     site.note(f"    failed: {outcome.output[-300:]}")
+    import_copied_volumes(site, outcome.output)
     return False
 
 

@@ -1,6 +1,7 @@
 """The machines of one history, and what their operator knows from having set them up and mistreated them."""
 
 import os
+import re
 import shutil
 import subprocess
 import time
@@ -14,6 +15,7 @@ from operator_ledger import Ledger, Response
 from operator_nodes import Flags, Node, Role, base_environment, start
 
 COMMAND_LIMIT_S = 60
+LOST_VOLUMES = re.compile(r"; lost volumes? (\d+(?:, \d+)*)")
 # What a master needs to hear from the rest of its cluster.
 CONTACT_FLAGS = ("peers", "ip", "cluster-secret-file")
 
@@ -65,6 +67,10 @@ class Site:
         self.real_masters: set[int] = set()
         # Half of those are gone. The masters may then know nothing of a server or a file that they cannot see.
         self.is_record_lost = False
+        # The processes that had ended by then.
+        self.ended_before_loss: list[subprocess.Popen[bytes] | None] = []
+        # The volumes that the operator has copied or moved by hand, and where to.
+        self.hand_copies: set[tuple[int, Node]] = set()
         self.promised_replicas = 1
         self._machines = self._names = 0
 
@@ -111,6 +117,10 @@ class Site:
     def is_real_master(self, node: Node) -> bool:
         return node.master_inode() in self.real_masters
 
+    def has_refused_loss(self, node: Node) -> bool:
+        """It has refused to run since the record was lost, so the masters have had the chance to hear of it."""
+        return node.has_given_up and node.process not in self.ended_before_loss
+
     def speakers(self) -> list[Node]:
         """The masters whose claims are about this cluster."""
         return [node for node in self.masters() if node.is_awake and not self.is_apart(node)]
@@ -137,8 +147,9 @@ class Site:
     def note_destruction(self) -> None:
         """Call after the operator has changed a directory."""
         self.ledger.note_destruction(self.nodes)
-        if 2 * sum(map(self.is_real_master, self.nodes)) <= len(self.real_masters):
+        if not self.is_record_lost and 2 * sum(map(self.is_real_master, self.nodes)) <= len(self.real_masters):
             self.is_record_lost = True
+            self.ended_before_loss = [node.process for node in self.nodes if node.has_given_up]
         if self.is_record_lost:
             self.roster.clear()
             self.promised_replicas = 1
@@ -188,7 +199,16 @@ class Site:
         # A command that fails may have taken effect, unless it asks for consent.
         if outcome.code == 0 or (outcome.code != 2 and "--yes" not in outcome.output):
             self._note_command(words)
+        if outcome.code == 0 and "--yes" in words and (lost := LOST_VOLUMES.search(outcome.output)):
+            self._give_up_hand_copies({int(volume) for volume in lost[1].split(", ")})
         return outcome
+
+    def _give_up_hand_copies(self, volumes: set[int]) -> None:
+        """A command has named the loss of these volumes. It cannot know of files that no running server has opened."""
+        for file, holders in self.ledger.holders(self.nodes).items():
+            if file.volume in volumes and all((file.volume, node) in self.hand_copies for node in holders):
+                file.is_destroyed = True
+        self.ledger.write_off(volumes)
 
     def _note_command(self, words: tuple[str, ...]) -> None:
         if {"--yes", "--may-lose", "accept-copy"} & set(words):
